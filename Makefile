@@ -17,8 +17,8 @@ export OXKEEPER_BIN := $(QUICK)
 
 .PHONY: help
 help: ## lists the targets
-	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## / ## /' | \
-	    awk -F ' ## ' '{ printf "make %-12s %s\n", $$1, $$2 }'
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## / ## /' | \
+	    awk -F ' ## ' '{ printf "make %-16s %s\n", $$1, $$2 }'
 
 .PHONY: build
 build: ## builds the server for users, fully optimized, in target/release
@@ -136,3 +136,6 @@ bench: build fetch ## compares speed, memory and start with Apache ZooKeeper (ab
 fix: ## formats, and applies what the lints suggest
 	cargo fmt --all
 	cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
+
+# Packages, images and servers for tests bring their own targets.
+include $(wildcard docker/*.mk docker/*/*.mk crates/*/*.mk)

@@ -154,7 +154,11 @@ c_secure
 debian debian-st "libzookeeper-st2 libzookeeper-st-dev" "the C client without threads"
 debian shellcheck shellcheck shellcheck
 debian prometheus prometheus Prometheus
-for suite in console "$@"; do
+for script in "$here"/fetch/gate/*.sh; do
+    # shellcheck source=/dev/null # what one suite of `make test` needs
+    . "$script"
+done
+for suite in "$@"; do
     # shellcheck source=/dev/null # one of fetch/*.sh
     . "$here/fetch/$suite.sh"
 done
