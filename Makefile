@@ -22,15 +22,15 @@ help: ## lists the targets
 
 .PHONY: build
 build: ## builds the server for users, fully optimized, in target/release
-	cargo build --release --locked -p ox-cli
+	cargo build --release --locked -p oxkeeper
 
 .PHONY: quick
 quick: ## builds the same server sooner, in target/quick
-	cargo build --profile quick --locked -p ox-cli
+	cargo build --profile quick --locked -p oxkeeper
 
 .PHONY: run
 run: ## builds and serves on port 2181 with ./data
-	cargo build --profile quick --locked --no-default-features -p ox-cli
+	cargo build --profile quick --locked --no-default-features -p oxkeeper
 	exec $(QUICK) serve
 
 .PHONY: ensemble

@@ -12,7 +12,7 @@ COPY . .
 # names up in /etc/hosts and by DNS, and in none of the other places nsswitch.conf can name.
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
-    && cargo build --release --locked --target "$target" -p ox-cli \
+    && cargo build --release --locked --target "$target" -p oxkeeper \
     && mkdir -p /image/conf /image/data /image/datalog /image/logs /image/tmp \
     && cp "target/$target/release/oxkeeper" /image/oxkeeper \
     # Any user may run the image (--user), and finds folders that it can write.

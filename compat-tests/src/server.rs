@@ -302,7 +302,7 @@ impl Setup {
                 let binary = oxkeeper_binary();
                 assert!(
                     binary.exists(),
-                    "no {}: cargo build --release -p ox-cli, or set OXKEEPER_BIN",
+                    "no {}: cargo build --release -p oxkeeper, or set OXKEEPER_BIN",
                     binary.display()
                 );
                 let mut words = vec![binary.display().to_string(), "serve".into()];
