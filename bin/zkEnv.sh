@@ -6,6 +6,12 @@
 
 ZOOKEEPER_PREFIX="$ZOOBINDIR/.."
 
+# Only the .deb and the .rpm have this file.
+if [ -f "$ZOOBINDIR/zkPackageEnv.sh" ]; then
+  # shellcheck source=/dev/null
+  . "$ZOOBINDIR/zkPackageEnv.sh"
+fi
+
 if [ -z "${ZOOCFGDIR:-}" ]; then
   if [ -e "$ZOOKEEPER_PREFIX/conf" ]; then
     ZOOCFGDIR="$ZOOKEEPER_PREFIX/conf"
@@ -19,7 +25,10 @@ if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
   . "$ZOOCFGDIR/zookeeper-env.sh"
 fi
 
-ZOOCFG="$ZOOCFGDIR/${ZOOCFG:-zoo.cfg}"
+# A name in that folder, or a whole path as Debian has it.
+if [[ "${ZOOCFG:-}" != /* || -e "$ZOOCFGDIR/$ZOOCFG" ]]; then
+  ZOOCFG="$ZOOCFGDIR/${ZOOCFG:-zoo.cfg}"
+fi
 
 if [ -f "$ZOOCFGDIR/java.env" ]; then
   # shellcheck source=/dev/null

@@ -1,0 +1,10 @@
+#!/bin/sh
+# The server goes on during an upgrade, until the new one is there.
+set -e
+[ "$1" = remove ] || exit 0
+
+if [ -d /run/systemd/system ]; then
+    deb-systemd-invoke stop zookeeper.service
+fi
+# `systemctl disable` would also disable the init script of Debian's zookeeperd, for good.
+rm -f /etc/systemd/system/multi-user.target.wants/zookeeper.service

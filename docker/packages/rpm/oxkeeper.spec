@@ -1,0 +1,62 @@
+# rpm.sh has laid the files out, and nothing may change them.
+%global __os_install_post %{nil}
+%global debug_package %{nil}
+%global _build_id_links none
+%global _binary_payload w6.gzdio
+%global _binary_filedigest_algorithm 8
+%global _buildhost localhost
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+
+Name: oxkeeper
+Version: %{ox_version}
+Release: 1
+Summary: Coordination server that takes the place of Apache ZooKeeper's
+License: Apache-2.0
+AutoReqProv: no
+Requires: bash, coreutils, grep, sed
+Requires(post): coreutils, /usr/bin/getent, /usr/sbin/groupadd, /usr/sbin/useradd
+Recommends: logrotate
+Conflicts: zookeeper, zookeeper-server
+
+%description
+Oxkeeper speaks ZooKeeper's protocols, keeps its data in ZooKeeper's files and
+reads zoo.cfg. It needs no Java.
+
+%install
+mkdir -p %{buildroot}
+cp -a %{ox_root}/. %{buildroot}
+
+%post
+/usr/share/oxkeeper/set-up.sh || exit
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload || :
+fi
+if [ "$1" = 1 ]; then
+    echo "oxkeeper: look at /etc/zookeeper/conf/zoo.cfg, then: systemctl enable --now zookeeper"
+fi
+
+%preun
+if [ "$1" = 0 ]; then
+    systemctl --no-reload disable zookeeper.service >/dev/null 2>&1 || :
+    if [ -d /run/systemd/system ]; then
+        systemctl stop zookeeper.service || :
+    fi
+fi
+
+%postun
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload || :
+    if [ "$1" != 0 ]; then
+        systemctl try-restart zookeeper.service || :
+    fi
+fi
+
+%files
+%defattr(-,root,root,-)
+%config(noreplace) /etc/logrotate.d/oxkeeper
+/usr/bin/*
+/usr/lib/systemd/system/zookeeper.service
+/usr/share/oxkeeper
+/usr/share/zookeeper
+%doc /usr/share/doc/oxkeeper

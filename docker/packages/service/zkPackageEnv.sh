@@ -1,0 +1,20 @@
+# shellcheck shell=bash
+# Sourced by zkEnv.sh: the paths of the .deb and the .rpm, and the files in which Debian keeps settings.
+
+ZOO_LOG_DIR="${ZOO_LOG_DIR:-/var/log/zookeeper}"
+ZOOCFGDIR="${ZOOCFGDIR:-/etc/zookeeper/conf}"
+
+# Another folder means another server than the service.
+if [ "$ZOOCFGDIR" -ef /etc/zookeeper/conf ]; then
+  for settings in /etc/zookeeper/conf/environment /etc/default/zookeeper; do
+    if [ -r "$settings" ]; then
+      # shellcheck source=/dev/null
+      . "$settings"
+    elif [ -e "$settings" ] && [[ "${1:-}" = *start* ]]; then
+      # Without its properties a server might let everybody in.
+      echo "$settings: the user $(id -un) must be able to read it" >&2
+      exit 2
+    fi
+  done
+  SERVER_JVMFLAGS="${JAVA_OPTS:-} ${SERVER_JVMFLAGS:-}"
+fi
