@@ -23,6 +23,7 @@ mod serve;
 mod shell;
 mod snapshot;
 mod status;
+mod test_server;
 mod version;
 
 #[cfg(feature = "jemalloc")]
@@ -73,6 +74,12 @@ enum Command {
     Status(status::Arguments),
     /// ZooKeeper's shell: -server host:port,.. -timeout ms -r -waitforconnection, then a command.
     Shell(shell::Arguments),
+    /// Runs a server or an ensemble for a test, on free ports and in a temporary folder, until
+    /// standard input ends.
+    TestServer(test_server::Arguments),
+    /// Runs one of the servers of `test-server`.
+    #[command(hide = true)]
+    TestMember(test_server::member::Arguments),
 }
 
 fn main() -> ExitCode {
@@ -96,5 +103,7 @@ fn main() -> ExitCode {
         Command::FourLetterWord(arguments) => four_letter_word::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Shell(arguments) => shell::run(arguments),
+        Command::TestServer(arguments) => test_server::run(&arguments),
+        Command::TestMember(arguments) => test_server::member::run(&arguments),
     }
 }

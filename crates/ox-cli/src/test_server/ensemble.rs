@@ -1,0 +1,125 @@
+//! The servers of one test. A server alone is an ensemble of one.
+//!
+//! Invariant: a command returns when its consequences are over, so that no test has to sleep: the
+//! servers that have a quorum serve under one leader, and the others know that they have none.
+
+use std::io;
+use std::time::Instant;
+
+use super::command::Command;
+use super::fail;
+use super::folder::Folder;
+use super::member::{Member, State, pause};
+use super::network::Network;
+use super::port::Port;
+use super::settings::Settings;
+
+pub(super) struct Ensemble {
+    members: Vec<Member>,
+    network: Network,
+    /// The peers of the one server here are somebody else's, who may start them later.
+    has_other_peers: bool,
+    /// After the members, so that nobody writes while it is removed.
+    folder: Folder,
+}
+
+impl Ensemble {
+    pub(super) async fn start(settings: &Settings) -> io::Result<Self> {
+        let mut ensemble = Self {
+            members: Vec::new(),
+            network: Network::new(settings.servers)?,
+            has_other_peers: settings.names_peers(),
+            folder: Folder::new()?,
+        };
+        for id in 1..=settings.servers {
+            ensemble.add(id, settings).await?;
+        }
+        ensemble.settle().await?;
+        Ok(ensemble)
+    }
+
+    async fn add(&mut self, id: usize, settings: &Settings) -> io::Result<()> {
+        let mut lines = Vec::new();
+        if 1 < settings.servers {
+            for other in 1..=settings.servers {
+                lines.push(self.network.open(id, other).await?);
+            }
+        }
+        let home = self.folder.path().join(id.to_string());
+        let client = Port::reserve(settings.client_port)?;
+        settings.write(&home, id, client.address, &lines)?;
+        if id == 1 {
+            settings.check(&home)?;
+        }
+        let mut member = Member::new(id, home, client, &settings.properties)?;
+        member.start().await?;
+        self.members.push(member);
+        Ok(())
+    }
+
+    pub(super) fn connect_string(&self) -> String {
+        let addresses = self
+            .members
+            .iter()
+            .map(|member| member.address().to_string());
+        addresses.collect::<Vec<_>>().join(",")
+    }
+
+    /// Returns the text of the answer.
+    pub(super) async fn perform(&mut self, command: Command) -> io::Result<String> {
+        match command {
+            Command::Stop(id) => self.members[id - 1].stop().await?,
+            Command::Kill(id) => self.members[id - 1].kill(),
+            Command::Restart(id) => self.members[id - 1].start().await?,
+            Command::Partition(side) => self.network.partition(side),
+            Command::Log(id) => return Ok(self.members[id - 1].log()),
+            Command::Leader => return self.leader().await,
+        }
+        self.settle().await?;
+        Ok(String::new())
+    }
+
+    async fn leader(&mut self) -> io::Result<String> {
+        let states = self.settle().await?;
+        match states.iter().find(|(_, state)| *state == State::Leading) {
+            Some((id, _)) => Ok(id.to_string()),
+            None => fail("there is no leader: too few servers run and reach each other"),
+        }
+    }
+
+    async fn settle(&mut self) -> io::Result<Vec<(usize, State)>> {
+        let begun = Instant::now();
+        loop {
+            let states = self.states().await?;
+            // Servers are asked one after the other: a follower of the old leader and the new leader
+            // look like an ensemble once, but not twice.
+            if self.is_settled(&states) && states == self.states().await? {
+                return Ok(states);
+            }
+            pause(begun, || format!("the servers are still {states:?}")).await?;
+        }
+    }
+
+    async fn states(&mut self) -> io::Result<Vec<(usize, State)>> {
+        let mut states = Vec::new();
+        for member in &mut self.members {
+            states.push((member.id, member.state().await?));
+        }
+        Ok(states)
+    }
+
+    fn is_settled(&self, states: &[(usize, State)]) -> bool {
+        let running = || states.iter().filter(|(_, state)| *state != State::Stopped);
+        if self.has_other_peers {
+            return running().all(|(_, state)| *state != State::Silent);
+        }
+        running().all(|&(id, state)| {
+            let reached = || running().filter(|(other, _)| self.network.connects(id, *other));
+            if 2 * reached().count() <= states.len() {
+                return state == State::WithoutLeader;
+            }
+            let leaders = reached().filter(|(_, state)| *state == State::Leading);
+            leaders.count() == 1 && matches!(state, State::Leading | State::Following)
+        })
+    }
+}

@@ -1,0 +1,72 @@
+//! The temporary folder of a test's servers.
+//!
+//! Invariant: it is removed by its owner or, if that was killed, by the next one. Nothing else is: a
+//! folder counts as abandoned only if it is this user's, nobody has its mark locked, and the mark has the
+//! folder's own name, which a copy that somebody keeps has not.
+
+use std::fs::{self, DirEntry, File, Permissions};
+use std::io::{self, Read, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::Path;
+
+use rustix::process::geteuid;
+use tempfile::TempDir;
+
+use super::fail;
+
+const PREFIX: &str = "oxkeeper-test-";
+const MARK: &str = "in-use";
+
+pub(super) struct Folder {
+    folder: TempDir,
+    _locked: File,
+}
+
+impl Folder {
+    pub(super) fn new() -> io::Result<Self> {
+        let parent = std::env::temp_dir();
+        for entry in fs::read_dir(&parent).into_iter().flatten().flatten() {
+            if is_abandoned(&entry).unwrap_or(false) {
+                // Another start may be removing it, too.
+                let _ = fs::remove_dir_all(entry.path());
+            }
+        }
+        Self::within(&parent)
+            .or_else(|error| fail(format!("cannot make a folder in TMPDIR: {error}")))
+    }
+
+    fn within(parent: &Path) -> io::Result<Self> {
+        let folder = tempfile::Builder::new()
+            .prefix(PREFIX)
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir_in(parent)?;
+        let mut mark = File::create(folder.path().join(MARK))?;
+        mark.lock()?;
+        mark.write_all(folder.path().file_name().unwrap_or_default().as_bytes())?;
+        Ok(Self {
+            folder,
+            _locked: mark,
+        })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        self.folder.path()
+    }
+}
+
+fn is_abandoned(entry: &DirEntry) -> io::Result<bool> {
+    let name = entry.file_name();
+    if !name.as_bytes().starts_with(PREFIX.as_bytes()) {
+        return Ok(false);
+    }
+    let metadata = entry.metadata()?;
+    if !metadata.is_dir() || metadata.uid() != geteuid().as_raw() {
+        return Ok(false);
+    }
+    let mark = File::open(entry.path().join(MARK))?;
+    mark.try_lock()?;
+    let mut marked = Vec::new();
+    mark.take(name.len() as u64 + 1).read_to_end(&mut marked)?;
+    Ok(marked == name.as_bytes())
+}
