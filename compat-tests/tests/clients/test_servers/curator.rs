@@ -1,0 +1,77 @@
+//! Tests of Curator's recipes as they are published: with its own server in the JVM, and with ours.
+//!
+//! The times are told and not judged. The suite `peers` runs all classes.
+
+use std::time::Instant;
+
+use compat_tests::cache;
+use compat_tests::comparison::Outcome;
+use compat_tests::programs::{compile_java_with, source, succeeds};
+use compat_tests::suite::{Skip, say};
+
+use crate::java::{Jars, junit};
+use crate::project::Project;
+
+const GROUPS: [(&str, &[&str]); 2] = [
+    (
+        "TestingServer",
+        &[
+            "atomic/TestDistributedAtomicLong",
+            "barriers/TestDistributedBarrier",
+            "cache/TestCuratorCache",
+            "cache/TestNodeCache",
+            "cache/TestTreeCache",
+            "locks/TestInterProcessMutex",
+            "queue/TestSimpleDistributedQueue",
+        ],
+    ),
+    (
+        "TestingCluster",
+        &[
+            "leader/TestLeaderLatchCluster",
+            "leader/TestLeaderSelectorCluster",
+            "watch/TestPersistentWatcher",
+        ],
+    ),
+];
+
+pub(crate) fn both() -> Result<(), Skip> {
+    let tests = cache::peer("curator")?.join("curator-recipes-5.9.0-tests.jar");
+    for (group, classes) in GROUPS {
+        let project = Project::new();
+        let Jars { ours, curator } = Jars::unpack(&project)?;
+        let runner = [source("stand-ins/curator/RunTests.java")];
+        let theirs = compile_java_with(&project.path(""), &curator, &runner)?;
+        let file = |class| format!("org/apache/curator/framework/recipes/{class}.class");
+        let mut jar = project.command("jar");
+        jar.current_dir(project.path("classes"))
+            .arg("xf")
+            .arg(&tests);
+        succeeds(jar.args(classes.iter().map(file)));
+        let run = |server: &str, class_path: &str| {
+            let begun = Instant::now();
+            let outcomes = junit(&project, class_path);
+            let passed = outcomes
+                .values()
+                .filter(|&outcome| *outcome == Outcome::Passed)
+                .count();
+            let (all, took) = (outcomes.len(), begun.elapsed());
+            say(format!(
+                "{group} with {server}: {passed} of {all} tests pass in {took:.1?}"
+            ));
+            assert!(classes.len() <= passed, "{outcomes:#?}");
+            outcomes
+        };
+        let before = run("Apache's server", &theirs);
+        assert!(!project.path("cache").exists(), "ours was unpacked");
+        let after = run("Oxkeeper", &format!("{ours}:{theirs}"));
+        assert!(project.path("cache").exists(), "ours was not unpacked");
+        for (test, outcome) in before {
+            match outcome {
+                Outcome::Passed => assert_eq!(after.get(&test), Some(&outcome), "{test}"),
+                _ => say(format!("{test} with Apache's server: {outcome:?}")),
+            }
+        }
+    }
+    Ok(())
+}

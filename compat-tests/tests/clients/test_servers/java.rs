@@ -1,0 +1,112 @@
+//! The Maven artifacts.
+
+use std::fs;
+use std::process::Command;
+
+use compat_tests::cache;
+use compat_tests::comparison::{Outcome, Outcomes};
+use compat_tests::programs::{compile_java_with, source, succeeds};
+use compat_tests::suite::Skip;
+
+use crate::project::{Project, VERSION, example, printed, sources};
+
+/// The number of tests in `LibraryTest` and in the example.
+const TESTS: usize = 8;
+
+/// Class paths.
+pub(crate) struct Jars {
+    pub(crate) ours: String,
+    /// With JUnit and ZooKeeper.
+    pub(crate) curator: String,
+}
+
+impl Jars {
+    pub(crate) fn unpack(project: &Project) -> Result<Self, Skip> {
+        cache::needs_command("javac")?;
+        let curator = format!("{}/*", cache::peer("curator")?.display());
+        project.unpack("java");
+        let ours = ["oxkeeper-test", "oxkeeper-curator-test"].map(|name| {
+            let jar = format!("oxkeeper-maven/oxkeeper/{name}/{VERSION}/{name}-{VERSION}.jar");
+            project.path(&jar).display().to_string()
+        });
+        Ok(Self {
+            ours: ours.join(":"),
+            curator,
+        })
+    }
+}
+
+fn confine(project: &Project, java: &mut Command, class_path: &str) {
+    java.env("XDG_CACHE_HOME", project.path("cache"));
+    java.arg(format!(
+        "-Djava.io.tmpdir={}",
+        project.temporary().display()
+    ));
+    java.args(["-Xmx512m", "-XX:-UsePerfData", "-cp", class_path]);
+}
+
+/// Runs the tests whose classes are in the project's folder `classes`.
+pub(crate) fn junit(project: &Project, class_path: &str) -> Outcomes {
+    let mut java = project.command("java");
+    confine(project, &mut java, class_path);
+    succeeds(java.args(["RunTests", "classes", "outcomes", "0", "1"]));
+    let text = fs::read_to_string(project.path("outcomes")).expect("the runner writes it");
+    text.lines().filter_map(Outcome::read).collect()
+}
+
+pub(crate) fn jars() -> Result<(), Skip> {
+    let project = Project::new();
+    let Jars { ours, curator } = Jars::unpack(&project)?;
+    let files = [
+        project.write("ExampleTest.java", &example("java")),
+        sources("java/tests/LibraryTest.java"),
+        sources("java/tests/Victim.java"),
+        source("stand-ins/curator/RunTests.java"),
+    ];
+    let class_path = compile_java_with(&project.path(""), &format!("{ours}:{curator}"), &files)?;
+    let outcomes = junit(&project, &class_path);
+    assert!(
+        outcomes.values().eq([&Outcome::Passed; TESTS]),
+        "{outcomes:#?}"
+    );
+    project.is_clean();
+
+    // Without JUnit, and with a cache that has lost the end of the program.
+    succeeds(
+        project
+            .command("sh")
+            .args(["-c", "truncate -s 9 cache/oxkeeper/*/oxkeeper"]),
+    );
+    let mut victim = project.bare("java");
+    confine(&project, &mut victim, &format!("classes:{ours}"));
+    project.is_clean_after_killing(victim.arg("Victim"));
+    project.is_clean_after_killing(victim.env("XDG_CACHE_HOME", project.write("no-folder", "")));
+    Ok(())
+}
+
+/// With the lines of the manual, today's JUnit, and the class path in the order that Maven gives it.
+pub(crate) fn maven() -> Result<(), Skip> {
+    cache::needs_command("mvn")?;
+    let project = Project::new();
+    Jars::unpack(&project)?;
+    let read = |name| fs::read_to_string(sources("java/tests").join(name)).expect("a source");
+    let manual = example("xml").replace("</dependencies>", "");
+    project.write(
+        "pom.xml",
+        &read("pom.xml").replace("<dependencies>", &manual),
+    );
+    project.write("src/test/java/ExampleTest.java", &example("java"));
+    project.write("src/test/java/LibraryTest.java", &read("LibraryTest.java"));
+    let local = cache::folder().join("test-servers/maven");
+    // Maven would keep the jars of an earlier run, if there was one.
+    let _ = fs::remove_dir_all(local.join("oxkeeper"));
+    let mut maven = project.command("mvn");
+    maven.env("XDG_CACHE_HOME", project.path("cache"));
+    maven.arg(format!("-Dmaven.repo.local={}", local.display()));
+    maven.arg(format!("-Doxkeeper.version={VERSION}"));
+    let report = printed(maven.args(["-B", "-ntp", "test"]));
+    let passed = format!("Tests run: {TESTS}, Failures: 0, Errors: 0, Skipped: 0");
+    assert!(report.contains(&passed), "{report}");
+    project.is_clean();
+    Ok(())
+}

@@ -1,0 +1,178 @@
+//! A user's project, with a `TMPDIR` of its own in which everything shows that a test leaves.
+
+use std::ffi::OsStr;
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use compat_tests::cache;
+use compat_tests::ensemble::wait_for;
+use compat_tests::programs::{bounded, succeeds};
+use compat_tests::server::oxkeeper_binary;
+use compat_tests::suite::Skip;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use tempfile::TempDir;
+
+pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const PATIENCE: Duration = Duration::from_secs(1800);
+
+/// With what careless quoting would break.
+const TEMPORARY: &str = "tmp #1";
+
+pub(crate) struct Project(TempDir);
+
+impl Project {
+    pub(crate) fn new() -> Self {
+        let project = Self(tempfile::tempdir().expect("a temporary folder"));
+        for folder in [project.temporary(), project.programs()] {
+            fs::create_dir_all(folder).expect("a folder of ours");
+        }
+        let binary = oxkeeper_binary().canonicalize().expect("make quick");
+        symlink(binary, project.programs().join("oxkeeper")).expect("a link");
+        project
+    }
+
+    pub(crate) fn path(&self, below: &str) -> PathBuf {
+        self.0.path().join(below)
+    }
+
+    pub(crate) fn temporary(&self) -> PathBuf {
+        self.path(TEMPORARY)
+    }
+
+    /// A folder with nothing but the program under test.
+    pub(crate) fn programs(&self) -> PathBuf {
+        self.path("binaries").join(std::env::consts::ARCH)
+    }
+
+    pub(crate) fn write(&self, below: &str, text: &str) -> PathBuf {
+        let path = self.path(below);
+        fs::create_dir_all(path.parent().expect("below")).expect("a folder of ours");
+        fs::write(&path, text).expect("a file of ours");
+        path
+    }
+
+    /// Packs a library as `make dist` does, and returns the package.
+    pub(crate) fn pack(&self, language: &str) -> PathBuf {
+        let mut script = self.command(sources("package.sh"));
+        script.env(
+            "OX_CACHE",
+            std::path::absolute(cache::folder()).expect("a path"),
+        );
+        succeeds(script.args([language, VERSION, "binaries", "dist"]));
+        let [package] = entries(&self.path("dist")).try_into().expect("one package");
+        package
+    }
+
+    pub(crate) fn unpack(&self, language: &str) {
+        succeeds(self.command("tar").arg("xf").arg(self.pack(language)));
+    }
+
+    /// A command in this project, which is ended if it hangs.
+    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+        self.within(bounded(PATIENCE, program))
+    }
+
+    /// A command in this project whose process is the program itself, to be killed.
+    pub(crate) fn bare(&self, program: impl AsRef<OsStr>) -> Command {
+        self.within(Command::new(program))
+    }
+
+    fn within(&self, mut command: Command) -> Command {
+        command.current_dir(&self.0).env("TMPDIR", self.temporary());
+        // The libraries have to find the program as they do for users.
+        command.env_remove("OXKEEPER_BIN");
+        command
+    }
+
+    /// The folders of servers.
+    pub(crate) fn folders(&self) -> Vec<PathBuf> {
+        let mut folders = entries(&self.temporary());
+        folders.retain(|path| path.to_string_lossy().contains("/oxkeeper-test-"));
+        folders
+    }
+
+    /// How many supervisors and servers run in this project.
+    pub(crate) fn processes(&self) -> usize {
+        let home = self.0.path().canonicalize().expect("it exists");
+        let is_ours = |process: &&PathBuf| {
+            fs::read_link(process.join("cwd")).is_ok_and(|cwd| cwd.starts_with(&home))
+                && fs::read_to_string(process.join("cmdline"))
+                    .is_ok_and(|words| words.contains("\0test-"))
+        };
+        entries(Path::new("/proc")).iter().filter(is_ours).count()
+    }
+
+    #[track_caller]
+    pub(crate) fn is_clean(&self) {
+        assert_eq!((self.processes(), self.folders()), (0, Vec::new()));
+    }
+
+    /// Kills a test that has three servers when it says `serving`: once alone, once with its group.
+    pub(crate) fn is_clean_after_killing(&self, victim: &mut Command) {
+        victim
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped());
+        for kill in [kill_process, kill_process_group] {
+            let mut test = victim.spawn().expect("the victim starts");
+            let mut lines = BufReader::new(test.stdout.as_mut().expect("piped")).lines();
+            assert!(lines.any(|line| line.expect("text") == "serving"));
+            assert_eq!((self.processes(), self.folders().len()), (4, 1));
+            kill(Pid::from_child(&test), Signal::KILL).expect("our own child");
+            wait_for("the end of the servers", || {
+                (self.processes() == 0).then_some(())
+            });
+            self.is_clean();
+            test.wait().expect("our own child");
+        }
+    }
+}
+
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).expect("a folder").flatten();
+    entries.map(|entry| entry.path()).collect()
+}
+
+pub(crate) fn sources(below: &str) -> PathBuf {
+    cache::repository().join("crates/test-servers").join(below)
+}
+
+/// What `fetch.sh` has brought for a language.
+pub(crate) fn tools(language: &str) -> Result<PathBuf, Skip> {
+    let folder = cache::folder().join("test-servers").join(language);
+    match folder.join(".stamp").exists() {
+        true => Ok(folder),
+        false => Err(Skip(format!(
+            "nothing in {}: run compat-tests/fetch.sh",
+            folder.display()
+        ))),
+    }
+}
+
+/// The block of the manual that is in this language.
+pub(crate) fn example(language: &str) -> String {
+    let manual =
+        fs::read_to_string(cache::repository().join("docs/testing.md")).expect("the manual");
+    let (_, block) = manual
+        .split_once(&format!("```{language}\n"))
+        .expect("an example");
+    block.split_once("```").expect("its end").0.to_owned()
+}
+
+/// What a command prints that must succeed.
+#[track_caller]
+pub(crate) fn printed(command: &mut Command) -> String {
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("it starts");
+    let text = String::from_utf8_lossy(&output.stdout).into_owned();
+    assert!(output.status.success(), "{command:?}:\n{text}");
+    text
+}

@@ -1,0 +1,87 @@
+//! The Python package.
+
+use std::path::{Path, PathBuf};
+
+use compat_tests::cache;
+use compat_tests::programs::succeeds;
+use compat_tests::suite::Skip;
+
+use crate::project::{Project, VERSION, example, printed, sources, tools};
+
+pub(crate) fn lints() -> Result<(), Skip> {
+    let tools = tools("python")?;
+    let project = Project::new();
+    for words in [
+        &["ruff", "check", "--no-cache"][..],
+        &["ruff", "format", "--no-cache", "--diff"],
+        &["mypy", "--strict"],
+    ] {
+        let mut python = project.command(tools.join("bin/python"));
+        python.env("MYPY_CACHE_DIR", tools.join("mypy-cache"));
+        succeeds(
+            python
+                .current_dir(sources("python"))
+                .arg("-m")
+                .args(words)
+                .arg("."),
+        );
+    }
+    Ok(())
+}
+
+pub(crate) fn wheel() -> Result<(), Skip> {
+    let tools = tools("python")?;
+    let project = Project::new();
+    let python = install(&project, &tools, &project.pack("python"));
+    pytest(&project, &python);
+    project.is_clean_after_killing(project.bare(python).arg(sources("python/tests/victim.py")));
+    Ok(())
+}
+
+/// Cargo has nothing to do after `make quick`.
+pub(crate) fn checkout() -> Result<(), Skip> {
+    let project = Project::new();
+    let python = install(&project, &tools("python")?, &cache::repository());
+    pytest(&project, &python);
+    Ok(())
+}
+
+/// Installs into a new environment, which borrows pip, pytest and kazoo. Returns its Python.
+fn install(project: &Project, tools: &Path, package: &Path) -> PathBuf {
+    let (lender, python) = (tools.join("bin/python"), project.path("venv/bin/python"));
+    succeeds(
+        project
+            .command(&lender)
+            .args(["-m", "venv", "--without-pip", "venv"]),
+    );
+    let [lent, own] = [&lender, &python].map(|python| {
+        let script = "import sysconfig; print(sysconfig.get_path('purelib'), end='')";
+        printed(project.command(python).args(["-c", script]))
+    });
+    project.write(&format!("{own}/borrowed.pth"), &lent);
+    let mut pip = project.command(&python);
+    pip.env("PYTHONDONTWRITEBYTECODE", "1");
+    pip.args(["-m", "pip", "install", "--no-index", "--no-build-isolation"]);
+    succeeds(pip.arg(package));
+    let version = printed(project.command("venv/bin/oxkeeper").arg("version"));
+    assert!(version.contains(VERSION), "{version}");
+    python
+}
+
+fn pytest(project: &Project, python: &Path) {
+    let mut pytest = project.command(python);
+    pytest.args([
+        "-B",
+        "-m",
+        "pytest",
+        "--strict-markers",
+        "-p",
+        "no:cacheprovider",
+    ]);
+    project.write("test_example.py", &example("python"));
+    let library = std::fs::read_to_string(sources("python/tests/test_library.py"));
+    project.write("test_library.py", &library.expect("the tests"));
+    let report = printed(&mut pytest);
+    assert!(report.contains("test_example.py .."), "{report}");
+    project.is_clean();
+}

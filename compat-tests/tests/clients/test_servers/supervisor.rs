@@ -1,0 +1,261 @@
+//! `oxkeeper test-server` itself. Nothing here waits after a command: that is what it promises.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::time::Instant;
+
+use compat_tests::ensemble::wait_for;
+use compat_tests::programs::succeeds;
+use compat_tests::suite::{Skip, say};
+use compat_tests::wire::Client;
+
+use crate::project::Project;
+
+struct Supervisor {
+    process: Child,
+    answers: BufReader<ChildStdout>,
+    addresses: Vec<SocketAddr>,
+}
+
+impl Supervisor {
+    fn start(project: &Project, arguments: &[&str]) -> Self {
+        let mut command = command(project, arguments);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut process = command.spawn().expect("it starts");
+        let mut answers = BufReader::new(process.stdout.take().expect("piped"));
+        let line = line(&mut answers);
+        let addresses = line.strip_prefix("ok ").expect(&line).split(',');
+        Self {
+            process,
+            answers,
+            addresses: addresses.map(|text| text.parse().expect(text)).collect(),
+        }
+    }
+
+    fn ask(&mut self, command: impl AsRef<[u8]>) -> String {
+        let input = self.process.stdin.as_mut().expect("piped");
+        input
+            .write_all(&[command.as_ref(), b"\n"].concat())
+            .expect("it reads");
+        line(&mut self.answers)
+    }
+
+    #[track_caller]
+    fn ok(&mut self, command: &str) {
+        assert_eq!(self.ask(command), "ok", "{command}");
+    }
+
+    fn client(&self, id: usize) -> Client {
+        Client::connect(self.addresses[id - 1])
+    }
+
+    /// The servers that say that they serve.
+    fn serving(&self) -> Vec<usize> {
+        let serves = |id: &usize| {
+            TcpStream::connect(self.addresses[id - 1]).is_ok_and(|mut stream| {
+                let mut answer = String::new();
+                stream.write_all(b"srvr").expect("it reads");
+                stream.read_to_string(&mut answer).expect("it answers");
+                answer.contains("Mode: ")
+            })
+        };
+        (1..=self.addresses.len()).filter(serves).collect()
+    }
+}
+
+impl Drop for Supervisor {
+    fn drop(&mut self) {
+        // This ends its input first.
+        let _ = self.process.wait();
+    }
+}
+
+fn command(project: &Project, arguments: &[&str]) -> Command {
+    let mut command = project.bare(project.programs().join("oxkeeper"));
+    command.arg("test-server").args(arguments);
+    // No request would fit if a server took this.
+    command.env("JVMFLAGS", "-Djute.maxbuffer=1");
+    command
+}
+
+fn line(answers: &mut impl BufRead) -> String {
+    answers.lines().next().expect("an answer").expect("text")
+}
+
+pub(crate) fn restarts() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut server = Supervisor::start(&project, &[]);
+    for end in ["kill", "stop"] {
+        let path = server.client(1).create(&format!("/{end}"), b"", 0);
+        server.ok(&format!("{end} 1"));
+        server.ok(&format!("{end} 1"));
+        assert!(server.serving().is_empty());
+        server.ok("restart 1");
+        assert!(server.client(1).get(&path).is_some());
+    }
+    server.ok("restart 1");
+    assert_eq!(project.processes(), 2);
+    drop(server);
+    project.is_clean();
+    Ok(())
+}
+
+pub(crate) fn partitions() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut ensemble = Supervisor::start(&project, &["--servers=3"]);
+    for (cut, others) in [(3, [1, 2]), (2, [1, 3]), (1, [2, 3])] {
+        ensemble.ok(&format!("partition {cut}"));
+        assert_eq!(ensemble.serving(), others);
+        let path = ensemble
+            .client(others[0])
+            .create(&format!("/{cut}"), b"", 0);
+        // Two run, which would be a quorum if they reached each other.
+        ensemble.ok(&format!("kill {}", others[0]));
+        assert!(ensemble.serving().is_empty());
+        assert!(ensemble.ask("leader").contains("no leader"));
+        ensemble.ok("heal");
+        assert_eq!(ensemble.ask("leader"), format!("ok {}", others[1]));
+        assert!(ensemble.client(cut).get(&path).is_some());
+        ensemble.ok(&format!("restart {}", others[0]));
+        assert_eq!(ensemble.serving(), [1, 2, 3]);
+    }
+    drop(ensemble);
+    project.is_clean();
+    Ok(())
+}
+
+pub(crate) fn five() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut ensemble = Supervisor::start(&project, &["--servers=5"]);
+    ensemble.ok("partition 5 2");
+    assert_eq!(ensemble.serving(), [1, 3, 4]);
+    ensemble.client(1).create("/kept", b"", 0);
+    ensemble.ok("partition 1 2 5");
+    assert_eq!(ensemble.serving(), [1, 2, 5]);
+    assert!(ensemble.client(5).get("/kept").is_some());
+    Ok(())
+}
+
+pub(crate) fn bad_lines() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut server = Supervisor::start(&project, &[]);
+    for (line, said) in [
+        (&b""[..], "is none of stop N"),
+        (b"\xff\0", "is none of"),
+        (b"kill", "is none of"),
+        (b"kill 0", "no server \"0\""),
+        (b"log 2", "no server \"2\""),
+        (b"partition", "on each side"),
+        (b"partition 1", "on each side"),
+        (&vec![b'x'; 1 << 20], "at most 256 bytes"),
+    ] {
+        let answer = server.ask(line);
+        assert!(
+            answer.starts_with("error ") && answer.contains(said),
+            "{answer}"
+        );
+        assert_eq!(server.ask("leader"), "ok 1");
+    }
+    Ok(())
+}
+
+pub(crate) fn bad_starts() -> Result<(), Skip> {
+    let project = Project::new();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let taken = listener.local_addr().expect("bound").port();
+    let (client, admin) = (
+        format!("clientPort={taken}"),
+        format!("admin.serverPort={taken}"),
+    );
+    for (arguments, said) in [
+        (&["--servers=0"][..], "1 to 9"),
+        (&["zoo.cfg"], "write key=value"),
+        (&["tickTime=1\nclientPort=1"], "tickTime: For input string"),
+        (&["clientPort=65536"], "is no port"),
+        (&[&client], "cannot have port"),
+        (
+            &["admin.enableServer=true", &admin],
+            "Unable to start AdminServer",
+        ),
+        (
+            &["--servers=3", "dataDir=data"],
+            "dataDir: only for a single",
+        ),
+        (
+            &["--servers=3", "reconfigEnabled=true"],
+            "reconfigEnabled: not in",
+        ),
+        (
+            &["--servers=3", "-Dzookeeper.sslQuorum=true"],
+            "sslQuorum: not in",
+        ),
+    ] {
+        let output = command(&project, arguments).output().expect("it starts");
+        let answer = line(&mut &output.stdout[..]);
+        assert!(
+            answer.starts_with("error ") && answer.contains(said),
+            "{answer}"
+        );
+        assert_eq!(output.status.code(), Some(1));
+        project.is_clean();
+    }
+    let output = command(&project, &["tikTime=100"])
+        .output()
+        .expect("it starts");
+    assert!(line(&mut &output.stderr[..]).contains("tikTime"));
+    Ok(())
+}
+
+pub(crate) fn own_directory() -> Result<(), Skip> {
+    let project = Project::new();
+    let start = || Supervisor::start(&project, &["dataDir=dätä\\n"]);
+    start().client(1).create("/kept", b"", 0);
+    assert!(start().client(1).get("/kept").is_some());
+    assert!(project.path("dätä\\n/version-2").is_dir());
+    Ok(())
+}
+
+pub(crate) fn killed() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut killed = Supervisor::start(&project, &[]);
+    let [abandoned] = project.folders().try_into().expect("one folder");
+    let _living = Supervisor::start(&project, &[]);
+    killed.process.kill().expect("our own child");
+    drop(killed);
+    wait_for("the end of its server", || {
+        (project.processes() == 2).then_some(())
+    });
+    let copy = abandoned.with_extension("kept");
+    succeeds(Command::new("cp").arg("-r").args([&abandoned, &copy]));
+    fs::create_dir(project.temporary().join("oxkeeper-test-notes")).expect("a folder");
+    drop(Supervisor::start(&project, &[]));
+    assert!(!abandoned.exists());
+    assert_eq!(
+        project.folders().len(),
+        3,
+        "the living one's, the copy, the notes"
+    );
+    Ok(())
+}
+
+/// Tells the time from the start of the process to an acknowledged write.
+pub(crate) fn starts() -> Result<(), Skip> {
+    let project = Project::new();
+    for servers in ["--servers=1", "--servers=3"] {
+        let mut times: [_; 100] = std::array::from_fn(|_| {
+            let begun = Instant::now();
+            let supervisor = Supervisor::start(&project, &[servers]);
+            supervisor.client(1).create("/first", b"", 0);
+            begun.elapsed()
+        });
+        times.sort();
+        let [median, most] = [times[50], times[94]];
+        say(format!(
+            "{servers}: first write after {median:.0?} (median), {most:.0?} (95 of 100)"
+        ));
+    }
+    project.is_clean();
+    Ok(())
+}

@@ -1,0 +1,3 @@
+module oxkeeper/zktest
+
+go 1.18

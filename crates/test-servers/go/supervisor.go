@@ -1,0 +1,75 @@
+package zktest
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// The conversation with `oxkeeper test-server`, which owns servers, ports and folder.
+type supervisor struct {
+	t        testing.TB
+	program  string
+	turn     sync.Mutex
+	commands io.Writer
+	answers  *bufio.Reader
+}
+
+func supervise(t testing.TB, size int, settings []string) *supervisor {
+	t.Helper()
+	s := &supervisor{t: t, program: os.Getenv("OXKEEPER_BIN")}
+	if s.program == "" {
+		s.program = "oxkeeper"
+	}
+	cmd := exec.Command(s.program, "test-server", fmt.Sprintf("--servers=%d", size))
+	cmd.Args = append(cmd.Args, settings...)
+	cmd.Stderr = os.Stderr
+	commands, err := cmd.StdinPipe()
+	s.check(err)
+	answers, err := cmd.StdoutPipe()
+	s.check(err)
+	if err := cmd.Start(); err != nil {
+		t.Fatalf("zktest: %v: put oxkeeper into PATH, or name it in OXKEEPER_BIN", err)
+	}
+	t.Cleanup(func() {
+		// What has failed was told in an answer.
+		_ = commands.Close()
+		_ = cmd.Wait()
+	})
+	s.commands, s.answers = commands, bufio.NewReader(answers)
+	return s
+}
+
+func (s *supervisor) ask(words ...any) string {
+	s.t.Helper()
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	// The missing answer tells.
+	_, _ = fmt.Fprintln(s.commands, words...)
+	return s.answer()
+}
+
+func (s *supervisor) answer() string {
+	s.t.Helper()
+	line, err := s.answers.ReadString('\n')
+	word, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
+	if word == "error" {
+		s.t.Fatalf("zktest: %s", text)
+	}
+	if err != nil || word != "ok" {
+		s.t.Fatalf("zktest: no answer from `%s test-server`: see standard error", s.program)
+	}
+	return text
+}
+
+func (s *supervisor) check(err error) {
+	s.t.Helper()
+	if err != nil {
+		s.t.Fatalf("zktest: %v", err)
+	}
+}

@@ -1,0 +1,77 @@
+package oxkeeper.test;
+
+import java.io.IOException;
+import java.io.InputStream;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.nio.file.Paths;
+import java.nio.file.StandardCopyOption;
+import java.nio.file.attribute.PosixFilePermissions;
+import java.util.Scanner;
+
+/** Finds the program: where OXKEEPER_BIN says, or in this jar, or in PATH. */
+final class Program {
+    private static String found;
+
+    private Program() {}
+
+    static synchronized String path() {
+        if (found == null) {
+            String named = System.getenv().getOrDefault("OXKEEPER_BIN", "");
+            found = named.isEmpty() ? carried() : named;
+        }
+        return found;
+    }
+
+    private static String carried() {
+        String machine = System.getProperty("os.arch").replace("amd64", "x86_64");
+        String resource = System.getProperty("os.name") + "-" + machine + "/oxkeeper";
+        InputStream description = Program.class.getResourceAsStream(resource + ".id");
+        if (description == null) {
+            return "oxkeeper";
+        }
+        try (Scanner words = new Scanner(description, "UTF-8")) {
+            return unpacked(resource, words.next(), Long.parseLong(words.next())).toString();
+        } catch (IOException error) {
+            throw new IllegalStateException("cannot unpack the server; name a folder in XDG_CACHE_HOME", error);
+        }
+    }
+
+    /** Once for all runs, so that a run that is killed leaves no copy of its own. */
+    private static Path unpacked(String resource, String checksum, long size) throws IOException {
+        try {
+            Path program = cache().resolve("oxkeeper").resolve(checksum).resolve("oxkeeper");
+            return Files.isExecutable(program) && Files.size(program) == size ? program : write(resource, program);
+        } catch (IOException noCache) {
+            // The user of a container often has no home.
+            Path program = Files.createTempDirectory("oxkeeper-program-").resolve("oxkeeper");
+            program.getParent().toFile().deleteOnExit();
+            program.toFile().deleteOnExit();
+            return write(resource, program);
+        }
+    }
+
+    private static Path cache() throws IOException {
+        Path named = Paths.get(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
+        Path cache = named.isAbsolute() ? named : Paths.get(System.getProperty("user.home"), ".cache");
+        if (!cache.isAbsolute()) {
+            throw new IOException("this user has no home");
+        }
+        return cache;
+    }
+
+    /** It gets its name when it is whole, because several JVMs may begin at once. */
+    private static Path write(String resource, Path program) throws IOException {
+        Path part = Files.createTempFile(Files.createDirectories(program.getParent()), "oxkeeper", ".part");
+        try (InputStream bytes = Program.class.getResourceAsStream(resource)) {
+            Files.copy(bytes, part, StandardCopyOption.REPLACE_EXISTING);
+            Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwxr-xr-x"));
+            if (!Files.isExecutable(part)) {
+                throw new IOException("no program may run in " + program.getParent());
+            }
+            return Files.move(part, program, StandardCopyOption.ATOMIC_MOVE);
+        } finally {
+            Files.deleteIfExists(part);
+        }
+    }
+}

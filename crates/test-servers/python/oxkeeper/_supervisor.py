@@ -1,0 +1,72 @@
+"""The conversation with `oxkeeper test-server`, which owns servers, ports and folder."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import threading
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import cache
+from importlib import metadata
+
+
+class Error(Exception):
+    """A server does not start, or cannot do what it is asked to."""
+
+
+class Supervisor:
+    def __init__(self, size: int, settings: Sequence[str]) -> None:
+        self._program = os.environ.get("OXKEEPER_BIN") or _installed()
+        self._lock = threading.Lock()
+        try:
+            self._process = subprocess.Popen(
+                [self._program, "test-server", f"--servers={size}", *settings],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                bufsize=0,
+            )
+        except OSError as error:
+            raise Error(f"{error}: name the program oxkeeper in OXKEEPER_BIN") from error
+        assert self._process.stdin
+        assert self._process.stdout
+        self._commands, self._answers = self._process.stdin, self._process.stdout
+        # More than one if a caller was interrupted while it waited, by a timeout for example.
+        self._unanswered = 1
+
+    def ask(self, *words: object) -> str:
+        with self._lock:
+            if self._commands.closed:
+                raise Error("these servers are closed")
+            # The missing answer tells.
+            with suppress(BrokenPipeError):
+                self._commands.write(" ".join(map(str, words)).encode() + b"\n")
+            self._unanswered += 1
+            return self.answer()
+
+    def answer(self) -> str:
+        line = b""
+        while self._unanswered:
+            line = self._answers.readline()
+            self._unanswered -= 1
+        word, _, text = line.decode(errors="replace").rstrip("\n").partition(" ")
+        if word == "ok":
+            return text
+        if word == "error":
+            raise Error(text)
+        raise Error(f"no answer from `{self._program} test-server`: see standard error")
+
+    def close(self) -> None:
+        # The end of its input is not enough: a fork of this process may keep that open.
+        with self._process:
+            self._process.terminate()
+
+
+@cache
+def _installed() -> str:
+    """The program of this package, also in an environment that is not activated."""
+    with suppress(metadata.PackageNotFoundError):
+        for file in metadata.files("oxkeeper") or []:
+            if file.name == "oxkeeper" and os.path.isfile(path := str(file.locate())):
+                return path
+    return "oxkeeper"

@@ -1,0 +1,37 @@
+"""The fixtures, which pytest finds wherever this package is installed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+import pytest
+
+from . import Ensemble, Server, ensemble, server
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line(
+        "markers", 'zookeeper(*settings): settings of the servers, such as "tickTime=100"'
+    )
+
+
+@pytest.fixture
+def zookeeper(request: pytest.FixtureRequest) -> Iterator[Server]:
+    """A ZooKeeper server for this test alone; connect to `zookeeper.hosts`."""
+    with server(*_settings(request)) as started:
+        yield started
+
+
+@pytest.fixture
+def zookeeper_ensemble(request: pytest.FixtureRequest) -> Iterator[Ensemble]:
+    """Three ZooKeeper servers for this test alone, to stop, kill and partition."""
+    with ensemble(*_settings(request)) as started:
+        yield started
+
+
+def _settings(request: pytest.FixtureRequest) -> Iterator[str]:
+    """Those of the closest mark come last, and so count."""
+    for mark in reversed(list(request.node.iter_markers("zookeeper"))):
+        if mark.kwargs:
+            raise TypeError('settings are text: @pytest.mark.zookeeper("tickTime=100")')
+        yield from mark.args
