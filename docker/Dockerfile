@@ -1,10 +1,12 @@
-# Oxkeeper alone in an image: one static binary, no shell, no libraries.
+# The two images (docs/containers.md):
 #
-#   docker build -f docker/Dockerfile -t oxkeeper .
-#
-# The variables, paths, ports, commands and the user are those of the official image of ZooKeeper.
-# Without a shell, java.env and zookeeper-env.sh may only assign variables; a line that does more is
-# refused by name.
+#   docker build -f docker/Dockerfile --target drop-in -t oxkeeper .
+#   docker build -f docker/Dockerfile -t oxkeeper:minimal .
+
+ARG BASE=debian:12-slim
+# A stage or an image that has the static binary as /oxkeeper.
+ARG BINARY=build
+
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
@@ -13,18 +15,46 @@ COPY . .
 ENV RUSTFLAGS="-C target-feature=+crt-static"
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
     && cargo build --release --locked --target "$target" -p oxkeeper \
-    && mkdir -p /image/conf /image/data /image/datalog /image/logs /image/tmp \
-    && cp "target/$target/release/oxkeeper" /image/oxkeeper \
-    # Any user may run the image (--user), and finds folders that it can write.
-    && chmod 1777 /image/conf /image/data /image/datalog /image/logs /image/tmp \
-    # What `docker exec` calls by name, and health checks written for the official image.
-    && mkdir -p /image/usr/local/bin \
-    && for script in zkServer.sh zkCli.sh zkCleanup.sh; do \
-           ln -s /oxkeeper "/image/usr/local/bin/$script"; \
+    && cp "target/$target/release/oxkeeper" /oxkeeper
+
+FROM ${BINARY} AS binary
+
+# In the place of the official image and of Bitnami's. It begins as root, and becomes the user of the
+# one that it stands for.
+FROM ${BASE} AS drop-in
+COPY bin/zk*.sh /opt/oxkeeper/bin/
+COPY conf/zoo_sample.cfg /conf/
+COPY LICENSE docker/image/packages.txt docker/image/furnish.sh /opt/oxkeeper/
+COPY docker/image/root/ /
+RUN /opt/oxkeeper/furnish.sh
+COPY --from=binary /oxkeeper /oxkeeper
+# The dot tells the entry point that no user has set ZOO_DATA_LOG_DIR.
+ENV ZOO_CONF_DIR=/conf \
+    ZOO_DATA_DIR=/data \
+    ZOO_DATA_LOG_DIR=/datalog/. \
+    ZOO_LOG_DIR=/logs \
+    ZOOCFGDIR=/conf \
+    LANG=C.UTF-8 \
+    PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+WORKDIR /opt/zookeeper
+VOLUME ["/data", "/datalog", "/logs"]
+EXPOSE 2181 2888 3888 8080
+ENTRYPOINT ["/oxkeeper", "container", "drop-in", "--"]
+CMD ["zkServer.sh", "start-foreground"]
+
+FROM ${BASE} AS folders
+# Any user may run the image (--user), and finds folders that it can write. The links are what
+# `docker exec` calls by name.
+RUN mkdir -p /image/usr/local/bin && cd /image \
+    && mkdir -m 1777 conf data datalog logs tmp \
+    && for name in oxkeeper zkServer.sh zkCli.sh zkCleanup.sh; do \
+           ln -s /oxkeeper "usr/local/bin/$name"; \
        done
 
-FROM scratch
-COPY --from=build --chown=1000:1000 /image/ /
+# The binary alone, with the variables, paths, commands and the user of the official image.
+FROM scratch AS minimal
+COPY --from=folders --chown=1000:1000 /image/ /
+COPY --from=binary /oxkeeper /oxkeeper
 ENV ZOO_CONF_DIR=/conf \
     ZOO_DATA_DIR=/data \
     ZOO_DATA_LOG_DIR=/datalog \
@@ -35,6 +65,6 @@ VOLUME ["/data", "/datalog", "/logs"]
 # Clients, followers, election, AdminServer.
 EXPOSE 2181 2888 3888 8080
 HEALTHCHECK --interval=10s --timeout=6s --start-period=30s \
-    CMD ["/oxkeeper", "status"]
+    CMD ["/usr/local/bin/zkServer.sh", "status"]
 ENTRYPOINT ["/oxkeeper", "container-entrypoint"]
 CMD ["zkServer.sh", "start-foreground"]

@@ -6,6 +6,7 @@
 pub mod apache;
 pub mod cache;
 pub mod comparison;
+pub mod containers;
 pub mod ensemble;
 pub mod faults;
 pub mod fixtures;

@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 mod access;
 mod answer;
 mod backup;
-mod container_entrypoint;
+mod container;
 mod doctor;
 mod export;
 mod four_letter_word;
@@ -46,7 +46,10 @@ enum Command {
     Version,
     /// Writes the configuration from a container's variables and runs the server, or runs another
     /// command of ZooKeeper's image.
-    ContainerEntrypoint(container_entrypoint::Arguments),
+    ContainerEntrypoint(container::official::Arguments),
+    /// Runs a step of the drop-in image or of the chart.
+    #[command(hide = true, subcommand)]
+    Container(container::Step),
     /// Deletes old snapshots, and the logs that only they need.
     Purge(purge::Arguments),
     /// Shows what the transaction logs hold, also damaged ones, and recovers a log.
@@ -83,13 +86,14 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    if let Some(arguments) = container_entrypoint::started_as_script() {
-        return container_entrypoint::run(&arguments);
+    if let Some(arguments) = container::official::started_as_script() {
+        return container::official::run(&arguments);
     }
     match Oxkeeper::parse().command {
         Command::Serve(arguments) => serve::run(&arguments),
         Command::Version => version::run(),
-        Command::ContainerEntrypoint(arguments) => container_entrypoint::run(&arguments),
+        Command::ContainerEntrypoint(arguments) => container::official::run(&arguments),
+        Command::Container(step) => container::run(&step),
         Command::Purge(arguments) => purge::run(&arguments),
         Command::Log(arguments) => log::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),

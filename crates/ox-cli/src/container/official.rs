@@ -5,18 +5,17 @@
 //! they are for, or nothing starts.
 
 use std::fs;
-use std::io::{self, Write};
-use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use ox_server::config::{Config, Sources, Variables};
 
+use super::environment::Environment;
+use super::failure::{Failure, report, step};
+use super::process::{User, this_program};
+use super::{drop_in, files};
 use crate::version;
-
-/// The user and the group of the official image.
-const USER: u32 = 1000;
 
 /// The exit code for an unknown command.
 const UNKNOWN: u8 = 2;
@@ -66,14 +65,11 @@ pub(crate) fn run(arguments: &Arguments) -> ExitCode {
             return ExitCode::from(UNKNOWN);
         }
     };
-    done.unwrap_or_else(|error| {
-        eprintln!("{error}");
-        ExitCode::FAILURE
-    })
+    report(done)
 }
 
 /// The settings in the variables.
-struct Container {
+pub(super) struct Container {
     conf_dir: PathBuf,
     data_dir: PathBuf,
     data_log_dir: PathBuf,
@@ -87,40 +83,8 @@ struct Container {
     servers: Vec<String>,
 }
 
-/// Why nothing can be run.
-#[derive(Debug)]
-enum Failure {
-    /// A step failed, with its path.
-    Step(&'static str, PathBuf, io::Error),
-    /// The configuration, or `java.env`, is refused.
-    Refused(String),
-}
-
-impl std::fmt::Display for Failure {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (step, path, error) = match self {
-            Self::Step(step, path, error) => (step, path.display(), error),
-            Self::Refused(reason) => return f.write_str(reason),
-        };
-        write!(f, "cannot {step} {path}: {error}")?;
-        if error.kind() == io::ErrorKind::PermissionDenied {
-            let user = rustix::process::geteuid().as_raw();
-            write!(
-                f,
-                "; this is user {user}: give it the folder (chown {user}), or start the container as \
-                 the folder's owner (--user)"
-            )?;
-        }
-        Ok(())
-    }
-}
-
-fn step<'a>(step: &'static str, path: &'a Path) -> impl FnOnce(io::Error) -> Failure + 'a {
-    move |error| Failure::Step(step, path.to_owned(), error)
-}
-
 impl Container {
-    fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
+    pub(super) fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         // A variable that is set to an empty text counts as not set, as in the image's own script.
         let value = |name: &str, default: &str| {
             variable(name)
@@ -162,6 +126,14 @@ impl Container {
         }
         let extra = value("ZOO_CFG_EXTRA", "");
         config.extend(extra.split_whitespace().map(str::to_owned));
+        // Files for the image of 3.4 name no port for clients, or name it by ZOO_PORT. Kubernetes
+        // puts an address into that variable if a service is called zoo.
+        let names_port =
+            |line: &String| line.contains(';') || line.to_lowercase().contains("clientport");
+        if !config.iter().any(names_port) {
+            let port = value("ZOO_PORT", "").parse().unwrap_or(2181u16);
+            config.push(format!("clientPort={port}"));
+        }
         Self {
             conf_dir: value("ZOO_CONF_DIR", "/conf").into(),
             data_dir: data_dir.into(),
@@ -175,6 +147,7 @@ impl Container {
     }
 
     fn serve(&self) -> Result<ExitCode, Failure> {
+        drop_in::warn_of_bitnami(&Environment::of_process());
         self.drop_root()?;
         self.prepare()?;
         let variables = self.variables()?;
@@ -244,29 +217,16 @@ impl Container {
 
     /// If run by root, gives the directories to the image's user and starts again as that user.
     /// Returns only if that is not necessary, or on an error.
-    fn drop_root(&self) -> Result<(), Failure> {
-        if !rustix::process::geteuid().is_root() {
-            return Ok(());
-        }
-        for directory in [&self.data_dir, &self.data_log_dir, &self.log_dir] {
-            fs::create_dir_all(directory).map_err(step("create", directory))?;
-            give_away(directory)?;
-        }
-        let program = this_program()?;
-        let error = Command::new(&program)
-            .args(["container-entrypoint", "zkServer.sh", "start-foreground"])
-            .uid(USER)
-            .gid(USER)
-            .exec();
-        Err(step("run as user 1000", &program)(error))
+    pub(super) fn drop_root(&self) -> Result<(), Failure> {
+        User::OFFICIAL.take_over(&[&self.data_dir, &self.data_log_dir, &self.log_dir])
     }
 
     /// Creates the folders, and writes `zoo.cfg` and `myid` where they are missing.
-    fn prepare(&self) -> Result<(), Failure> {
+    pub(super) fn prepare(&self) -> Result<(), Failure> {
         let config = self.conf_dir.join("zoo.cfg");
         if !config.is_file() {
             let text: String = self.config.iter().map(|line| format!("{line}\n")).collect();
-            write_whole(&config, &text)?;
+            files::write_whole(&config, &text, files::PUBLIC)?;
         } else if let Some(line) = self.ignored_server(&config) {
             let config = config.display();
             eprintln!("{config} exists, so ZOO_SERVERS has no effect; the file has no line {line}");
@@ -274,23 +234,8 @@ impl Container {
         for folder in [&self.data_dir, &self.data_log_dir] {
             fs::create_dir_all(folder).map_err(step("create", folder))?;
         }
-        let id = self.data_dir.join("myid");
-        match fs::read_to_string(&id) {
-            Ok(found) if self.has_own_id && found.trim() != self.id.trim() => {
-                let (id, found) = (id.display(), found.trim().escape_debug());
-                eprintln!(
-                    "{id} says {found}, and ZOO_MY_ID {}: the file counts. If this folder is another \
-                     server's, stop this one",
-                    self.id
-                );
-            }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                write_whole(&id, &format!("{}\n", self.id))?;
-            }
-            // The server reports what is wrong with the file.
-            Ok(_) | Err(_) => {}
-        }
-        Ok(())
+        let given = self.has_own_id.then_some("ZOO_MY_ID");
+        files::keep_or_write_id(&self.data_dir, &self.id, given)
     }
 
     /// A server line that was given, but is missing in the configuration in use. If a dynamic file
@@ -303,10 +248,6 @@ impl Container {
     }
 }
 
-fn this_program() -> Result<PathBuf, Failure> {
-    std::env::current_exe().map_err(step("find", Path::new("this program")))
-}
-
 /// Replaces this process with another command of the program. Returns only if that fails.
 fn become_oxkeeper(variables: &Variables, arguments: &[String]) -> Result<ExitCode, Failure> {
     let program = this_program()?;
@@ -315,36 +256,6 @@ fn become_oxkeeper(variables: &Variables, arguments: &[String]) -> Result<ExitCo
         .envs(variables.assigned())
         .exec();
     Err(step("run", &program)(error))
-}
-
-/// Writes a file under another name first, because an existing file is never written again, and so
-/// must not be incomplete.
-fn write_whole(path: &Path, text: &str) -> Result<(), Failure> {
-    let mut temporary = path.to_owned().into_os_string();
-    temporary.push(".tmp");
-    let temporary = PathBuf::from(temporary);
-    fs::File::create(&temporary)
-        .and_then(|mut file| {
-            file.write_all(text.as_bytes())?;
-            file.sync_all()
-        })
-        .and_then(|()| fs::rename(&temporary, path))
-        .map_err(step("write", path))
-}
-
-/// `chown -R` for links themselves, not their targets. Files that belong to the user already are
-/// skipped, because not every volume lets root change owners.
-fn give_away(path: &Path) -> Result<(), Failure> {
-    let metadata = fs::symlink_metadata(path).map_err(step("look at", path))?;
-    if (metadata.uid(), metadata.gid()) != (USER, USER) {
-        lchown(path, Some(USER), Some(USER)).map_err(step("change the owner of", path))?;
-    }
-    if metadata.is_dir() {
-        for entry in fs::read_dir(path).map_err(step("list", path))? {
-            give_away(&entry.map_err(step("list", path))?.path())?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -500,6 +411,22 @@ mod tests {
             Some("server.2=b:1:2;3"),
         );
         check("dynamicConfigFile=/conf/zoo.cfg.dynamic.1\n", None);
+    }
+
+    #[test]
+    fn clients_get_a_port_only_where_nothing_names_one() {
+        let servers = ("ZOO_SERVERS", "server.1=a:1:2");
+        for (variable, line) in [
+            (("ZOO_PORT", "7"), "clientPort=7"),
+            (("ZOO_PORT", "tcp://a:7"), "clientPort=2181"),
+            (
+                ("ZOO_CFG_EXTRA", "secureClientPort=7"),
+                "secureClientPort=7",
+            ),
+        ] {
+            let config = [&DEFAULT[..10], &[servers.1, line]].concat();
+            check(&[servers, variable], &[], &config, "1\n");
+        }
     }
 
     #[test]

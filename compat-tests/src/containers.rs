@@ -1,0 +1,305 @@
+//! Builds the images around the binary under test, and runs them with podman.
+//!
+//! Invariant: containers reach only each other. Their network is internal and lies in the run's own
+//! namespace, and their names are lines of one hosts file, without any name server.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::{Duration, Instant};
+
+use crate::cache;
+use crate::faults::{self, enclosure};
+use crate::programs::{bounded, succeeds};
+use crate::server::oxkeeper_binary;
+use crate::suite::{self, Skip, Test, say};
+use crate::wire::Client;
+
+pub const DROP_IN: &str = concat!("localhost/oxkeeper:", env!("CARGO_PKG_VERSION"));
+pub const MINIMAL: &str = concat!("localhost/oxkeeper:", env!("CARGO_PKG_VERSION"), "-minimal");
+
+const WANTED: &str = "OX_CONTAINERS";
+const PATIENCE: Duration = Duration::from_secs(120);
+const CLIENT_PORT: u16 = 2181;
+
+static ENGINE: OnceLock<Result<Engine, Skip>> = OnceLock::new();
+
+/// As [`suite::main`], for tests that call [`engine`].
+pub fn main(name: &str, tests: &[(&str, Test)]) -> ExitCode {
+    if std::env::var_os(WANTED).is_some() {
+        enclosure::enter();
+    }
+    let code = suite::main(name, tests);
+    if let Some(Ok(engine)) = ENGINE.get() {
+        // Only the driver overlay has mounted this folder.
+        let _ = faults::run(&[
+            "umount",
+            &format!("{}/root/overlay", engine.store.display()),
+        ]);
+        fs::remove_dir_all(&engine.store).expect("the store can be deleted");
+    }
+    code
+}
+
+/// Podman with both images; the first call builds them.
+pub fn engine() -> Result<&'static Engine, Skip> {
+    ENGINE
+        .get_or_init(Engine::build)
+        .as_ref()
+        .map_err(Skip::clone)
+}
+
+/// Waits until something is true.
+#[track_caller]
+pub fn eventually(what: &str, mut is_true: impl FnMut() -> bool) {
+    let end = Instant::now() + PATIENCE;
+    let mut pause = Duration::from_millis(1);
+    while !is_true() {
+        assert!(Instant::now() < end, "waited in vain: {what}");
+        std::thread::sleep(pause);
+        pause = Duration::from_millis(500).min(pause + pause / 4);
+    }
+}
+
+pub struct Engine {
+    store: PathBuf,
+    /// The last byte of the next address. No address is used twice.
+    next: AtomicU8,
+    names: Mutex<BTreeMap<Ipv4Addr, String>>,
+    is_static: bool,
+}
+
+/// The exit code of a command, and both its outputs.
+#[derive(Debug)]
+pub struct Said {
+    pub code: Option<i32>,
+    pub text: String,
+}
+
+impl Said {
+    pub fn of(command: &mut Command) -> Self {
+        let output = command.output().expect("the command starts");
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        Self {
+            code: output.status.code(),
+            text,
+        }
+    }
+
+    /// Asserts the exit code and a part of the text.
+    #[track_caller]
+    pub fn is(&self, code: i32, part: &str) {
+        assert!(
+            self.code == Some(code) && self.text.contains(part),
+            "not {code} and {part:?}: {self:?}"
+        );
+    }
+}
+
+impl Engine {
+    fn build() -> Result<Self, Skip> {
+        if std::env::var_os(WANTED).is_none() {
+            return Err(Skip("containers run by `make compat-images`".into()));
+        }
+        faults::needs_root_and(&["podman", "runc", "iptables"])?;
+        if std::env::var_os("OX_ENCLOSED").is_none() {
+            return Err(Skip("podman cannot run: no namespaces can be made".into()));
+        }
+        let base = cache::folder().join("base-image/base.tar");
+        if !base.exists() {
+            return Err(Skip(
+                "no base image: run compat-tests/fetch.sh images".into(),
+            ));
+        }
+        // Podman notes the addresses in use there, whatever its store is.
+        fs::create_dir_all("/run/containers").expect("a folder");
+        succeeds(Command::new("mount").args(["-t", "tmpfs", "tmpfs", "/run/containers"]));
+        // Otherwise a client in this namespace waits two minutes for a container that is gone.
+        fs::write("/proc/sys/net/ipv4/tcp_syn_retries", "1").expect("the namespace is ours");
+        let binary = oxkeeper_binary();
+        let store = tempfile::tempdir().expect("a folder");
+        let mut build = Command::new(cache::repository().join("docker/image/build.sh"));
+        succeeds(
+            build
+                .args([store.path(), &binary, &base])
+                .arg(env!("CARGO_PKG_VERSION")),
+        );
+        let engine = Self {
+            store: store.keep(),
+            next: AtomicU8::new(2),
+            names: Mutex::default(),
+            is_static: !Said::of(Command::new("ldd").arg(binary))
+                .text
+                .contains("libc.so"),
+        };
+        let network = "network create --internal --disable-dns --subnet=10.89.0.0/24 --gateway=10.89.0.1 test";
+        succeeds(engine.podman().args(network.split(' ')));
+        Ok(engine)
+    }
+
+    pub fn podman(&self) -> Command {
+        let mut command = bounded(PATIENCE, cache::repository().join("docker/image/podman.sh"));
+        command.arg(&self.store);
+        command
+    }
+
+    /// Starts a container under a host name, with options of `podman run`.
+    #[track_caller]
+    pub fn run(
+        &'static self,
+        host: &str,
+        options: &[&str],
+        image: &str,
+        command: &[&str],
+    ) -> Container {
+        let ip = Ipv4Addr::new(10, 89, 0, self.next.fetch_add(1, Ordering::Relaxed));
+        let short = host.split('.').next().unwrap_or(host);
+        self.name(ip, Some(format!("{host} {short}")));
+        let mut podman = self.podman();
+        podman.args([
+            "run",
+            "--detach",
+            "--pull=never",
+            "--log-driver=k8s-file",
+            "--http-proxy=false",
+        ]);
+        podman.args(["--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024"]);
+        podman.args([
+            "--network=test",
+            "--dns=none",
+            "--no-hosts",
+            "--hostname",
+            short,
+        ]);
+        podman.args([format!("--ip={ip}"), format!("--name={ip}")]);
+        podman.arg(volume(&self.store.join("hosts"), "/etc/hosts:ro"));
+        if image == MINIMAL && !self.is_static {
+            let folders = ["/lib", "/lib64"]
+                .into_iter()
+                .filter(|folder| Path::new(folder).exists());
+            podman.args(folders.map(|folder| format!("--volume={folder}:{folder}:ro")));
+        }
+        let container = Container { engine: self, ip };
+        succeeds(podman.args(options).arg(image).args(command));
+        container
+    }
+
+    fn name(&self, ip: Ipv4Addr, name: Option<String>) {
+        let mut names = self.names.lock().expect("nothing panics here");
+        names.remove(&ip);
+        names.extend(name.map(|name| (ip, name)));
+        let lines: String = names
+            .iter()
+            .map(|(ip, name)| format!("{ip} {name}\n"))
+            .collect();
+        // Containers have this very file mounted, and must never find it empty.
+        let text = format!("127.0.0.1 localhost\n{lines:\n<2000}");
+        let file = File::options()
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.store.join("hosts"));
+        file.and_then(|mut file| file.write_all(text.as_bytes()))
+            .expect("the hosts can be written");
+    }
+}
+
+/// The option that mounts a file or a folder.
+pub fn volume(source: &Path, target: &str) -> String {
+    format!("--volume={}:{target}", source.display())
+}
+
+/// It is killed and deleted when this is dropped. A test that fails prints its log.
+pub struct Container {
+    engine: &'static Engine,
+    pub ip: Ipv4Addr,
+}
+
+impl Container {
+    /// Runs a command of podman that takes the container's name between these words.
+    pub fn podman(&self, before: &[&str], after: &[&str]) -> Said {
+        Said::of(
+            self.engine
+                .podman()
+                .args(before)
+                .arg(self.ip.to_string())
+                .args(after),
+        )
+    }
+
+    pub fn exec(&self, command: &[&str]) -> Said {
+        self.podman(&["exec"], command)
+    }
+
+    pub fn bash(&self, script: &str) -> Said {
+        self.exec(&["bash", "-ec", script])
+    }
+
+    pub fn log(&self) -> String {
+        self.podman(&["logs"], &[]).text
+    }
+
+    pub fn await_log(&self, part: &str) {
+        eventually(part, || self.log().contains(part));
+    }
+
+    /// Waits for its end.
+    pub fn ended(self) -> Said {
+        let code = self.podman(&["wait"], &[]).text.trim().parse().ok();
+        Said {
+            code,
+            text: self.log(),
+        }
+    }
+
+    /// Sends SIGTERM, and waits for its end.
+    pub fn stop(self) -> Said {
+        self.podman(&["kill", "--signal=TERM"], &[]).is(0, "");
+        self.ended()
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        (self.ip, CLIENT_PORT).into()
+    }
+
+    /// What a port answers until it closes; nothing if it cannot be reached.
+    pub fn ask(&self, port: u16, request: &str) -> String {
+        let mut answer = String::new();
+        let _ = TcpStream::connect((self.ip, port)).and_then(|mut stream| {
+            stream.set_read_timeout(Some(PATIENCE))?;
+            stream.write_all(request.as_bytes())?;
+            stream.read_to_string(&mut answer)
+        });
+        answer
+    }
+
+    pub fn serves(&self) -> bool {
+        self.ask(CLIENT_PORT, "srvr").contains("Mode: ")
+    }
+
+    /// A session, as soon as it serves.
+    #[track_caller]
+    pub fn client(&self) -> Client {
+        eventually("the container serves", || self.serves());
+        Client::connect(self.address())
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            say(format!(
+                "--- the log of {}\n{}",
+                self.ip,
+                self.podman(&["logs", "--tail=40"], &[]).text
+            ));
+        }
+        self.podman(&["rm", "--force", "--time=0", "--volumes"], &[]);
+        self.engine.name(self.ip, None);
+    }
+}

@@ -1,0 +1,59 @@
+//! As much of Kubernetes' API as helm needs to look up objects, on loopback.
+
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
+
+use serde_json::{Value, json};
+
+/// Serves these objects until the suite ends. Returns its address.
+pub(crate) fn serve(objects: Vec<Value>) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = format!("http://{}", listener.local_addr().expect("an address"));
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // Helm reports what it has missed.
+            let _ = answer(&stream, &objects);
+        }
+    });
+    address
+}
+
+fn answer(mut stream: &TcpStream, objects: &[Value]) -> io::Result<()> {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let head: String = lines.take_while(|line| !line.is_empty()).collect();
+    let found = find(head.split([' ', '?']).nth(1).unwrap_or_default(), objects);
+    let status = if found.is_some() {
+        "200 OK"
+    } else {
+        "404 Not Found"
+    };
+    let body = found.map(|body| body.to_string()).unwrap_or_default();
+    write!(
+        stream,
+        "HTTP/1.0 {status}\r\nContent-Type: application/json\r\n\r\n{body}"
+    )
+}
+
+fn find(path: &str, objects: &[Value]) -> Option<Value> {
+    let resources = |version: &str, kinds: &[&str]| {
+        let resource = |kind: &&str| json!({"name": kind.to_lowercase() + "s", "kind": kind, "namespaced": true});
+        json!({"groupVersion": version, "resources": kinds.iter().map(resource).collect::<Value>()})
+    };
+    let is_asked_for = |object: &&Value| {
+        let end = format!(
+            "/namespaces/test/{}s/{}",
+            object["kind"], object["metadata"]["name"]
+        );
+        path.ends_with(&end.replace('"', "").to_lowercase())
+    };
+    Some(match path {
+        "/version" => json!({"major": "1", "minor": "33", "gitVersion": "v1.33.0"}),
+        "/api" => json!({"versions": ["v1"]}),
+        "/apis" => {
+            json!({"groups": [{"name": "apps", "versions": [{"groupVersion": "apps/v1", "version": "v1"}]}]})
+        }
+        "/api/v1" => resources("v1", &["Secret", "Service", "ServiceAccount", "ConfigMap"]),
+        "/apis/apps/v1" => resources("apps/v1", &["StatefulSet"]),
+        _ => objects.iter().find(is_asked_for)?.clone(),
+    })
+}

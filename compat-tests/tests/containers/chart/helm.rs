@@ -1,0 +1,114 @@
+//! Renders the chart as the release `zk`.
+
+use std::fs;
+use std::process::Command;
+
+use compat_tests::cache;
+use compat_tests::suite::Skip;
+use serde_json::Value;
+
+const TO_JSON: &str =
+    "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(open(sys.argv[1])))))";
+
+/// The objects of a release.
+pub(crate) struct Release(pub(crate) Vec<Value>);
+
+/// What helm prints for the chart, or its complaint.
+pub(crate) fn run(words: &[&str], values: &Value) -> Result<Result<String, String>, Skip> {
+    let program = cache::folder().join("helm/bin/helm");
+    if !program.exists() {
+        return Err(Skip("no helm: run compat-tests/fetch.sh".into()));
+    }
+    let home = tempfile::tempdir().expect("a folder");
+    let file = home.path().join("values.json");
+    fs::write(&file, values.to_string()).expect("a file");
+    let mut helm = Command::new(program);
+    // It must not find the clusters of this machine's user.
+    helm.env_clear().env("HOME", home.path());
+    helm.args(words)
+        .arg(cache::repository().join("docker/chart"));
+    let output = helm
+        .arg("--namespace=test")
+        .arg("--values")
+        .arg(file)
+        .output()
+        .expect("helm starts");
+    let [out, err] =
+        [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+    Ok(if output.status.success() {
+        Ok(out)
+    } else {
+        Err(out + &err)
+    })
+}
+
+impl Release {
+    #[track_caller]
+    pub(crate) fn render(values: &Value) -> Result<Self, Skip> {
+        Self::parse(&run(&["template", "zk"], values)?.expect("the values are good"))
+    }
+
+    pub(crate) fn parse(yaml: &str) -> Result<Self, Skip> {
+        cache::needs_command("python3")?;
+        let library = cache::folder().join("pyyaml/root/usr/lib/python3/dist-packages");
+        if !library.exists() {
+            return Err(Skip("no PyYAML: run compat-tests/fetch.sh".into()));
+        }
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, yaml).expect("a file");
+        let mut python = Command::new("python3");
+        python
+            .env("PYTHONPATH", library)
+            .args(["-c", TO_JSON])
+            .arg(file.path());
+        let output = python.output().expect("Python starts");
+        assert!(output.status.success(), "{output:?}");
+        Ok(Self(serde_json::from_slice(&output.stdout).expect("JSON")))
+    }
+
+    #[track_caller]
+    pub(crate) fn object(&self, kind: &str, name: &str) -> &Value {
+        let found = self
+            .0
+            .iter()
+            .find(|object| object["kind"] == kind && object["metadata"]["name"] == name);
+        found.unwrap_or_else(|| panic!("no {kind} {name}"))
+    }
+
+    pub(crate) fn set(&self) -> &Value {
+        &self.object("StatefulSet", "zk-zookeeper")["spec"]
+    }
+
+    pub(crate) fn container(&self) -> &Value {
+        &self.set()["template"]["spec"]["containers"][0]
+    }
+
+    /// A value of a secret.
+    pub(crate) fn secret(&self, name: &str, key: &str) -> Vec<u8> {
+        let encoded = text(&self.object("Secret", name)["data"][key]);
+        let decoded = Command::new("sh")
+            .args(["-c", "echo \"$0\" | base64 -d", encoded])
+            .output();
+        decoded.expect("a shell").stdout
+    }
+}
+
+#[track_caller]
+pub(crate) fn text(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+pub(crate) fn list(value: &Value) -> std::slice::Iter<'_, Value> {
+    value
+        .as_array()
+        .map(|items| items.iter())
+        .unwrap_or_default()
+}
+
+/// The item of a list that has this name.
+#[track_caller]
+pub(crate) fn named<'a>(items: &'a Value, name: &str) -> &'a Value {
+    list(items)
+        .find(|item| item["name"] == name)
+        .unwrap_or_else(|| panic!("no {name} in {items}"))
+}

@@ -1,0 +1,227 @@
+//! What the chart's pods do.
+
+use std::fs;
+use std::process::Command;
+
+use compat_tests::apache::ApacheVersion;
+use compat_tests::cache;
+use compat_tests::containers::{Container, DROP_IN, Said, engine, eventually, volume};
+use compat_tests::programs::succeeds;
+use compat_tests::suite::Skip;
+use compat_tests::wire::{self, op};
+use serde_json::{Value, json};
+
+use crate::rendered::everything;
+use crate::stateful_set::StatefulSet;
+use crate::writers::Writers;
+
+const NO_AUTH: i32 = -102;
+
+fn replicas(count: usize) -> Value {
+    json!({"replicaCount": count, "fourlwCommandsWhitelist": "conf"})
+}
+
+pub(crate) fn new_addresses() -> Result<(), Skip> {
+    let tag = concat!(env!("CARGO_PKG_VERSION"), "-minimal");
+    let mut set = StatefulSet::install(&json!({"replicaCount": 3, "image": {"tag": tag}}))?;
+    let mut writers = Writers::default();
+    for ordinal in [2, 1, 0] {
+        writers.follow(&set);
+        set.pods.remove(&ordinal);
+        set.scale();
+        set.await_ready();
+    }
+    set.pods.clear();
+    set.scale();
+    set.await_ready();
+    writers.check(&set);
+    Ok(())
+}
+
+pub(crate) fn scaling() -> Result<(), Skip> {
+    let mut set = StatefulSet::install(&replicas(1))?;
+    let mut writers = Writers::default();
+    writers.follow(&set);
+    // At the end pods come back with the volumes that they have left.
+    for count in [3, 5, 3, 2, 5] {
+        set.upgrade(&replicas(count))?;
+        writers.follow(&set);
+        set.await_ready();
+        for pod in set.pods.values() {
+            let knows_all = || pod.ask(2181, "conf").matches(":participant").count() == count;
+            eventually("the server knows all members", knows_all);
+        }
+    }
+    writers.check(&set);
+    Ok(())
+}
+
+pub(crate) fn slips() -> Result<(), Skip> {
+    let mut set = StatefulSet::install(&replicas(1))?;
+    let (data, copy) = (set.folder("data", 0), set.folder("copy", 0));
+    set.pods.clear();
+    succeeds(Command::new("cp").arg("-aT").args([&data, &copy]));
+    set.upgrade(&replicas(3))?;
+    set.await_ready();
+    let mut writers = Writers::default();
+    writers.follow(&set);
+
+    // As `helm rollback` does it.
+    set.upgrade(&replicas(1))?;
+    set.pods[&0].await_log("set replicaCount to 2 or more");
+    eventually("one of three is not ready", || {
+        !set.passes(0, "readinessProbe")
+    });
+    assert!(set.passes(0, "livenessProbe"));
+    set.upgrade(&replicas(3))?;
+    set.await_ready();
+
+    // Pod 0 comes with the volume that it had when it was alone, and then with an empty one.
+    for volume in [copy, set.folder("empty", 0)] {
+        set.pods.remove(&0);
+        fs::remove_dir_all(&data)
+            .and_then(|()| fs::rename(volume, &data))
+            .expect("folders");
+        set.scale();
+        writers.follow(&set);
+        set.await_ready();
+    }
+    writers.check(&set);
+    Ok(())
+}
+
+pub(crate) fn secured() -> Result<(), Skip> {
+    let mut set = StatefulSet::install(&everything())?;
+    set.pods[&0].await_log("are protected");
+    let refused = set.pods[&1]
+        .client()
+        .call(op::CREATE, &wire::create("/stranger", b"", 0));
+    assert_eq!(refused.error, NO_AUTH);
+    let flags = "export CLIENT_JVMFLAGS=\"-Dzookeeper.client.secure=true \
+        -Dzookeeper.ssl.trustStore.location=/certs/client/ca.crt -Dzookeeper.ssl.trustStore.type=PEM \
+        -Dzookeeper.ssl.keyStore.location=$ZOO_CONF_DIR/client.pem\"";
+    let create = format!("{flags}; zkCli.sh -server {}:3181 create /bob", set.host(2));
+    set.pods[&1].bash(&create).is(0, "Created /bob");
+    assert!(
+        set.pods[&1]
+            .ask(9141, "GET /metrics HTTP/1.0\r\n\r\n")
+            .contains("znode_count")
+    );
+    let logs = fs::read_dir(set.folder("data-log", 2).join("version-2"))
+        .expect("the logs' volume is used");
+    assert!(logs.count() > 0);
+
+    // Without a cluster to look into, helm draws new authorities: certificates are renewed.
+    set.upgrade(&everything())?;
+    let word = format!(
+        "{flags}; oxkeeper four-letter-word {} 3181 srvr true",
+        set.host(2)
+    );
+    eventually("the new certificate is shown", || {
+        set.pods[&1].bash(&word).text.contains("Mode: ")
+    });
+    Ok(())
+}
+
+/// Apache's server with this machine's Java, on a pod's volume and as Bitnami's chart sets it up.
+fn java_pod(set: &StatefulSet, ordinal: u64) -> Result<Container, Skip> {
+    let jars = cache::server_jars(ApacheVersion::V3_9_5)?;
+    let settings =
+        Said::of(Command::new("java").args(["-XshowSettings:properties", "-version"])).text;
+    let home = settings
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("java.home = "));
+    let home = home.expect("Java names its folder");
+    let members = [0, 1, 2].map(|ordinal| format!("{}:2888:3888", set.host(ordinal)));
+    let mut options = vec![
+        format!("--volume={home}:{home}:ro"),
+        format!("--volume={}:/jars:ro", jars.trim_end_matches("/*")),
+        volume(&set.folder("data", ordinal), "/bitnami/zookeeper"),
+        format!("--env=ZOO_SERVERS={}", members.join(" ")),
+        format!("--env=ZOO_SERVER_ID={}", ordinal + 1),
+    ];
+    // Debian's Java has its settings there.
+    let etc = fs::read_dir("/etc")
+        .expect("a folder")
+        .flatten()
+        .map(|entry| entry.path().display().to_string());
+    options.extend(
+        etc.filter(|path| path.starts_with("/etc/java"))
+            .map(|path| format!("--volume={path}:{path}:ro")),
+    );
+    let mut options: Vec<_> = options.iter().map(String::as_str).collect();
+    options.extend([
+        "--user=1001:1001",
+        "--env=ALLOW_ANONYMOUS_LOGIN=yes",
+        "--env=ZOO_ENABLE_ADMIN_SERVER=no",
+    ]);
+    let script = format!(
+        "/opt/bitnami/scripts/zookeeper/setup.sh; exec {home}/bin/java -Xmx256m -XX:TieredStopAtLevel=1 \
+         -Dsun.net.inetaddr.ttl=1 -cp '/jars/*' org.apache.zookeeper.server.quorum.QuorumPeerMain \
+         /opt/bitnami/zookeeper/conf/zoo.cfg"
+    );
+    Ok(engine()?.run(
+        &set.host(ordinal),
+        &options,
+        DROP_IN,
+        &["bash", "-ec", &script],
+    ))
+}
+
+pub(crate) fn from_java() -> Result<(), Skip> {
+    let mut set = StatefulSet::new(&replicas(3))?;
+    for ordinal in 0..3 {
+        set.pods.insert(ordinal, java_pod(&set, ordinal)?);
+    }
+    let mut writers = Writers::default();
+    for ordinal in [2, 1, 0] {
+        writers.follow(&set);
+        eventually("all serve", || set.pods.values().all(Container::serves));
+        assert!(
+            set.pods[&ordinal]
+                .ask(2181, "srvr")
+                .contains("version: 3.9.5")
+        );
+        set.pods.remove(&ordinal).map(Container::stop);
+        set.scale();
+    }
+    set.await_ready();
+    writers.check(&set);
+    Ok(())
+}
+
+pub(crate) fn other_layout() -> Result<(), Skip> {
+    let mut values = json!({"persistence": {"name": "datadir", "dataLogDir": {"name": ""}}});
+    let mut set = StatefulSet::new(&values)?;
+    let mount = volume(&set.folder("datadir", 0), "/data");
+    let options = [
+        &*mount,
+        "--user=1001:1001",
+        "--env=ZOO_DATA_LOG_DIR=/data/log",
+        "--env=ZOO_MY_ID=7",
+        "--env=ZOO_SERVERS=server.7=before:2888:3888;2181",
+    ];
+    engine()?
+        .run("before", &options, DROP_IN, &[])
+        .client()
+        .create("/kept", b"", 0);
+    let mut refused = |values: &Value, advice| {
+        set.upgrade(values)?;
+        set.pods.remove(&0).expect("a pod").ended().is(1, advice);
+        Ok(())
+    };
+    refused(&values, "/bitnami/zookeeper has snapshots or logs")?;
+    values["persistence"]["dataDir"] = "".into();
+    refused(&values, "set minServerId")?;
+    values["minServerId"] = 7.into();
+    refused(&values, "/bitnami/zookeeper/log has snapshots or logs")?;
+    values["dataLogDir"] = "/bitnami/zookeeper/log".into();
+    set.upgrade(&values)?;
+    assert!(set.pods[&0].client().get("/kept").is_some());
+
+    // A server that ends takes its pod along, so that Kubernetes starts it again.
+    let pod = set.pods.remove(&0).expect("a pod");
+    pod.bash("kill -KILL $(ps -o pid= --ppid 1)");
+    pod.ended().is(1, "the server has ended");
+    Ok(())
+}

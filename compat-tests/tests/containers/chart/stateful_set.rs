@@ -1,0 +1,190 @@
+//! Runs the rendered StatefulSet as Kubernetes would: each pod is a container with the template's
+//! command, variables, volumes and restrictions.
+//!
+//! Invariant: a pod that is made again has its name and its claims, and another address.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{PermissionsExt, chown};
+use std::path::PathBuf;
+
+use compat_tests::containers::{Container, Engine, engine, eventually, volume};
+use compat_tests::suite::Skip;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::helm::{Release, list, text};
+
+pub(crate) struct StatefulSet {
+    pub(crate) pods: BTreeMap<u64, Container>,
+    pub(crate) release: Release,
+    engine: &'static Engine,
+    home: TempDir,
+}
+
+impl StatefulSet {
+    /// The objects, without any pod yet.
+    pub(crate) fn new(values: &Value) -> Result<Self, Skip> {
+        Ok(Self {
+            engine: engine()?,
+            pods: BTreeMap::new(),
+            release: Release::render(values)?,
+            home: tempfile::tempdir().expect("a folder"),
+        })
+    }
+
+    pub(crate) fn install(values: &Value) -> Result<Self, Skip> {
+        let mut set = Self::new(values)?;
+        set.scale();
+        set.await_ready();
+        Ok(set)
+    }
+
+    /// Pods that exist stay, and their files change only after the new pods have started.
+    pub(crate) fn upgrade(&mut self, values: &Value) -> Result<(), Skip> {
+        self.release = Release::render(values)?;
+        self.scale();
+        self.pods.keys().for_each(|&ordinal| self.project(ordinal));
+        Ok(())
+    }
+
+    /// Deletes and makes pods. Pod 0 comes last, which is the worst order.
+    pub(crate) fn scale(&mut self) {
+        let replicas = self.release.set()["replicas"].as_u64().expect("a number");
+        for pod in self.pods.split_off(&replicas).into_values() {
+            pod.stop().is(0, "");
+        }
+        for ordinal in (0..replicas).rev() {
+            if !self.pods.contains_key(&ordinal) {
+                self.pods.insert(ordinal, self.start(ordinal));
+            }
+        }
+    }
+
+    pub(crate) fn host(&self, ordinal: u64) -> String {
+        format!(
+            "zk-zookeeper-{ordinal}.{}.test.svc.cluster.local",
+            text(&self.release.set()["serviceName"])
+        )
+    }
+
+    pub(crate) fn passes(&self, ordinal: u64, probe: &str) -> bool {
+        let command: Vec<_> = list(&self.release.container()[probe]["exec"]["command"])
+            .map(text)
+            .collect();
+        self.pods[&ordinal].exec(&command).code == Some(0)
+    }
+
+    /// Waits until every pod is a ready member of an ensemble of all pods.
+    pub(crate) fn await_ready(&self) {
+        let settled = format!("size {}\nserves true", self.pods.len());
+        for (&ordinal, pod) in &self.pods {
+            eventually(&settled, || pod.ask(3889, "").contains(&settled));
+            eventually("the pod is ready", || {
+                self.passes(ordinal, "readinessProbe")
+            });
+        }
+    }
+
+    /// The folder of a volume, as `fsGroup` leaves it.
+    pub(crate) fn folder(&self, name: &str, ordinal: u64) -> PathBuf {
+        let folder = self.home.path().join(format!("{name}-{ordinal}"));
+        let group = self.pod()["securityContext"]["fsGroup"]
+            .to_string()
+            .parse()
+            .ok();
+        fs::create_dir_all(&folder)
+            .and_then(|()| chown(&folder, None, group))
+            .and_then(|()| fs::set_permissions(&folder, fs::Permissions::from_mode(0o2775)))
+            .expect("a folder");
+        folder
+    }
+
+    fn pod(&self) -> &Value {
+        &self.release.set()["template"]["spec"]
+    }
+
+    /// Writes the files of a pod's secrets and config maps.
+    fn project(&self, ordinal: u64) {
+        for volume in list(&self.pod()["volumes"]) {
+            let (kind, name) = match (
+                volume["configMap"]["name"].as_str(),
+                volume["secret"]["secretName"].as_str(),
+            ) {
+                (Some(name), _) => ("ConfigMap", name),
+                (_, Some(name)) => ("Secret", name),
+                _ => continue,
+            };
+            let folder = self.folder(text(&volume["name"]), ordinal);
+            for (key, value) in self.release.object(kind, name)["data"]
+                .as_object()
+                .expect("files")
+            {
+                let bytes = if kind == "Secret" {
+                    self.release.secret(name, key)
+                } else {
+                    text(value).into()
+                };
+                fs::write(folder.join("new"), bytes).expect("a file");
+                fs::rename(folder.join("new"), folder.join(key)).expect("a file");
+            }
+        }
+    }
+
+    pub(crate) fn start(&self, ordinal: u64) -> Container {
+        let (container, name) = (self.release.container(), format!("zk-zookeeper-{ordinal}"));
+        let context = &container["securityContext"];
+        let mut options = vec![
+            format!("--entrypoint={}", container["command"]),
+            format!("--user={}:{}", context["runAsUser"], context["runAsGroup"]),
+            format!("--read-only={}", context["readOnlyRootFilesystem"]),
+            format!("--cap-drop={}", text(&context["capabilities"]["drop"][0])),
+            "--read-only-tmpfs=false".to_owned(),
+            "--image-volume=ignore".to_owned(),
+            "--no-healthcheck".to_owned(),
+        ];
+        for variable in list(&container["env"]) {
+            let from = &variable["valueFrom"];
+            let value = if from["fieldRef"]["fieldPath"] == "metadata.name" {
+                name.clone()
+            } else if let Some(secret) = from.get("secretKeyRef") {
+                String::from_utf8(
+                    self.release
+                        .secret(text(&secret["name"]), text(&secret["key"])),
+                )
+                .expect("text")
+            } else {
+                text(&variable["value"]).to_owned()
+            };
+            options.push(format!("--env={}={value}", text(&variable["name"])));
+        }
+        for mount in list(&container["volumeMounts"]) {
+            let mut claims = list(&self.release.set()["volumeClaimTemplates"]);
+            let folder = || self.folder(text(&mount["name"]), ordinal);
+            if !claims.any(|claim| claim["metadata"]["name"] == mount["name"]) {
+                fs::remove_dir_all(folder()).expect("a folder");
+            }
+            let mode = if mount["readOnly"] == true {
+                "ro"
+            } else {
+                "rw"
+            };
+            options.push(volume(
+                &folder(),
+                &format!("{}:{mode}", text(&mount["mountPath"])),
+            ));
+        }
+        self.project(ordinal);
+        let arguments: Vec<_> = list(&container["args"])
+            .map(|word| text(word).replace("$(POD_NAME)", &name))
+            .collect();
+        let [options, arguments] = [&options, &arguments]
+            .map(|words| words.iter().map(String::as_str).collect::<Vec<_>>());
+        self.engine.run(
+            &self.host(ordinal),
+            &options,
+            text(&container["image"]),
+            &arguments,
+        )
+    }
+}

@@ -1,0 +1,79 @@
+//! Clients that write through every pod, ready or not, and remember what was acknowledged.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use compat_tests::suite::say;
+use compat_tests::wire::{self, Client, Fields, op};
+
+use crate::stateful_set::StatefulSet;
+
+const PACE: Duration = Duration::from_millis(20);
+
+type Acknowledged = Vec<(Instant, String)>;
+
+/// Each writer ends when its sender is dropped.
+#[derive(Default)]
+pub(crate) struct Writers(BTreeMap<SocketAddr, (Sender<()>, JoinHandle<Acknowledged>)>);
+
+impl Writers {
+    /// Gives each new pod a writer.
+    pub(crate) fn follow(&mut self, set: &StatefulSet) {
+        for pod in set.pods.values() {
+            self.0.entry(pod.address()).or_insert_with_key(|&address| {
+                let (sender, receiver) = channel();
+                (sender, thread::spawn(move || write(address, &receiver)))
+            });
+        }
+    }
+
+    /// Asserts that every pod has all that was acknowledged.
+    pub(crate) fn check(self, set: &StatefulSet) {
+        let threads: Vec<_> = self.0.into_values().map(|(_, thread)| thread).collect();
+        let mut all: Acknowledged = threads
+            .into_iter()
+            .flat_map(|thread| thread.join().expect("a writer"))
+            .collect();
+        all.sort();
+        for (ordinal, pod) in &set.pods {
+            let mut client = pod.client();
+            client.ok(op::SYNC, &Fields::new().string("/"));
+            let found = BTreeSet::from_iter(client.children("/"));
+            let lost = all.iter().filter(|(_, name)| !found.contains(name)).count();
+            assert_eq!(lost, 0, "pod {ordinal} lacks acknowledged writes");
+        }
+        let pause = all.windows(2).map(|pair| pair[1].0 - pair[0].0).max();
+        let pause = pause.expect("writes were acknowledged");
+        say(format!(
+            "   {} writes acknowledged, none lost; longest pause {pause:.1?}",
+            all.len()
+        ));
+    }
+}
+
+fn write(address: SocketAddr, end: &Receiver<()>) -> Acknowledged {
+    let (mut acknowledged, mut client, mut number) = (Vec::new(), None, 0);
+    while end.recv_timeout(PACE) == Err(RecvTimeoutError::Timeout) {
+        number += 1;
+        let name = format!("{}-{number}", address.ip());
+        client = create(address, client, &name).ok();
+        if client.is_some() {
+            acknowledged.push((Instant::now(), name));
+        }
+    }
+    acknowledged
+}
+
+/// A new session has seen nothing, so a server with an old history would take it.
+fn create(address: SocketAddr, client: Option<Client>, name: &str) -> io::Result<Client> {
+    let mut client = client.map_or_else(|| Client::handshake(address, 0, &[0; 16], 30_000), Ok)?;
+    client.send(op::CREATE, &wire::create(&format!("/{name}"), b"", 0));
+    match client.reply()?.error {
+        0 => Ok(client),
+        code => Err(io::Error::other(code.to_string())),
+    }
+}

@@ -1,0 +1,346 @@
+//! The images do what files that were written for the official image, or for Bitnami's, expect.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::process::ExitCode;
+use std::time::Instant;
+
+use compat_tests::containers::{
+    self, Container, DROP_IN, MINIMAL, Said, engine, eventually, volume,
+};
+use compat_tests::pki::{Authority, PASSWORD, Validity};
+use compat_tests::suite::{Skip, say};
+use compat_tests::wire::{self, Fields, op};
+use tempfile::TempDir;
+
+const ANONYMOUS: &str = "--env=ALLOW_ANONYMOUS_LOGIN=yes";
+const NO_AUTH: i32 = -102;
+
+fn main() -> ExitCode {
+    containers::main(
+        "images",
+        &[
+            ("the_official_images_commands_and_tools_work", official),
+            ("bitnamis_commands_and_paths_work", bitnami),
+            (
+                "three_containers_are_an_ensemble_in_either_notation",
+                ensembles,
+            ),
+            (
+                "users_get_the_root_even_if_the_first_start_is_killed",
+                users,
+            ),
+            ("bitnamis_variables_secure_clients_and_members", tls),
+            (
+                "a_stray_variable_neither_hides_nor_misplaces_data",
+                stray_variable,
+            ),
+            ("what_contradicts_itself_is_refused", contradictions),
+            ("any_user_may_run_them", any_user),
+            (
+                "the_minimal_images_health_check_follows_the_configuration",
+                health,
+            ),
+            ("both_start_and_serve", figures),
+        ],
+    )
+}
+
+fn folder() -> TempDir {
+    tempfile::tempdir().expect("a folder")
+}
+
+fn start(options: &[&str]) -> Result<Container, Skip> {
+    Ok(engine()?.run("zk", options, DROP_IN, &[]))
+}
+
+fn owner(folder: &TempDir, path: &str) -> (u32, u32) {
+    let metadata = fs::metadata(folder.path().join(path)).expect("the server has made it");
+    (metadata.uid(), metadata.gid())
+}
+
+#[track_caller]
+fn has(container: &Container, path: &str) {
+    let mut client = container.client();
+    client.ok(op::SYNC, &Fields::new().string("/"));
+    assert!(client.get(path).is_some(), "{path} is gone");
+}
+
+fn official() -> Result<(), Skip> {
+    let (data, logs) = (folder(), folder());
+    let volumes = [
+        &*volume(data.path(), "/data"),
+        &volume(logs.path(), "/datalog"),
+    ];
+    let first = start(&[
+        volumes[0],
+        volumes[1],
+        "--env=ZOO_4LW_COMMANDS_WHITELIST=ruok",
+    ])?;
+    first.client().create("/kept", b"one", 0);
+    assert_eq!(owner(&logs, "version-2"), (1000, 1000));
+    for (script, expected) in [
+        (
+            "zkServer.sh status; bin/zkServer.sh status",
+            "Mode: standalone",
+        ),
+        (
+            "/apache-zookeeper-3.9.3-bin/bin/zkCli.sh ls /",
+            "[kept, zookeeper]",
+        ),
+        ("echo ruok | nc -w 60 localhost 2181", "imok"),
+        (
+            "wget -qO- localhost:8080/commands/ruok; curl -f localhost:8080/commands/ruok",
+            "\"ruok\"",
+        ),
+        ("TZ=Asia/Tokyo date +%Z", "JST"),
+        ("head -1 /etc/ssl/certs/ca-certificates.crt", "CERTIFICATE"),
+        ("ps -o user:9=,comm= 1", "zookeeper oxkeeper"),
+    ] {
+        first.bash(script).is(0, expected);
+    }
+    first
+        .exec(&["java", "org.apache.zookeeper.ZooKeeperMain"])
+        .is(127, "instead: zkCli.sh");
+    let shell = ["zkCli.sh", "-server", "zk", "ls", "/"];
+    engine()?
+        .run("shell", &[], DROP_IN, &shell)
+        .ended()
+        .is(0, "kept");
+    first.stop().is(0, "stopped at zxid");
+    has(&engine()?.run("zk", &volumes, MINIMAL, &[]), "/kept");
+    has(
+        &start(&[volumes[0], volumes[1], "--entrypoint=/docker-entrypoint.sh"])?,
+        "/kept",
+    );
+    Ok(())
+}
+
+fn bitnami() -> Result<(), Skip> {
+    let data = folder();
+    let mount = volume(data.path(), "/bitnami");
+    let first = start(&[&mount, ANONYMOUS])?;
+    first.client().create("/kept", b"", 0);
+    assert_eq!(owner(&data, "zookeeper/data/version-2/log.1"), (1001, 0));
+    first
+        .exec(&["/opt/bitnami/zookeeper/bin/zkServer.sh", "status"])
+        .is(0, "Mode: standalone");
+    first.podman(&["restart"], &[]).is(0, "");
+    has(&first, "/kept");
+    first
+        .exec(&["/opt/bitnami/scripts/zookeeper/healthcheck.sh"])
+        .is(0, "");
+    first.stop().is(0, "stopped at zxid");
+
+    let script = "export ZOO_LOG_LEVEL=ERROR; exec /entrypoint.sh /run.sh";
+    let second = engine()?.run("zk", &[&mount, ANONYMOUS], DROP_IN, &["bash", "-c", script]);
+    has(&second, "/kept");
+    assert!(!second.stop().text.contains("INFO"));
+
+    let script = "cd /opt/bitnami/scripts/zookeeper; ./setup.sh && ./healthcheck.sh";
+    let idle = engine()?.run("zk", &[ANONYMOUS], DROP_IN, &["bash", "-c", script]);
+    idle.ended().is(1, "probably not running");
+    Ok(())
+}
+
+/// Starts members of zk1, zk2 and zk3, whose ids are in `variable`.
+fn members(variable: &str, ids: &[u8], options: &[&str]) -> Result<Vec<Container>, Skip> {
+    let engine = engine()?;
+    let member = |id| {
+        let own = format!("--env={variable}={id}");
+        engine.run(
+            &format!("zk{id}"),
+            &[options, &[&own]].concat(),
+            DROP_IN,
+            &[],
+        )
+    };
+    Ok(ids.iter().map(member).collect())
+}
+
+const THREE: &str = "--env=ZOO_SERVERS=zk1:2888:3888,zk2:2888:3888,zk3:2888:3888";
+
+fn ensembles() -> Result<(), Skip> {
+    let lines = [1, 2, 3].map(|id| format!("server.{id}=zk{id}:2888:3888;2181"));
+    let official = format!("--env=ZOO_SERVERS={}", lines.join(" "));
+    for (variable, servers) in [("ZOO_MY_ID", &*official), ("ZOO_SERVER_ID", THREE)] {
+        let members = members(variable, &[1, 2, 3], &[servers, ANONYMOUS])?;
+        eventually("all serve", || members.iter().all(Container::serves));
+        members[0].client().create("/shared", b"", 0);
+        has(&members[2], "/shared");
+    }
+    Ok(())
+}
+
+fn users() -> Result<(), Skip> {
+    let (data, secrets) = (folder(), folder());
+    let passwords = secrets.path().join("passwords");
+    fs::write(&passwords, "one,t\"w\\o$ä\n").expect("a file");
+    let options = [
+        &*volume(data.path(), "/bitnami/zookeeper"),
+        &volume(&passwords, "/passwords"),
+        THREE,
+        "--env=ZOO_ENABLE_AUTH=yes",
+        "--env=ZOO_SERVER_USERS=ann,bob",
+        "--env=ZOO_SERVER_PASSWORDS_FILE=/passwords",
+        "--env=ZOO_CLIENT_USER=bob",
+        "--env=ZOO_CLIENT_PASSWORD=t\"w\\o$ä",
+    ];
+    members("ZOO_SERVER_ID", &[1], &options)?[0].await_log("/ is not given");
+    let first = members("ZOO_SERVER_ID", &[1], &options)?;
+    let _second = members("ZOO_SERVER_ID", &[2], &options[1..])?;
+    first[0].await_log("are protected");
+    let refused = first[0]
+        .client()
+        .call(op::CREATE, &wire::create("/stranger", b"", 0));
+    assert_eq!(refused.error, NO_AUTH);
+    first[0]
+        .bash("zkCli.sh create /bob; zkCli.sh getAcl /")
+        .is(0, "'sasl,'ann");
+    Ok(())
+}
+
+fn tls() -> Result<(), Skip> {
+    engine()?;
+    let stores = folder();
+    Authority::new(stores.path())?.issue("own", "CN=zk", Validity::Now);
+    let mut options = vec![
+        volume(stores.path(), "/certs"),
+        THREE.into(),
+        ANONYMOUS.into(),
+    ];
+    for (side, ending) in [("CLIENT", "jks"), ("QUORUM", "p12")] {
+        options.push(format!("--env=ZOO_TLS_{side}_ENABLE=true"));
+        for (store, name) in [("KEYSTORE", "own"), ("TRUSTSTORE", "trust")] {
+            options.push(format!(
+                "--env=ZOO_TLS_{side}_{store}_FILE=/certs/{name}.{ending}"
+            ));
+            options.push(format!("--env=ZOO_TLS_{side}_{store}_PASSWORD={PASSWORD}"));
+        }
+    }
+    let options: Vec<_> = options.iter().map(String::as_str).collect();
+    let members = members("ZOO_SERVER_ID", &[1, 2], &options)?;
+    eventually("both serve", || members.iter().all(Container::serves));
+    let word = "oxkeeper four-letter-word -Dzookeeper.ssl.trustStore.location=/certs/trust.pem";
+    let key = "-Dzookeeper.ssl.keyStore.location=/certs/own.pem";
+    members[0]
+        .bash(&format!("{word} {key} zk2 3181 srvr true"))
+        .is(0, "Mode: ");
+    assert!(
+        !members[0]
+            .bash(&format!("{word} zk2 3181 srvr true"))
+            .text
+            .contains("Mode: ")
+    );
+    members[0]
+        .bash("openssl s_client -connect zk2:3888 </dev/null | grep ^subject")
+        .is(0, "CN = zk");
+    Ok(())
+}
+
+fn stray_variable() -> Result<(), Skip> {
+    let (data, logs) = (folder(), folder());
+    let options = [
+        &*volume(data.path(), "/data"),
+        &volume(logs.path(), "/datalog"),
+        ANONYMOUS,
+    ];
+    start(&options)?.client().create("/kept", b"", 0);
+    has(&start(&options[..2])?, "/kept");
+    has(&start(&options)?, "/kept");
+    // Half of the volumes.
+    start(&[options[0], ANONYMOUS])?.ended().is(1, "LOG-5");
+    Ok(())
+}
+
+fn contradictions() -> Result<(), Skip> {
+    let data = folder();
+    let bitnami = volume(data.path(), "/bitnami/zookeeper/data");
+    start(&[&bitnami, ANONYMOUS])?
+        .client()
+        .create("/kept", b"", 0);
+    let official = "--env=ZOO_SERVERS=server.1=zk:2888:3888;2181";
+    for (options, advice) in [
+        (&[&*bitnami][..], "ALLOW_ANONYMOUS_LOGIN=yes"),
+        (
+            &[&bitnami, ANONYMOUS, &volume(data.path(), "/data")],
+            "set the entry point",
+        ),
+        (&[&bitnami, official], "/bitnami has no effect"),
+        (
+            &[official, "--env=ZOO_ENABLE_AUTH=yes"],
+            "ZOO_ENABLE_AUTH has no effect",
+        ),
+        (&[&bitnami, ANONYMOUS, "--cap-drop=ALL"], "--user 1001"),
+    ] {
+        start(options)?.ended().is(1, advice);
+    }
+    has(&start(&[&bitnami, ANONYMOUS])?, "/kept");
+    Ok(())
+}
+
+fn any_user() -> Result<(), Skip> {
+    for (image, option) in [
+        (MINIMAL, "--env=ZOO_MY_ID=1"),
+        (DROP_IN, "--env=ZOO_MY_ID=1"),
+        (DROP_IN, ANONYMOUS),
+    ] {
+        let container = engine()?.run(
+            "zk",
+            &["--user=4711:4711", "--cap-drop=ALL", option],
+            image,
+            &[],
+        );
+        assert_eq!(container.client().create("/a", b"", 0), "/a");
+    }
+    Ok(())
+}
+
+fn health() -> Result<(), Skip> {
+    let check = |container: &Container| container.podman(&["healthcheck", "run"], &[]);
+    let moved = ["--env=ZOO_SERVERS=server.1=zk:2888:3888;zk:2999"];
+    let container = engine()?.run("zk", &moved, MINIMAL, &[]);
+    eventually("it serves", || {
+        container.ask(2999, "srvr").contains("Mode: ")
+    });
+    check(&container).is(0, "");
+    container.exec(&["sh"]).is(127, "not found");
+
+    let lonely = ["--env=ZOO_SERVERS=server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181"];
+    let container = engine()?.run("zk1", &lonely, MINIMAL, &[]);
+    eventually("it answers", || {
+        container
+            .ask(2181, "srvr")
+            .contains("not currently serving")
+    });
+    check(&container).is(1, "");
+    Ok(())
+}
+
+/// Prints the figures of docs/containers.md.
+fn figures() -> Result<(), Skip> {
+    let engine = engine()?;
+    for (image, options) in [(MINIMAL, &[][..]), (DROP_IN, &[]), (DROP_IN, &[ANONYMOUS])] {
+        let mut times = [(); 5].map(|()| {
+            let begun = Instant::now();
+            let container = engine.run("zk", options, image, &[]);
+            let started = begun.elapsed();
+            assert_eq!(container.client().create("/a", b"", 0), "/a");
+            (begun.elapsed().as_millis(), started.as_millis())
+        });
+        times.sort_unstable();
+        let (all, podman) = times[2];
+        let size =
+            Said::of(
+                engine
+                    .podman()
+                    .args(["image", "inspect", "--format={{.Size}}", image]),
+            )
+            .text;
+        say(format!(
+            "   {image} {options:?}: {} bytes; first write after {all} ms, {podman} of them in `podman run`",
+            size.trim()
+        ));
+    }
+    Ok(())
+}

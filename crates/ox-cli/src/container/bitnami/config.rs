@@ -1,0 +1,188 @@
+//! The `zoo.cfg` that Bitnami's variables describe.
+//!
+//! Invariant: a value stays one value, whatever characters it has. The server judges it.
+
+use std::collections::BTreeMap;
+
+use super::{Places, client_port};
+use crate::container::environment::Environment;
+use crate::container::failure::Failure;
+
+/// Variable, key and default. An empty default means no line.
+const VALUES: [(&str, &str, &str); 14] = [
+    (
+        "ZOO_4LW_COMMANDS_WHITELIST",
+        "4lw.commands.whitelist",
+        "srvr, mntr",
+    ),
+    ("ZOO_ADMIN_SERVER_ADDRESS", "admin.serverAddress", ""),
+    ("ZOO_ADMIN_SERVER_PORT_NUMBER", "admin.serverPort", "8080"),
+    ("ZOO_AUTOPURGE_INTERVAL", "autopurge.purgeInterval", "0"),
+    (
+        "ZOO_AUTOPURGE_RETAIN_COUNT",
+        "autopurge.snapRetainCount",
+        "3",
+    ),
+    ("ZOO_INIT_LIMIT", "initLimit", "10"),
+    ("ZOO_MAX_CLIENT_CNXNS", "maxClientCnxns", "60"),
+    ("ZOO_MAX_CNXNS", "maxCnxns", "0"),
+    ("ZOO_MAX_SESSION_TIMEOUT", "maxSessionTimeout", "40000"),
+    ("ZOO_PEER_TYPE", "peerType", ""),
+    ("ZOO_PRE_ALLOC_SIZE", "preAllocSize", "65536"),
+    ("ZOO_SNAPCOUNT", "snapCount", "100000"),
+    ("ZOO_SYNC_LIMIT", "syncLimit", "5"),
+    ("ZOO_TICK_TIME", "tickTime", "2000"),
+];
+
+/// Switch and key. One that is not set means no line.
+const SWITCHES: [(&str, &str); 8] = [
+    ("ZOO_ENABLE_ADMIN_SERVER", "admin.enableServer"),
+    ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth.enableSasl"),
+    ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth.learnerRequireSasl"),
+    ("ZOO_ENABLE_QUORUM_AUTH", "quorum.auth.serverRequireSasl"),
+    ("ZOO_FIPS_MODE", "fips-mode"),
+    ("ZOO_LISTEN_ALLIPS_ENABLED", "quorumListenOnAllIPs"),
+    ("ZOO_RECONFIG_ENABLED", "reconfigEnabled"),
+    ("ZOO_TLS_QUORUM_ENABLE", "sslQuorum"),
+];
+
+const SASL: &str = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+const PROMETHEUS: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+
+struct Lines<'a> {
+    environment: &'a Environment,
+    values: BTreeMap<String, String>,
+}
+
+pub(super) fn text(environment: &Environment, places: &Places) -> Result<String, Failure> {
+    let mut lines = Lines {
+        environment,
+        values: BTreeMap::new(),
+    };
+    lines.set("dataDir", places.data.display());
+    if let Some(folder) = &places.data_log {
+        lines.set("dataLogDir", folder.display());
+    }
+    lines.set("clientPort", client_port(environment)?);
+    lines.set("admin.enableServer", true);
+    for (name, key, default) in VALUES {
+        lines.copy(name, key, default)?;
+    }
+    for (name, key) in SWITCHES {
+        if environment.has(name) {
+            lines.set(key, environment.is_on(name)?);
+        }
+    }
+    lines.servers()?;
+    if environment.is_on("ZOO_ENABLE_AUTH")? {
+        lines.set("authProvider.1", SASL);
+    }
+    if environment.is_on("ZOO_ENABLE_PROMETHEUS_METRICS")? {
+        lines.set("metricsProvider.className", PROMETHEUS);
+        lines.copy(
+            "ZOO_PROMETHEUS_METRICS_PORT_NUMBER",
+            "metricsProvider.httpPort",
+            "7000",
+        )?;
+    }
+    if environment.is_on("ZOO_TLS_CLIENT_ENABLE")? {
+        lines.copy("ZOO_TLS_PORT_NUMBER", "secureClientPort", "3181")?;
+        lines.copy("ZOO_TLS_CLIENT_AUTH", "ssl.clientAuth", "need")?;
+        lines.stores("ZOO_TLS_CLIENT", "ssl")?;
+    }
+    if environment.is_on("ZOO_TLS_QUORUM_ENABLE")? {
+        lines.copy(
+            "ZOO_TLS_QUORUM_CLIENT_AUTH",
+            "ssl.quorum.clientAuth",
+            "need",
+        )?;
+        lines.stores("ZOO_TLS_QUORUM", "ssl.quorum")?;
+    }
+    for (name, value) in environment.below("ZOO_CFG_") {
+        lines.set(&name.replace('_', "."), value);
+    }
+    let values = lines.values.iter();
+    Ok(values
+        .map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value)))
+        .collect())
+}
+
+impl Lines<'_> {
+    fn set(&mut self, key: &str, value: impl ToString) {
+        self.values.insert(key.to_owned(), value.to_string());
+    }
+
+    fn copy(&mut self, name: &str, key: &str, default: &str) -> Result<(), Failure> {
+        let value = self.environment.text(name, default)?;
+        if !value.is_empty() {
+            self.set(key, value);
+        }
+        Ok(())
+    }
+
+    fn stores(&mut self, names: &str, keys: &str) -> Result<(), Failure> {
+        if !self.environment.has(&format!("{names}_KEYSTORE_FILE")) {
+            return Err(Failure::Refused(format!(
+                "{names}_ENABLE needs {names}_KEYSTORE_FILE"
+            )));
+        }
+        for store in ["keyStore", "trustStore"] {
+            for (name, key) in [
+                ("FILE", "location"),
+                ("PASSWORD", "password"),
+                ("TYPE", "type"),
+            ] {
+                let name = format!("{names}_{}_{name}", store.to_ascii_uppercase());
+                self.copy(&name, &format!("{keys}.{store}.{key}"), "")?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A list of one is a server alone.
+    fn servers(&mut self) -> Result<(), Failure> {
+        let port = client_port(self.environment)?;
+        let mut members = BTreeMap::new();
+        let entries = self.environment.list("ZOO_SERVERS")?;
+        for (position, entry) in (1u64..).zip(&entries) {
+            let numbered = entry.rsplit_once("::");
+            let numbered = numbered.and_then(|(address, id)| Some((address, id.parse().ok()?)));
+            let (address, id) = numbered.unwrap_or((entry, position));
+            if !is_address(address) {
+                return Err(Failure::Refused(format!(
+                    "ZOO_SERVERS has {entry:?}; allowed: host:port:port[:observer][::id]"
+                )));
+            }
+            if members.insert(id, address).is_some() {
+                return Err(Failure::Refused(format!(
+                    "ZOO_SERVERS has the id {id} twice"
+                )));
+            }
+        }
+        if members.len() > 1 {
+            for (id, address) in members {
+                self.set(&format!("server.{id}"), format!("{address};{port}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_address(text: &str) -> bool {
+    let text = text
+        .trim_end_matches(":observer")
+        .trim_end_matches(":participant");
+    let parts: Vec<_> = text.rsplitn(3, ':').collect();
+    let is_port = |text: &str| text.parse::<u16>().is_ok();
+    matches!(parts[..], [election, quorum, host] if is_port(election) && is_port(quorum) && !host.is_empty())
+}
+
+/// The text as `java.util.Properties` reads it back.
+fn escaped(text: &str) -> String {
+    let unit = |unit: u16| match u8::try_from(unit) {
+        Ok(b'\\') => r"\\".to_owned(),
+        Ok(byte @ b' '..=b'~') => char::from(byte).to_string(),
+        _ => format!("\\u{unit:04x}"),
+    };
+    text.encode_utf16().map(unit).collect()
+}

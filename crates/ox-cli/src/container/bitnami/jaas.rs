@@ -1,0 +1,82 @@
+//! The JAAS file that Bitnami's variables describe.
+//!
+//! Invariant: no message shows a password, and no password changes the file's meaning.
+
+use crate::container::environment::Environment;
+use crate::container::failure::Failure;
+
+const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+
+/// The file, which is empty if nobody authenticates.
+pub(super) fn text(environment: &Environment) -> Result<String, Failure> {
+    let mut sections = Vec::new();
+    if environment.is_on("ZOO_ENABLE_AUTH")? {
+        sections.push(("Server", accepted(environment, "ZOO_SERVER")?));
+        if environment.has("ZOO_CLIENT_USER") {
+            sections.push(("Client", login(environment, "ZOO_CLIENT")?));
+        }
+    }
+    if environment.is_on("ZOO_ENABLE_QUORUM_AUTH")? {
+        let needed = [
+            "ZOO_QUORUM_LEARNER_USER",
+            "ZOO_QUORUM_LEARNER_PASSWORD",
+            "ZOO_QUORUM_SERVER_USERS",
+        ];
+        if let Some(name) = needed.iter().find(|name| !environment.has(name)) {
+            return Err(Failure::Refused(format!(
+                "ZOO_ENABLE_QUORUM_AUTH needs {name}"
+            )));
+        }
+        sections.push(("QuorumServer", accepted(environment, "ZOO_QUORUM_SERVER")?));
+        sections.push(("QuorumLearner", login(environment, "ZOO_QUORUM_LEARNER")?));
+    }
+    let section = |(name, options)| format!("{name} {{\n  {MODULE} required{options};\n}};\n");
+    Ok(sections.into_iter().map(section).collect())
+}
+
+/// The names in `<prefix>_USERS`, each with its password in `<prefix>_PASSWORDS`.
+pub(super) fn users(
+    environment: &Environment,
+    prefix: &str,
+) -> Result<Vec<(String, String)>, Failure> {
+    let names = environment.list(&format!("{prefix}_USERS"))?;
+    let passwords = environment.list(&format!("{prefix}_PASSWORDS"))?;
+    if names.len() != passwords.len() {
+        return Err(Failure::Refused(format!(
+            "{prefix}_USERS has {} entries, and {prefix}_PASSWORDS {}; commas, semicolons and blanks \
+             divide them",
+            names.len(),
+            passwords.len()
+        )));
+    }
+    Ok(names.into_iter().zip(passwords).collect())
+}
+
+fn accepted(environment: &Environment, prefix: &str) -> Result<String, Failure> {
+    let users = users(environment, prefix)?.into_iter();
+    users
+        .map(|(name, password)| option(prefix, &format!("user_{name}"), &password))
+        .collect()
+}
+
+fn login(environment: &Environment, prefix: &str) -> Result<String, Failure> {
+    let name = environment.text(&format!("{prefix}_USER"), "")?;
+    let password = environment.text(&format!("{prefix}_PASSWORD"), "")?;
+    Ok(option(prefix, "username", &name)? + &option(prefix, "password", &password)?)
+}
+
+fn option(prefix: &str, key: &str, value: &str) -> Result<String, Failure> {
+    if value
+        .split_once("${")
+        .is_some_and(|(_, rest)| rest.contains('}'))
+    {
+        return Err(Failure::Refused(format!(
+            "{prefix}_*: the value for {key:?} has ${{...}}, which JAAS takes for a system property"
+        )));
+    }
+    let escaped = |text: &str| {
+        let text = text.replace('\\', r"\\").replace('"', "\\\"");
+        text.replace('\n', r"\n").replace('\r', r"\r")
+    };
+    Ok(format!("\n  \"{}\"=\"{}\"", escaped(key), escaped(value)))
+}

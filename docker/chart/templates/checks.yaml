@@ -1,0 +1,58 @@
+{{- /* Refuses values with which the ensemble would not be what their writer expects. */}}
+
+{{- define "oxkeeper.refuseUnknown" }}
+{{- $unchecked := list "enabled" "podSecurityContext" "containerSecurityContext" "updateStrategy" "podManagementPolicy" }}
+{{- $withoutEffect := list "heapSize" "resourcesPreset" "usePasswordFiles" "enableServiceLinks" "image.debug" "livenessProbe.probeCommandTimeout" "readinessProbe.probeCommandTimeout" }}
+{{- range $key, $value := .given }}
+  {{- $path := print $.path $key }}
+  {{- $known := get $.known $key }}
+  {{- if has $path (concat $unchecked $withoutEffect) }}
+  {{- else if hasKey $.known $key }}
+    {{- if and $known (kindIs "map" $known) }}
+      {{- include "oxkeeper.refuseUnknown" (dict "given" $value "known" $known "path" (print $path ".")) }}
+    {{- else if and (kindIs "bool" $known) (not (kindIs "bool" $value)) }}
+      {{- fail (print $path " must be true or false, without quotes") }}
+    {{- end }}
+  {{- else if kindIs "map" $value }}
+    {{- include "oxkeeper.refuseUnknown" (dict "given" $value "known" dict "path" (print $path ".")) }}
+  {{- else if $value }}
+    {{- fail (print $path " is no value of this chart; `helm show values` lists them") }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- /* defaults.yaml is a link to values.yaml, which a template cannot read by its own name. */}}
+{{- include "oxkeeper.refuseUnknown" (dict "given" .Values "known" (.Files.Get "defaults.yaml" | fromYaml) "path" "") }}
+
+{{- $name := include "oxkeeper.fullname" . }}
+{{- $replicas := int .Values.replicaCount }}
+{{- if or (lt $replicas 1) (gt $replicas 255) }}
+  {{- fail "replicaCount must be a number from 1 to 255" }}
+{{- end }}
+{{- if gt (len $name) 52 }}
+  {{- fail (print $name " is longer than the 52 characters of a StatefulSet's name: set fullnameOverride") }}
+{{- end }}
+{{- if regexMatch "^(bitnami.*/|library/)?zookeeper$" .Values.image.repository }}
+  {{- fail "image.repository names an image of Java's server: name Oxkeeper's" }}
+{{- end }}
+{{- if ne (.Values.podManagementPolicy | default "Parallel") "Parallel" }}
+  {{- fail "podManagementPolicy must be Parallel: no pod is ready without a quorum" }}
+{{- end }}
+{{- if and (gt $replicas 1) (or .Values.persistence.existingClaim .Values.persistence.dataLogDir.existingClaim) }}
+  {{- fail "existingClaim is for one replica: members cannot share a volume" }}
+{{- end }}
+{{- if not (include "oxkeeper.clientPorts" .) }}
+  {{- fail "service.disableBaseClientPort needs tls.client.enabled" }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" (include "oxkeeper.namespace" .) $name }}
+  {{- $running := int .spec.replicas }}
+  {{- $isOurs := dig "labels" "helm.sh/chart" "" .metadata | hasPrefix "oxkeeper-" }}
+  {{- if and (not $isOurs) $running (ne $running $replicas) }}
+    {{- fail (printf "%s has %d members: move it with replicaCount=%d, and scale afterwards" $name $running $running) }}
+  {{- end }}
+  {{- $ready := dig "status" "readyReplicas" 0 . | int }}
+  {{- if le $replicas (div $ready 2) }}
+    {{- fail (printf "%s has %d members, of which a majority must stay: set replicaCount to %d or more" $name $ready (div $ready 2 | add1)) }}
+  {{- end }}
+{{- end }}

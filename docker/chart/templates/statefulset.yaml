@@ -1,0 +1,188 @@
+{{- $name := include "oxkeeper.fullname" . }}
+{{- $ports := .Values.containerPorts }}
+{{- $persistence := .Values.persistence }}
+{{- $disks := list (merge (dict "path" "/bitnami/zookeeper") $persistence) }}
+{{- if and .Values.dataLogDir $persistence.dataLogDir.name }}
+  {{- $disks = append $disks (merge (dict "path" .Values.dataLogDir) $persistence.dataLogDir) }}
+{{- end }}
+{{- $certificates := dict }}
+{{- range $side, $tls := pick .Values.tls "client" "quorum" }}
+  {{- if $tls.enabled }}
+    {{- $_ := set $certificates $side (tpl $tls.existingSecret $ | default (print $name "-" $side "-crt")) }}
+  {{- end }}
+{{- end }}
+{{- /* OpenShift chooses the ids itself. */}}
+{{- $chosen := list "enabled" }}
+{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+  {{- $chosen = list "enabled" "fsGroup" "runAsUser" "runAsGroup" }}
+{{- end }}
+{{- $podContext := deepCopy .Values.podSecurityContext }}
+{{- $context := deepCopy .Values.containerSecurityContext }}
+{{- range $chosen }}
+  {{- $_ := unset $podContext . }}
+  {{- $_ := unset $context . }}
+{{- end }}
+apiVersion: v1
+kind: ConfigMap
+metadata: {{ include "oxkeeper.metadata" (dict "root" $ "suffix" "-replicas") }}
+data:
+  replicas: {{ int .Values.replicaCount | quote }}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {{ include "oxkeeper.metadata" (dict "root" $) }}
+spec:
+  serviceName: {{ include "oxkeeper.headless" . }}
+  replicas: {{ int .Values.replicaCount }}
+  podManagementPolicy: Parallel
+  updateStrategy: {{ toJson .Values.updateStrategy }}
+  revisionHistoryLimit: {{ int .Values.revisionHistoryLimit }}
+  selector:
+    matchLabels: {{ include "oxkeeper.selector" . }}
+  template:
+    metadata:
+      labels: {{ include "oxkeeper.render" (list $ (merge (include "oxkeeper.selector" . | fromJson) .Values.podLabels .Values.commonLabels)) }}
+      {{- $checksum := dict "checksum/secrets" (list .Values.auth .Values.tls | toJson | sha256sum) }}
+      annotations: {{ include "oxkeeper.render" (list $ (merge $checksum .Values.podAnnotations)) }}
+    spec:
+      serviceAccountName: {{ include "oxkeeper.serviceAccount" . }}
+      automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
+      enableServiceLinks: false
+      {{- with concat (.Values.global.imagePullSecrets | default list) .Values.image.pullSecrets }}
+      imagePullSecrets:
+        {{- range . }}
+        - {{ kindIs "map" . | ternary . (dict "name" .) | toJson }}
+        {{- end }}
+      {{- end }}
+      {{- if .Values.podSecurityContext.enabled }}
+      securityContext: {{ toJson $podContext }}
+      {{- end }}
+      {{- range $key := list "affinity" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" "initContainers" }}
+      {{- with index $.Values $key }}
+      {{ $key }}: {{ include "oxkeeper.render" (list $ .) }}
+      {{- end }}
+      {{- end }}
+      {{- if and .Values.podAntiAffinityPreset (not .Values.affinity) }}
+      {{- $term := printf "{topologyKey: kubernetes.io/hostname, labelSelector: {matchLabels: %s}}" (include "oxkeeper.selector" .) }}
+      affinity:
+        podAntiAffinity:
+          {{- if eq .Values.podAntiAffinityPreset "hard" }}
+          requiredDuringSchedulingIgnoredDuringExecution: [{{ $term }}]
+          {{- else }}
+          preferredDuringSchedulingIgnoredDuringExecution: [{weight: 100, podAffinityTerm: {{ $term }}}]
+          {{- end }}
+      {{- end }}
+      containers:
+        - name: zookeeper
+          image: {{ include "oxkeeper.image" . | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          command: [/oxkeeper, container, pod]
+          args:
+            - --name=$(POD_NAME)
+            - --domain={{ include "oxkeeper.headless" . }}.{{ include "oxkeeper.domain" . }}
+            - --replicas=/chart/replicas
+            - --first-id={{ int .Values.minServerId }}
+            - --server-ports={{ $ports.follower }}:{{ $ports.election }}
+            - --scaling-port={{ $ports.scaling }}
+            - --volume=/bitnami/zookeeper
+            - {{ print "--data-dir=" ($persistence.dataDir | default ".") | quote }}
+          env:
+            {{- include "oxkeeper.environment" . | nindent 12 }}
+          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
+          envFrom:
+            {{- with .Values.extraEnvVarsCM }}
+            - configMapRef: {name: {{ tpl . $ | quote }}}
+            {{- end }}
+            {{- with .Values.extraEnvVarsSecret }}
+            - secretRef: {name: {{ tpl . $ | quote }}}
+            {{- end }}
+          {{- end }}
+          ports:
+            {{- range $key, $port := include "oxkeeper.clientPorts" . | fromYaml }}
+            - {name: {{ $port }}, containerPort: {{ get $ports $key }}}
+            {{- end }}
+            {{- range list "follower" "election" "scaling" }}
+            - {name: {{ . }}, containerPort: {{ get $ports . }}}
+            {{- end }}
+            {{- if .Values.metrics.enabled }}
+            - {name: metrics, containerPort: {{ $ports.metrics }}}
+            {{- end }}
+          {{- $alive := list "/oxkeeper" "container" "alive" }}
+          {{- range $kind, $command := dict "startupProbe" $alive "livenessProbe" $alive "readinessProbe" (list "zkServer.sh" "status") }}
+          {{- $custom := index $.Values (print "custom" (title $kind)) }}
+          {{- $probe := index $.Values $kind }}
+          {{- if $custom }}
+          {{ $kind }}: {{ include "oxkeeper.render" (list $ $custom) }}
+          {{- else if $probe.enabled }}
+          {{ $kind }}: {{ set (omit $probe "enabled" "probeCommandTimeout") "exec" (dict "command" $command) | toJson }}
+          {{- end }}
+          {{- end }}
+          {{- with .Values.lifecycleHooks }}
+          lifecycle: {{ include "oxkeeper.render" (list $ .) }}
+          {{- end }}
+          resources: {{ toJson .Values.resources }}
+          {{- if .Values.containerSecurityContext.enabled }}
+          securityContext: {{ toJson $context }}
+          {{- end }}
+          volumeMounts:
+            - {name: replicas, mountPath: /chart, readOnly: true}
+            - {name: conf, mountPath: /opt/bitnami/zookeeper/conf}
+            - {name: logs, mountPath: /opt/bitnami/zookeeper/logs}
+            - {name: tmp, mountPath: /tmp}
+            {{- range $disks }}
+            - {name: {{ .name }}, mountPath: {{ quote .path }}}
+            {{- end }}
+            {{- range $side, $_ := $certificates }}
+            - {name: {{ $side }}-certificates, mountPath: /certs/{{ $side }}, readOnly: true}
+            {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ include "oxkeeper.render" (list $ .) }}
+            {{- end }}
+        {{- range .Values.sidecars }}
+        - {{ include "oxkeeper.render" (list $ .) }}
+        {{- end }}
+      volumes:
+        - {name: replicas, configMap: {name: {{ $name }}-replicas}}
+        - {name: conf, emptyDir: {medium: Memory}}
+        - {name: logs, emptyDir: {}}
+        - {name: tmp, emptyDir: {}}
+        {{- $claims := list }}
+        {{- range $disks }}
+        {{- if not $persistence.enabled }}
+        - {name: {{ .name }}, emptyDir: {}}
+        {{- else if .existingClaim }}
+        - {name: {{ .name }}, persistentVolumeClaim: {claimName: {{ tpl .existingClaim $ | quote }}}}
+        {{- else }}
+          {{- $claims = append $claims . }}
+        {{- end }}
+        {{- end }}
+        {{- range $side, $secret := $certificates }}
+        - {name: {{ $side }}-certificates, secret: {secretName: {{ quote $secret }}}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ include "oxkeeper.render" (list $ .) }}
+        {{- end }}
+  {{- with $claims }}
+  volumeClaimTemplates:
+    {{- range . }}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: {{ .name }}
+        {{- range $key, $value := pick $persistence "annotations" "labels" }}
+        {{- with $value }}
+        {{ $key }}: {{ include "oxkeeper.render" (list $ .) }}
+        {{- end }}
+        {{- end }}
+      spec:
+        accessModes: {{ toJson $persistence.accessModes }}
+        resources:
+          requests: {storage: {{ quote .size }}}
+        {{- with coalesce $.Values.global.storageClass $persistence.storageClass $.Values.global.defaultStorageClass }}
+        storageClassName: {{ eq . "-" | ternary "" . | quote }}
+        {{- end }}
+        {{- with .selector }}
+        selector: {{ include "oxkeeper.render" (list $ .) }}
+        {{- end }}
+    {{- end }}
+  {{- end }}

@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# build.sh STORE BINARY BASE VERSION: builds oxkeeper:VERSION and oxkeeper:VERSION-minimal around a
+# binary that is there. BASE is an archive of base.sh, with which no network is used, or an image.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+store=$1 binary=$2 base=$3 version=$4
+podman() { "$here/podman.sh" "$store" "$@"; }
+
+options=(--format docker --layers=false --ulimit nofile=1024:1024 --ulimit nproc=1024:1024)
+if [ -f "$base" ]; then
+    podman import --quiet - localhost/base <"$base"
+    base=localhost/base
+    options+=(--network none --pull=never)
+fi
+
+build() { # stage, tag
+    # For each build, because podman 4.3 deletes the image of a stage that adds nothing to it.
+    install -m 755 "$binary" "$store/oxkeeper"
+    tar --create --owner 0 --group 0 --directory "$store" --remove-files oxkeeper |
+        podman import --quiet - localhost/binary
+    podman build "${options[@]}" --build-arg "BASE=$base" --build-arg BINARY=localhost/binary \
+        --file "$here/../Dockerfile" --target "$1" --tag "localhost/oxkeeper:$2" "$here/../.."
+}
+build drop-in "$version"
+build minimal "$version-minimal"

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# dist.sh BINARY VERSION FOLDER: writes both images there, as archives for `docker load`.
+# BASE names an image of Debian 12 in a registry; without it the base is made by debootstrap.
+set -euo pipefail
+here=$(cd "$(dirname "$0")" && pwd)
+binary=$1 version=$2 folder=$3
+
+if ! command -v podman >/dev/null; then
+    echo "The images need podman. 'compat-tests/fetch.sh images' installs it, as root." >&2
+    exit 1
+fi
+store=$(mktemp -d)
+podman() { "$here/podman.sh" "$store" "$@"; }
+trap 'podman rmi --all --force >/dev/null; rm -rf --one-file-system "$store"' EXIT
+
+[ -n "${BASE:-}" ] || "$here/base.sh" "$store/base.tar"
+"$here/build.sh" "$store" "$binary" "${BASE:-$store/base.tar}" "$version"
+
+mkdir -p "$folder"
+for tag in "$version" "$version-minimal"; do
+    podman save --quiet "localhost/oxkeeper:$tag" | gzip --no-name >"$store/image"
+    mv "$store/image" "$folder/oxkeeper-$tag-image-$(uname -m).tar.gz"
+done

@@ -1,0 +1,3 @@
+#!/bin/bash
+# Writes the configuration from Bitnami's variables, and starts nothing.
+exec /oxkeeper container drop-in --like bitnami -- true
