@@ -2,6 +2,7 @@
  *
  * secure tls HOSTS SECONDS AUTHORITY CERTIFICATE KEY
  * secure sasl HOSTS SECONDS MECHANISM USER PASSWORD_FILE PATH OWNER
+ * secure sasl HOSTS SECONDS GSSAPI SERVICE HOST PATH OWNER
  *
  * The first line is `start: ok`, `start: auth failed`, or `start: nothing` if it has not connected
  * after so many seconds, for the library tries again where TLS fails. */
@@ -74,11 +75,13 @@ static void sasl(char **arguments, const char *hosts, int seconds) {
     struct Stat stat;
     struct ACL entry = {ZOO_PERM_ALL, {"sasl", arguments[4]}};
     struct ACL_vector acl = {1, &entry}, found;
+    int is_kerberos = strcmp(arguments[0], "GSSAPI") == 0;
     zoo_sasl_params_t params = {
-        .service = "zookeeper",
-        .host = "zk-sasl-md5",
+        .service = is_kerberos ? arguments[1] : "zookeeper",
+        .host = is_kerberos ? arguments[2] : "zk-sasl-md5",
         .mechlist = arguments[0],
-        .callbacks = zoo_sasl_make_basic_callbacks(arguments[1], NULL, arguments[2]),
+        .callbacks = is_kerberos ? zoo_sasl_make_basic_callbacks("", NULL, NULL)
+                                 : zoo_sasl_make_basic_callbacks(arguments[1], NULL, arguments[2]),
     };
     if (sasl_client_init(NULL) != SASL_OK) {
         puts("start: no Cyrus SASL");

@@ -1,7 +1,7 @@
 """Connects by SASL and prints what comes of it.
 
 Arguments: the connect string, the path of a node, the user that is to own it if it is not there, the
-user to connect as, its password.
+user to connect as, its password. For Kerberos the name of the service takes the place of the last two.
 """
 
 import sys
@@ -11,7 +11,11 @@ from kazoo.exceptions import AuthFailedError, ConnectionClosedError, KazooExcept
 from kazoo.protocol.states import KeeperState
 from kazoo.security import make_acl
 
-hosts, path, owner, user, password = sys.argv[1:]
+hosts, path, owner, *login = sys.argv[1:]
+if len(login) == 1:
+    options = {"mechanism": "GSSAPI", "service": login[0]}
+else:
+    options = {"mechanism": "DIGEST-MD5", "username": login[0], "password": login[1]}
 
 
 def outcome(name, operation):
@@ -25,7 +29,7 @@ def outcome(name, operation):
 
 client = KazooClient(
     hosts=hosts,
-    sasl_options={"mechanism": "DIGEST-MD5", "username": user, "password": password},
+    sasl_options=options,
     connection_retry={"max_tries": 1},
 )
 states = []

@@ -5,10 +5,10 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::SystemTime;
 
-use bytes::Bytes;
 use ox_client::{Client, ConnectOptions, Connecting, Connector, Error, Events, Servers};
-use ox_sasl::{Initiator, Nonce, Refusal};
+use ox_sasl::Credentials;
 use ox_server::config::{ClientConfig, ConfigErrors, Flag, Identity, Origin};
 use ox_tls::HandshakeError;
 
@@ -42,9 +42,11 @@ pub(crate) enum Authentication {
     None,
     /// It was asked for, but there is no user to authenticate as.
     Missing,
+    /// The same for Kerberos: nobody has run `kinit`, or that was too long ago.
+    NoLogin(String),
     /// The server has accepted the user.
     Done,
-    /// The server refused it, or has not proved that it knows the password.
+    /// The server refused it, or has not proved who it is.
     Failed(String),
 }
 
@@ -72,33 +74,45 @@ impl Access {
         let authentication = match &self.identity {
             Identity::None => Authentication::None,
             Identity::Missing => Authentication::Missing,
-            Identity::Known(initiator) => authenticate(&client, initiator).await?,
+            Identity::Known(credentials) => authenticate(&client, credentials).await?,
         };
         Ok((client, events, authentication))
     }
 }
 
-async fn authenticate(client: &Client, initiator: &Initiator) -> Result<Authentication, Error> {
-    match exchange(client, initiator).await {
-        Ok(Ok(())) => Ok(Authentication::Done),
-        Ok(Err(refusal)) => Ok(Authentication::Failed(refusal.to_string())),
-        Err(Error::Server(code)) => Ok(Authentication::Failed(format!(
-            "the server does not take this user with this password ({code:?})"
-        ))),
-        Err(error) => Err(error),
+async fn authenticate(client: &Client, credentials: &Credentials) -> Result<Authentication, Error> {
+    if let Credentials::Kerberos { login, .. } = credentials
+        && let Err(error) = login.check()
+    {
+        return Ok(Authentication::NoLogin(error.to_string()));
+    }
+    let host = without_port(client.host()).trim_matches(['[', ']']);
+    let (mut attempt, mut token) = match credentials.begin(host, SystemTime::now).await {
+        Ok(begun) => begun,
+        Err(refusal) => return Ok(Authentication::Failed(refusal.to_string())),
+    };
+    loop {
+        let answer = match client.sasl(token.into()).await {
+            Err(Error::Server(code)) => {
+                let what = match attempt.rejected() {
+                    Some(service) => format!("the ticket for {service}; its log has the reason"),
+                    None => "this user with this password".to_owned(),
+                };
+                let reason = format!("the server does not take {what} ({code:?})");
+                return Ok(Authentication::Failed(reason));
+            }
+            answer => answer?,
+        };
+        token = match attempt.take(&answer, rand::random) {
+            Ok(Some(next)) => next,
+            Ok(None) => return Ok(Authentication::Done),
+            Err(refusal) => return Ok(Authentication::Failed(refusal.to_string())),
+        };
     }
 }
 
-async fn exchange(client: &Client, initiator: &Initiator) -> Result<Result<(), Refusal>, Error> {
-    let challenge = client.sasl(Bytes::new()).await?;
-    let mut nonce = Nonce::default();
-    rand::fill(&mut nonce);
-    let (response, proof) = match initiator.respond(&challenge, nonce) {
-        Ok(answer) => answer,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
-    let last = client.sasl(response.into()).await?;
-    Ok(proof.check(&last))
+fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').map_or(host, |(name, _)| name)
 }
 
 /// The connection was made, but the TLS handshake failed.
@@ -133,8 +147,7 @@ impl Connector for Tls {
         Box::pin(async move {
             let stream = ox_net::connect(host).await?;
             stream.set_nodelay(true)?;
-            let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-            let dialed = self.0.dial(stream, name).await;
+            let dialed = self.0.dial(stream, without_port(host)).await;
             let failed = |error| NotSecured(format!("{host}: {}", why(&error)));
             let stream = dialed.map_err(|error| io::Error::other(failed(error)))?;
             let stream: Box<dyn ox_client::Transport> = Box::new(stream);

@@ -67,7 +67,7 @@ async fn connect(servers: &Servers) -> Result<Client, CallerError> {
     match authentication {
         Authentication::None | Authentication::Done => Ok(client),
         Authentication::Missing => Err("there is no user to authenticate as".into()),
-        Authentication::Failed(why) => Err(why.into()),
+        Authentication::NoLogin(why) | Authentication::Failed(why) => Err(why.into()),
     }
 }
 

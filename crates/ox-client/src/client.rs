@@ -28,6 +28,7 @@ const QUEUE: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct Client {
     servers: Arc<Servers>,
+    host: Arc<str>,
     options: ConnectOptions,
     session: Session,
     last_zxid: Arc<AtomicI64>,
@@ -112,9 +113,9 @@ impl Client {
         servers: &Servers,
         options: &ConnectOptions,
     ) -> Result<(Self, Events), Error> {
-        let (mut stream, session, input) =
+        let (host, (mut stream, session, input)) =
             handshake::connect(servers, options, &handshake::Tcp).await?;
-        let (client, events, connection) = Self::over(servers, options, session, input, None);
+        let (client, events, connection) = Self::over(servers, host, options, session, input, None);
         tokio::spawn(async move {
             let (reader, writer) = stream.split();
             connection.run(reader, writer).await;
@@ -129,9 +130,10 @@ impl Client {
         servers: &Servers,
         options: &ConnectOptions,
     ) -> Result<(Self, Events), Error> {
-        let (stream, session, input) = handshake::connect(servers, options, &*connector).await?;
+        let (host, (stream, session, input)) =
+            handshake::connect(servers, options, &*connector).await?;
         let (client, events, connection) =
-            Self::over(servers, options, session, input, Some(connector));
+            Self::over(servers, host, options, session, input, Some(connector));
         let (reader, writer) = tokio::io::split(stream);
         tokio::spawn(connection.run(reader, writer));
         Ok((client, events))
@@ -140,6 +142,7 @@ impl Client {
     /// Both ends of the channels between the callers and the task of a connection.
     fn over(
         servers: &Servers,
+        host: Arc<str>,
         options: &ConnectOptions,
         session: Session,
         input: BytesMut,
@@ -163,6 +166,7 @@ impl Client {
         };
         let client = Self {
             servers: Arc::new(servers.clone()),
+            host,
             options: options.clone(),
             session,
             last_zxid,
@@ -185,6 +189,11 @@ impl Client {
             }
             None => Self::connect(&self.servers, &options).await,
         }
+    }
+
+    /// The one of [`Servers::hosts`] that this is connected to.
+    pub fn host(&self) -> &str {
+        &self.host
     }
 
     /// The session, with the highest zxid seen so far.

@@ -9,6 +9,7 @@ use std::fmt;
 use std::io;
 use std::pin::Pin;
 use std::str::FromStr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -121,11 +122,12 @@ impl Connector<TcpStream> for Tcp {
 }
 
 /// Tries the hosts in turn until one accepts the session or reports that it has ended.
+/// Returns that host too.
 pub(crate) async fn connect<T: Transport>(
     servers: &Servers,
     options: &ConnectOptions,
     connector: &dyn Connector<T>,
-) -> Result<(T, Session, BytesMut), Error> {
+) -> Result<(Arc<str>, (T, Session, BytesMut)), Error> {
     let hosts = u32::try_from(servers.hosts.len().max(1)).unwrap_or(u32::MAX);
     let patience = options.timeout / hosts;
     let mut error = Error::Connect(io::ErrorKind::InvalidInput.into());
@@ -136,7 +138,7 @@ pub(crate) async fn connect<T: Transport>(
         };
         match timeout(patience, attempt).await {
             Ok(Err(Error::Connect(cause))) => error = Error::Connect(cause),
-            Ok(outcome) => return outcome,
+            Ok(outcome) => return Ok((host.as_str().into(), outcome?)),
             Err(_) => error = Error::Connect(io::ErrorKind::TimedOut.into()),
         }
         tracing::debug!(host, %error, "next server");

@@ -34,7 +34,7 @@ pub struct Pipeline {
 impl Pipeline {
     /// Connects and opens a session.
     pub async fn connect(servers: &Servers, options: &ConnectOptions) -> Result<Self, Error> {
-        let (stream, _, input) = handshake::connect(servers, options, &handshake::Tcp).await?;
+        let (_, (stream, _, input)) = handshake::connect(servers, options, &handshake::Tcp).await?;
         Ok(Self {
             stream,
             input,

@@ -1,15 +1,18 @@
 //! The side that checks who the peer is: it sends a challenge and judges the response.
+//! A first token of GSSAPI begins that mechanism instead, where it is configured.
 //!
 //! Invariant: an exchange ends with its first failure or its success, and a nonce is valid for one
 //! response. The time of an answer does not show whether a user exists. Source:
 //! `DigestMD5Server.java`, `SaslServerCallbackHandler.java`,
 //! `SaslQuorumServerCallbackHandler.java`.
 
+use ox_kerberos::{MAX_TOKEN, Principal, is_first_token};
 use ox_secret::Secret;
 use subtle::ConstantTimeEq as _;
 
 use crate::digest::{Parts, QOP};
 use crate::directives::{Directives, MAX_RESPONSE, text};
+use crate::gssapi::{Awaited, Gssapi};
 use crate::{Nonce, Refusal, Service, Users, nonce_text};
 
 /// Directives that may come only once. Java ignores `nc` and reads `nonce-count`, which no client
@@ -35,6 +38,7 @@ const ONCE: &[&str] = &[
 pub struct Acceptor {
     service: Service,
     users: Users,
+    gssapi: Option<Gssapi>,
 }
 
 /// The answer to a token.
@@ -49,6 +53,12 @@ pub enum Answer {
         /// The acceptor's own proof, for the peer.
         token: Vec<u8>,
     },
+    /// The peer has proved its identity by Kerberos. There is no last token.
+    Ticketed {
+        /// Its name in acls.
+        user: String,
+        principal: Principal,
+    },
 }
 
 /// One authentication in progress.
@@ -61,12 +71,36 @@ enum Step {
     Begin,
     /// The nonce of the challenge, in Base64.
     Challenged(String),
+    Gssapi(Awaited),
     Over,
 }
 
 impl Acceptor {
     pub fn new(service: Service, users: Users) -> Self {
-        Self { service, users }
+        Self {
+            service,
+            users,
+            gssapi: None,
+        }
+    }
+
+    /// Accepts tickets of Kerberos too, and nothing else if there are no users.
+    #[must_use]
+    pub fn with_gssapi(self, gssapi: Option<Gssapi>) -> Self {
+        Self { gssapi, ..self }
+    }
+
+    pub fn has_gssapi(&self) -> bool {
+        self.gssapi.is_some()
+    }
+
+    /// The most bytes of a peer's token.
+    pub fn max_token(&self) -> usize {
+        if self.has_gssapi() {
+            MAX_TOKEN
+        } else {
+            MAX_RESPONSE
+        }
     }
 
     fn challenge(&self, nonce: &str) -> Vec<u8> {
@@ -148,10 +182,10 @@ impl Acceptor {
 }
 
 impl Exchange {
-    /// True for the first token of a peer that speaks GSSAPI. It is challenged like any other and
-    /// cannot understand that, so the operator should be told why it fails.
+    /// True for the first token of a peer that speaks GSSAPI. Without Kerberos it is challenged like
+    /// any other and cannot understand that, so the operator should be told why it fails.
     pub fn begins_gssapi(&self, token: &[u8]) -> bool {
-        matches!(self.0, Step::Begin) && token.first() == Some(&0x60)
+        matches!(self.0, Step::Begin) && is_first_token(token)
     }
 
     /// Handles the peer's next token. `nonce` is called for a challenge.
@@ -164,11 +198,21 @@ impl Exchange {
         token: &[u8],
         nonce: impl FnOnce() -> Nonce,
     ) -> Result<Answer, Refusal> {
-        if MAX_RESPONSE < token.len() {
-            let (length, limit) = (token.len(), MAX_RESPONSE);
+        let (length, limit) = (token.len(), acceptor.max_token());
+        if limit < length {
             return Err(Refusal::TooLong { length, limit });
         }
         match std::mem::replace(&mut self.0, Step::Over) {
+            Step::Begin
+                if let Some(gssapi) = &acceptor.gssapi
+                    && is_first_token(token) =>
+            {
+                Ok(self.go_on(gssapi.begin(token)?))
+            }
+            Step::Gssapi(awaited) => Ok(self.go_on(awaited.take(token)?)),
+            Step::Begin if acceptor.has_gssapi() && acceptor.users.is_empty() => {
+                Err(Refusal::OnlyGssapi)
+            }
             // Java ignores the content of the first token, because authentication is never resumed.
             Step::Begin => {
                 let nonce = nonce_text(nonce());
@@ -179,5 +223,10 @@ impl Exchange {
             Step::Challenged(nonce) => acceptor.judge(&nonce, token),
             Step::Over => Err(Refusal::OutOfTurn),
         }
+    }
+
+    fn go_on(&mut self, (awaited, answer): (Option<Awaited>, Answer)) -> Answer {
+        self.0 = awaited.map_or(Step::Over, Step::Gssapi);
+        answer
     }
 }

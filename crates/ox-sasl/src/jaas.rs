@@ -20,8 +20,11 @@ pub use expand::{ExpandError, expand};
 /// The longest file that is accepted, in bytes.
 pub const MAX_FILE: usize = 1 << 20;
 
-/// The only login module that is supported.
+/// The login module for passwords.
 pub const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
+
+/// The login module for Kerberos.
+pub const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
 /// Begins the names of options that define users.
 const USER: &str = "user_";
@@ -103,13 +106,25 @@ impl Jaas {
 impl Section {
     /// Modules that are not supported.
     pub fn unknown_modules(&self) -> impl Iterator<Item = &Module> {
-        let unknown = |module: &&Module| module.class != DIGEST_MODULE;
+        let unknown =
+            |module: &&Module| ![DIGEST_MODULE, KERBEROS_MODULE].contains(&&*module.class);
         self.modules.iter().filter(unknown)
+    }
+
+    pub fn kerberos_modules(&self) -> impl Iterator<Item = &Module> {
+        self.modules
+            .iter()
+            .filter(|module| module.class == KERBEROS_MODULE)
     }
 
     /// The users that may authenticate here, from the options `user_<name>=<password>`.
     pub fn users(&self) -> Users {
-        let options = self.modules.iter().flat_map(|module| &module.options);
+        // Users that were left behind in a module of Kerberos open no door.
+        let modules = self
+            .modules
+            .iter()
+            .filter(|module| module.class != KERBEROS_MODULE);
+        let options = modules.flat_map(|module| &module.options);
         let users = options.filter_map(|(key, value)| {
             let name = key.strip_prefix(USER)?;
             Some((name.to_owned(), value.clone()))
@@ -134,11 +149,16 @@ impl Module {
         options.find(|(key, _)| key == name).map(|(_, value)| value)
     }
 
+    pub fn option_names(&self) -> impl Iterator<Item = &str> {
+        self.options.iter().map(|(key, _)| key.as_str())
+    }
+
     /// Options that are given more than once.
     pub fn repeated_options(&self) -> BTreeSet<&str> {
         let mut seen = BTreeSet::new();
-        let options = self.options.iter().map(|(key, _)| key.as_str());
-        options.filter(|&key| !seen.insert(key)).collect()
+        self.option_names()
+            .filter(|&key| !seen.insert(key))
+            .collect()
     }
 }
 

@@ -1,14 +1,16 @@
-//! DIGEST-MD5 for clients and between servers, and the JAAS file with the users.
+//! DIGEST-MD5 and GSSAPI for clients and between servers, and the JAAS file with the users.
 //!
 //! Both roles are values without sockets: a token goes in, a token comes out, and the caller
 //! provides random numbers. Invariants: memory is bounded by the length of a token; secrets are
 //! compared in constant time and appear in no error; a challenge is answered once. Source: RFC 2831
 //! and Java's implementation (`com.sun.security.sasl.digest`), `ConfigFile.java`; operations.md
-//! 7.3.
+//! 7.3. What Kerberos needs of files and of the KDC is done by ox-kerberos.
 
 mod acceptor;
+mod attempt;
 mod digest;
 mod directives;
+mod gssapi;
 mod initiator;
 pub mod jaas;
 mod refusal;
@@ -16,7 +18,9 @@ mod refusal;
 mod tests;
 
 pub use acceptor::{Acceptor, Answer, Exchange};
+pub use attempt::{ANY_HOST, Attempt, Credentials};
 pub use directives::MAX_RESPONSE;
+pub use gssapi::Gssapi;
 pub use initiator::{Initiator, Proof};
 pub use refusal::Refusal;
 

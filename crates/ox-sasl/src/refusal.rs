@@ -1,5 +1,7 @@
 //! Why an exchange has failed. This is for the log; the peer is not told.
 
+use ox_kerberos::Principal;
+
 use crate::directives::DirectiveError;
 
 /// Why a token is refused. Content of the peer's token appears only where it is not secret, and
@@ -48,6 +50,18 @@ pub enum Refusal {
     /// The acceptor has not proved that it knows the password.
     #[error("the other side does not know the password of the user")]
     Unproved,
+    #[error(transparent)]
+    Kerberos(#[from] ox_kerberos::Error),
+    #[error("it does not speak GSSAPI, and only Kerberos is configured here")]
+    OnlyGssapi,
+    #[error("the other side does not answer in GSSAPI: it has no Kerberos, or refuses the ticket")]
+    NoGssapi,
+    #[error("the principal {0} is not of the form name[/host]@REALM")]
+    Unnameable(Principal),
+    #[error("a token that has to be empty is not")]
+    NotEmpty,
+    #[error("the other side does not agree to go on without a security layer")]
+    Layer,
 }
 
 impl Refusal {

@@ -1,6 +1,7 @@
 //! Checks both roles against the examples of RFC 2831 and against each other.
 
 mod bad_responses;
+mod gssapi;
 mod jaas;
 mod transcripts;
 

@@ -244,6 +244,7 @@ fn quorum_auth(settings: &QuorumSasl) -> Arc<QuorumAuth> {
         acceptor: settings.acceptor.clone(),
         required: settings.required,
         initiator: settings.initiator.clone(),
+        hosts: settings.hosts.clone(),
         nonce: random_nonce,
     })
 }

@@ -56,6 +56,15 @@ pub struct ElectionSettings {
     pub tls: Option<Arc<QuorumTls>>,
 }
 
+impl ElectionSettings {
+    /// Principals of these members' hosts are let in from now on.
+    fn admit(&self, members: &Members) {
+        if let Some(sasl) = &self.sasl {
+            sasl.hosts.set(members.hosts());
+        }
+    }
+}
+
 /// What the mesh and its tasks share.
 struct Mesh {
     settings: ElectionSettings,
@@ -130,6 +139,7 @@ impl ElectionMesh {
         let opened = socket::open(listen, settings.families, settings.bind_attempts).await?;
         let addresses = opened.listeners.iter().map(TcpListener::local_addr);
         let addresses = addresses.collect::<io::Result<_>>()?;
+        settings.admit(&members);
         let inbox = Arc::new(Inbox::default());
         let mesh = Arc::new(Mesh {
             peers: Mutex::new(Peers::new(settings.server, members)),
@@ -186,6 +196,7 @@ impl ElectionMesh {
 
     /// Changes where servers are. Connections stay.
     pub fn set_members(&self, members: Members) {
+        self.mesh.settings.admit(&members);
         self.mesh.peers.lock().set_members(members);
     }
 

@@ -10,6 +10,7 @@ mod election_link;
 mod golden;
 mod introductions;
 mod learner_link;
+mod member_hosts;
 mod quorum_auth;
 mod secure;
 mod socket;
@@ -20,6 +21,7 @@ pub use learner_link::{
     Port, ServesObservers, SnapshotSink, Source,
 };
 
+pub use member_hosts::MemberHosts;
 pub use quorum_auth::QuorumAuth;
 
 /// The parts without sockets, for whoever brings sockets of another kind, such as a simulation.

@@ -6,11 +6,14 @@
 //! `QuorumAuth.java`, `SaslQuorumAuthServer.java`, `SaslQuorumAuthLearner.java`; quorum.md 13.2.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use ox_sasl::{Acceptor, Answer, Exchange, Initiator, MAX_RESPONSE, Nonce, Refusal};
+use ox_kerberos::Principal;
+use ox_sasl::{Acceptor, Answer, Credentials, Exchange, MAX_RESPONSE, Nonce, Refusal};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, timeout_at};
+
+use crate::MemberHosts;
 
 /// Every packet begins with it. No other first bytes of a connection between servers do.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
@@ -27,7 +30,9 @@ pub struct QuorumAuth {
     /// It lets in nobody else (`quorum.auth.serverRequireSasl`).
     pub required: bool,
     /// As whom it authenticates itself where it dials (`quorum.auth.learnerRequireSasl`).
-    pub initiator: Option<Initiator>,
+    pub initiator: Option<Credentials>,
+    /// Of those who have a ticket of Kerberos, it lets in the principals of these hosts.
+    pub hosts: MemberHosts,
     /// Where nonces come from; nobody must foretell them.
     pub nonce: fn() -> Nonce,
 }
@@ -44,6 +49,14 @@ enum AuthError {
          configuration or in ours"
     )]
     Rejected,
+    #[error(
+        "it does not accept this server's authentication with a ticket for {0}; its log has the reason"
+    )]
+    TicketRejected(Principal),
+    #[error("this server has no ticket for it: {0}")]
+    NoTicket(Refusal),
+    #[error("{0} is not authorized to connect: it is no principal of a host in the server lines")]
+    Stranger(Principal),
     #[error("it does not authenticate itself in return: {0}")]
     Unproved(Refusal),
     #[error(
@@ -102,54 +115,71 @@ async fn judge(
 ) -> io::Result<()> {
     let mut exchange = Exchange::default();
     let mut is_first = true;
-    loop {
+    let limit = auth.acceptor.max_token();
+    let (user, token) = loop {
         // Where the first packet begins has been read already.
         let packet = match is_first {
-            true => Packet::read_after_magic(stream).await?,
-            false => Packet::read(stream).await?,
+            true => Packet::read_after_magic(stream, limit).await?,
+            false => Packet::read(stream, limit).await?,
         };
         is_first = false;
         match exchange.take(&auth.acceptor, &packet.token, auth.nonce) {
             Ok(Answer::Challenge(token)) => Packet::write(stream, IN_PROGRESS, &token).await?,
-            Ok(Answer::Granted { user, token }) => {
-                Packet::write(stream, SUCCESS, &token).await?;
-                tracing::info!("a server has authenticated itself as {user}");
-                return Ok(());
-            }
-            Err(refusal) => {
-                // It may be gone already.
-                let _ = Packet::write(stream, ERROR, b"").await;
-                return Err(AuthError::Refused(refusal).into());
-            }
+            Ok(Answer::Granted { user, token }) => break (user, token),
+            Ok(Answer::Ticketed { user, principal }) => match auth.hosts.have(&principal).await {
+                true => break (user, Vec::new()),
+                false => return refuse(stream, AuthError::Stranger(principal)).await,
+            },
+            Err(refusal) => return refuse(stream, AuthError::Refused(refusal)).await,
         }
-    }
+    };
+    Packet::write(stream, SUCCESS, &token).await?;
+    tracing::info!("a server has authenticated itself as {user}");
+    Ok(())
 }
 
-/// Authenticates this server to one that it has dialed, if it does so at all.
+async fn refuse(stream: &mut (impl AsyncWrite + Unpin), error: AuthError) -> io::Result<()> {
+    // It may be gone already.
+    let _ = Packet::write(stream, ERROR, b"").await;
+    Err(error.into())
+}
+
+/// Authenticates this server to one that it has dialed, if it does so at all. Of the other's `hosts`
+/// the last one names its principal, as in Java.
 ///
 /// # Errors
 /// The other server does not believe it, or cannot be believed.
 pub(crate) async fn dialed(
     auth: Option<&QuorumAuth>,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    hosts: &[String],
 ) -> io::Result<()> {
     let Some((auth, initiator)) = auth.and_then(|auth| Some((auth, auth.initiator.as_ref()?)))
     else {
         return Ok(());
     };
-    Packet::write(stream, IN_PROGRESS, b"").await?;
-    let challenge = Packet::read(stream).await?;
-    if challenge.status != IN_PROGRESS {
-        return Err(AuthError::Rejected.into());
+    let host = hosts.last().map_or("", String::as_str);
+    let begun = initiator.begin(host, SystemTime::now).await;
+    let (mut attempt, first) = begun.map_err(AuthError::NoTicket)?;
+    let mut next = Some(first);
+    while let Some(token) = next {
+        Packet::write(stream, IN_PROGRESS, &token).await?;
+        let answer = Packet::read(stream, MAX_RESPONSE).await?;
+        let expected = if attempt.awaits_verdict() {
+            SUCCESS
+        } else {
+            IN_PROGRESS
+        };
+        if answer.status != expected {
+            let service = attempt.rejected();
+            return Err(service
+                .map_or(AuthError::Rejected, AuthError::TicketRejected)
+                .into());
+        }
+        next = attempt
+            .take(&answer.token, auth.nonce)
+            .map_err(AuthError::Unproved)?;
     }
-    let answer = initiator.respond(&challenge.token, (auth.nonce)());
-    let (response, proof) = answer.map_err(AuthError::Unproved)?;
-    Packet::write(stream, IN_PROGRESS, &response).await?;
-    let verdict = Packet::read(stream).await?;
-    if verdict.status != SUCCESS {
-        return Err(AuthError::Rejected.into());
-    }
-    proof.check(&verdict.token).map_err(AuthError::Unproved)?;
     tracing::info!("this server has authenticated itself, and the other in return");
     Ok(())
 }
@@ -161,23 +191,26 @@ struct Packet {
 }
 
 impl Packet {
-    async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+    async fn read(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::Result<Self> {
         let mut magic = [0; MAGIC.len()];
         read_exact(stream, &mut magic).await?;
         if magic != MAGIC {
             return Err(AuthError::Malformed("it does not begin as one").into());
         }
-        Self::read_after_magic(stream).await
+        Self::read_after_magic(stream, limit).await
     }
 
-    async fn read_after_magic(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+    async fn read_after_magic(
+        stream: &mut (impl AsyncRead + Unpin),
+        limit: usize,
+    ) -> io::Result<Self> {
         let mut numbers = [[0; 4]; 2];
         for number in &mut numbers {
             read_exact(stream, number).await?;
         }
         let [status, length] = numbers.map(i32::from_be_bytes);
         let length = match usize::try_from(length) {
-            Ok(length) if length <= MAX_RESPONSE => length,
+            Ok(length) if length <= limit => length,
             // No token at all.
             Err(_) if length == -1 => 0,
             _ => return Err(AuthError::Malformed("its token is too long").into()),
@@ -217,7 +250,8 @@ async fn read_exact(stream: &mut (impl AsyncRead + Unpin), bytes: &mut [u8]) -> 
 mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
-    use ox_sasl::{Service, Users};
+    use ox_kerberos::sample::{self, Sample};
+    use ox_sasl::{Gssapi, Initiator, Service, Users};
     use ox_secret::Secret;
     use tokio::io::{DuplexStream, duplex};
 
@@ -233,7 +267,8 @@ mod tests {
         QuorumAuth {
             acceptor: Acceptor::new(Service::SERVERS, users),
             required,
-            initiator: Some(initiator),
+            initiator: Some(Credentials::Password(initiator)),
+            hosts: MemberHosts::default(),
             nonce,
         }
     }
@@ -295,7 +330,7 @@ mod tests {
         let (mut ours, mut java) = duplex(10_000);
         java.write_all(&said(false)).await.unwrap();
         let initiator = auth("mypassword", true, captured_cnonce);
-        dialed(Some(&initiator), &mut ours).await.unwrap();
+        dialed(Some(&initiator), &mut ours, &[]).await.unwrap();
         drop(ours);
         assert_eq!(all_of(java).await, said(true));
     }
@@ -306,7 +341,7 @@ mod tests {
         let (acceptor, initiator) = (auth("a", false, ones), auth("b", false, ones));
         let (accepted, dialed) = tokio::join!(
             accepted(Some(&acceptor), &mut ours, PATIENCE),
-            dialed(Some(&initiator), &mut theirs)
+            dialed(Some(&initiator), &mut theirs, &[])
         );
         assert_eq!(
             accepted.unwrap_err().to_string(),
@@ -314,6 +349,39 @@ mod tests {
         );
         let error = dialed.unwrap_err().to_string();
         assert!(error.contains("wrong user or password"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn cve_2023_44981_only_a_principal_of_a_members_host_is_let_in() {
+        let mut auth = auth("a", true, ones);
+        let gssapi = Gssapi {
+            acceptor: sample::acceptor().into(),
+            naming: None,
+        };
+        auth.acceptor = auth.acceptor.with_gssapi(Some(gssapi));
+        auth.hosts
+            .set(vec!["Zk1".to_owned(), sample::REALM.to_owned()]);
+        for (parts, is_member) in [
+            (&["zk", "zk1"][..], true),
+            (&["eve"], false),
+            (&["zk1"], false),
+            (&["zk", ""], false),
+            (&["zk", "zk2"], false),
+            (&["zk", "ZK1"], false),
+            (&["zk", "z\u{212a}1"], false),
+            (&["zk/zk1"], false),
+            (&["zk", "zk1", "more"], false),
+        ] {
+            let (mut ours, mut theirs) = duplex(10_000);
+            let claim = sample::context().wrap(b"\x01\0\0\0zk/zk1@SAMPLE.TEST");
+            for token in [Sample::of(parts).token(), claim] {
+                Packet::write(&mut theirs, IN_PROGRESS, &token)
+                    .await
+                    .unwrap();
+            }
+            let verdict = accepted(Some(&auth), &mut ours, PATIENCE).await;
+            assert_eq!(verdict.is_ok(), is_member, "{parts:?}: {verdict:?}");
+        }
     }
 
     #[tokio::test]
@@ -398,7 +466,7 @@ mod tests {
             let (mut ours, mut theirs) = duplex(10_000);
             theirs.write_all(&said).await.unwrap();
             theirs.shutdown().await.unwrap();
-            let error = dialed(Some(&auth("a", false, ones)), &mut ours).await;
+            let error = dialed(Some(&auth("a", false, ones)), &mut ours, &[]).await;
             let error = error.unwrap_err().to_string();
             assert!(error.contains(expected), "{error}");
         }

@@ -225,7 +225,10 @@ impl Shell {
     }
 
     async fn connected(&mut self, client: Client, authentication: Authentication) -> Option<Error> {
-        if let Authentication::Missing = authentication {
+        if let Authentication::NoLogin(reason) = &authentication {
+            self.console.err(&format!("SASL: {reason}"));
+        }
+        if let Authentication::Missing | Authentication::NoLogin(_) = authentication {
             self.tell(&format::state("AuthFailed"));
         }
         let session = client.session();
@@ -234,7 +237,7 @@ impl Shell {
             false => "SyncConnected",
         }));
         match authentication {
-            Authentication::None | Authentication::Missing => {}
+            Authentication::None | Authentication::Missing | Authentication::NoLogin(_) => {}
             Authentication::Done => self.tell(&format::state("SaslAuthenticated")),
             Authentication::Failed(reason) => {
                 self.console.err(&format!("SASL: {reason}"));

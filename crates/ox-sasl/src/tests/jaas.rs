@@ -53,7 +53,7 @@ fn a_file_as_the_manual_has_it() {
     assert_eq!((name.as_str(), password.reveal()), ("test", "mypassword"));
     let kerberos = jaas.section("Kerberos").unwrap();
     let classes: Vec<_> = kerberos
-        .unknown_modules()
+        .kerberos_modules()
         .map(|m| (&m.class, m.line))
         .collect();
     let class = "com.sun.security.auth.module.Krb5LoginModule".to_owned();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use ox_sasl::Initiator;
+use ox_sasl::Credentials;
 
 use super::problem::{ConfigErrors, Origin, Warning};
 use super::reader::{Place, Reader, Setting};
@@ -54,8 +54,8 @@ pub enum Identity {
     /// The JAAS file says nothing about clients. Java tells of an authentication that failed, and
     /// goes on.
     Missing,
-    /// By DIGEST-MD5.
-    Known(Initiator),
+    /// By DIGEST-MD5 or by Kerberos.
+    Known(Credentials),
 }
 
 /// What is connected for.

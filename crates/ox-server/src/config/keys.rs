@@ -39,7 +39,8 @@ const TEST_HOOK: Status = Meaningless("test hook of the Java server");
 const WATCHERS: Status = Meaningless("there is one way to keep watches here");
 const CACHES: Status = Meaningless("there is no response cache here");
 const PATH_STATS: Status = NotYet("path statistics are not kept yet");
-const KERBEROS: Status = NotYet("there is no Kerberos yet");
+const KERBEROS: Status = Meaningless("it is no setting of a Krb5LoginModule that is in use");
+const RENEWAL: Status = Meaningless("tickets are fetched when they are needed");
 
 const METRICS_THREADS: Status = Meaningless("metrics have no threads or queues of their own");
 const THREADS_OF_LINKS: Status = Ensemble("links between servers have no such threads here");
@@ -73,7 +74,8 @@ const OTHERS: &[(&str, Status)] = &[
     ("quorum.auth.*", QUORUM_AUTH),
     ("security.auth_to_local", KERBEROS),
     ("requireKerberosConfig", KERBEROS),
-    ("kinit", KERBEROS),
+    ("kinit", RENEWAL),
+    ("kerberos.minReLoginTimeMs", RENEWAL),
     ("kerberos.*", KERBEROS),
     (
         "admin.httpVersion",

@@ -8,17 +8,20 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use ox_sasl::jaas::{DIGEST_MODULE, Jaas, MAX_FILE, Section, SyntaxError, expand};
-use ox_sasl::{Acceptor, Initiator, Service};
+use ox_sasl::jaas::{DIGEST_MODULE, Jaas, KERBEROS_MODULE, MAX_FILE, Section, SyntaxError, expand};
+use ox_sasl::{Acceptor, Credentials, Initiator, Service};
 use ox_secret::Secret;
+use ox_zab_net::MemberHosts;
 
 use super::problem::Origin;
 use super::reader::{Place, Reader, Setting};
 use super::{providers, slips, text};
 
 mod identity;
+mod kerberos;
 
 pub(super) use identity::identity;
+use kerberos::{Entry, Kerberos};
 
 /// Who authenticates by SASL, and what it is good for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +48,9 @@ pub struct QuorumSasl {
     /// `quorum.auth.serverRequireSasl`: it lets in nobody else.
     pub required: bool,
     /// As whom it authenticates itself where it dials: `quorum.auth.learnerRequireSasl`.
-    pub initiator: Option<Initiator>,
+    pub initiator: Option<Credentials>,
+    /// Whose principals of Kerberos are members.
+    pub hosts: MemberHosts,
 }
 
 /// The flag that names the JAAS file.
@@ -56,6 +61,7 @@ const SECTION: &str = "sasl.serverconfig";
 const ENABLE: &str = "quorum.auth.enableSasl";
 const SERVER_REQUIRES: &str = "quorum.auth.serverRequireSasl";
 const LEARNER_REQUIRES: &str = "quorum.auth.learnerRequireSasl";
+const SERVICE: &str = "quorum.auth.kerberos.servicePrincipal";
 const SERVER_CONTEXT: &str = "quorum.auth.server.saslLoginContext";
 const LEARNER_CONTEXT: &str = "quorum.auth.learner.saslLoginContext";
 
@@ -74,8 +80,9 @@ impl SaslSettings {
         let section = section.map_or_else(|| "Server".to_owned(), |setting| setting.value);
         let file = file(reader, &section);
         let is_readable = reader.problems.len() == problems;
-        let quorum = quorum(reader, file.as_ref(), is_readable);
-        let clients = clients(reader, file.as_ref(), quorum.is_some());
+        let mut kerberos = Kerberos::default();
+        let quorum = quorum(reader, &mut kerberos, file.as_ref(), is_readable);
+        let clients = clients(reader, &mut kerberos, file.as_ref(), quorum.is_some());
         let scheme = has_scheme(reader);
         let allow_failed_clients = reader.property_boolean("allowSaslFailedClients", false);
         let any_user = any_user(reader, scheme);
@@ -156,7 +163,12 @@ fn super_users(reader: &mut Reader, has_clients: bool) -> Vec<String> {
     found.into_values().map(|setting| setting.value).collect()
 }
 
-fn clients(reader: &mut Reader, file: Option<&File>, for_servers: bool) -> Option<Acceptor> {
+fn clients(
+    reader: &mut Reader,
+    kerberos: &mut Kerberos,
+    file: Option<&File>,
+    for_servers: bool,
+) -> Option<Acceptor> {
     let name = reader.text(SECTION, Place::Property);
     let super_password = reader.text("SASLAuthenticationProvider.superPassword", Place::Property);
     let is_named = name.is_some();
@@ -190,7 +202,7 @@ fn clients(reader: &mut Reader, file: Option<&File>, for_servers: bool) -> Optio
     let mut problem = None;
     for name in users.names().filter(|name| name.contains('@')) {
         problem = Some(format!(
-            "user_{name}: names with @ are of Kerberos, which is not supported"
+            "user_{name}: names with @ are principals of Kerberos, and have no password here"
         ));
     }
     if let Some(reason) = problem {
@@ -198,11 +210,18 @@ fn clients(reader: &mut Reader, file: Option<&File>, for_servers: bool) -> Optio
         reader.problem(origin, &section_name, reason, "names without @");
         return None;
     }
-    nobody(reader, file, &section_name, section);
-    Some(Acceptor::new(Service::CLIENTS, users))
+    judge_users(reader, file, &section_name, section);
+    let entry = Entry::of(reader, file, &section_name);
+    let gssapi = entry.and_then(|entry| kerberos.for_clients(reader, &entry));
+    Some(Acceptor::new(Service::CLIENTS, users).with_gssapi(gssapi))
 }
 
-fn quorum(reader: &mut Reader, file: Option<&File>, is_readable: bool) -> Option<QuorumSasl> {
+fn quorum(
+    reader: &mut Reader,
+    kerberos: &mut Kerberos,
+    file: Option<&File>,
+    is_readable: bool,
+) -> Option<QuorumSasl> {
     let enabled = reader.boolean(ENABLE, false);
     let required = reader.boolean(SERVER_REQUIRES, false);
     let learner_required = reader.boolean(LEARNER_REQUIRES, false);
@@ -212,7 +231,8 @@ fn quorum(reader: &mut Reader, file: Option<&File>, is_readable: bool) -> Option
     };
     let server_context = context(SERVER_CONTEXT, "QuorumServer");
     let learner_context = context(LEARNER_CONTEXT, "QuorumLearner");
-    reader.text("quorum.auth.kerberos.servicePrincipal", Place::File);
+    let service = context(SERVICE, "zkquorum/localhost");
+    let is_canonical = reader.property_boolean("kerberos.canonicalizeHostNames", false);
     for (key, is_on, needed, has_needed) in [
         (SERVER_REQUIRES, required, ENABLE, enabled),
         (LEARNER_REQUIRES, learner_required, ENABLE, enabled),
@@ -238,20 +258,51 @@ fn quorum(reader: &mut Reader, file: Option<&File>, is_readable: bool) -> Option
     let file = file?;
     let learner = needed_section(reader, Some(file), LEARNER_CONTEXT, &learner_context);
     let (server, learner) = (server?, learner?);
-    nobody(reader, file, &server_context, server);
-    let credentials = learner.credentials();
-    if credentials.is_none() && learner_required {
-        let origin = Origin::Line(file.path.clone(), learner.line);
+    judge_users(reader, file, &server_context, server);
+    let entry = Entry::of(reader, file, &server_context);
+    let gssapi = entry.and_then(|entry| kerberos.for_servers(reader, &entry));
+    let initiator = match Entry::of(reader, file, &learner_context) {
+        _ if !learner_required => None,
+        Some(entry) => {
+            if let Some(gssapi) = &gssapi {
+                kerberos::compare(reader, SERVICE, &service, &gssapi.acceptor.service);
+            }
+            let login = kerberos.login(reader, &entry);
+            login.map(|login| Credentials::Kerberos {
+                login,
+                service,
+                is_canonical,
+            })
+        }
+        None => password(reader, file, &learner_context, learner),
+    };
+    Some(QuorumSasl {
+        acceptor: Acceptor::new(Service::SERVERS, server.users()).with_gssapi(gssapi),
+        required,
+        initiator,
+        hosts: MemberHosts::new(is_canonical),
+    })
+}
+
+/// The user as which this server connects to others.
+fn password(
+    reader: &mut Reader,
+    file: &File,
+    name: &str,
+    section: &Section,
+) -> Option<Credentials> {
+    let Some((user, password)) = section.credentials() else {
+        let origin = Origin::Line(file.path.clone(), section.line);
         let reason = "it names nobody as whom this server could authenticate itself";
         let allowed = "options username=\"..\" and password=\"..\"";
-        reader.problem(origin, &learner_context, reason, allowed);
-    }
-    let initiator = |(user, password)| Initiator::new(Service::SERVERS, user, password);
-    Some(QuorumSasl {
-        acceptor: Acceptor::new(Service::SERVERS, server.users()),
-        required,
-        initiator: credentials.filter(|_| learner_required).map(initiator),
-    })
+        reader.problem(origin, name, reason, allowed);
+        return None;
+    };
+    Some(Credentials::Password(Initiator::new(
+        Service::SERVERS,
+        user,
+        password,
+    )))
 }
 
 /// A section without which Java does not start.
@@ -285,13 +336,10 @@ fn modules(reader: &mut Reader, file: &File, name: &str, section: &Section) -> b
     let mut are_known = true;
     for module in section.unknown_modules() {
         are_known = false;
-        let class = &module.class;
-        let reason = match class.ends_with(".Krb5LoginModule") {
-            true => format!("GSSAPI (Kerberos) is not supported: {class}"),
-            false => format!("there is no login module {class}"),
-        };
+        let reason = format!("there is no login module {}", module.class);
         let origin = Origin::Line(file.path.clone(), module.line);
-        reader.problem(origin, name, reason, DIGEST_MODULE);
+        let allowed = format!("{DIGEST_MODULE}, {KERBEROS_MODULE}");
+        reader.problem(origin, name, reason, &allowed);
     }
     for module in &section.modules {
         for option in module.repeated_options() {
@@ -303,13 +351,17 @@ fn modules(reader: &mut Reader, file: &File, name: &str, section: &Section) -> b
     are_known
 }
 
-/// A section that lets nobody in is most likely a mistake.
-fn nobody(reader: &mut Reader, file: &File, name: &str, section: &Section) {
-    if section.users().is_empty() {
-        let origin = Origin::Line(file.path.clone(), section.line);
-        let text = "it has no option user_<name>=<password>: nobody can authenticate";
-        reader.warn(origin, name, text);
-    }
+/// A section that lets nobody in is most likely a mistake, and one that lets in more than Java may be.
+fn judge_users(reader: &mut Reader, file: &File, name: &str, section: &Section) {
+    let text = match (
+        section.users().is_empty(),
+        section.kerberos_modules().next(),
+    ) {
+        (true, None) => "it has no option user_<name>=<password>: nobody can authenticate",
+        (false, Some(_)) => "its passwords are accepted beside Kerberos; Java would ignore them",
+        _ => return,
+    };
+    reader.warn(Origin::Line(file.path.clone(), section.line), name, text);
 }
 
 /// Reads the file that the flag names, for the sake of this `section`.

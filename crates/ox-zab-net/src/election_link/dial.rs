@@ -102,7 +102,7 @@ async fn introduce(
         let mut stream = secure::dialed(mesh.settings.tls.as_deref(), stream, hosts).await?;
         stream.write_all(&bytes).await?;
         stream.flush().await?;
-        quorum_auth::dialed(sasl, &mut stream).await?;
+        quorum_auth::dialed(sasl, &mut stream, hosts).await?;
         Ok(stream)
     };
     timeout(mesh.settings.handshake_timeout, said).await?

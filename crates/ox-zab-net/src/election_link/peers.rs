@@ -37,6 +37,13 @@ pub struct Members {
 }
 
 impl Members {
+    pub(super) fn hosts(&self) -> Vec<String> {
+        let configs = [&self.committed].into_iter().chain(&self.last_seen);
+        let members = configs.flat_map(|config| config.members.values());
+        let addresses = members.flat_map(|member| &member.addresses);
+        addresses.map(|address| address.host.clone()).collect()
+    }
+
     fn addresses(&self, server: ServerId) -> Candidates {
         let mut candidates: Candidates = Vec::new();
         for config in [Some(&self.committed), self.last_seen.as_ref()] {

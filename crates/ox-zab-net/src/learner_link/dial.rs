@@ -48,7 +48,7 @@ pub(super) async fn run<E>(
         socket::prepare(&stream, false);
         let secured = async {
             let mut stream = secure::dialed(mesh.settings.tls.as_deref(), stream, &hosts).await?;
-            quorum_auth::dialed(mesh.settings.sasl.as_deref(), &mut stream).await?;
+            quorum_auth::dialed(mesh.settings.sasl.as_deref(), &mut stream, &hosts).await?;
             Ok(stream)
         };
         let stream = match timeout(mesh.settings.read_timeout, secured).await {

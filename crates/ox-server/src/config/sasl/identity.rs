@@ -1,7 +1,8 @@
 //! SASL as a client has it: the section `Client` of the JAAS file.
 
-use ox_sasl::{Initiator, Service};
+use ox_sasl::{ANY_HOST, Credentials, Initiator, Service};
 
+use super::kerberos::{Entry, Kerberos};
 use super::{LOGIN, file, modules};
 use crate::config::client::Identity;
 use crate::config::problem::Origin;
@@ -48,6 +49,13 @@ fn read(reader: &mut Reader) -> Option<Identity> {
     if !modules(reader, &file, &name, section) {
         return None;
     }
+    if let Some(entry) = Entry::of(reader, &file, &name) {
+        return Some(Identity::Known(Credentials::Kerberos {
+            login: Kerberos::default().login(reader, &entry)?,
+            service: service(reader),
+            is_canonical: reader.property_boolean("sasl.client.canonicalize.hostname", true),
+        }));
+    }
     if let Some(Setting { value, origin }) = reader.text("fips-mode", Place::Property)
         && value.eq_ignore_ascii_case("true")
     {
@@ -63,5 +71,20 @@ fn read(reader: &mut Reader) -> Option<Identity> {
         return None;
     };
     let initiator = Initiator::new(Service::CLIENTS, user, password);
-    Some(Identity::Known(initiator))
+    Some(Identity::Known(Credentials::Password(initiator)))
+}
+
+/// The principal of the servers.
+fn service(reader: &mut Reader) -> String {
+    let mut text = |key| {
+        reader
+            .text(key, Place::Property)
+            .map(|setting| setting.value)
+    };
+    let name = text("sasl.client.username").unwrap_or_else(|| "zookeeper".to_owned());
+    let principal = text("server.principal").unwrap_or_else(|| format!("{name}/{ANY_HOST}"));
+    match text("server.realm") {
+        Some(realm) if !principal.contains('@') => format!("{principal}@{realm}"),
+        _ => principal,
+    }
 }

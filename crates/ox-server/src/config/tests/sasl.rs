@@ -165,21 +165,23 @@ fn mistakes_in_the_file_are_named_with_their_place() {
     );
     refused(
         "Server {\n com.sun.security.auth.module.Krb5LoginModule required\n useKeyTab=true; };",
-        2,
-        &["jaas.conf:2: Server: GSSAPI (Kerberos) is not supported: \
-           com.sun.security.auth.module.Krb5LoginModule (allowed: M)"],
+        1,
+        &["jaas.conf:2: Server: a keytab needs principal=\"<name>/<host>@<REALM>\""],
     );
     refused(
         "Server {\n M required user_bob=b;\n com.example.Login optional; };",
         2,
-        &["jaas.conf:3: Server: there is no login module com.example.Login (allowed: M)"],
+        &[
+            "jaas.conf:3: Server: there is no login module com.example.Login (allowed: M, \
+           com.sun.security.auth.module.Krb5LoginModule)",
+        ],
     );
     refused(
         "Server { M required \"user_bob@REALM\"=b; };",
         2,
         &[
-            "jaas.conf:1: Server: user_bob@REALM: names with @ are of Kerberos, which is not \
-           supported (allowed: names without @)",
+            "jaas.conf:1: Server: user_bob@REALM: names with @ are principals of Kerberos, and have \
+             no password here (allowed: names without @)",
         ],
     );
     let missing = file("").flags(&["java.security.auth.login.config=/no/such/file"]);

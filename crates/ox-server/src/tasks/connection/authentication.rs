@@ -1,8 +1,8 @@
 //! Who a client is: the identities that it has by its certificate, by its packets and by SASL.
 //!
 //! Invariant: an identity that SASL grants comes from a proof that this connection has given to a
-//! challenge of its own; a client that fails is told no reason, and the log has it. Source:
-//! `ZooKeeperServer.processPacket` and `processSasl`; operations.md 7, client-protocol.md 9.
+//! challenge of its own, or from a ticket; a client that fails is told no reason, and the log has it.
+//! Source: `ZooKeeperServer.processPacket` and `processSasl`; operations.md 7, client-protocol.md 9.
 
 use std::sync::Arc;
 
@@ -133,8 +133,8 @@ impl Authenticator {
             return Ok(Admission::Unchanged);
         };
         let client = self.client.address;
-        if self.sasl.begins_gssapi(&token) {
-            tracing::warn!(%client, "a client that speaks GSSAPI, which is not supported");
+        if self.sasl.begins_gssapi(&token) && !acceptor.has_gssapi() {
+            tracing::warn!(%client, "a client that speaks GSSAPI, and there is no Krb5LoginModule");
         }
         match self.sasl.take(acceptor, &token, random_nonce) {
             Ok(Answer::Challenge(challenge)) => {
@@ -142,23 +142,37 @@ impl Authenticator {
                 Ok(Admission::Unchanged)
             }
             Ok(Answer::Granted { user, token }) => {
-                let granted = shared.auth.sasl_ids(&user);
-                let limit = shared.config.limits.jute_max_buffer;
-                let ids = identities::with_more(ids, granted, limit)
-                    .ok_or_else(|| Fault::Unwelcome("it has too many identities".into()))?;
-                tracing::info!(
-                    "Successfully authenticated client: authenticationID={user};  \
-                     authorizationID={user}."
-                );
-                let session = self.client.session().unwrap_or_default();
-                tracing::info!(
-                    "Session {session}: adding SASL authorization for authorizationID: {user}"
-                );
-                self.reply_sasl(xid, ErrorCode::Ok, Some(token));
-                Ok(Admission::As(ids))
+                self.grant_sasl(xid, ids, &user, &user, Some(token))
+            }
+            // Java's client waits until it gets a token that is null.
+            Ok(Answer::Ticketed { user, principal }) => {
+                self.grant_sasl(xid, ids, &principal.to_string(), &user, None)
             }
             Err(refusal) => self.refuse_sasl(xid, &refusal),
         }
+    }
+
+    /// The client has `proved` a name, and acls know it as `user`.
+    fn grant_sasl(
+        &self,
+        xid: Xid,
+        ids: &Arc<[Id]>,
+        proved: &str,
+        user: &str,
+        token: Option<Vec<u8>>,
+    ) -> Result<Admission, Fault> {
+        let granted = self.shared.auth.sasl_ids(user);
+        let limit = self.shared.config.limits.jute_max_buffer;
+        let ids = identities::with_more(ids, granted, limit)
+            .ok_or_else(|| Fault::Unwelcome("it has too many identities".into()))?;
+        tracing::info!(
+            "Successfully authenticated client: authenticationID={proved};  \
+             authorizationID={proved}."
+        );
+        let session = self.client.session().unwrap_or_default();
+        tracing::info!("Session {session}: adding SASL authorization for authorizationID: {user}");
+        self.reply_sasl(xid, ErrorCode::Ok, token);
+        Ok(Admission::As(ids))
     }
 
     fn refuse_sasl(&self, xid: Xid, refusal: &Refusal) -> Result<Admission, Fault> {

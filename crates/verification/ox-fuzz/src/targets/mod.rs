@@ -8,6 +8,7 @@ mod epochs;
 mod image;
 mod jaas;
 mod jute;
+mod kerberos;
 mod learner_packets;
 mod log;
 mod peer;
@@ -32,6 +33,7 @@ pub const TARGETS: &[Target] = &[
     config::TARGET,
     sasl::TARGET,
     jaas::TARGET,
+    kerberos::TARGET,
 ];
 
 /// The longest string or buffer that is accepted, in bytes.

@@ -1,0 +1,218 @@
+//! Hadoop's elector and HBase, on three servers that let in no client and no member without Kerberos.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc::Receiver;
+use std::time::{Duration, Instant};
+
+use compat_tests::cache;
+use compat_tests::ensemble::Ensemble;
+use compat_tests::ports::Port;
+use compat_tests::programs::{Program, compile_java_with, source};
+use compat_tests::server::Kind;
+use compat_tests::suite::{Skip, say};
+use rustix::process::Signal;
+
+use crate::kdc::{BOB, Kdc};
+use crate::login::{Flags, by_keytab};
+use crate::quorum::{STEPS, lay_out, named};
+use crate::{check_has, servers};
+
+const PATIENCE: Duration = Duration::from_secs(400);
+
+const SESSION_MS: &str = "20000";
+
+const HBASE: &str = "hbase/localhost@HOME.TEST";
+
+/// A JVM that is killed when this is dropped.
+struct Jvm {
+    program: Program,
+    lines: Receiver<String>,
+}
+
+impl Jvm {
+    fn start(flags: &Flags, class_path: &str, words: &[&str]) -> Self {
+        let mut command = Command::new("java");
+        command.args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+        for package in [
+            "java.lang",
+            "java.lang.reflect",
+            "java.nio",
+            "sun.nio.ch",
+            "jdk.internal.misc",
+        ] {
+            command.arg(format!("--add-opens=java.base/{package}=ALL-UNNAMED"));
+        }
+        command
+            .args(flags.words())
+            .args(["-cp", class_path])
+            .args(words);
+        let (program, lines) = Program::start(&mut command);
+        Self { program, lines }
+    }
+
+    /// Waits for a line with this text.
+    #[track_caller]
+    fn says(&self, wanted: &str) {
+        let deadline = Instant::now() + PATIENCE;
+        let mut before = Vec::new();
+        loop {
+            match self
+                .lines
+                .recv_timeout(deadline.saturating_duration_since(Instant::now()))
+            {
+                Ok(line) if line.contains(wanted) => return,
+                Ok(line) => before.push(line),
+                Err(error) => panic!("{}\nno {wanted:?}: {error}", before.join("\n")),
+            }
+        }
+    }
+}
+
+impl Drop for Jvm {
+    fn drop(&mut self) {
+        self.program.signal(Signal::KILL);
+    }
+}
+
+fn jars(name: &str) -> Result<String, Skip> {
+    cache::app_jars(name)
+        .map_err(|Skip(why)| Skip(why.replace("fetch.sh apps", "fetch.sh kerberos")))
+}
+
+fn start(kdc: &Kdc, kind: Kind) -> Result<Ensemble, Skip> {
+    let more = [
+        "sessionRequireClientSASLAuth",
+        "kerberos.removeHostFromPrincipal",
+        "kerberos.removeRealmFromPrincipal",
+    ];
+    let mut ensemble = lay_out(kdc, named(&[kind; 3]), &[STEPS, more].concat());
+    ensemble.start_all()?;
+    Ok(ensemble)
+}
+
+fn shell(ensemble: &Ensemble, flags: &Flags, command: &str, path: &str) -> String {
+    let leader = ensemble.address(ensemble.leader()).to_string();
+    flags.run(&["shell", "-server", &leader, command, path])
+}
+
+pub(crate) fn elector() -> Result<(), Skip> {
+    const LOCK: &str = "/hadoop-ha/ActiveStandbyElectorLock";
+    let kdc = Kdc::start()?;
+    let sources = [source("java/src/ElectorMember.java")];
+    let classes = compile_java_with(Path::new(&kdc.new_path("java")), &jars("hadoop")?, &sources)?;
+    let node = "nn/localhost@HOME.TEST";
+    kdc.add(node);
+    let flags = Flags::client(&kdc, &by_keytab(&kdc, node));
+    for kind in servers() {
+        let mut ensemble = start(&kdc, kind)?;
+        let [first, second] = [("first", "ACTIVE"), ("second", "STANDBY")].map(|(name, role)| {
+            let words = [
+                "ElectorMember",
+                &ensemble.connect_string(),
+                SESSION_MS,
+                "/hadoop-ha",
+                name,
+            ];
+            let mut elector = Jvm::start(&flags, &classes, &words);
+            elector.program.tell("join");
+            elector.says(role);
+            elector
+        });
+        ensemble.kill(ensemble.leader());
+        first.says("ACTIVE");
+        drop(first);
+        second.says("FENCES first");
+        second.says("ACTIVE");
+        check_has(&shell(&ensemble, &flags, "get", LOCK), "second");
+        check_has(
+            &shell(&ensemble, &Flags(Vec::new()), "get", LOCK),
+            "exit status: 1",
+        );
+        say(format!(
+            "   {kind}: the active one outlives ZooKeeper's leader, and is fenced when it is killed"
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn hbase() -> Result<(), Skip> {
+    const READY: &str = "Master has completed initialization";
+    let jars = jars("hbase")?;
+    let kdc = Kdc::start()?;
+    kdc.add(HBASE);
+    let [flags, bob] = [HBASE, BOB].map(|who| Flags::client(&kdc, &by_keytab(&kdc, who)));
+    for kind in servers() {
+        let mut ensemble = start(&kdc, kind)?;
+        let class_path = format!("{}:{jars}", configure_hbase(&kdc, &ensemble));
+        let ports = [(); 3].map(|()| Port::claim());
+        let run = |role: &str, class: &str, port: &Port| {
+            let class = format!("org.apache.hadoop.hbase.{role}.{class}");
+            let port = format!("-Dhbase.{role}.port={}", port.number());
+            Jvm::start(&flags, &class_path, &[&class, &port, "start"])
+        };
+        let master = run("master", "HMaster", &ports[0]);
+        let _regions = run("regionserver", "HRegionServer", &ports[1]);
+        master.says(READY);
+        check_has(
+            &shell(&ensemble, &flags, "getAcl", "/hbase/backup-masters"),
+            "'sasl,'hbase\n",
+        );
+        check_has(
+            &shell(&ensemble, &bob, "ls", "/hbase/backup-masters"),
+            "Insufficient permission",
+        );
+        say(format!(
+            "   {kind}: a master and a region server run, and their znodes are sasl:hbase's"
+        ));
+        let backup = run("master", "HMaster", &ports[2]);
+        backup.says("Another master is the active master");
+        ensemble.kill(ensemble.leader());
+        drop(master);
+        backup.says(READY);
+        let registered = format!("localhost,{},", ports[1].number());
+        check_has(&shell(&ensemble, &flags, "ls", "/hbase/rs"), &registered);
+        say(format!(
+            "   {kind}: ZooKeeper's leader and the master are killed, and the backup takes over"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the folder with the configuration. HBase keeps its tables there too.
+fn configure_hbase(kdc: &Kdc, ensemble: &Ensemble) -> String {
+    let home = kdc.new_path("hbase");
+    let mut site = String::new();
+    let mut set = |name: &str, value: &str| {
+        site += &format!("<property><name>{name}</name><value>{value}</value></property>\n")
+    };
+    set("hadoop.security.authentication", "kerberos");
+    set("hbase.security.authentication", "kerberos");
+    set("hbase.cluster.distributed", "true");
+    set("hbase.rootdir", &format!("file://{home}/root"));
+    set("hbase.tmp.dir", &format!("{home}/tmp"));
+    set("hbase.unsafe.stream.capability.enforce", "false");
+    set("hbase.wal.provider", "filesystem");
+    set("hbase.zookeeper.quorum", &ensemble.connect_string());
+    set("zookeeper.session.timeout", SESSION_MS);
+    for role in ["master", "regionserver"] {
+        set(&format!("hbase.{role}.hostname"), "localhost");
+        set(&format!("hbase.{role}.ipc.address"), "127.0.0.1");
+        set(&format!("hbase.{role}.info.port"), "-1");
+        set(&format!("hbase.{role}.kerberos.principal"), HBASE);
+        set(&format!("hbase.{role}.keytab.file"), &kdc.keytab(HBASE));
+    }
+    let site = format!("<configuration>\n{site}</configuration>\n");
+    let logging = "log4j.rootLogger=INFO,out\nlog4j.appender.out=org.apache.log4j.ConsoleAppender\n\
+                   log4j.appender.out.layout=org.apache.log4j.SimpleLayout\n";
+    fs::create_dir(&home).expect("a folder of ours");
+    for (name, text) in [
+        ("core-site.xml", &*site),
+        ("hbase-site.xml", &site),
+        ("log4j.properties", logging),
+    ] {
+        fs::write(Path::new(&home).join(name), text).expect("a file of ours");
+    }
+    home
+}

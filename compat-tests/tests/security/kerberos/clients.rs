@@ -1,0 +1,210 @@
+//! Real clients with right and wrong tickets. Every ticket reaches the server, which has to judge it.
+
+use std::path::Path;
+use std::process::Command;
+
+use compat_tests::cache;
+use compat_tests::ensemble::wait_for;
+use compat_tests::programs::{self, SecureC, bounded, compile_java_with, source};
+use compat_tests::server::Kind;
+use compat_tests::suite::{Skip, say};
+
+use crate::kdc::{BOB, CAROL, HOME, Kdc, LENIENT, STRANGE};
+use crate::login::{self, CONF, Flags, PATIENCE, by_cache};
+use crate::{check_has, servers};
+
+#[derive(Clone)]
+struct Case {
+    what: &'static str,
+    principal: &'static str,
+    cache: String,
+    conf: String,
+    service: &'static str,
+    clock: Option<&'static str>,
+    /// The reason in our log and in Apache's, if it is refused.
+    refusal: Option<[&'static str; 2]>,
+}
+
+fn cases(kdc: &Kdc) -> Vec<Case> {
+    let stranger = "bob@STRANGE.TEST";
+    kdc.add_carol();
+    for principal in [
+        stranger,
+        "zookeeper/localhost@STRANGE.TEST",
+        "hdfs/localhost@HOME.TEST",
+    ] {
+        kdc.add(principal);
+    }
+    let right = Case {
+        what: "right",
+        principal: BOB,
+        cache: kdc.kinit(BOB),
+        conf: kdc.conf(HOME, LENIENT),
+        service: "zookeeper",
+        clock: None,
+        refusal: None,
+    };
+    let not_for_us = Some(["The ticket isn't for us (35)", "Checksum failed"]);
+    vec![
+        right.clone(),
+        Case {
+            what: "expired",
+            cache: kdc.expired_unnoticed(BOB),
+            refusal: Some(["Ticket expired (32)"; 2]),
+            ..right.clone()
+        },
+        Case {
+            what: "foreign realm, trusted",
+            principal: CAROL,
+            cache: kdc.kinit(CAROL),
+            ..right.clone()
+        },
+        Case {
+            what: "foreign realm, unknown",
+            principal: stranger,
+            cache: kdc.kinit(stranger),
+            conf: kdc.conf(STRANGE, LENIENT),
+            refusal: not_for_us,
+            ..right.clone()
+        },
+        Case {
+            what: "wrong service name",
+            service: "hdfs",
+            refusal: not_for_us,
+            ..right.clone()
+        },
+        Case {
+            what: "clock 2 minutes ahead",
+            clock: Some("+2m"),
+            ..right.clone()
+        },
+        Case {
+            what: "clock 10 minutes ahead",
+            clock: Some("+10m"),
+            refusal: Some(["Clock skew too great (37)"; 2]),
+            ..right
+        },
+    ]
+}
+
+/// `client` makes the command for a server's address and a znode, which it creates for its principal alone
+/// and reads. It prints `refused` if it is.
+fn matrix(
+    kdc: &Kdc,
+    name: &str,
+    refused: &str,
+    client: impl Fn(&Case, &str, &str) -> Command,
+) -> Result<(), Skip> {
+    let cases = cases(kdc);
+    for kind in servers() {
+        let server = login::server(kdc, kind).start()?;
+        let address = format!("localhost:{}", server.address().port());
+        for (number, case) in cases.iter().enumerate() {
+            let mut command = client(case, &address, &format!("/{number}"));
+            kdc.equip(&mut command);
+            command
+                .env("KRB5_CONFIG", &case.conf)
+                .env("KRB5CCNAME", &case.cache);
+            if let Some(clock) = case.clock {
+                kdc.set_clock(&mut command, clock);
+            }
+            let before = server.log().len();
+            let output = command.output().expect("the client starts");
+            let said =
+                String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let reason = case
+                .refusal
+                .map(|reasons| reasons[usize::from(kind != Kind::Oxkeeper)]);
+            check_has(&said, reason.map_or("acl: ", |_| refused));
+            let has_read = said.contains("get: data") || said.contains("get: b'data'");
+            assert_eq!(has_read, reason.is_none(), "{}: {said}", case.what);
+            let granted = format!("authorizationID: {}\n", case.principal);
+            let line = reason.unwrap_or(&granted);
+            wait_for(&format!("{line:?} in the log, after {said}"), || {
+                server.log()[before..].contains(line).then_some(())
+            });
+            let outcome = reason.map_or_else(
+                || format!("sasl:{}", case.principal),
+                |reason| format!("refused: {reason}"),
+            );
+            say(format!("   {name} | {} | {kind} | {outcome}", case.what));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn java() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let sources = [source("java/src/Sasl.java")];
+    let classes = compile_java_with(Path::new(&kdc.new_path("java")), &cache::jars()?, &sources)?;
+    matrix(
+        &kdc,
+        &programs::java_client(),
+        "AuthFailed]",
+        |case, address, path| {
+            let flags = Flags::client(&kdc, &by_cache(&case.cache))
+                .with(CONF, &case.conf)
+                .with("zookeeper.sasl.client.username", case.service);
+            let mut command = programs::java(PATIENCE, &classes, "Sasl");
+            command.env("JAVA_TOOL_OPTIONS", flags.words().join(" "));
+            command.args([address, path, case.principal]);
+            command
+        },
+    )
+}
+
+pub(crate) fn kazoo() -> Result<(), Skip> {
+    // Debian's pykerberos is built for this one. kazoo itself runs on any.
+    const PYTHON: &str = "/usr/bin/python3";
+    cache::needs_command(PYTHON)?;
+    let kdc = Kdc::start()?;
+    let packages = Command::new(cache::python()?)
+        .args(["-c", "import site; print(site.getsitepackages()[0])"])
+        .output();
+    let packages = String::from_utf8(packages.expect("Python starts").stdout).expect("a path");
+    let packages = format!(
+        "{}:{}",
+        packages.trim(),
+        kdc.library("../python3/dist-packages")
+    );
+    matrix(
+        &kdc,
+        "kazoo 2.11.0",
+        "start: AuthFailedError",
+        |case, address, path| {
+            let mut command = bounded(PATIENCE, PYTHON);
+            command
+                .env("PYTHONPATH", &packages)
+                .arg("-B")
+                .arg(source("python/sasl.py"));
+            command.args([address, path, case.principal, case.service]);
+            command
+        },
+    )
+}
+
+pub(crate) fn c() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let home = tempfile::tempdir().expect("a temporary folder");
+    let client = SecureC::compile(home.path())?;
+    matrix(
+        &kdc,
+        "C client 3.8.0",
+        "start: auth failed",
+        |case, address, path| {
+            let mut command = client.command(PATIENCE);
+            command.env("SASL_PATH", kdc.library("sasl2"));
+            command.args([
+                "sasl",
+                address,
+                "60",
+                "GSSAPI",
+                case.service,
+                "localhost",
+                path,
+                case.principal,
+            ]);
+            command
+        },
+    )
+}

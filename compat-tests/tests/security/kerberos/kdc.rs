@@ -1,0 +1,310 @@
+//! MIT's KDC on loopback with three realms, and its tools. Nothing of the machine's own Kerberos is read,
+//! and nothing is looked up in DNS.
+
+use std::cell::Cell;
+use std::fs;
+use std::net::TcpStream;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use compat_tests::cache;
+use compat_tests::ensemble::wait_for;
+use compat_tests::ports::Port;
+use compat_tests::programs::succeeds;
+use compat_tests::suite::Skip;
+use tempfile::TempDir;
+
+/// The realm of the servers, one whose users it trusts, and one that it does not know.
+pub(crate) const HOME: &str = "HOME.TEST";
+pub(crate) const TRUSTED: &str = "TRUSTED.TEST";
+pub(crate) const STRANGE: &str = "STRANGE.TEST";
+const REALMS: [&str; 3] = [HOME, TRUSTED, STRANGE];
+
+pub(crate) const SERVICE: &str = "zookeeper/localhost@HOME.TEST";
+pub(crate) const BOB: &str = "bob@HOME.TEST";
+pub(crate) const CAROL: &str = "carol@TRUSTED.TEST";
+
+/// The KDC and the clients overlook wrong clocks and old tickets, so that the server has to judge them.
+pub(crate) const LENIENT: &str = "clockskew = 86400";
+
+pub(crate) struct Kdc {
+    /// The unpacked packages.
+    root: PathBuf,
+    home: TempDir,
+    port: Port,
+    process: Option<Child>,
+    files: Cell<usize>,
+}
+
+impl Kdc {
+    /// Starts it with the principals [`SERVICE`] and [`BOB`].
+    pub(crate) fn start() -> Result<Self, Skip> {
+        let packages = cache::folder().join("kerberos");
+        if !packages.join(".stamp").exists() {
+            return Err(Skip(
+                "no KDC in the cache folder: run compat-tests/fetch.sh".into(),
+            ));
+        }
+        let mut kdc = Self {
+            root: packages.join("root"),
+            home: tempfile::tempdir().expect("a temporary folder"),
+            port: Port::claim(),
+            process: None,
+            files: Cell::new(0),
+        };
+        fs::rename(kdc.conf(HOME, LENIENT), kdc.path("krb5.conf")).expect("a file of ours");
+        kdc.configure(&kdc.address());
+        for realm in REALMS {
+            succeeds(
+                kdc.tool("sbin/kdb5_util")
+                    .args(["-r", realm, "-P", "master", "create", "-s"]),
+            );
+        }
+        kdc.add(SERVICE);
+        kdc.add(BOB);
+        kdc.run();
+        Ok(kdc)
+    }
+
+    fn configure(&self, tcp: &str) {
+        let (home, udp) = (self.home.path().display(), self.address());
+        let realms = REALMS.map(|realm| {
+            format!("{realm} = {{\ndatabase_name = {home}/{realm}\nkey_stash_file = {home}/{realm}.key\n}}\n")
+        });
+        let text = format!(
+            "[kdcdefaults]\nkdc_listen = {udp}\nkdc_tcp_listen = \"{tcp}\"\n\
+             [dbmodules]\ndb_module_dir = {}\n\
+             [logging]\ndefault = FILE={home}/tools.log\nkdc = FILE={home}/kdc.log\n[realms]\n{}",
+            self.library("krb5/plugins/kdb"),
+            realms.concat(),
+        );
+        fs::write(self.path("kdc.conf"), text).expect("a file of ours");
+    }
+
+    fn run(&mut self) {
+        let log = self.path("kdc.log");
+        fs::write(&log, "").expect("a file of ours");
+        let mut command = self.tool("sbin/krb5kdc");
+        command
+            .arg("-n")
+            .args(REALMS.iter().flat_map(|realm| ["-r", realm]));
+        let process = self
+            .process
+            .insert(command.stderr(Stdio::null()).spawn().expect("it is there"));
+        wait_for("the KDC", || {
+            let log = fs::read_to_string(&log).expect("a file of ours");
+            assert!(
+                matches!(process.try_wait(), Ok(None)),
+                "the KDC has ended:\n{log}"
+            );
+            log.contains("commencing operation").then_some(())
+        });
+    }
+
+    pub(crate) fn stop(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            // An error means that it has ended already.
+            let _ = process.kill();
+            let _ = process.wait();
+        }
+    }
+
+    pub(crate) fn restart_without_tcp(&mut self) {
+        self.stop();
+        self.configure("");
+        self.run();
+        assert!(TcpStream::connect(self.address()).is_err());
+    }
+
+    /// It is not `127.0.0.1`, because there the claim of the port holds UDP.
+    pub(crate) fn address(&self) -> String {
+        format!("127.0.0.88:{}", self.port.number())
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.home.path().join(name).display().to_string()
+    }
+
+    /// A path that nothing has yet.
+    pub(crate) fn new_path(&self, name: &str) -> String {
+        self.files.update(|files| files + 1);
+        self.path(&format!("{}-{name}", self.files.get()))
+    }
+
+    pub(crate) fn write(&self, name: &str, text: &str) -> String {
+        let path = self.new_path(name);
+        fs::write(&path, text).expect("a file of ours");
+        path
+    }
+
+    /// Writes a `krb5.conf` in which `localhost` belongs to `realm`, with `more` after its defaults.
+    pub(crate) fn conf(&self, realm: &str, more: &str) -> String {
+        let realms = REALMS.map(|realm| format!("{realm} = {{\nkdc = {}\n}}\n", self.address()));
+        let text = format!(
+            "[libdefaults]\ndefault_realm = {realm}\ndns_lookup_kdc = false\ndns_lookup_realm = false\n\
+             dns_uri_lookup = false\ndns_canonicalize_hostname = false\nrdns = false\n\
+             qualify_shortname = \"\"\nkdc_timesync = 0\n{more}\n\
+             [realms]\n{}[domain_realm]\nlocalhost = {realm}\n",
+            realms.concat()
+        );
+        self.write("krb5.conf", &text)
+    }
+
+    pub(crate) fn library(&self, name: &str) -> String {
+        format!(
+            "{}/usr/lib/{}-linux-gnu/{name}",
+            self.root.display(),
+            std::env::consts::ARCH
+        )
+    }
+
+    /// Lets a program find MIT's libraries, and this KDC.
+    pub(crate) fn equip(&self, command: &mut Command) {
+        let basic = format!(
+            "{}/lib/{}-linux-gnu",
+            self.root.display(),
+            std::env::consts::ARCH
+        );
+        command.env("LD_LIBRARY_PATH", format!("{}:{basic}", self.library("")));
+        command.env("KRB5_CONFIG", self.path("krb5.conf"));
+        command.env("KRB5_KDC_PROFILE", self.path("kdc.conf"));
+        command
+            .env("KRB5CCNAME", self.path("no-tickets"))
+            .stdin(Stdio::null());
+    }
+
+    /// Gives a program another clock, as libfaketime writes it.
+    pub(crate) fn set_clock(&self, command: &mut Command, clock: &str) {
+        command.env("LD_PRELOAD", self.library("faketime/libfaketimeMT.so.1"));
+        command
+            .env("FAKETIME", clock)
+            .env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
+        command.env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
+    }
+
+    fn tool(&self, name: &str) -> Command {
+        let mut command = Command::new(self.root.join("usr").join(name));
+        self.equip(&mut command);
+        command
+    }
+
+    /// Runs a command of `kadmin` in a realm.
+    pub(crate) fn admin(&self, realm: &str, words: &[&str]) {
+        succeeds(
+            self.tool("sbin/kadmin.local")
+                .args(["-r", realm, "-p", "admin"])
+                .args(words),
+        );
+    }
+
+    /// Adds a principal, with a keytab. Users have to authenticate before they get a ticket, and services
+    /// do not, so both ways are used.
+    pub(crate) fn add(&self, principal: &str) {
+        let (_, realm) = principal.split_once('@').expect("a whole name");
+        let sign = if principal.contains('/') { '-' } else { '+' };
+        self.admin(
+            realm,
+            &[
+                "addprinc",
+                "-nokey",
+                &format!("{sign}requires_preauth"),
+                principal,
+            ],
+        );
+        self.admin(realm, &["ktadd", "-k", &self.keytab(principal), principal]);
+    }
+
+    /// Adds [`CAROL`], and the trust in her realm.
+    pub(crate) fn add_carol(&self) {
+        for realm in [HOME, TRUSTED] {
+            self.admin(
+                realm,
+                &[
+                    "addprinc",
+                    "-pw",
+                    "trust",
+                    &format!("krbtgt/{HOME}@{TRUSTED}"),
+                ],
+            );
+        }
+        self.add(CAROL);
+    }
+
+    pub(crate) fn keytab(&self, principal: &str) -> String {
+        self.path(&format!("{}.keytab", principal.replace('/', "_")))
+    }
+
+    /// Gives a principal one new key of this type, and returns a new keytab with it.
+    pub(crate) fn new_key(&self, principal: &str, kind: &str) -> String {
+        let keytab = self.new_path("keytab");
+        self.admin(
+            HOME,
+            &[
+                "ktadd",
+                "-e",
+                &format!("{kind}:normal"),
+                "-k",
+                &keytab,
+                principal,
+            ],
+        );
+        keytab
+    }
+
+    /// As [`Self::new_key`], and the new keytab takes the place of the old one.
+    pub(crate) fn replace_key(&self, principal: &str, kind: &str) {
+        fs::rename(self.new_key(principal, kind), self.keytab(principal)).expect("a file of ours");
+    }
+
+    /// Returns a new ticket cache.
+    pub(crate) fn kinit(&self, principal: &str) -> String {
+        self.kinit_by(self.tool("bin/kinit"), principal)
+    }
+
+    fn kinit_by(&self, mut kinit: Command, principal: &str) -> String {
+        let cache = self.new_path("tickets");
+        succeeds(kinit.args(["-k", "-t", &self.keytab(principal), "-c", &cache, principal]));
+        cache
+    }
+
+    /// A cache whose ticket has ended an hour ago, and that time.
+    pub(crate) fn expired(&self, principal: &str) -> (String, u32) {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .expect("after 1970");
+        let end = u32::try_from(now.as_secs() - 3600).expect("before 2106");
+        let mut kinit = self.tool("bin/kinit");
+        self.set_clock(&mut kinit, &(end - 600).to_string());
+        kinit
+            .env("FAKETIME_FMT", "%s")
+            .env("TZ", "UTC")
+            .args(["-l", "600s"]);
+        (self.kinit_by(kinit, principal), end)
+    }
+
+    /// As [`Self::expired`], but the cache notes a later end than the tickets have. A client would not
+    /// send them otherwise.
+    pub(crate) fn expired_unnoticed(&self, principal: &str) -> String {
+        let (cache, end) = self.expired(principal);
+        let postpone = || {
+            let mut bytes = fs::read(&cache).expect("a file of ours");
+            let at = bytes
+                .windows(4)
+                .position(|field| field == end.to_be_bytes());
+            bytes[at.expect("the end of a ticket")..][..4]
+                .copy_from_slice(&(end + 36_000).to_be_bytes());
+            fs::write(&cache, bytes).expect("a file of ours");
+        };
+        postpone();
+        succeeds(self.tool("bin/kvno").args(["-c", &cache, SERVICE]));
+        postpone();
+        cache
+    }
+}
+
+impl Drop for Kdc {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}

@@ -1,0 +1,145 @@
+//! The keys of a server: their types, their renewal, and what operators get wrong with them.
+
+use std::fs;
+
+use compat_tests::ensemble::wait_for;
+use compat_tests::server::{Kind, Server};
+use compat_tests::suite::{Skip, say};
+
+use crate::kdc::{BOB, HOME, Kdc, SERVICE};
+use crate::login::{self, CONF, Flags, by_keytab};
+use crate::{check_has, servers};
+
+const GRANTED: &str = "sasl: bob@HOME.TEST";
+
+/// The client is refused without a reason, and the log has this one.
+#[track_caller]
+fn check_refused(client: &Flags, server: &Server, reason: &str) {
+    check_has(
+        &client.whoami(server),
+        "the server does not take the ticket",
+    );
+    wait_for(reason, || server.log().contains(reason).then_some(()));
+}
+
+pub(crate) fn types() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let bob = Flags::client(&kdc, &by_keytab(&kdc, BOB));
+    for key in ["aes128-sha1", "aes256-sha1", "aes128-sha2", "aes256-sha2"] {
+        for principal in [SERVICE, BOB, "krbtgt/HOME.TEST@HOME.TEST"] {
+            kdc.replace_key(principal, key);
+            kdc.admin(HOME, &["setstr", principal, "session_enctypes", key]);
+        }
+        for kind in servers() {
+            check_has(&bob.whoami(&login::server(&kdc, kind).start()?), GRANTED);
+            say(format!("   {key} | {kind} | accepted"));
+        }
+    }
+    let setup = login::server(&kdc, Kind::Oxkeeper);
+    let server = setup.start()?;
+    kdc.replace_key(SERVICE, "arcfour-hmac");
+    check_refused(
+        &bob,
+        &server,
+        "No support for encryption type (14): arcfour-hmac",
+    );
+    server.terminate();
+    let refused = setup.try_start()?.expect_err("it has no key for AES");
+    check_has(&refused.log, "arcfour-hmac");
+    Ok(())
+}
+
+pub(crate) fn replaced() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let bob = Flags::client(&kdc, &by_keytab(&kdc, BOB));
+    let server = login::server(&kdc, Kind::Oxkeeper).start()?;
+    let file = kdc.keytab(SERVICE);
+    let put = |bytes: &[u8]| fs::write(&file, bytes).expect("a file of ours");
+    let old = fs::read(&file).expect("a file of ours");
+    check_has(&bob.whoami(&server), GRANTED);
+
+    let new = fs::read(kdc.new_key(SERVICE, "aes256-cts")).expect("a file of ours");
+    check_refused(
+        &bob,
+        &server,
+        "Specified version of key is not available (44)",
+    );
+    put(&new);
+    check_has(&bob.whoami(&server), GRANTED);
+
+    // A copy that is half done, and no file at all.
+    put(&new[..40]);
+    check_has(&bob.whoami(&server), GRANTED);
+    fs::remove_file(&file).expect("a file of ours");
+    check_has(&bob.whoami(&server), GRANTED);
+
+    // A key that is taken out of the file counts no more.
+    put(&old);
+    check_refused(
+        &bob,
+        &server,
+        "the keys that were read before stay in force",
+    );
+
+    // `kadmin` appends keys, and leaves holes where it removes some.
+    kdc.admin(HOME, &["ktadd", "-k", &file, SERVICE]);
+    kdc.admin(HOME, &["ktremove", "-k", &file, SERVICE, "old"]);
+    check_has(&bob.whoami(&server), GRANTED);
+    Ok(())
+}
+
+pub(crate) fn slips() -> Result<(), Skip> {
+    let mut kdc = Kdc::start()?;
+    let (right, keytab) = (by_keytab(&kdc, SERVICE), kdc.keytab(SERVICE));
+    let with =
+        |from: &str, to: &str| login::server_with(&kdc, Kind::Oxkeeper, &right.replace(from, to));
+    let usual = || login::server(&kdc, Kind::Oxkeeper);
+    let empty = kdc.write("krb5.conf", "");
+    for (setup, reason) in [
+        (with(&keytab, &kdc.new_path("gone")), "gone: No such file"),
+        (
+            with(&keytab, &kdc.keytab(BOB)),
+            "the keytab has bob@HOME.TEST",
+        ),
+        (with(&keytab, &kdc.kinit(BOB)), "tickets: malformed keytab"),
+        (with(&keytab, "."), "it is not a file"),
+        (with("useKeyTab", "useKeytab"), "write useKeyTab"),
+        (
+            with(SERVICE, "zookeeper/localhost@OTHER"),
+            "no AES key for zookeeper/localhost@OTHER",
+        ),
+        (
+            with(SERVICE, "zookeeper/localhost").property(CONF, &empty),
+            "has no realm",
+        ),
+        (
+            usual().property(CONF, &kdc.new_path("gone")),
+            "gone: No such file",
+        ),
+        (
+            usual()
+                .property(CONF, &empty)
+                .line("requireKerberosConfig", "true"),
+            "no default_realm",
+        ),
+        (
+            usual().property("java.security.krb5.realm", "A"),
+            "work only together",
+        ),
+        (
+            usual().line("security.auth_to_local", "RULE:[1:$2]"),
+            "only $0 to $1",
+        ),
+    ] {
+        check_has(&setup.try_start()?.expect_err(reason).log, reason);
+    }
+    let of_any_host = with(SERVICE, "zookeeper/_HOST");
+    kdc.stop();
+    let server = of_any_host.start()?;
+    kdc.restart_without_tcp();
+    check_has(
+        &Flags::client(&kdc, &by_keytab(&kdc, BOB)).whoami(&server),
+        GRANTED,
+    );
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! JAAS files and flags, for servers and for clients.
+
+use std::path::Path;
+use std::process::Stdio;
+use std::time::Duration;
+
+use compat_tests::programs::bounded;
+use compat_tests::server::{Kind, Server, Setup, oxkeeper_binary};
+
+use crate::kdc::{HOME, Kdc, SERVICE};
+
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+
+pub(crate) const MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule required";
+
+pub(crate) const DIGEST: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+
+pub(crate) const CONF: &str = "java.security.krb5.conf";
+
+pub(crate) fn by_keytab(kdc: &Kdc, principal: &str) -> String {
+    format!(
+        "{MODULE} useKeyTab=true keyTab=\"{}\" storeKey=true useTicketCache=false principal=\"{principal}\";",
+        kdc.keytab(principal)
+    )
+}
+
+pub(crate) fn by_cache(cache: &str) -> String {
+    format!("{MODULE} useTicketCache=true doNotPrompt=true ticketCache=\"{cache}\";")
+}
+
+/// System properties; the last one of a name counts.
+#[derive(Clone)]
+pub(crate) struct Flags(pub(crate) Vec<(String, String)>);
+
+impl Flags {
+    /// Names a `krb5.conf`, and a JAAS file with these sections and their modules.
+    pub(crate) fn new(kdc: &Kdc, sections: &[(&str, &str)]) -> Self {
+        let sections = sections
+            .iter()
+            .map(|(name, modules)| format!("{name} {{\n{modules}\n}};\n"));
+        let jaas = kdc.write("jaas.conf", &sections.collect::<String>());
+        Self(Vec::new())
+            .with("java.security.auth.login.config", &jaas)
+            .with(CONF, &kdc.conf(HOME, ""))
+    }
+
+    pub(crate) fn client(kdc: &Kdc, modules: &str) -> Self {
+        Self::new(kdc, &[("Client", modules)])
+    }
+
+    pub(crate) fn with(mut self, name: &str, value: &str) -> Self {
+        self.0.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    pub(crate) fn words(&self) -> Vec<String> {
+        self.0
+            .iter()
+            .map(|(name, value)| format!("-D{name}={value}"))
+            .collect()
+    }
+
+    pub(crate) fn give(&self, setup: Setup) -> Setup {
+        let provider = "org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+        let setup = setup.line("authProvider.1", provider);
+        self.0
+            .iter()
+            .fold(setup, |setup, (name, value)| setup.property(name, value))
+    }
+
+    /// Runs one of our tools. Returns all that it has printed, and its exit code.
+    pub(crate) fn run(&self, words: &[&str]) -> String {
+        self.run_with(&[], words)
+    }
+
+    pub(crate) fn run_with(&self, variables: &[(&str, &str)], words: &[&str]) -> String {
+        let mut command = bounded(PATIENCE, oxkeeper_binary());
+        command.envs(variables.iter().copied());
+        command
+            .args(words)
+            .env("JVMFLAGS", self.words().join(" "))
+            .stdin(Stdio::null());
+        let output = command.output().expect("it is there");
+        let printed = [output.stdout, output.stderr].concat();
+        format!("{}{}", String::from_utf8_lossy(&printed), output.status)
+    }
+
+    pub(crate) fn whoami(&self, server: &Server) -> String {
+        self.run(&["shell", "-server", &server.connect_string(), "whoami"])
+    }
+}
+
+/// A server alone that is [`SERVICE`].
+pub(crate) fn server(kdc: &Kdc, kind: Kind) -> Setup {
+    server_with(kdc, kind, &by_keytab(kdc, SERVICE))
+}
+
+pub(crate) fn server_with(kdc: &Kdc, kind: Kind, modules: &str) -> Setup {
+    let setup = Setup::new(kind, Path::new(&kdc.new_path("server")));
+    Flags::new(kdc, &[("Server", modules)]).give(setup)
+}

@@ -1,0 +1,232 @@
+//! Kerberos between servers.
+
+use std::path::Path;
+
+use compat_tests::ensemble::{Ensemble, Plan, Sid, wait_for};
+use compat_tests::history::Recording;
+use compat_tests::ports::Port;
+use compat_tests::server::Kind;
+use compat_tests::suite::{Skip, say};
+use compat_tests::wire::Client;
+
+use crate::check_has;
+use crate::kdc::{BOB, Kdc, SERVICE};
+use crate::login::{DIGEST, Flags, by_keytab};
+
+/// The settings, in the order in which they are introduced.
+pub(crate) const STEPS: [&str; 3] = [
+    "quorum.auth.enableSasl",
+    "quorum.auth.learnerRequireSasl",
+    "quorum.auth.serverRequireSasl",
+];
+
+/// The flags of a member that connects to others as `learner`.
+fn flags(kdc: &Kdc, learner: &str) -> Flags {
+    let (own, learner) = (by_keytab(kdc, SERVICE), by_keytab(kdc, learner));
+    Flags::new(
+        kdc,
+        &[
+            ("Server", &own),
+            ("QuorumServer", &own),
+            ("QuorumLearner", &learner),
+        ],
+    )
+}
+
+/// Members whose server lines say `localhost`.
+pub(crate) fn named(kinds: &[Kind]) -> Plan {
+    Plan::voters(kinds).named("localhost", Vec::new())
+}
+
+/// An ensemble in which these settings are true.
+pub(crate) fn lay_out(kdc: &Kdc, plan: Plan, keys: &[&str]) -> Ensemble {
+    let plan = plan.line("quorum.auth.kerberos.servicePrincipal", "zookeeper/_HOST");
+    let plan = keys.iter().fold(plan, |plan, key| plan.line(key, "true"));
+    let mut ensemble = plan.lay_out(Path::new(&kdc.new_path("ensemble")));
+    for sid in ensemble.sids() {
+        ensemble.configure(sid, |setup| flags(kdc, SERVICE).give(setup));
+    }
+    ensemble
+}
+
+fn write_through(ensemble: &Ensemble, sid: Sid) {
+    const SEQUENTIAL: i32 = 2;
+    let mut client = Client::connect(ensemble.address(sid));
+    client.create("/written-", b"", SEQUENTIAL);
+    client.close();
+}
+
+#[track_caller]
+fn wait_for_line(ensemble: &Ensemble, sid: Sid, line: &str) {
+    wait_for(line, || ensemble.log(sid).contains(line).then_some(()));
+}
+
+/// Of two new servers the one with the larger id leads, and neither serves without the other.
+pub(crate) fn either_leads() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let (ours, java) = (Kind::under_test(), Kind::reference());
+    for kinds in [[ours, java], [java, ours]] {
+        let mut ensemble = lay_out(&kdc, named(&kinds), &STEPS);
+        ensemble.start_all()?;
+        assert_eq!(ensemble.leader(), 2);
+        write_through(&ensemble, 1);
+        ensemble.check_same_state();
+        let config = ensemble.home(1).join("zoo.cfg").display().to_string();
+        let said = flags(&kdc, SERVICE).run(&["backup", &config, &kdc.new_path("backup.tar")]);
+        check_has(&said, "exit status: 0");
+        say(format!(
+            "   {} follows {}, and a backup is taken",
+            kinds[0], kinds[1]
+        ));
+    }
+    Ok(())
+}
+
+pub(crate) fn strangers() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let elsewhere = "zookeeper/elsewhere@HOME.TEST";
+    kdc.add(elsewhere);
+    let mut ensemble = lay_out(&kdc, named(&[Kind::Oxkeeper; 3]), &STEPS);
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    ensemble.wait_until_all_serve();
+    for principal in [BOB, elsewhere] {
+        ensemble.configure(3, |setup| flags(&kdc, principal).give(setup));
+        ensemble.start(3)?;
+        wait_for_line(
+            &ensemble,
+            2,
+            &format!("{principal} is not authorized to connect"),
+        );
+        wait_for_line(&ensemble, 3, "does not accept this server's authentication");
+        assert_eq!(ensemble.mode(3), None);
+        ensemble.kill(3);
+    }
+    Ok(())
+}
+
+/// Server 2 runs all the time. The server lines have addresses, whose names are looked up.
+pub(crate) fn new_keys() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let plan = Plan::voters(&[Kind::Oxkeeper; 2]).line("kerberos.canonicalizeHostNames", "true");
+    let mut ensemble = lay_out(&kdc, plan, &STEPS);
+    ensemble.start_all()?;
+    ensemble.stop(1);
+    kdc.replace_key(SERVICE, "aes256-cts");
+    ensemble.start(1)?;
+    ensemble.wait_until_all_serve();
+    write_through(&ensemble, 1);
+    // Server 2 has shown its old ticket first.
+    wait_for_line(
+        &ensemble,
+        1,
+        "Specified version of key is not available (44)",
+    );
+    wait_for_line(&ensemble, 2, "was read anew");
+    Ok(())
+}
+
+/// Neither of the two serves without the other, so each state on the way is one that works.
+pub(crate) fn from_passwords() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let ticket = by_keytab(&kdc, SERVICE);
+    let password = format!("{DIGEST} user_zk=secret username=zk password=secret;");
+    let both = format!("{ticket} {password}");
+    let mut ensemble = lay_out(&kdc, named(&[Kind::Oxkeeper; 2]), &STEPS);
+    let start = |ensemble: &mut Ensemble, sid, server: &str, learner: &str| {
+        let flags = Flags::new(
+            &kdc,
+            &[("QuorumServer", server), ("QuorumLearner", learner)],
+        );
+        ensemble.configure(sid, |setup| flags.give(setup));
+        ensemble.start(sid)
+    };
+    for sid in [1, 2] {
+        start(&mut ensemble, sid, &password, &password)?;
+    }
+    ensemble.wait_until_all_serve();
+    for (server, learner) in [(&both, &password), (&both, &ticket), (&ticket, &ticket)] {
+        for sid in [1, 2] {
+            ensemble.stop(sid);
+            start(&mut ensemble, sid, server, learner)?;
+            ensemble.wait_until_serving(sid);
+            write_through(&ensemble, sid);
+        }
+    }
+    Ok(())
+}
+
+/// A backup connects as a member does, so it shows whether a principal is let in.
+pub(crate) fn new_host() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let joiner = "zookeeper/127.0.0.1@HOME.TEST";
+    kdc.add(joiner);
+    let plan = named(&[Kind::Oxkeeper; 3])
+        .line("reconfigEnabled", "true")
+        .line("skipACL", "yes");
+    let mut ensemble = lay_out(&kdc, plan, &STEPS);
+    ensemble.start_all()?;
+    let leader = ensemble.leader();
+    let (config, address) = (
+        ensemble.home(leader).join("zoo.cfg").display().to_string(),
+        ensemble.address(leader).to_string(),
+    );
+    let backup = || flags(&kdc, joiner).run(&["backup", &config, &kdc.new_path("backup.tar")]);
+    let reconfig = |how, what| {
+        let said = Flags(Vec::new()).run(&["shell", "-server", &address, "reconfig", how, what]);
+        check_has(&said, "Committed new configuration");
+    };
+    let ports = [(); 3].map(|()| Port::claim());
+    let [quorum, election, clients] = ports.each_ref().map(Port::number);
+    let line = format!("server.4=127.0.0.1:{quorum}:{election}:observer;{clients}");
+    reconfig("-add", &line);
+    check_has(&backup(), "exit status: 0");
+    reconfig("-remove", "4");
+    check_has(&backup(), "does not accept this server's authentication");
+    Ok(())
+}
+
+pub(crate) fn rolled_in() -> Result<(), Skip> {
+    const WRITERS: usize = 4;
+    const TIMEOUT_MS: i32 = 40_000;
+    /// The writes that are accepted after each restart.
+    const BETWEEN: u64 = 100;
+    let kdc = Kdc::start()?;
+    let (ours, java) = (Kind::under_test(), Kind::reference());
+    let mut ensemble = lay_out(&kdc, named(&[ours, java, ours]), &[]);
+    ensemble.start_all()?;
+    let recording = Recording::start(&ensemble.addresses(), 0, WRITERS, TIMEOUT_MS);
+    let restart = |ensemble: &mut Ensemble, sid, key| {
+        ensemble.stop(sid);
+        ensemble.leader();
+        ensemble.set_line(sid, key, "true");
+        ensemble.start(sid)?;
+        ensemble.wait_until_all_serve();
+        let enough = recording.acknowledged() + BETWEEN;
+        wait_for("writes", || {
+            (enough <= recording.acknowledged()).then_some(())
+        });
+        let leading = ensemble.kind(ensemble.leader());
+        say(format!(
+            "   {key}=true on server {sid} ({}), led by {leading}",
+            ensemble.kind(sid)
+        ));
+        Ok(leading)
+    };
+    for key in STEPS {
+        for sid in ensemble.sids() {
+            restart(&mut ensemble, sid, key)?;
+        }
+    }
+    // Under load the server that is furthest wins, so it may take several elections until each kind has led.
+    let mut led = Vec::new();
+    while !(led.contains(&ours) && led.contains(&java)) {
+        assert!(led.len() < 30, "{led:?}");
+        let leader = ensemble.leader();
+        led.push(restart(&mut ensemble, leader, STEPS[2])?);
+    }
+    let mut history = recording.finish();
+    say(format!("   {}", history.summary()));
+    history.check(&ensemble.check_same_state());
+    Ok(())
+}

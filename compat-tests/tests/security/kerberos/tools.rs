@@ -1,0 +1,181 @@
+//! Our shell and tools as clients of Kerberos.
+
+use std::io::Write;
+use std::net::TcpListener;
+
+use compat_tests::ports::Port;
+use compat_tests::server::Kind;
+use compat_tests::shells::agree;
+use compat_tests::suite::Skip;
+
+use crate::kdc::{BOB, HOME, Kdc};
+use crate::login::{self, CONF, Flags, MODULE, by_cache, by_keytab};
+use crate::{check_has, servers};
+
+pub(crate) fn beside_javas() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let home = tempfile::tempdir().expect("a temporary folder");
+    for kind in servers() {
+        let server = login::server(&kdc, kind).start()?;
+        let words = ["-server", &server.connect_string(), "whoami"];
+        for (modules, is_known) in [
+            (by_keytab(&kdc, BOB), true),
+            (by_cache(&kdc.kinit(BOB)), true),
+            (by_cache(&kdc.new_path("none")), false),
+        ] {
+            let said = agree(home.path(), &Flags::client(&kdc, &modules).0, &words)?;
+            assert_eq!(
+                said.results.contains(&format!("sasl: {BOB}")),
+                is_known,
+                "{said:?}"
+            );
+            assert_eq!(said.code, Some(0), "{said:?}");
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn reasons() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let server = login::server(&kdc, Kind::under_test()).start()?;
+    let address = server.connect_string();
+    let (keytab, cache) = (by_keytab(&kdc, BOB), by_cache(&kdc.kinit(BOB)));
+    let client = |modules: &str| Flags::client(&kdc, modules);
+    let export = |flags: Flags| flags.run(&["export", &address, "/own"]);
+    client(&cache).run(&[
+        "shell",
+        "-server",
+        &address,
+        "create",
+        "/own",
+        "private",
+        "auth::cdrwa",
+    ]);
+    let (expired, _) = kdc.expired(BOB);
+    let both = format!("useTicketCache=true ticketCache=\"{expired}\"");
+    for modules in [
+        &keytab,
+        &cache,
+        &keytab.replace("useTicketCache=false", &both),
+    ] {
+        check_has(&export(client(modules)), "private");
+    }
+    let fails = |flags: Flags, reason: &str| {
+        let said = export(flags);
+        check_has(&said, reason);
+        assert!(
+            !said.ends_with("status: 0") && !said.contains("private"),
+            "{said}"
+        );
+    };
+    let with = |name, value| client(&cache).with(name, value);
+    fails(
+        with("zookeeper.sasl.client", "false"),
+        "its acl does not allow this",
+    );
+    fails(client(&by_cache(&expired)), "Ticket expired (32)");
+    fails(
+        client(&by_cache(&kdc.new_path("none"))),
+        "no such ticket cache; run kinit",
+    );
+    fails(
+        client(&by_cache(&kdc.keytab(BOB))),
+        "malformed ticket cache",
+    );
+    fails(
+        client(&by_cache("KEYRING:persistent:0")),
+        "only files can be read",
+    );
+    fails(
+        client(&cache.replace(';', " principal=ann;")),
+        "not of ann@HOME.TEST",
+    );
+    fails(
+        with("zookeeper.server.principal", "zk/other"),
+        "Server not found in Kerberos database (7)",
+    );
+    fails(
+        with("zookeeper.sasl.client.canonicalize.hostname", "false"),
+        "zookeeper/127.0.0.1@HOME.TEST, and says \"LOOKING_UP_SERVER\"",
+    );
+    fails(
+        with("zookeeper.server.realm", "NOWHERE"),
+        "no ticket for krbtgt/NOWHERE@HOME.TEST",
+    );
+    fails(
+        client(&cache).with(CONF, &kdc.write("krb5.conf", "")),
+        "no line kdc",
+    );
+    kdc.new_key(BOB, "aes256-cts");
+    fails(
+        client(&keytab),
+        "Pre-authentication information was invalid (24)",
+    );
+    kdc.admin(HOME, &["delprinc", BOB]);
+    fails(client(&keytab), "Client not found in Kerberos database (6)");
+    Ok(())
+}
+
+/// The JAAS file names no file, and no flag names `krb5.conf`.
+pub(crate) fn defaults() -> Result<(), Skip> {
+    let kdc = Kdc::start()?;
+    let server = login::server(&kdc, Kind::under_test()).start()?;
+    let words = ["shell", "-server", &server.connect_string(), "whoami"];
+    let (cache, keytab) = (format!("FILE:{}", kdc.kinit(BOB)), kdc.keytab(BOB));
+    let (plain, empty) = (kdc.conf(HOME, ""), kdc.write("krb5.conf", ""));
+    let naming = kdc.conf(
+        HOME,
+        &format!("default_ccache_name = {cache}\ndefault_keytab_name = {keytab}"),
+    );
+    for options in ["useTicketCache=true", "useKeyTab=true principal=bob"] {
+        let mut flags = Flags::client(&kdc, &format!("{MODULE} {options};"));
+        flags.0.retain(|(name, _)| name != CONF);
+        let with_realm = flags
+            .clone()
+            .with("java.security.krb5.realm", HOME)
+            .with("java.security.krb5.kdc", &kdc.address());
+        for (flags, conf, cache, keytab) in [
+            (&flags, &*plain, &*cache, &*keytab),
+            (&flags, &naming, "", ""),
+            (&with_realm, &empty, &cache, &keytab),
+        ] {
+            let variables = [
+                ("KRB5_CONFIG", conf),
+                ("KRB5CCNAME", cache),
+                ("KRB5_KTNAME", keytab),
+            ];
+            check_has(&flags.run_with(&variables, &words), "sasl: bob@");
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn other_kdcs() -> Result<(), Skip> {
+    let mut kdc = Kdc::start()?;
+    let server = login::server(&kdc, Kind::under_test()).start()?;
+    let [silent, no_kdc] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let down = Port::claim();
+    let port = |listener: &TcpListener| listener.local_addr().expect("it is bound").port();
+    let lines = [down.number(), port(&no_kdc), port(&silent)]
+        .map(|port| format!("kdc = 127.0.0.1:{port}\n"));
+    let conf = kdc.conf(
+        HOME,
+        &format!("[realms]\n{HOME} = {{\n{}}}", lines.concat()),
+    );
+    let answering = std::thread::spawn(move || {
+        let (mut stream, _) = no_kdc.accept().expect("it is asked");
+        stream.write_all(b"HTTP/1.1 400").expect("it is heard");
+        stream
+    });
+    let bob = Flags::client(&kdc, &by_cache(&kdc.kinit(BOB)));
+    check_has(&bob.clone().with(CONF, &conf).whoami(&server), "sasl: bob@");
+    answering.join().expect("it has answered");
+    kdc.restart_without_tcp();
+    check_has(&bob.whoami(&server), "sasl: bob@");
+    kdc.stop();
+    check_has(
+        &bob.whoami(&server),
+        "Cannot contact any KDC for realm HOME.TEST",
+    );
+    Ok(())
+}

@@ -1,0 +1,275 @@
+//! The side that is shown a ticket, and judges it.
+//!
+//! Invariant: a client is believed only with a ticket that is sealed with this service's key and valid
+//! now, and with an authenticator of the same client that is fresh and was never seen. As in Java, the
+//! addresses, the path and the authorization data of a ticket are left to the KDC. Source: RFC 4120
+//! 3.2.3 and 3.2.4.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use der::asn1::GeneralizedTime;
+
+use crate::context::{self, REPLY, REQUEST, sequence};
+use crate::crypto::{Key, Usage};
+use crate::messages::{
+    AP_REP, AP_REQ, AUTHENTICATOR, ApRep, ApReq, Authenticator, ENC_AP_REP_PART, ENC_TICKET_PART,
+    EncApRepPart, EncTicketPart, EncryptedData, EncryptionKey, INVALID, SealedTicket, VERSION,
+    decode, encode, random_number,
+};
+use crate::{Context, Error, KeytabFile, Principal, Realms, Replays, codes};
+
+#[derive(Debug)]
+pub struct Acceptor {
+    pub service: Principal,
+    pub keytab: KeytabFile,
+    pub realms: Arc<Realms>,
+    pub replays: Arc<Replays>,
+    pub clock: fn() -> SystemTime,
+}
+
+/// Two are equal if they are configured alike.
+impl PartialEq for Acceptor {
+    fn eq(&self, other: &Self) -> bool {
+        self.service == other.service
+            && self.keytab.path() == other.keytab.path()
+            && self.realms == other.realms
+    }
+}
+
+impl Eq for Acceptor {}
+
+/// A client has proved who it is.
+#[derive(Debug)]
+pub struct Accepted {
+    pub client: Principal,
+    pub context: Context,
+    /// The acceptor's own proof, if the client wants one.
+    pub proof: Option<Vec<u8>>,
+}
+
+impl Acceptor {
+    /// Judges the first token of a client.
+    ///
+    /// # Errors
+    /// It proves nothing.
+    pub fn accept(&self, token: &[u8]) -> Result<Accepted, Error> {
+        let request = decode::<AP_REQ, ApReq>(context::unframe(REQUEST, token)?)?;
+        if (request.pvno, request.msg_type) != (VERSION, AP_REQ) {
+            return Err(Error::malformed("token", "it is no AP-REQ of version 5"));
+        }
+        let ticket = self.open(&request.ticket.0)?;
+        let client = Principal::of_message(&ticket.cname, &ticket.crealm)?;
+        let refused = |code| Error::protocol(code, format!("the authenticator of {client}"));
+        let session_key = self.permitted(&ticket.key)?;
+        let plain = request
+            .authenticator
+            .open(&session_key, Usage::Authenticator);
+        let plain = plain.ok_or_else(|| refused(codes::BAD_INTEGRITY))?;
+        let authenticator = decode::<AUTHENTICATOR, Authenticator>(&plain)?;
+        if Principal::of_message(&authenticator.cname, &authenticator.crealm)? != client {
+            return Err(refused(codes::MISMATCH));
+        }
+        let (made, now) = (authenticator.ctime.to_system_time(), (self.clock)());
+        self.check_times(&client, &ticket, made, now)?;
+        let sealed = &request.authenticator.cipher.0;
+        if !self
+            .replays
+            .is_new(sealed, made, now, self.realms.clock_skew)
+        {
+            return Err(refused(codes::REPLAY));
+        }
+        let mut context = Context {
+            is_acceptor: true,
+            has_acceptor_key: false,
+            key: self.permitted(authenticator.subkey.as_ref().unwrap_or(&ticket.key))?,
+            // Without a proof there is no way to tell the client another number than its own.
+            next_out: sequence(authenticator.seq_number),
+            next_in: sequence(authenticator.seq_number),
+        };
+        let proof = match context::is_mutual(authenticator.cksum.as_ref())? {
+            true => Some(prove(&mut context, &authenticator, &session_key)?),
+            false => None,
+        };
+        Ok(Accepted {
+            client,
+            context,
+            proof,
+        })
+    }
+
+    fn open(&self, ticket: &SealedTicket) -> Result<EncTicketPart, Error> {
+        let meant = Principal::of_message(&ticket.sname, &ticket.realm)?;
+        if !meant.is_like(&self.service) {
+            let detail = format!("it is for {meant}, and this server is {}", self.service);
+            return Err(Error::protocol(codes::NOT_FOR_US, detail));
+        }
+        self.realms.permit(ticket.enc_part.etype)?;
+        let plain = self
+            .keytab
+            .current()
+            .open(&self.service, &ticket.enc_part, Usage::Ticket)?;
+        Ok(decode::<ENC_TICKET_PART, _>(&plain)?)
+    }
+
+    fn permitted(&self, key: &EncryptionKey) -> Result<Key, Error> {
+        self.realms.permit(key.keytype)?;
+        key.key()
+    }
+
+    fn check_times(
+        &self,
+        client: &Principal,
+        ticket: &EncTicketPart,
+        made: SystemTime,
+        now: SystemTime,
+    ) -> Result<(), Error> {
+        let skew = self.realms.clock_skew;
+        let (difference, way) = match now.duration_since(made) {
+            Ok(difference) => (difference, "earlier"),
+            Err(ahead) => (ahead.duration(), "later"),
+        };
+        if skew < difference {
+            let detail = format!(
+                "the clock of {client} shows {} s {way} than this server's, and clockskew is {} s",
+                difference.as_secs(),
+                skew.as_secs()
+            );
+            return Err(Error::protocol(codes::SKEW, detail));
+        }
+        let refused = |code, word, time: GeneralizedTime| {
+            let detail = format!(
+                "that of {client} is for the time {word} {}",
+                time.to_date_time()
+            );
+            Err(Error::protocol(code, detail))
+        };
+        let start = ticket.starttime.unwrap_or(ticket.authtime);
+        if now + skew < start.to_system_time() || ticket.flags.get(INVALID) == Some(true) {
+            return refused(codes::NOT_YET_VALID, "from", start);
+        }
+        if ticket.endtime.to_system_time() + skew < now {
+            return refused(codes::EXPIRED, "until", ticket.endtime);
+        }
+        Ok(())
+    }
+}
+
+/// Makes the acceptor's proof. It gives the context a new key, so that a recorded exchange is of no
+/// use, not even at a server that has never seen it.
+fn prove(
+    context: &mut Context,
+    authenticator: &Authenticator,
+    session_key: &Key,
+) -> Result<Vec<u8>, Error> {
+    let seq_number = Some(random_number());
+    context.key = Key::random(context.key.kind());
+    context.has_acceptor_key = true;
+    context.next_out = sequence(seq_number);
+    let plain = encode::<ENC_AP_REP_PART>(EncApRepPart {
+        ctime: authenticator.ctime,
+        cusec: authenticator.cusec,
+        subkey: Some(EncryptionKey::of(&context.key)),
+        seq_number,
+    })?;
+    let reply = encode::<AP_REP>(ApRep {
+        pvno: VERSION,
+        msg_type: AP_REP,
+        enc_part: EncryptedData::seal(session_key, Usage::ApReply, plain),
+    })?;
+    context::frame(REPLY, &reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::crypto::EncType;
+    use crate::messages::{Text, flags};
+    use crate::sample::{self, Sample};
+
+    fn code(verdict: Result<Accepted, Error>) -> Option<i32> {
+        match verdict {
+            Ok(_) => None,
+            Err(Error::Protocol { code, .. }) => Some(code),
+            Err(other) => panic!("{other}"),
+        }
+    }
+
+    /// The verdict on a ticket and an authenticator that are right except for a change.
+    #[track_caller]
+    fn check(expected: Option<i32>, change: fn(&mut EncTicketPart, &mut Authenticator)) {
+        let right = Sample::of(&["bob"]);
+        let mut ticket = decode::<ENC_TICKET_PART, _>(&right.ticket).unwrap();
+        let mut authenticator = decode::<AUTHENTICATOR, _>(&right.authenticator).unwrap();
+        change(&mut ticket, &mut authenticator);
+        let mut changed = right;
+        changed.ticket = encode::<ENC_TICKET_PART>(ticket).unwrap();
+        changed.authenticator = encode::<AUTHENTICATOR>(authenticator).unwrap();
+        assert_eq!(code(sample::acceptor().accept(&changed.token())), expected);
+    }
+
+    fn after(seconds: i64) -> GeneralizedTime {
+        let span = Duration::from_secs(seconds.unsigned_abs());
+        let time = if seconds < 0 {
+            sample::now() - span
+        } else {
+            sample::now() + span
+        };
+        GeneralizedTime::from_system_time(time).unwrap()
+    }
+
+    #[test]
+    fn times_may_be_off_by_the_skew_and_no_more() {
+        check(None, |_, said| said.ctime = after(300));
+        check(None, |_, said| said.ctime = after(-300));
+        check(Some(codes::SKEW), |_, said| said.ctime = after(301));
+        check(Some(codes::SKEW), |_, said| said.ctime = after(-301));
+        check(None, |ticket, _| ticket.endtime = after(-300));
+        check(Some(codes::EXPIRED), |ticket, _| {
+            ticket.endtime = after(-301)
+        });
+        let early = Some(codes::NOT_YET_VALID);
+        check(None, |ticket, _| ticket.starttime = Some(after(300)));
+        check(early, |ticket, _| ticket.starttime = Some(after(301)));
+        check(early, |ticket, _| ticket.authtime = after(301));
+        check(early, |ticket, _| ticket.flags = flags(&[INVALID]).unwrap());
+    }
+
+    #[test]
+    fn the_authenticator_must_belong_to_the_ticket() {
+        let mismatch = Some(codes::MISMATCH);
+        check(mismatch, |_, said| said.crealm = Text::new("OTHER"));
+        check(mismatch, |_, said| {
+            said.cname.name_string[0] = Text::new("Bob")
+        });
+        check(Some(codes::WRONG_CHECKSUM), |_, said| said.cksum = None);
+        check(Some(codes::BAD_INTEGRITY), |ticket, _| {
+            ticket.key.keyvalue.0[0] ^= 1
+        });
+        check(Some(codes::UNSUPPORTED_ENCRYPTION), |ticket, _| {
+            ticket.key.keytype = 23
+        });
+    }
+
+    #[test]
+    fn a_token_counts_once_on_all_ports() {
+        let (token, one) = (Sample::of(&["bob"]).token(), sample::acceptor());
+        let other = Acceptor {
+            replays: Arc::clone(&one.replays),
+            ..sample::acceptor()
+        };
+        assert_eq!(one.accept(&token).unwrap().client.name(), "bob");
+        assert_eq!(code(one.accept(&token)), Some(codes::REPLAY));
+        assert_eq!(code(other.accept(&token)), Some(codes::REPLAY));
+    }
+
+    #[test]
+    fn a_type_that_krb5_conf_does_not_permit_is_refused() {
+        let mut acceptor = sample::acceptor();
+        Arc::make_mut(&mut acceptor.realms).permitted = vec![EncType::Aes256Sha2];
+        let verdict = acceptor.accept(&Sample::of(&["bob"]).token());
+        assert_eq!(code(verdict), Some(codes::UNSUPPORTED_ENCRYPTION));
+    }
+}

@@ -1,0 +1,399 @@
+//! The four encryption types with AES: how Kerberos derives keys, seals and signs with them.
+//!
+//! Invariant: plain text is returned only with a right checksum, which is compared in constant
+//! time. Source: RFC 3961 5.1 and 5.3, RFC 3962, RFC 8009.
+
+use std::fmt;
+
+use aes::cipher::consts::U16;
+use aes::cipher::{BlockCipherDecrypt, BlockCipherEncrypt, InnerIvInit, KeyInit};
+use aes::{Aes128, Aes256, Block};
+use cts::{CbcCs3, Decrypt as _, Encrypt as _};
+use hmac::{Hmac, Mac};
+use sha1::Sha1;
+use sha2::{Sha256, Sha384};
+use subtle::ConstantTimeEq as _;
+use zeroize::Zeroizing;
+
+use crate::{Error, codes};
+
+const BLOCK: usize = 16;
+
+/// What a derived key is for.
+const CHECKSUM: u8 = 0x99;
+const ENCRYPTION: u8 = 0xaa;
+const INTEGRITY: u8 = 0x55;
+
+/// Bytes that are wiped when they are dropped.
+pub(crate) type Wiped = Zeroizing<Vec<u8>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EncType {
+    Aes128Sha1 = 17,
+    Aes256Sha1 = 18,
+    Aes128Sha2 = 19,
+    Aes256Sha2 = 20,
+}
+
+impl EncType {
+    /// In the order in which MIT's library and Java ask for them.
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Aes256Sha1,
+        Self::Aes128Sha1,
+        Self::Aes256Sha2,
+        Self::Aes128Sha2,
+    ];
+
+    pub(crate) fn of(number: i32) -> Result<Self, Error> {
+        let known = Self::ALL.into_iter().find(|known| known.number() == number);
+        known.ok_or_else(|| {
+            let detail = format!("{}; give the principal keys for AES", Self::name_of(number));
+            Error::protocol(codes::UNSUPPORTED_ENCRYPTION, detail)
+        })
+    }
+
+    pub(crate) fn number(self) -> i32 {
+        self as i32
+    }
+
+    /// The name that `klist -e` shows, also of types that are not supported.
+    pub(crate) fn name_of(number: i32) -> String {
+        let name = match number {
+            1..=3 => "des-cbc",
+            16 => "des3-cbc-sha1",
+            17 => "aes128-cts-hmac-sha1-96",
+            18 => "aes256-cts-hmac-sha1-96",
+            19 => "aes128-cts-hmac-sha256-128",
+            20 => "aes256-cts-hmac-sha384-192",
+            23 => "arcfour-hmac",
+            25 => "camellia128-cts-cmac",
+            26 => "camellia256-cts-cmac",
+            _ => return format!("type {number}"),
+        };
+        name.to_owned()
+    }
+
+    pub(crate) fn checksum_type(self) -> i32 {
+        match self {
+            Self::Aes128Sha1 => 15,
+            Self::Aes256Sha1 => 16,
+            Self::Aes128Sha2 => 19,
+            Self::Aes256Sha2 => 20,
+        }
+    }
+
+    pub(crate) fn checksum_length(self) -> u8 {
+        match self {
+            Self::Aes128Sha1 | Self::Aes256Sha1 => 12,
+            Self::Aes128Sha2 => 16,
+            Self::Aes256Sha2 => 24,
+        }
+    }
+
+    pub(crate) fn key_length(self) -> u8 {
+        match self {
+            Self::Aes128Sha1 | Self::Aes128Sha2 => 16,
+            Self::Aes256Sha1 | Self::Aes256Sha2 => 32,
+        }
+    }
+
+    fn is_sha1(self) -> bool {
+        matches!(self, Self::Aes128Sha1 | Self::Aes256Sha1)
+    }
+
+    /// The first `length` bytes of the HMAC of all `parts`.
+    fn hmac(self, key: &[u8], parts: &[&[u8]], length: u8) -> Vec<u8> {
+        fn with<M: Mac + KeyInit>(key: &[u8], parts: &[&[u8]], length: u8) -> Vec<u8> {
+            let mut mac = M::new_from_slice(key).expect("HMAC takes keys of any length");
+            parts.iter().for_each(|part| mac.update(part));
+            mac.finalize().as_bytes()[..length.into()].to_vec()
+        }
+        match self {
+            Self::Aes128Sha1 | Self::Aes256Sha1 => with::<Hmac<Sha1>>(key, parts, length),
+            Self::Aes128Sha2 => with::<Hmac<Sha256>>(key, parts, length),
+            Self::Aes256Sha2 => with::<Hmac<Sha384>>(key, parts, length),
+        }
+    }
+}
+
+/// What a key is used for. Each use has keys of its own derived (RFC 4120 7.5.1, RFC 4121 2).
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Usage {
+    Timestamp = 1,
+    Ticket = 2,
+    AsReply = 3,
+    TgsChecksum = 6,
+    TgsAuthenticator = 7,
+    TgsReply = 8,
+    Authenticator = 11,
+    ApReply = 12,
+    AcceptorWrap = 22,
+    InitiatorWrap = 24,
+}
+
+/// A key with the length that its type needs.
+#[derive(Clone)]
+pub(crate) struct Key {
+    kind: EncType,
+    bytes: Wiped,
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Key({:?})", self.kind)
+    }
+}
+
+impl Key {
+    pub(crate) fn new(kind: i32, bytes: &[u8]) -> Result<Self, Error> {
+        let kind = EncType::of(kind)?;
+        if bytes.len() != usize::from(kind.key_length()) {
+            return Err(Error::malformed(
+                "key",
+                "its length is not that of its type",
+            ));
+        }
+        let bytes = bytes.to_vec().into();
+        Ok(Self { kind, bytes })
+    }
+
+    pub(crate) fn random(kind: EncType) -> Self {
+        let mut bytes = Wiped::new(vec![0; kind.key_length().into()]);
+        rand::fill(&mut bytes[..]);
+        Self { kind, bytes }
+    }
+
+    pub(crate) fn kind(&self) -> EncType {
+        self.kind
+    }
+
+    pub(crate) fn reveal(&self) -> &[u8] {
+        &self.bytes
+    }
+
+    pub(crate) fn checksum(&self, usage: Usage, parts: &[&[u8]]) -> Vec<u8> {
+        let key = self.derived(usage, CHECKSUM);
+        self.kind.hmac(&key, parts, self.kind.checksum_length())
+    }
+
+    pub(crate) fn seal(&self, usage: Usage, plain: &[u8]) -> Vec<u8> {
+        self.seal_with(usage, &rand::random(), plain)
+    }
+
+    fn seal_with(&self, usage: Usage, confounder: &[u8; BLOCK], plain: &[u8]) -> Vec<u8> {
+        let plain = Wiped::new([confounder, plain].concat());
+        let mut sealed = plain.to_vec();
+        aes(&self.derived(usage, ENCRYPTION), Way::Encrypt, &mut sealed);
+        sealed.extend(self.integrity(usage, &plain, &sealed));
+        sealed
+    }
+
+    /// `None` if it was changed, or sealed with another key or for another use.
+    pub(crate) fn open(&self, usage: Usage, sealed: &[u8]) -> Option<Wiped> {
+        let length = sealed.len().checked_sub(self.kind.checksum_length().into());
+        let (encrypted, checksum) = sealed.split_at(length.filter(|length| BLOCK <= *length)?);
+        let mut plain = Wiped::new(encrypted.to_vec());
+        aes(&self.derived(usage, ENCRYPTION), Way::Decrypt, &mut plain);
+        let is_intact = self.integrity(usage, &plain, encrypted).ct_eq(checksum);
+        plain.drain(..BLOCK);
+        bool::from(is_intact).then_some(plain)
+    }
+
+    fn integrity(&self, usage: Usage, plain: &[u8], encrypted: &[u8]) -> Vec<u8> {
+        let (key, length) = (self.derived(usage, INTEGRITY), self.kind.checksum_length());
+        match self.kind.is_sha1() {
+            true => self.kind.hmac(&key, &[plain], length),
+            false => self.kind.hmac(&key, &[&[0; BLOCK], encrypted], length),
+        }
+    }
+
+    fn derived(&self, usage: Usage, purpose: u8) -> Wiped {
+        let label = [0, 0, 0, usage as u8, purpose];
+        if self.kind.is_sha1() {
+            return self.derived_by_cipher(&label);
+        }
+        let length = match purpose {
+            ENCRYPTION => self.kind.key_length(),
+            _ => self.kind.checksum_length(),
+        };
+        let bits = (8 * u32::from(length)).to_be_bytes();
+        let parts: [&[u8]; 4] = [&1_u32.to_be_bytes(), &label, &[0], &bits];
+        self.kind.hmac(&self.bytes, &parts, length).into()
+    }
+
+    /// `DK` of RFC 3961.
+    fn derived_by_cipher(&self, label: &[u8]) -> Wiped {
+        let mut block = Zeroizing::new(fold(label));
+        let mut derived = Wiped::new(Vec::with_capacity(self.bytes.len()));
+        while derived.len() < self.bytes.len() {
+            aes(&self.bytes, Way::Encrypt, &mut block[..]);
+            derived.extend_from_slice(&block[..]);
+        }
+        derived
+    }
+}
+
+/// `n-fold` for one block: the label is repeated until it fills whole blocks, each time rotated by 13
+/// more bits, and the blocks are added with the carry going around.
+fn fold(label: &[u8]) -> [u8; BLOCK] {
+    let bits = 8 * label.len();
+    let bit = |at: usize| {
+        let from = (at + bits - 13 * (at / bits) % bits) % bits;
+        u128::from(label[from / 8] >> (7 - from % 8) & 1)
+    };
+    let (mut sum, mut done) = (0_u128, 0);
+    while done == 0 || done % bits != 0 {
+        let block = (done..done + 8 * BLOCK).fold(0, |block, at| block << 1 | bit(at));
+        let (low, carry) = sum.overflowing_add(block);
+        sum = low + u128::from(carry);
+        done += 8 * BLOCK;
+    }
+    sum.to_be_bytes()
+}
+
+#[derive(Clone, Copy)]
+enum Way {
+    Encrypt,
+    Decrypt,
+}
+
+/// AES in CBC mode with ciphertext stealing, on one block or more.
+fn aes(key: &[u8], way: Way, text: &mut [u8]) {
+    fn with<C>(key: &[u8], way: Way, text: &mut [u8])
+    where
+        C: BlockCipherEncrypt<BlockSize = U16> + BlockCipherDecrypt + KeyInit,
+    {
+        let cipher = C::new_from_slice(key).expect("a key has the length of its type");
+        // The crate `cts` would encrypt a single block twice.
+        if let Ok(block) = <&mut Block>::try_from(&mut *text) {
+            return match way {
+                Way::Encrypt => cipher.encrypt_block(block),
+                Way::Decrypt => cipher.decrypt_block(block),
+            };
+        }
+        let mode = CbcCs3::inner_iv_init(cipher, &Block::default());
+        let done = match way {
+            Way::Encrypt => mode.encrypt(text),
+            Way::Decrypt => mode.decrypt(text),
+        };
+        done.expect("a confounder is a whole block");
+    }
+    match key.len() {
+        16 => with::<Aes128>(key, way, text),
+        _ => with::<Aes256>(key, way, text),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHA256_KEY: &str = "3705d96080c17728a0e800eab6e0d23c";
+    const SHA384_KEY: &str = "6d404d37faf79f9df0d33568d320669800eb4836472ea8a026d16b7182460c52";
+
+    fn key(kind: i32, bytes: &str) -> Key {
+        Key::new(kind, &hex::decode(bytes).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn keys_are_derived_as_in_the_examples_of_rfc_3961_and_3962() {
+        assert_eq!(
+            hex::encode(fold(b"kerberos")),
+            "6b65726265726f737b9b5b2b93132b93"
+        );
+        for (kind, base, derived) in [
+            (
+                17,
+                "cdedb5281bb2f801565a1122b2563515",
+                "42263c6e89f4fc28b8df68ee09799f15",
+            ),
+            (
+                18,
+                "cdedb5281bb2f801565a1122b25635150ad1f7a04bb9f3a333ecc0e2e1f70837",
+                "fe697b52bc0d3ce14432ba036a92e65bbb52280990a2fa27883998d72af30161",
+            ),
+        ] {
+            assert_eq!(
+                hex::encode(key(kind, base).derived_by_cipher(b"kerberos")),
+                derived
+            );
+        }
+    }
+
+    #[test]
+    fn ciphertext_is_stolen_as_in_the_examples_of_rfc_3962() {
+        for expected in [
+            "c6353568f2bf8cb4d8a580362da7ff7f97",
+            "fc00783e0efdb2c1d445d4c8eff7ed2297687268d6ecccc0c07b25e25ecfe5",
+            "39312523a78662d5be7fcbcc98ebf5a897687268d6ecccc0c07b25e25ecfe584",
+        ] {
+            let mut text = b"I would like the General Gau's C"[..expected.len() / 2].to_vec();
+            aes(b"chicken teriyaki", Way::Encrypt, &mut text);
+            assert_eq!(hex::encode(text), expected);
+        }
+    }
+
+    #[test]
+    fn texts_are_sealed_and_signed_as_in_the_examples_of_rfc_8009() {
+        let (short, long) = (key(19, SHA256_KEY), key(20, SHA384_KEY));
+        let text: Vec<u8> = (0..21).collect();
+        let check = |key: &Key, length: usize, confounder: u128, expected: &str| {
+            let sealed = key.seal_with(Usage::Ticket, &confounder.to_be_bytes(), &text[..length]);
+            assert_eq!(hex::encode(&sealed), expected);
+            assert_eq!(*key.open(Usage::Ticket, &sealed).unwrap(), text[..length]);
+        };
+        check(
+            &short,
+            0,
+            0x7e5895eaf2672435bad817f545a37148,
+            "ef85fb890bb8472f4dab20394dca781dad877eda39d50c870c0d5a0a8e48c718",
+        );
+        check(
+            &short,
+            6,
+            0x7bca285e2fd4130fb55b1a5c83bc5b24,
+            "84d7f30754ed987bab0bf3506beb09cfb55402cef7e6877ce99e247e52d16ed4421dfdf8976c",
+        );
+        check(
+            &short,
+            21,
+            0xa7a4e29a4728ce10664fb64e49ad3fac,
+            "720f73b18d9859cd6ccb4346115cd336c70f58edc0c4437c5573544c31c813bce1e6d072c1\
+             86b39a413c2f92ca9b8334a287ffcbfc",
+        );
+        check(
+            &long,
+            0,
+            0xf764e9fa15c276478b2c7d0c4e5f58e4,
+            "41f53fa5bfe7026d91faf9be959195a058707273a96a40f0a01960621ac612748b9bbfbe7eb4ce3c",
+        );
+        check(
+            &long,
+            16,
+            0x53bf8a0d105265d4e276428624ce5e63,
+            "bc47ffec7998eb91e8115cf8d19dac4bbbe2e163e87dd37f49beca92027764f6\
+             8cf51f14d798c2273f35df574d1f932e40c4ff255b36a266",
+        );
+        let signed = |key: &Key| hex::encode(key.checksum(Usage::Ticket, &[&text]));
+        assert_eq!(signed(&short), "d78367186643d67b411cba9139fc1dee");
+        assert_eq!(
+            signed(&long),
+            "45ee791567eefca37f4ac1e0222de80d43c3bfa06699672a"
+        );
+    }
+
+    #[test]
+    fn what_is_changed_cut_or_meant_for_another_use_does_not_open() {
+        for key in EncType::ALL.map(Key::random) {
+            let sealed = key.seal(Usage::Ticket, b"plain");
+            assert_eq!(*key.open(Usage::Ticket, &sealed).unwrap(), b"plain");
+            assert!(key.open(Usage::Authenticator, &sealed).is_none());
+            for at in 0..sealed.len() {
+                let mut changed = sealed.clone();
+                changed[at] ^= 1;
+                assert!(key.open(Usage::Ticket, &changed).is_none());
+                assert!(key.open(Usage::Ticket, &sealed[..at]).is_none());
+            }
+        }
+    }
+}

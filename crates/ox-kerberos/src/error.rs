@@ -1,0 +1,41 @@
+//! Why Kerberos has failed. This is for the log and for the user of a tool; a peer is not told.
+
+use std::path::PathBuf;
+
+use crate::codes;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A failure that has a number in RFC 4120, whether a KDC has found it or this process.
+    #[error("{} ({code}): {detail}", codes::text(*.code))]
+    Protocol { code: i32, detail: String },
+    #[error("malformed {what}: {reason}")]
+    Malformed { what: &'static str, reason: String },
+    #[error("{}: {reason}", .path.display())]
+    File { path: PathBuf, reason: String },
+    #[error("Cannot contact any KDC for realm {realm}: {reason}")]
+    Unreachable { realm: String, reason: String },
+}
+
+impl Error {
+    pub(crate) fn protocol(code: i32, detail: impl Into<String>) -> Self {
+        let detail = detail.into();
+        Self::Protocol { code, detail }
+    }
+
+    pub(crate) fn malformed(what: &'static str, reason: impl ToString) -> Self {
+        let reason = reason.to_string();
+        Self::Malformed { what, reason }
+    }
+
+    pub(crate) fn file(path: impl Into<PathBuf>, reason: impl ToString) -> Self {
+        let (path, reason) = (path.into(), reason.to_string());
+        Self::File { path, reason }
+    }
+}
+
+impl From<der::Error> for Error {
+    fn from(error: der::Error) -> Self {
+        Self::malformed("message of Kerberos", error)
+    }
+}

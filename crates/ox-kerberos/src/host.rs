@@ -1,0 +1,32 @@
+//! The names of hosts as principals have them.
+//!
+//! Source: `InetAddress.getCanonicalHostName`.
+
+use dns_lookup::{get_hostname, lookup_addr, lookup_host};
+
+/// The name of a host's address, if that name leads back to the address. Otherwise the host as it is.
+pub async fn canonical_host(host: &str) -> String {
+    let asked = host.to_owned();
+    let found = tokio::task::spawn_blocking(move || canonical(&asked)).await;
+    found.ok().flatten().unwrap_or_else(|| host.to_owned())
+}
+
+/// The names of this machine, the canonical one first.
+pub fn own_host_names() -> Vec<String> {
+    let own = get_hostname().ok();
+    own.as_deref()
+        .and_then(canonical)
+        .into_iter()
+        .chain(own)
+        .collect()
+}
+
+fn canonical(host: &str) -> Option<String> {
+    // Java prefers IPv4.
+    let address = lookup_host(host)
+        .ok()?
+        .min_by_key(|address| address.is_ipv6())?;
+    let name = lookup_addr(&address).ok()?;
+    let leads_back = lookup_host(&name).ok()?.any(|found| found == address);
+    leads_back.then_some(name)
+}

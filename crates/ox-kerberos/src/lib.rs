@@ -1,0 +1,42 @@
+//! Kerberos 5 as SASL needs it.
+//!
+//! An [`Acceptor`] judges tickets with the keys of a keytab, and never talks to a KDC. A [`Login`]
+//! gets tickets, with a keytab or a ticket cache. Both ends then have a [`Context`] that signs
+//! messages. Invariants: nothing is believed before its checksum is verified; no key appears in an
+//! error; text of a peer appears only escaped. Source: RFC 4120 and 4121; decision 0026.
+
+mod acceptor;
+mod cache;
+mod codes;
+mod context;
+mod crypto;
+mod error;
+mod file;
+mod host;
+mod kdc;
+mod keytab;
+mod login;
+mod messages;
+mod principal;
+mod profile;
+mod realms;
+mod replays;
+mod rules;
+pub mod sample;
+mod ticket;
+mod transport;
+
+pub use acceptor::{Accepted, Acceptor};
+pub use cache::TicketCache;
+pub use context::{Context, MAX_TOKEN, Offer, is_first_token};
+pub use error::Error;
+pub use file::file_of;
+pub use host::{canonical_host, own_host_names};
+pub use keytab::{Keytab, KeytabFile};
+pub use login::{Login, Sources};
+pub use principal::Principal;
+pub use profile::Profile;
+pub use realms::Realms;
+pub use replays::Replays;
+pub use rules::Naming;
+pub use ticket::Ticket;

@@ -1,0 +1,337 @@
+//! The messages of Kerberos, with the names that the RFC gives their fields. A field that nothing
+//! here looks into is `Any`.
+//!
+//! Source: RFC 4120 5.
+
+mod values;
+
+use der::asn1::{Any, BitString, GeneralizedTime};
+use der::{Decode, Encode, Sequence};
+
+use crate::Error;
+use crate::crypto::{Key, Usage, Wiped};
+
+pub(crate) use values::{Message, Octets, Text, flags, moment, random_number};
+
+pub(crate) const VERSION: i32 = 5;
+
+pub(crate) const TICKET: u32 = 1;
+pub(crate) const AUTHENTICATOR: u32 = 2;
+pub(crate) const ENC_TICKET_PART: u32 = 3;
+pub(crate) const AS_REQ: u32 = 10;
+pub(crate) const AS_REP: u32 = 11;
+pub(crate) const TGS_REQ: u32 = 12;
+pub(crate) const TGS_REP: u32 = 13;
+pub(crate) const AP_REQ: u32 = 14;
+pub(crate) const AP_REP: u32 = 15;
+pub(crate) const ENC_AS_REP_PART: u32 = 25;
+pub(crate) const ENC_TGS_REP_PART: u32 = 26;
+pub(crate) const ENC_AP_REP_PART: u32 = 27;
+pub(crate) const KRB_ERROR: u32 = 30;
+
+/// The bit of `ap_options` that asks the acceptor to prove itself.
+pub(crate) const MUTUAL_REQUIRED: usize = 2;
+
+/// The bit of a ticket's `flags` that says that it is postdated, and not validated yet.
+pub(crate) const INVALID: usize = 7;
+
+pub(crate) fn decode<'a, const N: u32, T: Decode<'a, Error = der::Error>>(
+    bytes: &'a [u8],
+) -> der::Result<T> {
+    Message::<N, T>::from_der(bytes).map(|message| message.0)
+}
+
+pub(crate) fn encode<const N: u32>(value: impl Encode) -> der::Result<Vec<u8>> {
+    Message::<N, _>(value).to_der()
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct PrincipalName {
+    #[asn1(context_specific = "0")]
+    pub(crate) name_type: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) name_string: Vec<Text>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EncryptedData {
+    #[asn1(context_specific = "0")]
+    pub(crate) etype: i32,
+    #[asn1(context_specific = "1", optional = "true")]
+    pub(crate) kvno: Option<i64>,
+    #[asn1(context_specific = "2")]
+    pub(crate) cipher: Octets,
+}
+
+impl EncryptedData {
+    pub(crate) fn seal(key: &Key, usage: Usage, plain: Vec<u8>) -> Self {
+        Self {
+            etype: key.kind().number(),
+            kvno: None,
+            cipher: Octets::new(key.seal(usage, &Wiped::new(plain))),
+        }
+    }
+
+    pub(crate) fn open(&self, key: &Key, usage: Usage) -> Option<Wiped> {
+        (self.etype == key.kind().number()).then(|| key.open(usage, &self.cipher.0))?
+    }
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EncryptionKey {
+    #[asn1(context_specific = "0")]
+    pub(crate) keytype: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) keyvalue: Octets,
+}
+
+impl EncryptionKey {
+    pub(crate) fn of(key: &Key) -> Self {
+        Self {
+            keytype: key.kind().number(),
+            keyvalue: Octets::new(key.reveal()),
+        }
+    }
+
+    pub(crate) fn key(&self) -> Result<Key, Error> {
+        Key::new(self.keytype, &self.keyvalue.0)
+    }
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct Checksum {
+    #[asn1(context_specific = "0")]
+    pub(crate) cksumtype: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) checksum: Octets,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct SealedTicket {
+    #[asn1(context_specific = "0")]
+    pub(crate) tkt_vno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) realm: Text,
+    #[asn1(context_specific = "2")]
+    pub(crate) sname: PrincipalName,
+    #[asn1(context_specific = "3")]
+    pub(crate) enc_part: EncryptedData,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EncTicketPart {
+    #[asn1(context_specific = "0")]
+    pub(crate) flags: BitString,
+    #[asn1(context_specific = "1")]
+    pub(crate) key: EncryptionKey,
+    #[asn1(context_specific = "2")]
+    pub(crate) crealm: Text,
+    #[asn1(context_specific = "3")]
+    pub(crate) cname: PrincipalName,
+    #[asn1(context_specific = "4")]
+    pub(crate) transited: Any,
+    #[asn1(context_specific = "5")]
+    pub(crate) authtime: GeneralizedTime,
+    #[asn1(context_specific = "6", optional = "true")]
+    pub(crate) starttime: Option<GeneralizedTime>,
+    #[asn1(context_specific = "7")]
+    pub(crate) endtime: GeneralizedTime,
+    #[asn1(context_specific = "8", optional = "true")]
+    pub(crate) renew_till: Option<GeneralizedTime>,
+    #[asn1(context_specific = "9", optional = "true")]
+    pub(crate) caddr: Option<Any>,
+    #[asn1(context_specific = "10", optional = "true")]
+    pub(crate) authorization_data: Option<Any>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct Authenticator {
+    #[asn1(context_specific = "0")]
+    pub(crate) authenticator_vno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) crealm: Text,
+    #[asn1(context_specific = "2")]
+    pub(crate) cname: PrincipalName,
+    #[asn1(context_specific = "3", optional = "true")]
+    pub(crate) cksum: Option<Checksum>,
+    #[asn1(context_specific = "4")]
+    pub(crate) cusec: u32,
+    #[asn1(context_specific = "5")]
+    pub(crate) ctime: GeneralizedTime,
+    #[asn1(context_specific = "6", optional = "true")]
+    pub(crate) subkey: Option<EncryptionKey>,
+    #[asn1(context_specific = "7", optional = "true")]
+    pub(crate) seq_number: Option<i64>,
+    #[asn1(context_specific = "8", optional = "true")]
+    pub(crate) authorization_data: Option<Any>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct ApReq {
+    #[asn1(context_specific = "0")]
+    pub(crate) pvno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) msg_type: u32,
+    #[asn1(context_specific = "2")]
+    pub(crate) ap_options: BitString,
+    #[asn1(context_specific = "3")]
+    pub(crate) ticket: Message<TICKET, SealedTicket>,
+    #[asn1(context_specific = "4")]
+    pub(crate) authenticator: EncryptedData,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct ApRep {
+    #[asn1(context_specific = "0")]
+    pub(crate) pvno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) msg_type: u32,
+    #[asn1(context_specific = "2")]
+    pub(crate) enc_part: EncryptedData,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EncApRepPart {
+    #[asn1(context_specific = "0")]
+    pub(crate) ctime: GeneralizedTime,
+    #[asn1(context_specific = "1")]
+    pub(crate) cusec: u32,
+    #[asn1(context_specific = "2", optional = "true")]
+    pub(crate) subkey: Option<EncryptionKey>,
+    #[asn1(context_specific = "3", optional = "true")]
+    pub(crate) seq_number: Option<i64>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct PaData {
+    #[asn1(context_specific = "1")]
+    pub(crate) padata_type: i32,
+    #[asn1(context_specific = "2")]
+    pub(crate) padata_value: Octets,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct PaEncTsEnc {
+    #[asn1(context_specific = "0")]
+    pub(crate) patimestamp: GeneralizedTime,
+    #[asn1(context_specific = "1")]
+    pub(crate) pausec: u32,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EtypeInfo2Entry {
+    #[asn1(context_specific = "0")]
+    pub(crate) etype: i32,
+    #[asn1(context_specific = "1", optional = "true")]
+    pub(crate) salt: Option<Text>,
+    #[asn1(context_specific = "2", optional = "true")]
+    pub(crate) s2kparams: Option<Octets>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct KdcReq {
+    #[asn1(context_specific = "1")]
+    pub(crate) pvno: i32,
+    #[asn1(context_specific = "2")]
+    pub(crate) msg_type: u32,
+    #[asn1(context_specific = "3", optional = "true")]
+    pub(crate) padata: Option<Vec<PaData>>,
+    #[asn1(context_specific = "4")]
+    pub(crate) req_body: KdcReqBody,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct KdcReqBody {
+    #[asn1(context_specific = "0")]
+    pub(crate) kdc_options: BitString,
+    #[asn1(context_specific = "1", optional = "true")]
+    pub(crate) cname: Option<PrincipalName>,
+    #[asn1(context_specific = "2")]
+    pub(crate) realm: Text,
+    #[asn1(context_specific = "3")]
+    pub(crate) sname: PrincipalName,
+    #[asn1(context_specific = "5")]
+    pub(crate) till: GeneralizedTime,
+    #[asn1(context_specific = "7")]
+    pub(crate) nonce: i64,
+    #[asn1(context_specific = "8")]
+    pub(crate) etype: Vec<i32>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct KdcRep {
+    #[asn1(context_specific = "0")]
+    pub(crate) pvno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) msg_type: u32,
+    #[asn1(context_specific = "2", optional = "true")]
+    pub(crate) padata: Option<Any>,
+    #[asn1(context_specific = "3")]
+    pub(crate) crealm: Text,
+    #[asn1(context_specific = "4")]
+    pub(crate) cname: PrincipalName,
+    #[asn1(context_specific = "5")]
+    pub(crate) ticket: Message<TICKET, SealedTicket>,
+    #[asn1(context_specific = "6")]
+    pub(crate) enc_part: EncryptedData,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct EncKdcRepPart {
+    #[asn1(context_specific = "0")]
+    pub(crate) key: EncryptionKey,
+    #[asn1(context_specific = "1")]
+    pub(crate) last_req: Any,
+    #[asn1(context_specific = "2")]
+    pub(crate) nonce: i64,
+    #[asn1(context_specific = "3", optional = "true")]
+    pub(crate) key_expiration: Option<Any>,
+    #[asn1(context_specific = "4")]
+    pub(crate) flags: BitString,
+    #[asn1(context_specific = "5")]
+    pub(crate) authtime: GeneralizedTime,
+    #[asn1(context_specific = "6", optional = "true")]
+    pub(crate) starttime: Option<GeneralizedTime>,
+    #[asn1(context_specific = "7")]
+    pub(crate) endtime: GeneralizedTime,
+    #[asn1(context_specific = "8", optional = "true")]
+    pub(crate) renew_till: Option<GeneralizedTime>,
+    #[asn1(context_specific = "9")]
+    pub(crate) srealm: Text,
+    #[asn1(context_specific = "10")]
+    pub(crate) sname: PrincipalName,
+    #[asn1(context_specific = "11", optional = "true")]
+    pub(crate) caddr: Option<Any>,
+    #[asn1(context_specific = "12", optional = "true")]
+    pub(crate) encrypted_pa_data: Option<Any>,
+}
+
+#[derive(Clone, Sequence)]
+pub(crate) struct KrbError {
+    #[asn1(context_specific = "0")]
+    pub(crate) pvno: i32,
+    #[asn1(context_specific = "1")]
+    pub(crate) msg_type: u32,
+    #[asn1(context_specific = "2", optional = "true")]
+    pub(crate) ctime: Option<Any>,
+    #[asn1(context_specific = "3", optional = "true")]
+    pub(crate) cusec: Option<Any>,
+    #[asn1(context_specific = "4")]
+    pub(crate) stime: GeneralizedTime,
+    #[asn1(context_specific = "5")]
+    pub(crate) susec: Any,
+    #[asn1(context_specific = "6")]
+    pub(crate) error_code: i32,
+    #[asn1(context_specific = "7", optional = "true")]
+    pub(crate) crealm: Option<Any>,
+    #[asn1(context_specific = "8", optional = "true")]
+    pub(crate) cname: Option<Any>,
+    #[asn1(context_specific = "9", optional = "true")]
+    pub(crate) realm: Option<Any>,
+    #[asn1(context_specific = "10", optional = "true")]
+    pub(crate) sname: Option<Any>,
+    #[asn1(context_specific = "11", optional = "true")]
+    pub(crate) e_text: Option<Text>,
+    #[asn1(context_specific = "12", optional = "true")]
+    pub(crate) e_data: Option<Octets>,
+}

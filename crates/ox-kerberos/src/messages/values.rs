@@ -1,0 +1,97 @@
+//! The simple values in messages, and the tag that names a message.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use der::asn1::{BitString, GeneralizedTime};
+use der::{
+    Decode, DecodeValue, Encode, EncodeValue, FixedTag, Header, Length, Reader, Tag, TagNumber,
+    Writer,
+};
+
+use crate::crypto::Wiped;
+
+/// `[APPLICATION N]` around a value.
+#[derive(Clone)]
+pub(crate) struct Message<const N: u32, T>(pub(crate) T);
+
+impl<const N: u32, T> FixedTag for Message<N, T> {
+    const TAG: Tag = Tag::Application {
+        constructed: true,
+        number: TagNumber(N),
+    };
+}
+
+impl<'a, const N: u32, T: Decode<'a, Error = der::Error>> DecodeValue<'a> for Message<N, T> {
+    type Error = der::Error;
+
+    fn decode_value<R: Reader<'a>>(reader: &mut R, header: Header) -> der::Result<Self> {
+        T::from_der(reader.read_slice(header.length())?).map(Self)
+    }
+}
+
+impl<const N: u32, T: Encode> EncodeValue for Message<N, T> {
+    fn value_len(&self) -> der::Result<Length> {
+        self.0.encoded_len()
+    }
+
+    fn encode_value(&self, writer: &mut impl Writer) -> der::Result<()> {
+        self.0.encode(writer)
+    }
+}
+
+/// A string of either kind. It may be a key, so it is wiped.
+#[derive(Clone)]
+pub(crate) struct Bytes<const IS_TEXT: bool>(pub(crate) Wiped);
+
+pub(crate) type Text = Bytes<true>;
+pub(crate) type Octets = Bytes<false>;
+
+impl<const IS_TEXT: bool> Bytes<IS_TEXT> {
+    pub(crate) fn new(bytes: impl Into<Vec<u8>>) -> Self {
+        Self(Wiped::new(bytes.into()))
+    }
+}
+
+impl<const IS_TEXT: bool> FixedTag for Bytes<IS_TEXT> {
+    const TAG: Tag = if IS_TEXT {
+        Tag::GeneralString
+    } else {
+        Tag::OctetString
+    };
+}
+
+impl<'a, const IS_TEXT: bool> DecodeValue<'a> for Bytes<IS_TEXT> {
+    type Error = der::Error;
+
+    fn decode_value<R: Reader<'a>>(reader: &mut R, header: Header) -> der::Result<Self> {
+        reader.read_slice(header.length()).map(Self::new)
+    }
+}
+
+impl<const IS_TEXT: bool> EncodeValue for Bytes<IS_TEXT> {
+    fn value_len(&self) -> der::Result<Length> {
+        self.0.len().try_into()
+    }
+
+    fn encode_value(&self, writer: &mut impl Writer) -> der::Result<()> {
+        writer.write(&self.0)
+    }
+}
+
+/// Flags with these bits set, counted from the left.
+pub(crate) fn flags(set: &[usize]) -> der::Result<BitString> {
+    let bits = set.iter().fold(0_u32, |bits, bit| bits | 1 << (31 - bit));
+    BitString::from_bytes(&bits.to_be_bytes())
+}
+
+/// A moment as messages have it: in whole seconds, and the microseconds apart.
+pub(crate) fn moment(time: SystemTime) -> der::Result<(GeneralizedTime, u32)> {
+    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let seconds = GeneralizedTime::from_unix_duration(Duration::from_secs(since.as_secs()))?;
+    Ok((seconds, since.subsec_micros()))
+}
+
+/// A nonce or a first sequence number. Implementations disagree on the sign of larger ones.
+pub(crate) fn random_number() -> i64 {
+    rand::random_range(1..1 << 30)
+}

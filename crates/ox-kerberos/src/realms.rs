@@ -1,0 +1,279 @@
+//! What `krb5.conf` says: the realms with their KDCs, and the limits for tickets.
+//!
+//! Invariant: only KDCs that are named are asked; DNS is not searched for them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::crypto::EncType;
+use crate::{Error, Principal, Profile, codes};
+
+const KDC_PORT: u16 = 88;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Realms {
+    default_realm: Option<String>,
+    /// Each as `host:port`, by realm.
+    kdcs: BTreeMap<String, Vec<String>>,
+    /// Realms by hosts and domains.
+    domains: BTreeMap<String, String>,
+    /// By how much two clocks may differ.
+    pub(crate) clock_skew: Duration,
+    pub(crate) permitted: Vec<EncType>,
+    keytab: String,
+    cache: String,
+}
+
+impl Default for Realms {
+    fn default() -> Self {
+        Self {
+            default_realm: None,
+            kdcs: BTreeMap::new(),
+            domains: BTreeMap::new(),
+            clock_skew: Duration::from_secs(300),
+            permitted: EncType::ALL.to_vec(),
+            keytab: "/etc/krb5.keytab".to_owned(),
+            cache: "/tmp/krb5cc_%{uid}".to_owned(),
+        }
+    }
+}
+
+impl Realms {
+    /// # Errors
+    /// A value that matters here cannot be read.
+    pub fn of(profile: &Profile) -> Result<Self, Error> {
+        let mut realms = Self::default();
+        // Backwards, because the first value counts.
+        for value in profile.values().iter().rev() {
+            let key: Vec<_> = value.key.iter().map(String::as_str).collect();
+            let text = value.text.clone();
+            match key[..] {
+                ["libdefaults", "default_realm"] => realms.default_realm = Some(text),
+                ["libdefaults", "default_keytab_name"] => realms.keytab = text,
+                // Java looks for the usual file also where the system keeps tickets elsewhere.
+                ["libdefaults", "default_ccache_name"] if crate::file_of(&text).is_ok() => {
+                    realms.cache = text
+                }
+                ["libdefaults", "clockskew"] => {
+                    realms.clock_skew = duration(&text)
+                        .ok_or_else(|| value.wrong("is no time such as 300 or 5m"))?;
+                }
+                ["libdefaults", "permitted_enctypes"] => {
+                    realms.permitted = types(&text);
+                    if realms.permitted.is_empty() {
+                        return Err(
+                            value.wrong("permits no type with AES, and others are not supported")
+                        );
+                    }
+                }
+                ["realms", realm, "kdc"] => {
+                    let kdcs = realms.kdcs.entry(realm.to_owned()).or_default();
+                    kdcs.splice(..0, words(&text).map(with_port));
+                }
+                ["domain_realm", domain] => {
+                    drop(realms.domains.insert(domain.to_lowercase(), text))
+                }
+                _ => {}
+            }
+        }
+        Ok(realms)
+    }
+
+    /// Sets the default realm and its KDCs as Java's flags name them: `host[:port]`, joined by colons.
+    pub fn set_default(&mut self, realm: &str, kdcs: &str) {
+        let mut hosts: Vec<String> = Vec::new();
+        for word in kdcs.split(':') {
+            match (word.parse::<u16>(), hosts.last_mut()) {
+                (Ok(port), Some(host)) => *host = format!("{host}:{port}"),
+                _ => hosts.push(word.to_owned()),
+            }
+        }
+        let kdcs = hosts.iter().map(|host| with_port(host)).collect();
+        self.kdcs.insert(realm.to_owned(), kdcs);
+        self.default_realm = Some(realm.to_owned());
+    }
+
+    pub fn default_realm(&self) -> Option<&str> {
+        self.default_realm.as_deref()
+    }
+
+    pub fn default_keytab(&self) -> String {
+        expanded(&self.keytab)
+    }
+
+    pub fn default_cache(&self) -> String {
+        expanded(&self.cache)
+    }
+
+    /// The addresses of a realm's KDCs.
+    ///
+    /// # Errors
+    /// None is known.
+    pub fn kdcs(&self, realm: &str) -> Result<&[String], Error> {
+        let kdcs = self.kdcs.get(realm).filter(|kdcs| !kdcs.is_empty());
+        kdcs.map(Vec::as_slice).ok_or_else(|| Error::Unreachable {
+            realm: realm.to_owned(),
+            reason: "krb5.conf has no line kdc for it in [realms], and DNS is not searched"
+                .to_owned(),
+        })
+    }
+
+    /// The principal of `name/host[@REALM]`, for a client of the realm `own`.
+    pub(crate) fn service(&self, name: &str, own: &str) -> Result<Principal, Error> {
+        let host = name
+            .split_once('/')
+            .map_or("", |(_, host)| host)
+            .to_lowercase();
+        let domains = host
+            .match_indices('.')
+            .flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
+        let mut domains = [host.as_str()].into_iter().chain(domains);
+        let mapped = domains.find_map(|domain| self.domains.get(domain));
+        let realm = mapped
+            .or(self.default_realm.as_ref())
+            .map_or(own, String::as_str);
+        Principal::parse(name, Some(realm))
+    }
+
+    pub(crate) fn permit(&self, kind: i32) -> Result<(), Error> {
+        if self.permitted.contains(&EncType::of(kind)?) {
+            return Ok(());
+        }
+        let detail = format!("{} is not in permitted_enctypes", EncType::name_of(kind));
+        Err(Error::protocol(codes::UNSUPPORTED_ENCRYPTION, detail))
+    }
+}
+
+fn expanded(name: &str) -> String {
+    let uid = rustix::process::getuid().as_raw().to_string();
+    let euid = rustix::process::geteuid().as_raw().to_string();
+    name.replace("%{uid}", &uid).replace("%{euid}", &euid)
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split([' ', '\t', ',']).filter(|word| !word.is_empty());
+    words.take_while(|word| !word.starts_with('#'))
+}
+
+fn with_port(host: &str) -> String {
+    match host.rsplit_once(':') {
+        Some((_, port)) if !port.ends_with(']') => host.to_owned(),
+        _ => format!("{host}:{KDC_PORT}"),
+    }
+}
+
+/// Seconds, or numbers with units such as `1h 30m`.
+fn duration(text: &str) -> Option<Duration> {
+    let text: String = words(text).collect();
+    let mut seconds = 0_u32;
+    for part in text.split_inclusive(['d', 'h', 'm', 's']) {
+        let mut units = [("d", 86400), ("h", 3600), ("m", 60), ("s", 1), ("", 1)].into_iter();
+        let (number, unit) =
+            units.find_map(|(sign, unit)| Some((part.strip_suffix(sign)?, unit)))?;
+        seconds = seconds.checked_add(number.parse::<u32>().ok()?.checked_mul(unit)?)?;
+    }
+    (!text.is_empty()).then(|| Duration::from_secs(seconds.into()))
+}
+
+/// The supported ones in a list of types, where a minus takes one out again.
+fn types(text: &str) -> Vec<EncType> {
+    let mut types = Vec::new();
+    for word in words(&text.to_ascii_lowercase()) {
+        let named: &[EncType] = match word.trim_start_matches(['+', '-']) {
+            "default" | "aes" => &EncType::ALL,
+            "17" | "aes128-cts" | "aes128-sha1" | "aes128-cts-hmac-sha1-96" => {
+                &[EncType::Aes128Sha1]
+            }
+            "18" | "aes256-cts" | "aes256-sha1" | "aes256-cts-hmac-sha1-96" => {
+                &[EncType::Aes256Sha1]
+            }
+            "19" | "aes128-sha2" | "aes128-cts-hmac-sha256-128" => &[EncType::Aes128Sha2],
+            "20" | "aes256-sha2" | "aes256-cts-hmac-sha384-192" => &[EncType::Aes256Sha2],
+            _ => &[],
+        };
+        types.retain(|kind| !named.contains(kind));
+        if !word.starts_with('-') {
+            types.extend(named);
+        }
+    }
+    types
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn read(text: &str) -> Result<Realms, Error> {
+        let mut profile = Profile::default();
+        profile.parse("krb5.conf".as_ref(), text)?;
+        Realms::of(&profile)
+    }
+
+    #[test]
+    fn realms_their_kdcs_and_their_hosts_are_found() {
+        let mut realms = read(
+            "a comment\n[libdefaults]\n default_realm = A\n default_realm = B\n clockskew = 1m 5s\n\
+             permitted_enctypes = DEFAULT -aes128-cts rc4-hmac\n\
+             [realms]\nA = {\n kdc = one\n kdc = two:750 [::1] # old\n}\nB =\n{\nkdc = three\n}\n\
+             [domain_realm]\n.b.test = B\nodd.b.test = C\n",
+        )
+        .unwrap();
+        assert_eq!(realms.kdcs("A").unwrap(), ["one:88", "two:750", "[::1]:88"]);
+        assert_eq!(realms.kdcs("B").unwrap(), ["three:88"]);
+        assert!(realms.kdcs("C").is_err());
+        assert_eq!(realms.clock_skew.as_secs(), 65);
+        assert_eq!(
+            [17, 18, 23].map(|kind| realms.permit(kind).is_ok()),
+            [false, true, false]
+        );
+        for (name, realm) in [
+            ("z/x.y.b.test", "B"),
+            ("z/odd.b.test", "C"),
+            ("z/ab.test", "A"),
+            ("z/x.b.test@D", "D"),
+        ] {
+            assert_eq!(realms.service(name, "OWN").unwrap().realm(), realm);
+        }
+        realms.set_default("C", "four:750:five");
+        assert_eq!(realms.kdcs("C").unwrap(), ["four:750", "five:88"]);
+    }
+
+    #[test]
+    fn mistakes_are_named_with_their_line() {
+        for (text, said) in [
+            ("[realms", "line 1: a ]"),
+            ("[realms]\nA = {\n[x]", "line 3: a }"),
+            ("[realms]\n\n}", "line 3: expected"),
+            (
+                "[libdefaults]\nclockskew = 99999999d",
+                "line 2: \"99999999d\" is no time",
+            ),
+            (
+                "[libdefaults]\npermitted_enctypes = rc4",
+                "line 2: \"rc4\" permits no",
+            ),
+        ] {
+            let error = read(text).unwrap_err().to_string();
+            assert!(error.starts_with(&format!("krb5.conf: {said}")), "{error}");
+        }
+    }
+
+    #[test]
+    fn other_files_are_included_but_not_for_ever() {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name, text: &str| fs::write(folder.path().join(name), text).unwrap();
+        write("a.rpmsave", "[libdefaults]\ndefault_realm = OLD");
+        write("b.conf", "[libdefaults]\ndefault_realm = NEW");
+        let include = format!("includedir {}", folder.path().display());
+        assert_eq!(read(&include).unwrap().default_realm(), Some("NEW"));
+        write("c", &include);
+        assert!(
+            read(&include)
+                .unwrap_err()
+                .to_string()
+                .contains("include itself")
+        );
+    }
+}

@@ -1,0 +1,280 @@
+//! How a principal becomes the name in an acl: `auth_to_local`, and the parts that are removed.
+//!
+//! Invariant: a principal that no rule shortens keeps its whole name, so that `bob` of another realm is
+//! never taken for ours. Source: `KerberosName.java`, `SaslServerCallbackHandler.java`.
+
+use regex_lite::Regex;
+
+use crate::{Error, Principal};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Naming {
+    rules: Vec<Rule>,
+    default_realm: Option<String>,
+    pub removes_host: bool,
+    pub removes_realm: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Rule {
+    /// The first part of a principal of the default realm.
+    Default,
+    /// `RULE:[parts:format](filter)s/from/to/g`.
+    Written {
+        parts: usize,
+        format: Template,
+        filter: Option<Pattern>,
+        substitution: Option<Substitution>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Substitution {
+    from: Pattern,
+    to: Template,
+    is_repeated: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Pattern(Regex);
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Eq for Pattern {}
+
+/// Text with `$n` in it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Template(Vec<Piece>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Piece {
+    Letter(char),
+    Value(usize),
+}
+
+impl Naming {
+    /// Reads rules, which follow each other with or without blanks.
+    ///
+    /// # Errors
+    /// The first rule that cannot be read.
+    pub fn parse(text: &str, default_realm: Option<&str>) -> Result<Self, Error> {
+        let (mut rules, mut rest) = (Vec::new(), text.trim());
+        while !rest.is_empty() {
+            let wrong = |why| Error::malformed("rule", format!("{why}, at {rest:?}"));
+            let (rule, after) = Rule::parse(rest).map_err(wrong)?;
+            rules.push(rule);
+            rest = after.trim_start();
+        }
+        let default_realm = default_realm.map(str::to_owned);
+        Ok(Self {
+            rules,
+            default_realm,
+            removes_host: false,
+            removes_realm: false,
+        })
+    }
+
+    pub fn name(&self, principal: &Principal) -> String {
+        let mut rules = self.rules.iter();
+        let short = rules.find_map(|rule| rule.apply(principal, self.default_realm.as_deref()));
+        // The first rule that fits decides, also if it makes no simple name.
+        let Some(mut name) = short.filter(|name| !name.contains(['/', '@'])) else {
+            return principal.to_string();
+        };
+        if let Some(host) = principal.host().filter(|_| !self.removes_host) {
+            name.extend(["/", host]);
+        }
+        if !self.removes_realm {
+            name.extend(["@", principal.realm()]);
+        }
+        name
+    }
+}
+
+impl Rule {
+    /// The first rule of a text, and what follows it.
+    fn parse(text: &str) -> Result<(Self, &str), String> {
+        if let Some(rest) = text.strip_prefix("DEFAULT") {
+            return Ok((Self::Default, rest));
+        }
+        let until =
+            |text, end| str::split_once(text, end).ok_or_else(|| format!("a {end} is missing"));
+        let pattern = |text: &str| {
+            Regex::new(text)
+                .map(Pattern)
+                .map_err(|error| error.to_string())
+        };
+        let rest = text
+            .strip_prefix("RULE:[")
+            .ok_or("expected DEFAULT or RULE:[")?;
+        let (parts, rest) = until(rest, ':')?;
+        let parts = parts.parse().map_err(|_| "expected the number of parts")?;
+        let (format, mut rest) = until(rest, ']')?;
+        let format = Template::parse(&format.replace('\\', r"\\"), parts)?;
+        let (mut filter, mut substitution) = (None, None);
+        if let Some(inner) = rest.strip_prefix('(') {
+            let (written, after) = until(inner, ')')?;
+            filter = Some(pattern(&format!(r"\A(?:{written})\z"))?);
+            rest = after;
+        }
+        if let Some(inner) = rest.strip_prefix("s/") {
+            let (from, inner) = until(inner, '/')?;
+            let (to, after) = until(inner, '/')?;
+            let from = pattern(from)?;
+            let to = Template::parse(to, from.0.captures_len() - 1)?;
+            substitution = Some(Substitution {
+                from,
+                to,
+                is_repeated: after.starts_with('g'),
+            });
+            rest = after.strip_prefix('g').unwrap_or(after);
+        }
+        Ok((
+            Self::Written {
+                parts,
+                format,
+                filter,
+                substitution,
+            },
+            rest,
+        ))
+    }
+
+    fn apply(&self, principal: &Principal, default_realm: Option<&str>) -> Option<String> {
+        let Self::Written {
+            parts,
+            format,
+            filter,
+            substitution,
+        } = self
+        else {
+            return (default_realm == Some(principal.realm())).then(|| principal.name().to_owned());
+        };
+        let values: Vec<_> = [principal.realm(), principal.name()]
+            .into_iter()
+            .chain(principal.host())
+            .collect();
+        let name = (values.len() - 1 == *parts).then(|| format.fill(|number| values[number]))?;
+        if filter
+            .as_ref()
+            .is_some_and(|filter| !filter.0.is_match(&name))
+        {
+            return None;
+        }
+        Some(match substitution {
+            Some(substitution) => substitution.apply(&name),
+            None => name,
+        })
+    }
+}
+
+impl Substitution {
+    /// Unlike `Regex::replace_all`, Java also finds an empty match directly after another match.
+    fn apply(&self, name: &str) -> String {
+        let (mut out, mut copied, mut at) = (String::new(), 0, 0);
+        while at <= name.len()
+            && let Some(groups) = self.from.0.captures_at(name, at)
+            && let Some(found) = groups.get(0)
+        {
+            out += &name[copied..found.start()];
+            out += &self
+                .to
+                .fill(|number| groups.get(number).map_or("", |group| group.as_str()));
+            (copied, at) = (found.end(), found.end());
+            if !self.is_repeated {
+                break;
+            }
+            if found.is_empty() {
+                at += name[at..].chars().next().map_or(1, char::len_utf8);
+            }
+        }
+        out + &name[copied..]
+    }
+}
+
+impl Template {
+    /// There are the values from `$0` to `last`. A backslash takes the meaning from the next character.
+    fn parse(text: &str, last: usize) -> Result<Self, String> {
+        let (mut pieces, mut letters) = (Vec::new(), text.chars().peekable());
+        while let Some(letter) = letters.next() {
+            pieces.push(match letter {
+                '\\' => Piece::Letter(letters.next().ok_or("nothing follows a backslash")?),
+                '$' => {
+                    let mut number = None;
+                    while let Some(digit) = letters.peek().and_then(|letter| letter.to_digit(10))
+                        && let longer = number
+                            .unwrap_or(0_usize)
+                            .saturating_mul(10)
+                            .saturating_add(digit as usize)
+                        && longer <= last
+                    {
+                        number = Some(longer);
+                        letters.next();
+                    }
+                    Piece::Value(number.ok_or_else(|| format!("there are only $0 to ${last}"))?)
+                }
+                _ => Piece::Letter(letter),
+            });
+        }
+        Ok(Self(pieces))
+    }
+
+    fn fill<'a>(&self, value: impl Fn(usize) -> &'a str) -> String {
+        let mut text = String::new();
+        for piece in &self.0 {
+            match *piece {
+                Piece::Letter(letter) => text.push(letter),
+                Piece::Value(number) => text.push_str(value(number)),
+            }
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_first_rule_that_fits_makes_the_name() {
+        for (rules, principal, name) in [
+            ("DEFAULT", "nn/host@A", "nn"),
+            ("DEFAULT", "bob@B", "bob@B"),
+            ("", "bob@A", "bob@A"),
+            ("RULE:[1:$1@$0](.*@B)s/@.*// DEFAULT", "bob@B", "bob"),
+            ("RULE:[1:$1@$0](.*@B)s/@.*//DEFAULT", "bob@BB", "bob@BB"),
+            ("RULE:[1:$1](a|b)s/.*/x/", "ab@B", "ab@B"),
+            ("RULE:[2:$1]([nd]n)s/.*/hdfs/", "dn/host@A", "hdfs"),
+            ("RULE:[2:$2;$1]s/(.*);(.*)/$2_$11\\$/", "nn/h@A", "nn_h1$"),
+            ("RULE:[1:$1]s/b/p/g", "bob@A", "pop"),
+            ("RULE:[1:$1]s/.*/x/g", "bob@A", "xx"),
+            ("RULE:[1:$1@x] DEFAULT", "bob@A", "bob@A"),
+        ] {
+            let mut naming = Naming::parse(rules, Some("A")).unwrap();
+            (naming.removes_host, naming.removes_realm) = (true, true);
+            assert_eq!(
+                naming.name(&Principal::parse(principal, None).unwrap()),
+                name,
+                "{rules}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_rule_that_cannot_work_is_refused_when_it_is_read() {
+        for rules in [
+            "default",
+            "RULE:[1:$2]",
+            "RULE:[:$1]",
+            "RULE:[1:$1]([)",
+            "RULE:[1:$1]s/a/$1/",
+            "RULE:[1:$1]/L",
+        ] {
+            assert!(Naming::parse(rules, None).is_err(), "{rules}");
+        }
+    }
+}

@@ -1,0 +1,328 @@
+//! Kerberos in the configuration: `krb5.conf`, the options of `Krb5LoginModule`, the rules for names.
+//!
+//! Invariant: what can be known without a KDC is checked here, and no KDC is asked: a server starts while
+//! they are down. Source: `Krb5LoginModule.java`, `KerberosName.java`; operations.md 7.4.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use ox_kerberos::{
+    Acceptor, Keytab, KeytabFile, Login, Naming, Principal, Profile, Realms, Replays, Sources,
+    file_of, own_host_names,
+};
+use ox_sasl::jaas::Module;
+use ox_sasl::{ANY_HOST, Gssapi};
+use ox_secret::Secret;
+
+use super::{File, found_after_the_configuration};
+use crate::config::problem::Origin;
+use crate::config::reader::{Place, Reader};
+
+const CONF: &str = "java.security.krb5.conf";
+const USUAL_CONF: &str = "/etc/krb5.conf";
+const REALM: &str = "java.security.krb5.realm";
+const KDC: &str = "java.security.krb5.kdc";
+const RULES: &str = "security.auth_to_local";
+
+/// The options that Java's module knows, and one that Kafka's files have.
+const OPTIONS: &[&str] = &[
+    "clearPass",
+    "debug",
+    "doNotPrompt",
+    "isInitiator",
+    "keyTab",
+    "principal",
+    "refreshKrb5Config",
+    "renewTGT",
+    "serviceName",
+    "storeKey",
+    "storePass",
+    "ticketCache",
+    "tryFirstPass",
+    "useFirstPass",
+    "useKeyTab",
+    "useTicketCache",
+];
+
+type Reason = Box<dyn std::error::Error>;
+
+/// What the sections of one JAAS file share. Nothing is read until a section needs it.
+#[derive(Default)]
+pub(super) struct Kerberos {
+    realms: Option<Arc<Realms>>,
+    replays: Arc<Replays>,
+}
+
+/// A `Krb5LoginModule`, and where it stands.
+pub(super) struct Entry<'a> {
+    module: &'a Module,
+    section: &'a str,
+    origin: Origin,
+}
+
+impl Kerberos {
+    /// Accepts tickets of clients, and gives them names.
+    pub(super) fn for_clients(&mut self, reader: &mut Reader, entry: &Entry<'_>) -> Option<Gssapi> {
+        let gssapi = self.for_servers(reader, entry)?;
+        let naming = Some(naming(reader, entry, &gssapi.acceptor.realms)?);
+        Some(Gssapi { naming, ..gssapi })
+    }
+
+    /// Accepts tickets.
+    pub(super) fn for_servers(&mut self, reader: &mut Reader, entry: &Entry<'_>) -> Option<Gssapi> {
+        let realms = self.realms(reader)?;
+        let keys = entry.keys(reader, &realms);
+        let (service, keytab) = entry.judge(reader, keys)?;
+        let replays = Arc::clone(&self.replays);
+        let acceptor = Arc::new(Acceptor {
+            service,
+            keytab,
+            realms,
+            replays,
+            clock: SystemTime::now,
+        });
+        Some(Gssapi {
+            acceptor,
+            naming: None,
+        })
+    }
+
+    /// Gets tickets.
+    pub(super) fn login(&mut self, reader: &mut Reader, entry: &Entry<'_>) -> Option<Arc<Login>> {
+        let realms = self.realms(reader)?;
+        let sources = entry.sources(reader, &realms);
+        Some(Arc::new(Login::new(entry.judge(reader, sources)?, realms)))
+    }
+
+    fn realms(&mut self, reader: &mut Reader) -> Option<Arc<Realms>> {
+        let has_failed = reader.problems.iter().any(|problem| problem.key == CONF);
+        if self.realms.is_none() && !has_failed {
+            match realms(reader) {
+                Ok(realms) => self.realms = Some(Arc::new(realms)),
+                Err(reason) => {
+                    let origin = reader.origin(CONF, Place::Flag);
+                    reader.problem(origin, CONF, reason.to_string(), "");
+                    found_after_the_configuration(reader);
+                }
+            }
+        }
+        self.realms.clone()
+    }
+}
+
+fn realms(reader: &mut Reader) -> Result<Realms, Reason> {
+    let mut profile = Profile::default();
+    if let Some(named) = reader.text(CONF, Place::Flag) {
+        profile.include(Path::new(&named.value))?;
+    } else {
+        let usual = variable("KRB5_CONFIG").unwrap_or_else(|| USUAL_CONF.to_owned());
+        for path in usual.split(':').map(Path::new).filter(|path| path.exists()) {
+            profile.include(path)?;
+        }
+    }
+    let mut realms = Realms::of(&profile)?;
+    match [REALM, KDC].map(|key| reader.text(key, Place::Flag)) {
+        [Some(realm), Some(kdcs)] => realms.set_default(&realm.value, &kdcs.value),
+        [None, None] => {}
+        _ => return Err(format!("{REALM} and {KDC} work only together").into()),
+    }
+    Ok(realms)
+}
+
+/// Warns if the principal that members ask each other for cannot be this member's `own`.
+pub(super) fn compare(reader: &mut Reader, key: &'static str, asked: &str, own: &Principal) {
+    let here = asked.replace(ANY_HOST, own.host().unwrap_or_default());
+    if Principal::parse(&here, Some(own.realm())).as_ref() != Ok(own) {
+        let text =
+            format!("members get tickets for {asked}, and this one accepts only those for {own}");
+        reader.warn_about(key, Place::File, text);
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|value| !value.is_empty())
+}
+
+fn naming(reader: &mut Reader, entry: &Entry<'_>, realms: &Realms) -> Option<Naming> {
+    let [removes_host, removes_realm, needs_realm] = [
+        "kerberos.removeHostFromPrincipal",
+        "kerberos.removeRealmFromPrincipal",
+        "requireKerberosConfig",
+    ]
+    .map(|key| is_true(reader, key));
+    // Clients would have other names than on a machine with the file, and acls would be made with them.
+    if realms.default_realm().is_none() {
+        let text = format!(
+            "there is no default_realm in {USUAL_CONF} or in the file of -D{CONF}, so the rule DEFAULT \
+             shortens no principal"
+        );
+        if needs_realm {
+            reader.problem(entry.origin.clone(), entry.section, text, "");
+        } else if removes_host || removes_realm {
+            reader.warn(entry.origin.clone(), entry.section, text);
+        }
+    }
+    let rules = reader.text(RULES, Place::Property);
+    let rules = rules.as_ref().map_or("DEFAULT", |rules| &rules.value);
+    match Naming::parse(rules, realms.default_realm()) {
+        Ok(mut naming) => {
+            (naming.removes_host, naming.removes_realm) = (removes_host, removes_realm);
+            Some(naming)
+        }
+        Err(error) => {
+            let origin = reader.origin(RULES, Place::Property);
+            let allowed = "DEFAULT, RULE:[n:format](filter)s/from/to/g";
+            reader.problem(origin, RULES, error.to_string(), allowed);
+            None
+        }
+    }
+}
+
+/// For these keys Java takes `TRUE` for false.
+fn is_true(reader: &mut Reader, key: &'static str) -> bool {
+    let is_true = reader.is_word(key, "true");
+    if reader.property_boolean(key, false) && !is_true {
+        reader.warn_about(
+            key,
+            Place::Property,
+            "it is read as false; write true in small letters",
+        );
+    }
+    is_true
+}
+
+impl<'a> Entry<'a> {
+    /// The one in this section, if there is any.
+    pub(super) fn of(reader: &mut Reader, file: &'a File, section: &'a str) -> Option<Self> {
+        let mut modules = file.jaas.section(section)?.kerberos_modules();
+        let module = modules.next()?;
+        let place = |module: &Module| Origin::Line(file.path.clone(), module.line);
+        for other in modules {
+            reader.warn(
+                place(other),
+                section,
+                "only the first Krb5LoginModule counts",
+            );
+        }
+        for name in module.option_names().filter(|name| !OPTIONS.contains(name)) {
+            let text = match OPTIONS
+                .iter()
+                .find(|known| known.eq_ignore_ascii_case(name))
+            {
+                Some(known) => format!("{name} has no effect; write {known}"),
+                None => format!("{name} is no option of Krb5LoginModule, and has no effect"),
+            };
+            reader.warn(place(module), section, text);
+        }
+        Some(Self {
+            module,
+            section,
+            origin: place(module),
+        })
+    }
+
+    fn judge<T>(&self, reader: &mut Reader, outcome: Result<T, Reason>) -> Option<T> {
+        if let Err(reason) = &outcome {
+            reader.problem(self.origin.clone(), self.section, reason.to_string(), "");
+            found_after_the_configuration(reader);
+        }
+        outcome.ok()
+    }
+
+    fn text(&self, option: &str) -> Option<String> {
+        self.module
+            .option(option)
+            .map(Secret::reveal)
+            .map(str::to_owned)
+    }
+
+    fn is_on(&self, option: &str) -> bool {
+        self.text(option)
+            .is_some_and(|text| text.eq_ignore_ascii_case("true"))
+    }
+
+    fn principal(&self, reader: &mut Reader, realms: &Realms) -> Result<Option<Principal>, Reason> {
+        let flag = reader.text("sun.security.krb5.principal", Place::Flag);
+        let text = flag
+            .map(|flag| flag.value)
+            .or_else(|| self.text("principal"));
+        Ok(text
+            .map(|text| Principal::parse(&text, realms.default_realm()))
+            .transpose()?)
+    }
+
+    fn keys(
+        &self,
+        reader: &mut Reader,
+        realms: &Realms,
+    ) -> Result<(Principal, KeytabFile), Reason> {
+        if !self.is_on("useKeyTab") {
+            return Err("Kerberos needs useKeyTab=true and keyTab=\"<file>\" here".into());
+        }
+        let principal = self.principal(reader, realms)?;
+        let principal = principal.ok_or("a keytab needs principal=\"<name>/<host>@<REALM>\"")?;
+        let name = self.text("keyTab").or_else(|| variable("KRB5_KTNAME"));
+        let file = KeytabFile::open(file_of(&name.unwrap_or_else(|| realms.default_keytab()))?)?;
+        let keytab = file.current();
+        let principal = with_own_host(principal, &keytab);
+        keytab
+            .check(&principal)
+            .map_err(|error| format!("{}: {error}", file.path().display()))?;
+        Ok((principal, file))
+    }
+
+    fn cache(&self, realms: &Realms) -> Result<PathBuf, Reason> {
+        if !self.is_on("useTicketCache") {
+            return Err("Kerberos needs useTicketCache=true or useKeyTab=true".into());
+        }
+        let name = self.text("ticketCache").or_else(|| variable("KRB5CCNAME"));
+        Ok(file_of(&name.unwrap_or_else(|| realms.default_cache()))?)
+    }
+
+    fn sources(&self, reader: &mut Reader, realms: &Realms) -> Result<Sources, Reason> {
+        let cache = self.cache(realms);
+        match self.is_on("useKeyTab").then(|| self.keys(reader, realms)) {
+            Some(Ok((principal, keytab))) => {
+                realms.kdcs(principal.realm())?;
+                return Ok(Sources::Keytab {
+                    principal,
+                    keytab,
+                    cache: cache.ok(),
+                });
+            }
+            Some(Err(reason)) if cache.is_err() => return Err(reason),
+            Some(Err(reason)) => {
+                let text = format!("only the ticket cache is used: {reason}");
+                reader.warn(self.origin.clone(), self.section, text);
+            }
+            None => {}
+        }
+        Ok(Sources::Cache(cache?, self.principal(reader, realms)?))
+    }
+}
+
+/// `_HOST` is the host for which the keytab has this service. Only if there are several, this machine's
+/// name decides: in a container it says little.
+fn with_own_host(written: Principal, keytab: &Keytab) -> Principal {
+    if written.host() != Some(ANY_HOST) {
+        return written;
+    }
+    let mut fitting = keytab.principals();
+    fitting.retain(|known| {
+        known.host().is_some() && (known.name(), known.realm()) == (written.name(), written.realm())
+    });
+    let of_host = |own: String| {
+        let mut fitting = fitting.iter();
+        fitting.find(|known| {
+            known
+                .host()
+                .is_some_and(|host| host.eq_ignore_ascii_case(&own))
+        })
+    };
+    let found = match fitting.len() {
+        0 | 1 => fitting.first(),
+        _ => own_host_names().into_iter().find_map(of_host),
+    };
+    found.map_or(written, |&found| found.clone())
+}
