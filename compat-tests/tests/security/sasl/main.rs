@@ -36,7 +36,10 @@ fn main() -> ExitCode {
                 tokens::failed_clients,
             ),
             ("every_user_may_have_the_rights_of_one", tokens::any_user),
-            ("no_password_is_logged_or_answered", secrets::none_are_told),
+            (
+                "cve_2026_24308_no_password_is_logged_or_answered",
+                secrets::none_are_told,
+            ),
             (
                 "enabled_one_server_at_a_time_in_a_mixed_ensemble",
                 quorum::rolled_in,
@@ -45,7 +48,7 @@ fn main() -> ExitCode {
                 "a_member_with_a_wrong_password_stays_outside",
                 quorum::wrong_password,
             ),
-            ("strangers_learn_nothing", quorum::strangers),
+            ("cve_2018_8012_strangers_learn_nothing", quorum::strangers),
         ],
     )
 }

@@ -2,7 +2,7 @@
 
 use compat_tests::ensemble::{Ensemble, Plan, Sid, wait_for};
 use compat_tests::history::Recording;
-use compat_tests::pki::{Authority, Form, Strength};
+use compat_tests::pki::{Authority, Form, Strength, Validity};
 use compat_tests::server::Kind;
 use compat_tests::service;
 use compat_tests::suite::{Skip, say};
@@ -218,5 +218,30 @@ pub(crate) fn stranger() -> Result<(), Skip> {
     }
     ensemble.start_all()?;
     ensemble.check_same_state();
+    Ok(())
+}
+
+/// The server lines say `127.0.0.1`, and the certificates are only for the name that a reverse lookup
+/// gives for that address.
+pub(crate) fn reverse_name() -> Result<(), Skip> {
+    let home = tempfile::tempdir().expect("a temporary folder");
+    let World { authority, .. } = world()?;
+    authority.issue_for("named", "CN=Named", Validity::Now, "san=dns:localhost");
+    let mut plan = Plan::voters(&[Kind::Oxkeeper; 2])
+        .line("sslQuorum", "true")
+        .property("zookeeper.fips-mode", "false");
+    for (key, value) in authority.lines("ssl.quorum", "named", Form::Pem) {
+        plan = plan.line(&key, &value);
+    }
+    let mut ensemble = plan.lay_out(home.path());
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    wait_for("the refusal", || {
+        ensemble
+            .log(2)
+            .contains("is not for 127.0.0.1")
+            .then_some(())
+    });
+    assert_eq!([1, 2].map(|sid| ensemble.mode(sid)), [None, None]);
     Ok(())
 }

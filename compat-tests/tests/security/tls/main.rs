@@ -45,7 +45,10 @@ fn main() -> ExitCode {
                 "stores_that_cannot_be_opened_are_named_at_the_start",
                 refused::stores,
             ),
-            ("no_password_is_logged_or_answered", refused::passwords),
+            (
+                "cve_2026_24308_no_password_is_logged_or_answered",
+                refused::passwords,
+            ),
             (
                 "certificates_are_renewed_without_a_restart",
                 client::renewal,
@@ -56,6 +59,10 @@ fn main() -> ExitCode {
             ),
             ("an_ensemble_with_apache_verifies_hosts", links::hosts),
             ("an_ensemble_with_apache_and_weak_certificates", links::weak),
+            (
+                "cve_2026_24281_the_name_of_an_address_proves_nothing",
+                links::reverse_name,
+            ),
             (
                 "a_member_that_is_not_trusted_stays_outside",
                 links::stranger,
