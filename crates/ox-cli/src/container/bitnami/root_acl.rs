@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use ox_client::{ConnectOptions, Error, Servers};
 use ox_proto::{Acl, ErrorCode, Id};
-use ox_sasl::{Initiator, Service};
+use ox_sasl::{Credentials, Initiator, Service};
 use ox_secret::Secret;
 use ox_server::config::{ClientConfig, Identity};
 use ox_txnlog::CallerError;
@@ -66,7 +66,7 @@ pub(in crate::container) fn protect(
     let first = Initiator::new(Service::CLIENTS, name.clone(), Secret::new(password));
     let access = Access::from(ClientConfig {
         tls: None,
-        sasl: Identity::Known(first),
+        sasl: Identity::Known(Credentials::Password(first)),
         warnings: Vec::new(),
     });
     let entry = |(name, _): &(String, String)| Acl {
