@@ -15,6 +15,7 @@ mod supervisor;
 const TESTS: &[(&str, Test)] = &[
     ("a_server_keeps_port_and_data", supervisor::restarts),
     ("every_server_can_be_cut_off", supervisor::partitions),
+    ("no_vote_crosses_a_partition", supervisor::votes),
     ("two_of_five_can_be_cut_off", supervisor::five),
     ("a_bad_line_gets_one_error", supervisor::bad_lines),
     ("a_bad_start_says_why", supervisor::bad_starts),

@@ -126,6 +126,27 @@ pub(crate) fn partitions() -> Result<(), Skip> {
     Ok(())
 }
 
+/// The others dial a restarted server 1 back, which must not open a way around the relays.
+pub(crate) fn votes() -> Result<(), Skip> {
+    let project = Project::new();
+    let mut ensemble = Supervisor::start(&project, &["--servers=3"]);
+    let log = ensemble.ask("log 1").split_off("ok ".len());
+    let elections = || {
+        fs::read_to_string(&log)
+            .expect("its log")
+            .matches("FOLLOWING")
+            .count()
+    };
+    ensemble.ok("restart 1");
+    ensemble.ok("partition 1");
+    let before = elections();
+    ensemble.ok("restart 2");
+    assert_eq!(elections(), before);
+    ensemble.ok("heal");
+    assert!(before < elections());
+    Ok(())
+}
+
 pub(crate) fn five() -> Result<(), Skip> {
     let project = Project::new();
     let mut ensemble = Supervisor::start(&project, &["--servers=5"]);

@@ -1,6 +1,6 @@
 //! The configuration of a test's servers: defaults that suit tests, and what the test asks for.
 //!
-//! Invariant: a setting of the test has its effect, or is refused or warned of by name.
+//! Invariant: a line that the test gives has its effect, or is refused or warned of by name.
 
 use std::collections::BTreeMap;
 use std::fs;
