@@ -36,11 +36,16 @@ archive() { # folder in $work, name
     tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner -czf "$output/$2-$version.tar.gz" "$1"
 }
 
+notice() { # machine
+    (cd "$root" && docker/packages/notice.sh "$1")
+}
+
 pack_python() {
     needs test-servers/python
     cd "$root"
     for machine in "${machines[@]}"; do
-        OXKEEPER_WHEEL_BIN=$binaries/$machine/oxkeeper \
+        notice "$machine" >"$work/NOTICE.txt"
+        OXKEEPER_WHEEL_BIN=$binaries/$machine/oxkeeper OXKEEPER_WHEEL_NOTICE=$work/NOTICE.txt \
             OXKEEPER_WHEEL_PLATFORM=manylinux2014_$machine.musllinux_1_1_$machine \
             "$cache/test-servers/python/bin/python" -B -m hatchling build -t wheel -d "$output"
     done
@@ -54,6 +59,7 @@ pack_java() {
         program=$work/oxkeeper-test/oxkeeper/test/Linux-$machine/oxkeeper
         install -D "$binaries/$machine/oxkeeper" "$program"
         echo "$(sha256sum <"$program" | cut -c 1-32) $(stat -c %s "$program")" >"$program.id"
+        notice "$machine" >"$(dirname "$program")/NOTICE.txt"
     done
     artifact oxkeeper-test
     artifact oxkeeper-curator-test

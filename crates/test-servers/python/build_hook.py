@@ -1,7 +1,8 @@
 """Puts the program into the wheel.
 
-Cargo builds it, unless OXKEEPER_WHEEL_BIN names one. OXKEEPER_WHEEL_PLATFORM is the platform tag
-of a program that runs elsewhere than on this machine.
+Cargo builds it, unless OXKEEPER_WHEEL_BIN names one. For a wheel that others get,
+OXKEEPER_WHEEL_PLATFORM is its platform tag, and OXKEEPER_WHEEL_NOTICE a file with the licences of
+what the program contains.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ class ProgramHook(BuildHookInterface):  # type: ignore[type-arg]  # Differs betw
         build_data["tag"] = f"py3-none-{os.environ.get('OXKEEPER_WHEEL_PLATFORM') or here}"
         build_data["pure_python"] = False
         build_data["shared_scripts"][os.path.abspath(program)] = "oxkeeper"
+        if notice := os.environ.get("OXKEEPER_WHEEL_NOTICE"):
+            build_data["force_include"][notice] = "oxkeeper/NOTICE.txt"
 
     def _build(self) -> str:
         if not shutil.which("cargo"):
