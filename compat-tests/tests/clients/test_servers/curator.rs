@@ -2,7 +2,7 @@
 //!
 //! The times are told and not judged. The suite `peers` runs all classes.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use compat_tests::cache;
 use compat_tests::comparison::Outcome;
@@ -49,15 +49,16 @@ pub(crate) fn both() -> Result<(), Skip> {
             .arg(&tests);
         succeeds(jar.args(classes.iter().map(file)));
         let run = |server: &str, class_path: &str| {
-            let begun = Instant::now();
+            let (begun, used) = (Instant::now(), used_by_children());
             let outcomes = junit(&project, class_path);
             let passed = outcomes
                 .values()
                 .filter(|&outcome| *outcome == Outcome::Passed)
                 .count();
             let (all, took) = (outcomes.len(), begun.elapsed());
+            let used = used_by_children() - used;
             say(format!(
-                "{group} with {server}: {passed} of {all} tests pass in {took:.1?}"
+                "{group} with {server}: {passed} of {all} tests pass in {took:.1?}, CPU {used:.1?}"
             ));
             assert!(classes.len() <= passed, "{outcomes:#?}");
             outcomes
@@ -74,4 +75,13 @@ pub(crate) fn both() -> Result<(), Skip> {
         }
     }
     Ok(())
+}
+
+/// The processor time of all descendants that have ended: fields 16 and 17 in proc_pid_stat(5).
+fn used_by_children() -> Duration {
+    let stat = std::fs::read_to_string("/proc/self/stat").expect("Linux");
+    let (_, from_third) = stat.rsplit_once(") ").expect("the end of the name");
+    let fields = from_third.split(' ').skip(13).take(2);
+    let ticks: u64 = fields.map(|field| field.parse::<u64>().expect(field)).sum();
+    Duration::from_millis(1000 * ticks / rustix::param::clock_ticks_per_second())
 }
