@@ -8,9 +8,12 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
@@ -117,6 +120,40 @@ fn both_signals_end_a_server_with_0() {
             "{log:?}"
         );
     }
+}
+
+#[test]
+fn systemd_hears_that_a_server_is_ready_and_that_it_stops() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = text(&dir.path().join("notify"));
+    for (name, address) in [
+        (path.clone(), SocketAddr::from_pathname(&path)),
+        (format!("@{path}"), SocketAddr::from_abstract_name(&path)),
+    ] {
+        let systemd = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
+        let patience = Some(Duration::from_secs(60));
+        systemd.set_read_timeout(patience).unwrap();
+        let hear = || {
+            let mut message = [0; 100];
+            let length = systemd.recv(&mut message).unwrap();
+            String::from_utf8_lossy(&message[..length]).into_owned()
+        };
+        let server = Server::start(serve(&["0", &text(dir.path())]).env("NOTIFY_SOCKET", name));
+        assert_eq!(hear(), "READY=1\nSTATUS=Mode: standalone\n");
+        assert_eq!(server.end(Signal::TERM).0, Some(0));
+        assert_eq!(hear(), "STOPPING=1\nSTATUS=\n");
+    }
+}
+
+#[test]
+fn a_server_that_cannot_reach_systemd_says_so_and_serves() {
+    let dir = tempfile::tempdir().unwrap();
+    let nobody = dir.path().join("nobody");
+    let server = Server::start(serve(&["0", &text(dir.path())]).env("NOTIFY_SOCKET", nobody));
+    assert!(server.ask("srvr").contains("Mode: standalone"));
+    let (code, log) = server.end(Signal::TERM);
+    assert_eq!(code, Some(0));
+    assert!(log.concat().contains("cannot report to systemd"), "{log:?}");
 }
 
 #[test]

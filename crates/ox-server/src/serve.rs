@@ -48,7 +48,9 @@ use crate::tasks::core::CoreTask;
 use crate::tasks::ensemble::{Member, PortError};
 use crate::tasks::http::HttpTls;
 use crate::tasks::log::LogQueue;
-use crate::tasks::{http, listener, log, metrics, purge, snapshot, thread_dump, tls_reload};
+use crate::tasks::{
+    http, listener, log, metrics, purge, snapshot, systemd, thread_dump, tls_reload,
+};
 
 /// Messages from connections that may wait for the core. Each holds what one read brought, so
 /// this is memory; a connection that finds it full waits, and TCP tells its client.
@@ -371,6 +373,7 @@ async fn run(
     if let Some(audit) = &shared.audit {
         audit.server(ServerEvent::Started);
     }
+    let reporting = tokio::spawn(systemd::run(Arc::clone(&shared), stop.clone()));
 
     tokio::select! {
         _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
@@ -380,6 +383,7 @@ async fn run(
         audit.server(ServerEvent::Stops);
     }
     stop.cancel();
+    reporting.await.expect("reporting does not panic");
     for accepting in accepting {
         accepting.await.expect("the listener does not panic");
     }

@@ -15,5 +15,6 @@ pub(crate) mod purge;
 pub(crate) mod reports;
 pub(crate) mod road;
 pub(crate) mod snapshot;
+pub(crate) mod systemd;
 pub(crate) mod thread_dump;
 pub(crate) mod tls_reload;
