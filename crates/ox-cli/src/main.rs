@@ -5,6 +5,8 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 mod access;
+#[cfg(feature = "jemalloc")]
+mod allocator;
 mod answer;
 mod backup;
 mod container;
@@ -22,13 +24,11 @@ mod restore;
 mod serve;
 mod shell;
 mod snapshot;
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+mod static_glibc;
 mod status;
 mod test_server;
 mod version;
-
-#[cfg(feature = "jemalloc")]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// A server that replaces Apache ZooKeeper.
 #[derive(Parser)]
@@ -86,6 +86,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+    static_glibc::use_built_in_sources();
     if let Some(arguments) = container::official::started_as_script() {
         return container::official::run(&arguments);
     }
