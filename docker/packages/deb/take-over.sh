@@ -18,17 +18,14 @@ if [ ! -e $conf ] && [ ! -L $conf ]; then
         echo "oxkeeper: copy the files of the one that was in use to $conf"
     elif [ -f "$1" ]; then
         cp -a "${1%zoo.cfg}." /etc/zookeeper/.conf.new
-        if grep -qs '^[[:space:]]*[^#[:space:]]' /etc/default/zookeeper; then
-            {
-                printf '\n# From /etc/default/zookeeper, which a purge of zookeeperd deletes.\n'
-                echo 'if [ ! -e /etc/default/zookeeper ]; then'
-                cat /etc/default/zookeeper
-                printf '\nfi\n'
-            } >>/etc/zookeeper/.conf.new/environment
-        fi
         mv /etc/zookeeper/.conf.new $conf
         echo "oxkeeper: ${1%/zoo.cfg} is copied to $conf, which counts from now on"
     fi
+fi
+
+# A purge of zookeeperd deletes this file. zkPackageEnv.sh then reads the copy.
+if [ -f /etc/default/zookeeper ]; then
+    cp -p /etc/default/zookeeper /etc/default/oxkeeper
 fi
 
 # This link was a file of their package.

@@ -6,7 +6,9 @@ ZOOCFGDIR="${ZOOCFGDIR:-/etc/zookeeper/conf}"
 
 # Another folder means another server than the service.
 if [ "$ZOOCFGDIR" -ef /etc/zookeeper/conf ]; then
-  for settings in /etc/zookeeper/conf/environment /etc/default/zookeeper; do
+  defaults=/etc/default/zookeeper
+  [ -e "$defaults" ] || defaults=/etc/default/oxkeeper
+  for settings in /etc/zookeeper/conf/environment "$defaults"; do
     if [ -r "$settings" ]; then
       # shellcheck source=/dev/null
       . "$settings"

@@ -1,0 +1,105 @@
+#!/usr/bin/env bash
+# The life of a package under systemd: package.sh deb|rpm.
+# shellcheck source=common.sh
+. "$(dirname "$0")/common.sh"
+
+if [ "$1" = deb ]; then
+    add() { apt-get install -y "/$1"/oxkeeper_*_"$(dpkg --print-architecture)".deb; }
+    remove() { apt-get purge -y oxkeeper; }
+    verify() { [ -z "$(dpkg --verify oxkeeper)" ]; }
+else
+    # On Debian, rpm does not know what else is installed.
+    add() { rpm -U --nodeps "/$1"/oxkeeper-*."$(uname -m)".rpm; }
+    remove() { rpm -e oxkeeper; }
+    verify() { rpm -V --nodeps oxkeeper; }
+fi
+conf=/etc/zookeeper/conf
+log=/var/log/zookeeper/zookeeper.log
+booted
+
+echo "== installed, and not started"
+add dist
+verify
+[ "$(unit ActiveState)" = inactive ]
+[ -z "$(systemd-analyze verify zookeeper.service 2>&1 || echo refused)" ]
+echo "maxSessionTimeout=77000" >>$conf/zoo.cfg
+echo 'JAVA_OPTS="-Dzookeeper.4lw.commands.whitelist=* -Dzookeeper.audit.enable=true"' >>$conf/environment
+
+echo "== serves when systemctl returns, without privileges"
+systemctl enable --now zookeeper
+says "Mode: standalone" zkServer.sh status
+says "Mode: standalone" unit StatusText
+write
+pid=$(unit MainPID)
+says zookeeper stat -c %U "/proc/$pid"
+grep -q '^Seccomp:.2' "/proc/$pid/status"
+grep -q '^CapBnd:.0*$' "/proc/$pid/status"
+grep -q ' /usr ro,' "/proc/$pid/mountinfo"
+eventually grep -q /kept /var/log/zookeeper/zookeeper_audit.log
+
+echo "== the script does not start a second one"
+says "FAILED TO START" zkServer.sh start
+is_kept
+
+echo "== goes on logging after a rotation"
+logrotate --force /etc/logrotate.d/oxkeeper
+says "binding to port" zcat $log.1.gz
+fails grep -q "binding to port" $log
+kill -QUIT "$pid"
+eventually grep -qI myid $log
+
+echo "== comes back after kill -9"
+kill -9 "$pid"
+eventually says 1 unit NRestarts
+eventually says running unit SubState
+is_kept
+
+echo "== an upgrade restarts it, with its configuration"
+pid=$(unit MainPID)
+add next
+[ "$(unit MainPID)" != "$pid" ]
+[ "$(readlink "/proc/$(unit MainPID)/exe")" = /usr/bin/oxkeeper ]
+systemctl is-enabled zookeeper
+says maxSessionTimeout=77000 word conf
+is_kept
+
+echo "== a wrong configuration fails the start, once"
+echo "tickTime=soon" >>$conf/zoo.cfg
+fails systemctl restart zookeeper
+[ "$(unit ActiveState)" = failed ]
+eventually says tickTime journalctl -t oxkeeper
+sed -i '$d' $conf/zoo.cfg
+
+echo "== so do settings that it may not read"
+chmod 600 $conf/environment
+fails systemctl start zookeeper
+eventually says "must be able to read" journalctl -t oxkeeper
+chmod 644 $conf/environment
+systemctl start zookeeper
+
+echo "== a removal stops it, and leaves data and configuration"
+pid=$(unit MainPID)
+remove
+[ ! -e "/proc/$pid" ]
+[ -z "$(find /usr /lib/ /etc/systemd /etc/logrotate.d -name '*keeper*' -o -name 'zk*.sh')" ]
+add dist
+systemctl start zookeeper
+says maxSessionTimeout=77000 word conf
+is_kept
+
+echo "== an upgrade leaves a stopped one stopped"
+systemctl stop zookeeper
+[ "$(unit Result)" = success ]
+add next
+[ "$(unit ActiveState)" = inactive ]
+
+echo "== after root has run the script, the service does not start without what was written"
+(umask 077 && zkServer.sh start)
+eventually zkServer.sh status
+says Created zkCli.sh create /by-root
+zkServer.sh stop
+fails systemctl start zookeeper
+eventually says "Permission denied" journalctl -t oxkeeper
+chown -R zookeeper: /var/{lib,log}/zookeeper
+systemctl restart zookeeper
+says "by-root, kept" zkCli.sh ls /

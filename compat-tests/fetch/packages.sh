@@ -1,0 +1,25 @@
+# shellcheck shell=bash disable=SC2154 # fetch.sh sets cache and log.
+# Sourced by fetch.sh: the fresh systems on which `make compat-packages` installs, in roots/<name>/root.
+
+debian_root() { # name, suite, more packages
+    local folder=roots/$1 packages=systemd,systemd-sysv,dbus,logrotate,adduser,libnss-myhostname$3
+    filled "$folder" "$packages" && return
+    command -v debootstrap >/dev/null && [ "$(id -u)" = 0 ] ||
+        { missing "a root of $1" "it needs debootstrap, run by root"; return; }
+    echo "fetch: a root of $1"
+    rm -rf --one-file-system "${cache:?}/$folder"
+    mkdir -p "$cache/$folder"
+    # What it mounts goes with it, however it ends.
+    if unshare --mount debootstrap --variant=minbase --include="$packages" "$2" "$cache/$folder/root" \
+        >>"$log" 2>&1; then
+        rm -f "$cache/$folder"/root/var/cache/apt/archives/*.deb "$cache/$folder"/root/var/lib/apt/lists/*_*
+        stamp "$folder" "$packages"
+    else
+        missing "a root of $1" "debootstrap failed"
+    fi
+}
+
+debian_root debian-12 bookworm ""
+debian_root debian-11 bullseye ,rpm
+debian roots/musl "musl busybox-static bash-static" "a root with musl and BusyBox"
+debian debian-zookeeper "zookeeper zookeeperd" "Debian's packages of ZooKeeper"

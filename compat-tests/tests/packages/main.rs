@@ -1,0 +1,289 @@
+//! The tarball, the .deb and the .rpm, as those who install them meet them.
+//!
+//! The short form packs the server under test. With `OX_DIST`, the folder that `make dist` fills,
+//! the scripts of `drivers/packages` run on fresh systems besides (`make compat-packages`).
+
+mod system;
+
+use std::env::consts::ARCH;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use compat_tests::cache;
+use compat_tests::programs::{Program, bounded, source, succeeds};
+use compat_tests::server::oxkeeper_binary;
+use compat_tests::suite::{self, Case, Skip, Test};
+
+use crate::system::{Root, System, fetched};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+const HERE: [(&str, Test); 3] = [
+    ("an_unpacked_tarball_serves_from_any_folder", unpacked),
+    ("the_same_binary_gives_the_same_tarball", repeatable),
+    ("the_allocator_has_its_settings_from_the_program", allocator),
+];
+
+/// Name, system, the kind of package that is upgraded, and the script.
+const FRESH: [(&str, Root, Option<&str>, &str); 10] = [
+    (
+        "the_tarball_lives_on_debian_11",
+        Root::Debian(11),
+        Some("tarball"),
+        "tarball.sh",
+    ),
+    (
+        "the_tarball_lives_on_debian_12",
+        Root::Debian(12),
+        Some("tarball"),
+        "tarball.sh",
+    ),
+    (
+        "the_tarball_lives_on_musl",
+        Root::Musl,
+        Some("tarball"),
+        "tarball.sh",
+    ),
+    (
+        "the_deb_lives_on_debian_11",
+        Root::Debian(11),
+        Some("deb"),
+        "package.sh deb",
+    ),
+    (
+        "the_deb_lives_on_debian_12",
+        Root::Debian(12),
+        Some("deb"),
+        "package.sh deb",
+    ),
+    (
+        "the_rpm_lives_on_debian_11",
+        Root::Debian(11),
+        Some("rpm"),
+        "package.sh rpm",
+    ),
+    (
+        "a_member_is_ready_before_it_has_a_leader",
+        Root::Debian(12),
+        None,
+        "member.sh",
+    ),
+    (
+        "after_a_swap_a_purge_of_debians_packages_takes_nothing",
+        Root::Debian(12),
+        None,
+        "swap.sh purge",
+    ),
+    (
+        "after_a_swap_debians_packages_can_come_back",
+        Root::Debian(12),
+        None,
+        "swap.sh back",
+    ),
+    (
+        "a_swap_does_not_guess_between_configurations",
+        Root::Debian(12),
+        None,
+        "swap.sh several",
+    ),
+];
+
+fn main() -> ExitCode {
+    let mut cases = Vec::from(HERE.map(|(name, test)| case(name, test)));
+    if let Some(dist) = std::env::var_os("OX_DIST").map(PathBuf::from) {
+        cases.extend(FRESH.map(|(name, root, upgraded, script)| {
+            let dist = dist.clone();
+            case(name, move || on_fresh_system(&dist, root, upgraded, script))
+        }));
+        cases.push(case("the_arm64_tarball_serves", move || arm64(&dist)));
+    }
+    suite::run("packages", cases)
+}
+
+fn case(name: &str, run: impl Fn() -> Result<(), Skip> + 'static) -> Case {
+    Case {
+        name: name.to_owned(),
+        run: Box::new(run),
+    }
+}
+
+fn unpacked() -> Result<(), Skip> {
+    let home = tempfile::tempdir().expect("a folder");
+    let home = home.path().join("with blanks");
+    succeeds(&mut pack("tarball", &oxkeeper_binary(), VERSION, &home));
+    let top = unpack(&home, ARCH, &home)?;
+    for file in [
+        "conf/zoo_sample.cfg",
+        "docs/install.md",
+        "lib",
+        "LICENSE.txt",
+    ] {
+        assert!(top.join(file).exists(), "{file}");
+    }
+    let notice = fs::read_to_string(top.join("NOTICE.txt")).expect("text");
+    assert!(notice.contains("Tokio Contributors"), "{notice}");
+    let script = |name: &str| {
+        let mut script = Command::new(top.join("bin").join(name));
+        script.env_remove("OXKEEPER_BIN").current_dir("/");
+        script
+    };
+    let version = printed(script("zkServer.sh").arg("version"));
+    assert!(
+        version.ends_with(&format!("Oxkeeper {VERSION}\n")),
+        "{version}"
+    );
+    check_serves(
+        &top,
+        script("zkServer.sh").arg("start-foreground"),
+        &mut script("zkCli.sh"),
+    );
+    Ok(())
+}
+
+fn arm64(dist: &Path) -> Result<(), Skip> {
+    cache::needs_command("qemu-aarch64")?;
+    let home = tempfile::tempdir().expect("a folder");
+    let top = unpack(dist, "aarch64", home.path())?;
+    let emulated = |subcommand| {
+        let mut qemu = Command::new("qemu-aarch64");
+        qemu.current_dir(&top).args(["bin/oxkeeper", subcommand]);
+        qemu
+    };
+    check_serves(
+        &top,
+        emulated("serve").arg("conf/zoo.cfg"),
+        &mut emulated("shell"),
+    );
+    Ok(())
+}
+
+fn repeatable() -> Result<(), Skip> {
+    let name = "apache-zookeeper-3.9.5-bin";
+    let sums = [(); 2].map(|()| {
+        let out = tempfile::tempdir().expect("a folder");
+        succeeds(pack("tarball", Path::new("/bin/sh"), VERSION, out.path()).arg(name));
+        let run = |line: String| printed(Command::new("sh").current_dir(&out).args(["-c", &line]));
+        run(format!("tar -tf {name}.tar.gz {name}/bin/zkServer.sh"));
+        run(format!("sha512sum -c {name}.tar.gz.sha512"));
+        succeeds(Command::new(packer("checksums")).arg(out.path()));
+        run("sha256sum -c SHA256SUMS && cat SHA256SUMS".to_owned())
+    });
+    assert_eq!(sums[0], sums[1]);
+    Ok(())
+}
+
+/// `cargo install --git` builds without the settings in `.cargo`.
+fn allocator() -> Result<(), Skip> {
+    let mut version = Command::new(oxkeeper_binary());
+    version
+        .arg("version")
+        .env("_RJEM_MALLOC_CONF", "confirm_conf:true");
+    let said = version.output().expect("it starts").stderr;
+    if said.is_empty() {
+        return Err(Skip("the server is built without jemalloc".into()));
+    }
+    let said = String::from_utf8_lossy(&said);
+    assert!(
+        said.contains("variable malloc_conf): \"dirty_decay_ms:1000,"),
+        "{said}"
+    );
+    Ok(())
+}
+
+fn on_fresh_system(
+    dist: &Path,
+    root: Root,
+    upgraded: Option<&str>,
+    script: &str,
+) -> Result<(), Skip> {
+    if upgraded == Some("rpm") {
+        cache::needs_command("rpmbuild")?;
+    }
+    let next = tempfile::tempdir().expect("a folder");
+    let debian = fetched("debian-zookeeper")?.join("packages");
+    let scripts = source("packages");
+    let folders = [
+        (dist, "/dist"),
+        (next.path(), "/next"),
+        (&debian, "/debian"),
+        (&scripts, "/scripts"),
+    ];
+    let system = System::start(root, &folders)?;
+    if let Some(kind) = upgraded {
+        succeeds(&mut pack(
+            kind,
+            &oxkeeper_binary(),
+            &format!("{VERSION}.1"),
+            next.path(),
+        ));
+    }
+    system.run(&format!("/scripts/{script}"));
+    Ok(())
+}
+
+/// Configures the tarball that is unpacked at `top`, starts `server`, and writes by `shell`.
+fn check_serves(top: &Path, server: &mut Command, shell: &mut Command) {
+    let port = compat_tests::ports::Port::claim();
+    let (port, data) = (port.number(), top.join("data"));
+    let config = format!(
+        "dataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\n",
+        data.display()
+    );
+    fs::write(top.join("conf/zoo.cfg"), config).expect("the folder is ours");
+    let (server, log) = Program::start(server);
+    while !log
+        .recv_timeout(PATIENCE)
+        .expect("it serves")
+        .contains("binding to port")
+    {}
+    succeeds(shell.args([
+        "-server",
+        &format!("localhost:{port}"),
+        "create",
+        "/written",
+    ]));
+    drop(server);
+    let mut history = Command::new(oxkeeper_binary());
+    let log = data.join("version-2/log.1");
+    let history = printed(history.args(["java-toolkit", "TxnLogToolkit"]).arg(log));
+    assert!(history.contains("/written"), "{history}");
+}
+
+fn packer(name: &str) -> PathBuf {
+    cache::repository().join(format!("docker/packages/{name}.sh"))
+}
+
+fn pack(kind: &str, binary: &Path, version: &str, out: &Path) -> Command {
+    let mut command = bounded(PATIENCE, packer(kind));
+    command.arg(binary).args([ARCH, version]).arg(out);
+    command
+}
+
+/// Returns the one folder of the tarball.
+fn unpack(dist: &Path, arch: &str, into: &Path) -> Result<PathBuf, Skip> {
+    let name = format!("oxkeeper-{VERSION}-linux-{arch}");
+    let tarball = dist.join(format!("{name}.tar.gz"));
+    if arch != ARCH && !tarball.exists() {
+        return Err(Skip(format!("{arch} could not be built")));
+    }
+    succeeds(
+        Command::new("tar")
+            .arg("-xf")
+            .arg(tarball)
+            .arg("-C")
+            .arg(into),
+    );
+    Ok(into.join(name))
+}
+
+/// The standard output of a command that must succeed.
+#[track_caller]
+fn printed(command: &mut Command) -> String {
+    let output = command.output().expect("it starts");
+    let [out, err] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{command:?}\n{out}{err}");
+    out.into_owned()
+}

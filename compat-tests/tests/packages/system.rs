@@ -1,0 +1,140 @@
+//! A fresh system in a container without a network. What is changed in it goes with it.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use compat_tests::cache;
+use compat_tests::programs::{bounded, succeeds};
+use compat_tests::suite::Skip;
+use tempfile::TempDir;
+
+use crate::{PATIENCE, printed};
+
+/// Which system.
+#[derive(Clone, Copy)]
+pub(crate) enum Root {
+    /// This release, with systemd running.
+    Debian(u8),
+    /// BusyBox, bash and musl, and no glibc: what Alpine is to a static program.
+    Musl,
+}
+
+pub(crate) struct System {
+    home: TempDir,
+}
+
+impl System {
+    /// Starts it, with folders of this machine that it may read, each at its path in there.
+    pub(crate) fn start(root: Root, folders: &[(&Path, &str)]) -> Result<Self, Skip> {
+        cache::needs_command("podman")?;
+        if !rustix::process::geteuid().is_root() {
+            return Err(Skip("only root starts a system".into()));
+        }
+        let home = tempfile::tempdir().expect("a folder");
+        let system = Self { home };
+        let copy = system.home.path().join("root");
+        let (name, first): (_, &[_]) = match root {
+            Root::Debian(release) => (format!("debian-{release}"), &["/sbin/init"]),
+            Root::Musl => ("musl".to_owned(), &["/bin/sleep", "600"]),
+        };
+        let original = fetched(&format!("roots/{name}"))?.join("root");
+        succeeds(Command::new("cp").arg("-a").arg(original).arg(&copy));
+        if matches!(root, Root::Musl) {
+            link_busybox(&copy);
+        }
+        for (file, text) in [
+            ("etc/hosts", "127.0.0.1 localhost\n"),
+            ("etc/resolv.conf", "nameserver 127.0.0.1\n"),
+        ] {
+            // It may be a link that leads out of the root.
+            let _ = fs::remove_file(copy.join(file));
+            fs::write(copy.join(file), text).expect("the copy is ours");
+        }
+        let mut run = system.podman();
+        run.args([
+            "run",
+            "--detach",
+            "--name=system",
+            "--network=none",
+            "--no-hosts",
+        ])
+        .args(["--ulimit=nofile=1024:1024", "--ulimit=nproc=1024:1024"])
+        // Without the first, systemd leaves a part of the hardening out. With the second, root
+        // sees which program the service runs.
+        .args([
+            "--cap-add=SYS_ADMIN,SYS_PTRACE",
+            "--env=OX_FRESH_SYSTEM=yes",
+        ]);
+        for (here, there) in folders {
+            run.arg(format!("--volume={}:{there}:ro", here.display()));
+        }
+        succeeds(run.arg("--rootfs").arg(copy).args(first));
+        Ok(system)
+    }
+
+    /// Runs a command line as its root, which must succeed.
+    pub(crate) fn run(&self, line: &str) {
+        let logs = "journalctl -n 30; tail /var/log/zookeeper/*.log /opt/*/logs/*";
+        let line = format!("exec 2>&1; {line} || {{ {logs}; exit 1; }}");
+        printed(self.podman().args(["exec", "system", "bash", "-c", &line]));
+    }
+
+    /// A podman that shares no container with the machine's own.
+    fn podman(&self) -> Command {
+        let mut podman = bounded(PATIENCE, "podman");
+        podman.args([
+            "--runtime=runc",
+            "--cgroup-manager=cgroupfs",
+            "--storage-driver=vfs",
+        ]);
+        podman.arg("--root").arg(self.home.path().join("store"));
+        podman.arg("--runroot").arg(self.home.path().join("run"));
+        podman
+    }
+}
+
+impl Drop for System {
+    fn drop(&mut self) {
+        // There is none if the start has failed.
+        let _ = self
+            .podman()
+            .args(["rm", "--force", "--time=0", "system"])
+            .output();
+    }
+}
+
+/// A folder that `fetch/packages.sh` fills.
+pub(crate) fn fetched(name: &str) -> Result<PathBuf, Skip> {
+    let folder = cache::folder().join(name);
+    match folder.join(".stamp").exists() {
+        true => Ok(folder),
+        false => Err(Skip(format!(
+            "no {name}: run compat-tests/fetch.sh packages"
+        ))),
+    }
+}
+
+fn link_busybox(root: &Path) {
+    for folder in ["bin", "usr/bin", "etc", "tmp"] {
+        fs::create_dir_all(root.join(folder)).expect("the copy is ours");
+    }
+    let find = |name: &str| {
+        let mut places = ["bin", "usr/bin"]
+            .map(|bin| format!("{bin}/{name}"))
+            .into_iter();
+        places
+            .find(|path| root.join(path).exists())
+            .expect("it is unpacked")
+    };
+    let link = |to: &str, name: &str| symlink(format!("/{to}"), root.join(name)).expect("a link");
+    let busybox = find("busybox");
+    let commands = printed(Command::new(root.join(&busybox)).arg("--list"));
+    for command in commands.lines().filter(|command| *command != "busybox") {
+        link(&busybox, &format!("bin/{command}"));
+    }
+    link(&busybox, "usr/bin/env");
+    link(&find("bash-static"), "bin/bash");
+    fs::write(root.join("etc/passwd"), "root:x:0:0::/:/bin/sh\n").expect("the copy is ours");
+}
