@@ -18,6 +18,7 @@ trap 'podman rmi --all --force >/dev/null; rm -rf --one-file-system "$store"' EX
 
 mkdir -p "$folder"
 for tag in "$version" "$version-minimal"; do
-    podman save --quiet "localhost/oxkeeper:$tag" | gzip --no-name >"$store/image"
-    mv "$store/image" "$folder/oxkeeper-$tag-image-$(uname -m).tar.gz"
+    # Not compressed, because podman 4.3 failed to load such an archive.
+    podman save --quiet --output "$store/image" "localhost/oxkeeper:$tag"
+    mv "$store/image" "$folder/oxkeeper-$tag-image-$(uname -m).tar"
 done
