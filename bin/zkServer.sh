@@ -117,7 +117,8 @@ start() {
     echo "$ZOOPIDFILE cannot be written. Nothing was started." >&2
     exit 1
   fi
-  nohup "${command[@]}" > "$out" 2>&1 < /dev/null &
+  # Not every BusyBox has nohup.
+  (trap '' HUP INT QUIT && exec "${command[@]}") > "$out" 2>&1 < /dev/null &
   pid=$!
   if ! echo -n "$pid" > "$ZOOPIDFILE"; then
     kill "$pid"
