@@ -6,6 +6,20 @@
 
 ZOOKEEPER_PREFIX="$ZOOBINDIR/.."
 
+# Whether the file $1 is there to be sourced. A shell goes on after a file that it cannot read or parse,
+# and a server without its properties might let everybody in: so this ends a script whose verb $2 starts one.
+has_settings() {
+  [ -f "$1" ] || return 1
+  [[ "$2" =~ ^(start|start-foreground|restart)$ ]] || return 0
+  if [ ! -r "$1" ]; then
+    echo "$1: the user $(id -un) must be able to read it" >&2
+    exit 2
+  elif ! "$BASH" -O extglob -n "$1"; then
+    echo "$1: correct it; no server starts without its settings" >&2
+    exit 2
+  fi
+}
+
 # Only the .deb and the .rpm have this file.
 if [ -f "$ZOOBINDIR/zkPackageEnv.sh" ]; then
   # shellcheck source=/dev/null
@@ -20,7 +34,7 @@ if [ -z "${ZOOCFGDIR:-}" ]; then
   fi
 fi
 
-if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
+if has_settings "$ZOOCFGDIR/zookeeper-env.sh" "${1:-}"; then
   # shellcheck source=/dev/null
   . "$ZOOCFGDIR/zookeeper-env.sh"
 fi
@@ -30,7 +44,7 @@ if [[ "${ZOOCFG:-}" != /* || -e "$ZOOCFGDIR/$ZOOCFG" ]]; then
   ZOOCFG="$ZOOCFGDIR/${ZOOCFG:-zoo.cfg}"
 fi
 
-if [ -f "$ZOOCFGDIR/java.env" ]; then
+if has_settings "$ZOOCFGDIR/java.env" "${1:-}"; then
   # shellcheck source=/dev/null
   . "$ZOOCFGDIR/java.env"
 fi

@@ -10,7 +10,7 @@ x-servers: &servers
     server.3=zoo3:2888:3888;2181
 
 x-server: &server
-  image: oxkeeper
+  image: oxkeeper:minimal
   build:
     context: ..
     dockerfile: docker/Dockerfile

@@ -6,8 +6,12 @@ here=$(cd "$(dirname "$0")" && pwd)
 binary=$1 version=$2 folder=$3
 
 if ! command -v podman >/dev/null; then
-    echo "The images need podman. 'compat-tests/fetch.sh images' installs it, as root." >&2
-    exit 1
+    echo "dist: the images ... skipped: no podman in PATH; 'compat-tests/fetch.sh images' installs it, as root"
+    exit 0
+fi
+if [ -z "${BASE:-}" ] && ! { [ "$(id -u)" = 0 ] && command -v debootstrap >/dev/null; }; then
+    echo "dist: the images ... skipped: their base needs root and debootstrap, or BASE=debian:12-slim"
+    exit 0
 fi
 store=$(mktemp -d)
 podman() { "$here/podman.sh" "$store" "$@"; }

@@ -15,7 +15,8 @@
     {{- end }}
   {{- else if kindIs "map" $value }}
     {{- include "oxkeeper.refuseUnknown" (dict "given" $value "known" dict "path" (print $path ".")) }}
-  {{- else if $value }}
+  {{- else if or $value (hasPrefix "allow" (lower $key)) }}
+    {{- /* A false "allow..." is meant to keep somebody out. */}}
     {{- fail (print $path " is no value of this chart; `helm show values` lists them") }}
   {{- end }}
 {{- end }}
@@ -43,6 +44,34 @@
 {{- end }}
 {{- if not (include "oxkeeper.clientPorts" .) }}
   {{- fail "service.disableBaseClientPort needs tls.client.enabled" }}
+{{- end }}
+{{- if not (or .Values.networkPolicy.enabled .Values.networkPolicy.allowExternal) }}
+  {{- fail "networkPolicy.allowExternal keeps nobody out without networkPolicy.enabled" }}
+{{- end }}
+
+{{- /* Folders such as /data and /tmp can be written, but go with the pod. */}}
+{{- if regexMatch `^(/|\.\.(/|$))` (.Values.persistence.dataDir | default "." | clean) }}
+  {{- fail "persistence.dataDir is a folder within the volume, such as data, or empty for its top" }}
+{{- end }}
+{{- if and .Values.dataLogDir (not .Values.persistence.dataLogDir.name) }}
+  {{- $isKept := false }}
+  {{- range append (.Values.extraVolumeMounts | default list) (dict "mountPath" "/bitnami/zookeeper") }}
+    {{- $isKept = or $isKept (hasPrefix (print (clean .mountPath) "/") (print (clean $.Values.dataLogDir) "/")) }}
+  {{- end }}
+  {{- if not $isKept }}
+    {{- fail "dataLogDir is on no volume: put it below /bitnami/zookeeper, or set persistence.dataLogDir.name" }}
+  {{- end }}
+{{- end }}
+{{- $instead := dict
+  "^ZOO_(DATA_DIR|CFG_dataDir)$" "persistence.dataDir"
+  "^ZOO_(DATA_LOG_DIR|CFG_dataLogDir)$" "dataLogDir"
+  "^ZOO_(SERVERS|CFG_server[_.][0-9]+|CFG_dynamicConfigFile)$" "replicaCount, and all members are pods of this release" }}
+{{- range $variable := .Values.extraEnvVars }}
+  {{- range $pattern, $value := $instead }}
+    {{- if regexMatch $pattern $variable.name }}
+      {{- fail (printf "extraEnvVars cannot have %s: the chart takes it from %s" $variable.name $value) }}
+    {{- end }}
+  {{- end }}
 {{- end }}
 
 {{- with lookup "apps/v1" "StatefulSet" (include "oxkeeper.namespace" .) $name }}

@@ -9,13 +9,9 @@ if [ "$ZOOCFGDIR" -ef /etc/zookeeper/conf ]; then
   defaults=/etc/default/zookeeper
   [ -e "$defaults" ] || defaults=/etc/default/oxkeeper
   for settings in /etc/zookeeper/conf/environment "$defaults"; do
-    if [ -r "$settings" ]; then
+    if has_settings "$settings" "${1:-}" && [ -r "$settings" ]; then
       # shellcheck source=/dev/null
       . "$settings"
-    elif [ -e "$settings" ] && [[ "${1:-}" = *start* ]]; then
-      # Without its properties a server might let everybody in.
-      echo "$settings: the user $(id -un) must be able to read it" >&2
-      exit 2
     fi
   done
   SERVER_JVMFLAGS="${JAVA_OPTS:-} ${SERVER_JVMFLAGS:-}"
