@@ -6,7 +6,7 @@
 //! 3.2.3 and 3.2.4.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use der::asn1::GeneralizedTime;
 
@@ -60,6 +60,9 @@ impl Acceptor {
         }
         let ticket = self.open(&request.ticket.0)?;
         let client = Principal::of_message(&ticket.cname, &ticket.crealm)?;
+        if client.is_anonymous() {
+            return Err(Error::Anonymous);
+        }
         let refused = |code| Error::protocol(code, format!("the authenticator of {client}"));
         let session_key = self.permitted(&ticket.key)?;
         let plain = request
@@ -72,10 +75,11 @@ impl Acceptor {
         }
         let (made, now) = (authenticator.ctime.to_system_time(), (self.clock)());
         self.check_times(&client, &ticket, made, now)?;
+        let made = made + Duration::from_micros(authenticator.cusec.min(999_999).into());
         let sealed = &request.authenticator.cipher.0;
         if !self
             .replays
-            .is_new(sealed, made, now, self.realms.clock_skew)
+            .is_new(&client, sealed, made, now, self.realms.clock_skew)
         {
             return Err(refused(codes::REPLAY));
         }
@@ -182,8 +186,6 @@ fn prove(
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::crypto::EncType;
     use crate::messages::{Text, flags};
@@ -271,5 +273,14 @@ mod tests {
         Arc::make_mut(&mut acceptor.realms).permitted = vec![EncType::Aes256Sha2];
         let verdict = acceptor.accept(&Sample::of(&["bob"]).token());
         assert_eq!(code(verdict), Some(codes::UNSUPPORTED_ENCRYPTION));
+    }
+
+    #[test]
+    fn an_anonymous_ticket_is_refused() {
+        let token = Sample::of(&["WELLKNOWN", "ANONYMOUS"]).token();
+        assert_eq!(
+            sample::acceptor().accept(&token).unwrap_err(),
+            Error::Anonymous
+        );
     }
 }

@@ -3,6 +3,7 @@
 //! Source: RFC 4120 7.5.9.
 
 pub(crate) const UNSUPPORTED_ENCRYPTION: i32 = 14;
+pub(crate) const PREAUTH_FAILED: i32 = 24;
 pub(crate) const PREAUTH_REQUIRED: i32 = 25;
 pub(crate) const NO_PATH: i32 = 28;
 pub(crate) const UNAVAILABLE: i32 = 29;

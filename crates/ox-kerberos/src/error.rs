@@ -9,6 +9,8 @@ pub enum Error {
     /// A failure that has a number in RFC 4120, whether a KDC has found it or this process.
     #[error("{} ({code}): {detail}", codes::text(*.code))]
     Protocol { code: i32, detail: String },
+    #[error("the ticket is anonymous, and proves nobody's identity")]
+    Anonymous,
     #[error("malformed {what}: {reason}")]
     Malformed { what: &'static str, reason: String },
     #[error("{}: {reason}", .path.display())]

@@ -34,7 +34,7 @@ pub(crate) async fn log_in(
     client: &Principal,
     keytab: &Keytab,
 ) -> Result<Ticket, Error> {
-    keytab.check(client)?;
+    keytab.check(client, realms)?;
     let key_of = |kind: i32| keytab.keys(client).find(|key| key.kind().number() == kind);
     let service = Principal::granting(client.realm(), client.realm());
     let mut request = Request::new(realms, client, &service)?;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use crate::crypto::{EncType, Key, Usage, Wiped};
 use crate::file::{self, Fields};
 use crate::messages::EncryptedData;
-use crate::{Error, Principal, codes};
+use crate::{Error, Principal, Realms, codes};
 
 const MAGIC: u16 = 0x0502;
 
@@ -63,12 +63,19 @@ impl Keytab {
     }
 
     /// # Errors
-    /// There is no key of a supported type for this principal.
-    pub fn check(&self, principal: &Principal) -> Result<(), Error> {
-        if self.keys(principal).next().is_some() {
+    /// There is no key of a supported and permitted type for this principal.
+    pub fn check(&self, principal: &Principal, realms: &Realms) -> Result<(), Error> {
+        if self
+            .keys(principal)
+            .any(|key| realms.permitted.contains(&key.kind()))
+        {
             return Ok(());
         }
-        let detail = format!("no AES key for {principal}; {}", self.contents(principal));
+        let wanted = match self.keys(principal).next() {
+            Some(_) => "key of the permitted_enctypes",
+            None => "AES key",
+        };
+        let detail = format!("no {wanted} for {principal}; {}", self.contents(principal));
         Err(Error::protocol(codes::NO_KEY, detail))
     }
 
@@ -207,4 +214,20 @@ fn load(path: &Path) -> Result<Arc<Keytab>, Error> {
     keytab
         .map(Arc::new)
         .map_err(|error| Error::file(path, error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sample;
+
+    #[test]
+    fn keys_that_are_not_permitted_do_not_count() {
+        let (acceptor, mut realms) = (sample::acceptor(), Realms::default());
+        let keytab = acceptor.keytab.current();
+        keytab.check(&acceptor.service, &realms).unwrap();
+        realms.permitted = vec![EncType::Aes256Sha2];
+        let error = keytab.check(&acceptor.service, &realms).unwrap_err();
+        assert!(error.to_string().contains("permitted_enctypes"), "{error}");
+    }
 }

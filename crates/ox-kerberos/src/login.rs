@@ -6,11 +6,15 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
-use crate::{Error, KeytabFile, Principal, Realms, Ticket, TicketCache, file, kdc};
+use crate::{Error, Keytab, KeytabFile, Principal, Realms, Ticket, TicketCache, codes, file, kdc};
+
+/// For so long a key that the KDC has called wrong is not tried again. A KDC may lock a principal after
+/// a few failures, and with it all members that share it.
+const PAUSE: Duration = Duration::from_secs(120);
 
 /// Where the first ticket comes from.
 #[derive(Debug)]
@@ -44,6 +48,15 @@ pub struct Login {
     realms: Arc<Realms>,
     /// By the name that was asked for.
     tickets: Mutex<BTreeMap<String, Ticket>>,
+    refused: Mutex<Option<Refused>>,
+}
+
+/// The last login that has failed for a wrong key.
+#[derive(Debug)]
+struct Refused {
+    keytab: Arc<Keytab>,
+    until: Instant,
+    error: Error,
 }
 
 /// Two are equal if they are configured alike.
@@ -61,6 +74,7 @@ impl Login {
             sources,
             realms,
             tickets: Mutex::default(),
+            refused: Mutex::default(),
         }
     }
 
@@ -106,6 +120,32 @@ impl Login {
             .retain(|_, ticket| ticket.service != *service);
     }
 
+    async fn log_in(
+        &self,
+        principal: &Principal,
+        keytab: Arc<Keytab>,
+        now: Instant,
+    ) -> Result<Ticket, Error> {
+        if let Some(refused) = &*self.refused.lock()
+            && Arc::ptr_eq(&refused.keytab, &keytab)
+            && now < refused.until
+        {
+            return Err(refused.error.clone());
+        }
+        let outcome = kdc::log_in(&self.realms, principal, &keytab).await;
+        if let Err(error @ Error::Protocol { code, .. }) = &outcome
+            && *code == codes::PREAUTH_FAILED
+        {
+            let (until, error) = (now + PAUSE, error.clone());
+            *self.refused.lock() = Some(Refused {
+                keytab,
+                until,
+                error,
+            });
+        }
+        outcome
+    }
+
     async fn fetch(&self, name: String) -> Result<Ticket, Error> {
         let granting = match &self.sources {
             Sources::Cache(path, owner) => cached(path, owner.as_ref())?,
@@ -115,7 +155,10 @@ impl Login {
                 cache,
             } => match cache.as_ref().map(|path| cached(path, Some(principal))) {
                 Some(Ok(ticket)) => ticket,
-                _ => kdc::log_in(&self.realms, principal, &keytab.current()).await?,
+                _ => {
+                    self.log_in(principal, keytab.current(), Instant::now())
+                        .await?
+                }
             },
         };
         let service = self.realms.service(&name, granting.client.realm())?;
@@ -126,7 +169,9 @@ impl Login {
 }
 
 fn cached(path: &Path, owner: Option<&Principal>) -> Result<Ticket, Error> {
-    let unusable = |why: String| Error::file(path, format!("{why}; run kinit"));
+    // Where the system keeps tickets in a keyring, a plain `kinit` would not help.
+    let unusable =
+        |why: String| Error::file(path, format!("{why}; run kinit -c FILE:{}", path.display()));
     if matches!(path.try_exists(), Ok(false)) {
         return Err(unusable("there is no such ticket cache".to_owned()));
     }
@@ -141,4 +186,77 @@ fn cached(path: &Path, owner: Option<&Principal>) -> Result<Ticket, Error> {
     cache
         .granting(SystemTime::now())
         .map_err(|error| unusable(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use der::asn1::Any;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::messages::{KRB_ERROR, KrbError, VERSION, encode, moment};
+    use crate::sample;
+
+    /// A KDC to which every key is wrong.
+    async fn refuse_all(listener: TcpListener, asked: Arc<AtomicUsize>) {
+        let answer = encode::<KRB_ERROR>(KrbError {
+            pvno: VERSION,
+            msg_type: KRB_ERROR,
+            ctime: None,
+            cusec: None,
+            stime: moment(sample::now()).unwrap().0,
+            susec: Any::null(),
+            error_code: codes::PREAUTH_FAILED,
+            crealm: None,
+            cname: None,
+            realm: None,
+            sname: None,
+            e_text: None,
+            e_data: None,
+        })
+        .unwrap();
+        while let Ok((mut stream, _)) = listener.accept().await {
+            let mut request = vec![0; stream.read_u32().await.unwrap() as usize];
+            stream.read_exact(&mut request).await.unwrap();
+            asked.fetch_add(1, Ordering::SeqCst);
+            stream
+                .write_u32(answer.len().try_into().unwrap())
+                .await
+                .unwrap();
+            stream.write_all(&answer).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn a_wrong_key_is_tried_again_only_after_a_pause_or_a_change() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (mut realms, asked) = (Realms::default(), Arc::default());
+        realms.set_default(sample::REALM, &listener.local_addr().unwrap().to_string());
+        tokio::spawn(refuse_all(listener, Arc::clone(&asked)));
+        let login = Login::new(Sources::Cache(PathBuf::new(), None), realms.into());
+        let (old, new, now) = (sample::acceptor(), sample::acceptor(), Instant::now());
+        for (own, time, expected) in [
+            (&old, now, 1),
+            (&old, now + PAUSE / 2, 1),
+            (&old, now + PAUSE, 2),
+            (&new, now + PAUSE, 3),
+        ] {
+            let outcome = login.log_in(&own.service, own.keytab.current(), time).await;
+            assert!(outcome.unwrap_err().to_string().contains("(24)"));
+            assert_eq!(asked.load(Ordering::SeqCst), expected);
+        }
+    }
+
+    #[test]
+    fn the_advice_names_the_cache_that_is_read() {
+        let error = cached("/nowhere/tickets".as_ref(), None).unwrap_err();
+        assert!(
+            error
+                .to_string()
+                .ends_with("kinit -c FILE:/nowhere/tickets")
+        );
+    }
 }

@@ -17,7 +17,7 @@ const GRANTING: &str = "krbtgt";
 const NT_PRINCIPAL: i32 = 1;
 const NT_SRV_INST: i32 = 2;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
     /// There is at least one.
     parts: Vec<String>,
@@ -87,6 +87,11 @@ impl Principal {
     /// The realm for which this service grants tickets, if it does.
     pub(crate) fn grants_for(&self) -> Option<&str> {
         self.host().filter(|_| self.name() == GRANTING)
+    }
+
+    /// Whether it is the name under which a KDC may give tickets to anybody (RFC 8062).
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.parts == ["WELLKNOWN", "ANONYMOUS"]
     }
 
     /// The first part.

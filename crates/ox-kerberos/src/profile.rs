@@ -10,6 +10,9 @@ use crate::{Error, file};
 const MAX_FILES: usize = 200;
 const MAX_DEPTH: usize = 8;
 
+/// The most values of all files.
+const MAX_VALUES: usize = 50_000;
+
 /// The most bytes of the name of a section or a group, which each of its values carries.
 const MAX_NAME: usize = 256;
 
@@ -80,6 +83,14 @@ impl Profile {
         while let Some((line, text)) = lines.next() {
             let wrong = |why| Error::file(path, format!("line {line}: {why}"));
             match text.split_once(char::is_whitespace) {
+                Some((word @ ("include" | "includedir"), other))
+                    if let Err(error) = Path::new(other.trim()).metadata() =>
+                {
+                    return Err(Error::file(
+                        path,
+                        format!("line {line}: {word} {other}: {error}"),
+                    ));
+                }
                 Some(("include", other)) => self.include(Path::new(other.trim()))?,
                 Some(("includedir", other)) => self.include_all(Path::new(other.trim()))?,
                 _ if text.starts_with('[') => match text[1..].split_once(']') {
@@ -100,12 +111,15 @@ impl Profile {
                         "" if lines.next_if(|(_, next)| *next == "{").is_some() => open.push(name),
                         value => self.values.push(Value {
                             key: open.iter().cloned().chain([name]).collect(),
-                            text: value.trim_matches('"').to_owned(),
+                            text: value.trim_matches(['"', '\'']).to_owned(),
                             file: path.to_owned(),
                             line,
                         }),
                     }
                 }
+            }
+            if MAX_VALUES < self.values.len() {
+                return Err(wrong("there are too many values"));
             }
             if MAX_DEPTH < open.len() || open.last().is_some_and(|name| MAX_NAME < name.len()) {
                 return Err(wrong(

@@ -2,7 +2,7 @@
 //!
 //! Invariant: only KDCs that are named are asked; DNS is not searched for them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::crypto::EncType;
@@ -43,11 +43,17 @@ impl Realms {
     /// A value that matters here cannot be read.
     pub fn of(profile: &Profile) -> Result<Self, Error> {
         let mut realms = Self::default();
-        // Backwards, because the first value counts.
-        for value in profile.values().iter().rev() {
+        let mut seen = BTreeSet::new();
+        for value in profile.values() {
             let key: Vec<_> = value.key.iter().map(String::as_str).collect();
             let text = value.text.clone();
             match key[..] {
+                ["realms", realm, "kdc"] => {
+                    let kdcs = realms.kdcs.entry(realm.to_owned()).or_default();
+                    kdcs.extend(words(&text).map(with_port));
+                }
+                // Of all other settings the first value counts.
+                _ if !seen.insert(&value.key) => {}
                 ["libdefaults", "default_realm"] => realms.default_realm = Some(text),
                 ["libdefaults", "default_keytab_name"] => realms.keytab = text,
                 // Java looks for the usual file also where the system keeps tickets elsewhere.
@@ -66,12 +72,8 @@ impl Realms {
                         );
                     }
                 }
-                ["realms", realm, "kdc"] => {
-                    let kdcs = realms.kdcs.entry(realm.to_owned()).or_default();
-                    kdcs.splice(..0, words(&text).map(with_port));
-                }
                 ["domain_realm", domain] => {
-                    drop(realms.domains.insert(domain.to_lowercase(), text))
+                    realms.domains.entry(domain.to_lowercase()).or_insert(text);
                 }
                 _ => {}
             }
@@ -243,6 +245,9 @@ mod tests {
     #[test]
     fn mistakes_are_named_with_their_line() {
         for (text, said) in [
+            ("\nincludedir /nowhere/", "line 2: includedir /nowhere/: No"),
+            ("include /nowhere", "line 1: include /nowhere: No"),
+            (&"[a]\nb = c\n".repeat(50_001), "line 100002: there are too"),
             ("[realms", "line 1: a ]"),
             ("[realms]\nA = {\n[x]", "line 3: a }"),
             ("[realms]\n\n}", "line 3: expected"),
@@ -275,5 +280,11 @@ mod tests {
                 .to_string()
                 .contains("include itself")
         );
+    }
+
+    #[test]
+    fn a_value_may_have_quotes_and_one_that_does_not_count_is_not_judged() {
+        let text = "[libdefaults]\npermitted_enctypes = 'aes256-cts'\npermitted_enctypes = rc4";
+        assert_eq!(read(text).unwrap().permitted, [EncType::Aes256Sha1]);
     }
 }

@@ -75,6 +75,7 @@ const OTHERS: &[(&str, Status)] = &[
     ("security.auth_to_local", KERBEROS),
     ("requireKerberosConfig", KERBEROS),
     ("kinit", RENEWAL),
+    ("jaasLoginRenew", RENEWAL),
     ("kerberos.minReLoginTimeMs", RENEWAL),
     ("kerberos.*", KERBEROS),
     (
@@ -376,7 +377,7 @@ fn misspelled_guard(
     true
 }
 
-fn is_off(value: &str) -> bool {
+pub(super) fn is_off(value: &str) -> bool {
     value.is_empty() || value.eq_ignore_ascii_case("false")
 }
 

@@ -15,7 +15,7 @@ use ox_zab_net::MemberHosts;
 
 use super::problem::Origin;
 use super::reader::{Place, Reader, Setting};
-use super::{providers, slips, text};
+use super::{keys, providers, slips, text};
 
 mod identity;
 mod kerberos;
@@ -232,6 +232,20 @@ fn quorum(
     let server_context = context(SERVER_CONTEXT, "QuorumServer");
     let learner_context = context(LEARNER_CONTEXT, "QuorumLearner");
     let service = context(SERVICE, "zkquorum/localhost");
+    for (key, real, section) in [
+        (
+            "quorum.auth.server.loginContext",
+            SERVER_CONTEXT,
+            &server_context,
+        ),
+        (
+            "quorum.auth.learner.loginContext",
+            LEARNER_CONTEXT,
+            &learner_context,
+        ),
+    ] {
+        misnamed_context(reader, key, real, section);
+    }
     let is_canonical = reader.property_boolean("kerberos.canonicalizeHostNames", false);
     for (key, is_on, needed, has_needed) in [
         (SERVER_REQUIRES, required, ENABLE, enabled),
@@ -282,6 +296,19 @@ fn quorum(
         initiator,
         hosts: MemberHosts::new(is_canonical),
     })
+}
+
+/// Many guides print `key` in place of the `real` one, and Java passes it over. That does no harm as long
+/// as it names the `section` that is in force.
+fn misnamed_context(reader: &mut Reader, key: &'static str, real: &str, section: &str) {
+    let Some(Setting { value, origin }) = reader.text(key, Place::Property) else {
+        return;
+    };
+    let text = format!("no effect: the key is {real}, and the section {section} counts");
+    match value == section || keys::is_off(&value) {
+        true => reader.warn(origin, key, text),
+        false => reader.problem(origin, key, text, "no such line"),
+    }
 }
 
 /// The user as which this server connects to others.
@@ -392,18 +419,17 @@ fn file(reader: &mut Reader, section: &str) -> Option<File> {
             return None;
         }
     };
-    match Jaas::parse(&bytes, &property) {
-        Ok(jaas) => {
-            for (line, slip) in slips::in_jaas(&bytes) {
-                reader.warn(Origin::Line(path.clone(), line), "", slip);
-            }
-            Some(File { path, origin, jaas })
-        }
+    let parsed = match Jaas::parse(&bytes, &property) {
+        Ok(jaas) => Some(jaas),
         Err(SyntaxError { line, reason }) => {
-            failed(Origin::Line(path, line), "", &reason);
+            failed(Origin::Line(path.clone(), line), "", &reason);
             None
         }
+    };
+    for (line, slip) in slips::in_jaas(&bytes) {
+        reader.warn(Origin::Line(path.clone(), line), "", slip);
     }
+    parsed.map(|jaas| File { path, origin, jaas })
 }
 
 /// Java takes a URL as well.

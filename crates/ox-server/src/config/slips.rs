@@ -42,11 +42,15 @@ pub(super) fn of(entry: &Entry) -> Vec<String> {
 }
 
 /// Lines of a JAAS file with a character that is taken for another one: Java makes it a part of a name
-/// or a password. What stands there is not shown.
+/// or a password. Also those with a path of Kerberos without quotes. What stands there is not shown.
 pub(super) fn in_jaas(bytes: &[u8]) -> Vec<(usize, String)> {
     let text = String::from_utf8_lossy(bytes);
     let lines = text.lines().enumerate().filter_map(|(index, line)| {
         let comment = line.trim_start().starts_with(['/', '*']);
+        if !comment && (line.contains("keyTab=/") || line.contains("ticketCache=/")) {
+            let text = "a path needs quotes, because a slash begins a comment";
+            return Some((index + 1, text.to_owned()));
+        }
         let (c, name) = line.chars().find_map(|c| Some((c, odd(c)?)))?;
         let text = format!(
             "U+{:04X}, {name}, is a part of what stands here",

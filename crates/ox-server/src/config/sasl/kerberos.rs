@@ -65,7 +65,7 @@ impl Kerberos {
     /// Accepts tickets of clients, and gives them names.
     pub(super) fn for_clients(&mut self, reader: &mut Reader, entry: &Entry<'_>) -> Option<Gssapi> {
         let gssapi = self.for_servers(reader, entry)?;
-        let naming = Some(naming(reader, entry, &gssapi.acceptor.realms)?);
+        let naming = Some(naming(reader, entry, &gssapi.acceptor)?);
         Some(Gssapi { naming, ..gssapi })
     }
 
@@ -115,11 +115,12 @@ fn realms(reader: &mut Reader) -> Result<Realms, Reason> {
     let mut profile = Profile::default();
     if let Some(named) = reader.text(CONF, Place::Flag) {
         profile.include(Path::new(&named.value))?;
-    } else {
-        let usual = variable("KRB5_CONFIG").unwrap_or_else(|| USUAL_CONF.to_owned());
-        for path in usual.split(':').map(Path::new).filter(|path| path.exists()) {
+    } else if let Some(list) = variable("KRB5_CONFIG") {
+        for path in listed(&list)? {
             profile.include(path)?;
         }
+    } else if Path::new(USUAL_CONF).exists() {
+        profile.include(Path::new(USUAL_CONF))?;
     }
     let mut realms = Realms::of(&profile)?;
     match [REALM, KDC].map(|key| reader.text(key, Place::Flag)) {
@@ -128,6 +129,19 @@ fn realms(reader: &mut Reader) -> Result<Realms, Reason> {
         _ => return Err(format!("{REALM} and {KDC} work only together").into()),
     }
     Ok(realms)
+}
+
+/// The files of `KRB5_CONFIG`. Some may be missing, but without any, clients would get other names.
+fn listed(list: &str) -> Result<Vec<&Path>, Reason> {
+    let paths: Vec<_> = list
+        .split(':')
+        .map(Path::new)
+        .filter(|path| path.exists())
+        .collect();
+    match paths.is_empty() {
+        true => Err(format!("KRB5_CONFIG={list} names no file that can be found").into()),
+        false => Ok(paths),
+    }
 }
 
 /// Warns if the principal that members ask each other for cannot be this member's `own`.
@@ -144,7 +158,8 @@ fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-fn naming(reader: &mut Reader, entry: &Entry<'_>, realms: &Realms) -> Option<Naming> {
+fn naming(reader: &mut Reader, entry: &Entry<'_>, acceptor: &Acceptor) -> Option<Naming> {
+    let (realms, own) = (&acceptor.realms, acceptor.service.realm());
     let [removes_host, removes_realm, needs_realm] = [
         "kerberos.removeHostFromPrincipal",
         "kerberos.removeRealmFromPrincipal",
@@ -165,6 +180,16 @@ fn naming(reader: &mut Reader, entry: &Entry<'_>, realms: &Realms) -> Option<Nam
     }
     let rules = reader.text(RULES, Place::Property);
     let rules = rules.as_ref().map_or("DEFAULT", |rules| &rules.value);
+    if let Some(default) = realms.default_realm()
+        && default != own
+        && rules == "DEFAULT"
+        && (removes_host || removes_realm)
+    {
+        let text = format!(
+            "default_realm is {default:?}, so principals of {own} keep host and realm in acls"
+        );
+        reader.warn(entry.origin.clone(), entry.section, text);
+    }
     match Naming::parse(rules, realms.default_realm()) {
         Ok(mut naming) => {
             (naming.removes_host, naming.removes_realm) = (removes_host, removes_realm);
@@ -267,7 +292,7 @@ impl<'a> Entry<'a> {
         let keytab = file.current();
         let principal = with_own_host(principal, &keytab);
         keytab
-            .check(&principal)
+            .check(&principal, realms)
             .map_err(|error| format!("{}: {error}", file.path().display()))?;
         Ok((principal, file))
     }
@@ -325,4 +350,20 @@ fn with_own_host(written: Principal, keytab: &Keytab) -> Principal {
         _ => own_host_names().into_iter().find_map(of_host),
     };
     found.map_or(written, |&found| found.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn some_files_of_the_variable_may_be_missing_but_not_all() {
+        assert_eq!(listed("/nowhere:/").unwrap(), [Path::new("/")]);
+        assert!(
+            listed("/nowhere")
+                .unwrap_err()
+                .to_string()
+                .contains("KRB5_CONFIG=/nowhere")
+        );
+    }
 }

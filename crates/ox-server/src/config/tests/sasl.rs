@@ -328,3 +328,50 @@ fn nobody_sees_a_password() {
     }
     assert!(!printed.contains("canary"), "{printed}");
 }
+
+#[test]
+fn the_keys_that_guides_misspell_may_name_the_sections_in_force() {
+    for (side, section) in [("server", "QuorumServer"), ("learner", "QuorumLearner")] {
+        let with = |value| file(&format!("quorum.auth.{side}.loginContext={value}"));
+        let real = format!("the key is quorum.auth.{side}.saslLoginContext");
+        assert!(with(section).warnings()[0].contains(&real));
+        assert!(with("Other").refused().0[0].contains(&real));
+    }
+}
+
+#[test]
+fn a_keytab_without_quotes_is_named() {
+    let start = start("", "Server { M required\nkeyTab=/zk.keytab\na=b; };");
+    let warnings = start.lines(&start.load().unwrap_err().warnings).concat();
+    assert!(
+        warnings.contains("jaas.conf:2: a path needs quotes"),
+        "{warnings}"
+    );
+}
+
+#[test]
+fn a_default_realm_that_shortens_no_name_of_the_servers_realm_is_named() {
+    // One key of z@A for AES with 128 bits.
+    let keytab =
+        "\x05\x02\0\0\0\x25\0\x01\0\x01A\0\x01z\0\0\0\x01\0\0\0\0\x01\0\x11\0\x10sixteen letters.";
+    let jaas = "Server { com.sun.security.auth.module.Krb5LoginModule required \
+                useKeyTab=true keyTab=\"{dir}/keytab\" principal=\"z@A\"; };";
+    for (realm, is_named) in [("A", false), ("a", true), ("A # ours", true)] {
+        let start = start("kerberos.removeRealmFromPrincipal=true", jaas)
+            .and("keytab", keytab)
+            .and(
+                "krb5.conf",
+                &format!("[libdefaults]\ndefault_realm = {realm}"),
+            );
+        let flag = format!(
+            "-Djava.security.krb5.conf={}/krb5.conf",
+            start.dir.path().display()
+        );
+        let warnings = start.environment(&flag, "").warnings().concat();
+        assert_eq!(
+            warnings.contains("principals of A keep"),
+            is_named,
+            "{warnings}"
+        );
+    }
+}

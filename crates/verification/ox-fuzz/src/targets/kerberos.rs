@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use ox_kerberos::sample::{self, Sample};
-use ox_kerberos::{Keytab, Naming, TicketCache};
+use ox_kerberos::{Keytab, Naming, Realms, TicketCache};
 use ox_sasl::{Acceptor, Answer, Attempt, Exchange, Gssapi, Service, Users};
 
 use super::split_mode;
@@ -97,7 +97,7 @@ fn exchange(acceptor: &Acceptor, first: &[u8], last: &[u8]) -> Option<String> {
 /// The input as a keytab, as a ticket cache, and as a server's proof.
 fn read_by_a_client(shown: &Sample, input: &[u8]) {
     let ticket = shown.ticket();
-    drop(Keytab::parse(input).map(|keytab| keytab.check(ticket.client())));
+    drop(Keytab::parse(input).map(|keytab| keytab.check(ticket.client(), &Realms::default())));
     drop(TicketCache::parse(input));
     let (mut attempt, _) = Attempt::with_ticket(&ticket, sample::now()).expect("our own ticket");
     assert_ne!(attempt.take(input, || [0; 30]), Ok(None));
