@@ -370,6 +370,17 @@ fn the_shell_files_of_the_conf_directory_are_sourced() {
 }
 
 #[test]
+fn no_server_starts_without_the_settings_of_a_broken_shell_file() {
+    let bad = Installation::serving();
+    fs::write(bad.path("conf/java.env"), "JVMFLAGS=\"-Da=b\n").unwrap();
+    let output = bad.run("zkServer.sh", &["start"]);
+    assert_eq!(output.status.code(), Some(2));
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.contains("java.env: correct it"), "{stderr}");
+    assert!(bad.run("zkServer.sh", &["stop"]).status.success());
+}
+
+#[test]
 fn status_looks_for_the_port_where_the_server_does() {
     let failure = |port: u16, address: &str| {
         format!(

@@ -74,9 +74,34 @@
   {{- end }}
 {{- end }}
 
-{{- with lookup "apps/v1" "StatefulSet" (include "oxkeeper.namespace" .) $name }}
-  {{- $running := int .spec.replicas }}
-  {{- $isOurs := dig "labels" "helm.sh/chart" "" .metadata | hasPrefix "oxkeeper-" }}
+{{- $namespace := include "oxkeeper.namespace" . }}
+{{- $set := lookup "apps/v1" "StatefulSet" $namespace $name }}
+{{- $running := dig "spec" "replicas" 0 $set | int }}
+{{- $isOurs := dig "metadata" "labels" "helm.sh/chart" "" $set | hasPrefix "oxkeeper-" }}
+
+{{- /* Pods take replicaCount for the size of an ensemble that another chart has left on their volumes. */}}
+{{- if and .Values.persistence.enabled (not (or $isOurs $running .Values.persistence.existingClaim)) }}
+  {{- $claim := printf "%s-%s-" .Values.persistence.name $name }}
+  {{- $found := 0 }}
+  {{- range $ordinal := until 255 }}
+    {{- if le $ordinal (max $replicas $found) }}
+      {{- if lookup "v1" "PersistentVolumeClaim" $namespace (print $claim $ordinal) }}
+        {{- $found = add1 $ordinal }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+  {{- if and $found (ne $found $replicas) }}
+    {{- fail (printf "the claims %s* are of %d members: begin with replicaCount=%d and scale afterwards, or remove the claims of members that had left the ensemble" $claim $found $found) }}
+  {{- end }}
+{{- end }}
+
+{{- with $set }}
+  {{- /* Pod 0 is replaced last. Until then, old and new pods could each form a quorum. */}}
+  {{- if and $isOurs $running (ne $running $replicas) }}
+    {{- with lookup "v1" "Pod" $namespace (print $name "-0") }}
+      {{- $isOurs = toJson .spec.containers | contains "--scaling-port=" }}
+    {{- end }}
+  {{- end }}
   {{- if and (not $isOurs) $running (ne $running $replicas) }}
     {{- fail (printf "%s has %d members: move it with replicaCount=%d, and scale afterwards" $name $running $running) }}
   {{- end }}

@@ -52,7 +52,17 @@ fn find(path: &str, objects: &[Value]) -> Option<Value> {
         "/apis" => {
             json!({"groups": [{"name": "apps", "versions": [{"groupVersion": "apps/v1", "version": "v1"}]}]})
         }
-        "/api/v1" => resources("v1", &["Secret", "Service", "ServiceAccount", "ConfigMap"]),
+        "/api/v1" => resources(
+            "v1",
+            &[
+                "Secret",
+                "Service",
+                "ServiceAccount",
+                "ConfigMap",
+                "Pod",
+                "PersistentVolumeClaim",
+            ],
+        ),
         "/apis/apps/v1" => resources("apps/v1", &["StatefulSet"]),
         _ => objects.iter().find(is_asked_for)?.clone(),
     })

@@ -23,6 +23,7 @@ fn main() -> ExitCode {
                 "an_upgrade_keeps_secrets_and_the_majority",
                 rendered::upgrades,
             ),
+            ("a_move_keeps_the_number_of_members", rendered::moves),
             ("pods_find_each_other_at_new_addresses", pods::new_addresses),
             (
                 "scaling_from_1_to_3_to_5_and_back_loses_nothing",

@@ -112,6 +112,26 @@ pub(crate) fn refusals() -> Result<(), Skip> {
             json!({"auth": {"enabled": true}}),
             "auth.enabled is no value",
         ),
+        (
+            json!({"persistence": {"dataDir": "/data"}}),
+            "within the volume",
+        ),
+        (
+            json!({"dataLogDir": "/datalog", "persistence": {"dataLogDir": {"name": ""}}}),
+            "on no volume",
+        ),
+        (
+            json!({"extraEnvVars": [{"name": "ZOO_CFG_dataDir", "value": "/data"}]}),
+            "cannot have ZOO_CFG_dataDir",
+        ),
+        (
+            json!({"networkPolicy": {"allowExternl": false}}),
+            "allowExternl is no value",
+        ),
+        (
+            json!({"networkPolicy": {"allowExternal": false, "enabled": false}}),
+            "keeps nobody out",
+        ),
         (json!({"configuration": "a=b"}), "configuration is no value"),
         (json!({"metrics": {"enabled": "false"}}), "without quotes"),
         (
@@ -152,16 +172,7 @@ pub(crate) fn upgrades() -> Result<(), Skip> {
             object["status"]["readyReplicas"] = 5.into();
         }
         values["replicaCount"] = replicas.into();
-        let server = format!("--kube-apiserver={}", api_server::serve(objects));
-        let words = [
-            "template",
-            "zk",
-            "--dry-run=server",
-            "--is-upgrade",
-            "--disable-openapi-validation",
-            &server,
-        ];
-        helm::run(&words, &values)
+        render_among(objects, &values)
     };
     let moved = Release::parse(&upgrade("zookeeper-13.8.7", 5)?.expect("the size stays"))?;
     for name in ["zk-zookeeper-quorum-crt", "zk-zookeeper-client-auth"] {
@@ -179,4 +190,42 @@ pub(crate) fn upgrades() -> Result<(), Skip> {
         assert!(complaint.contains(advice), "{complaint}");
     }
     Ok(())
+}
+
+pub(crate) fn moves() -> Result<(), Skip> {
+    let values = |replicas: u8| json!({"replicaCount": replicas, "pdb": {"create": false}, "networkPolicy": {"enabled": false}});
+    let object = |kind: &str, name: &str, spec: &Value| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}, "spec": spec});
+    let claims = [0, 1, 2].map(|ordinal| {
+        let name = format!("data-zk-zookeeper-{ordinal}");
+        object("PersistentVolumeClaim", &name, &json!({}))
+    });
+    let installed = Release::render(&values(3))?;
+    let with_pod = |spec: &Value| {
+        let mut objects = installed.0.clone();
+        objects.push(object("Pod", "zk-zookeeper-0", spec));
+        objects
+    };
+    let half_moved = with_pod(&json!({"containers": [{"name": "zookeeper"}]}));
+    for (objects, replicas) in [(claims.to_vec(), 1), (claims.to_vec(), 5), (half_moved, 5)] {
+        let complaint = render_among(objects, &values(replicas))?.expect_err("another size");
+        assert!(complaint.contains("replicaCount=3"), "{complaint}");
+    }
+    render_among(claims.to_vec(), &values(3))?.expect("the size stays");
+    let moved = with_pod(&installed.set()["template"]["spec"]);
+    render_among(moved, &values(5))?.expect("the move is over");
+    Ok(())
+}
+
+/// Renders the chart for a cluster that has these objects.
+fn render_among(objects: Vec<Value>, values: &Value) -> Result<Result<String, String>, Skip> {
+    let server = format!("--kube-apiserver={}", api_server::serve(objects));
+    let words = [
+        "template",
+        "zk",
+        "--dry-run=server",
+        "--is-upgrade",
+        "--disable-openapi-validation",
+        &server,
+    ];
+    helm::run(&words, values)
 }

@@ -63,9 +63,11 @@ impl Places {
 
 /// Writes the configuration and `myid` where they are missing.
 pub(super) fn prepare(environment: &Environment, places: &Places) -> Result<(), Failure> {
+    // Without users the switch keeps nobody out. A mounted configuration may bring its own.
+    let has_users = environment.has("ZOO_SERVER_USERS") || places.config_file().is_file();
     let mut is_admitted = false;
     for name in ADMISSIONS {
-        is_admitted |= environment.is_on(name)?;
+        is_admitted |= environment.is_on(name)? && (has_users || name != "ZOO_ENABLE_AUTH");
     }
     if !is_admitted {
         return Err(Failure::Refused(
@@ -225,6 +227,10 @@ mod tests {
         for (variables, named) in [
             ("ALLOW_ANONYMOUS_LOGIN=no", "ALLOW_ANONYMOUS_LOGIN=yes"),
             ("ZOO_ENABLE_AUTH=yse", "ZOO_ENABLE_AUTH"),
+            (
+                "ALLOW_ANONYMOUS_LOGIN=no|ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USER=ann",
+                "ZOO_SERVER_USERS",
+            ),
             ("ZOO_SERVER_ID=one", "ZOO_SERVER_ID"),
             ("ZOO_PORT_NUMBER=70000", "ZOO_PORT_NUMBER"),
             ("ZOO_SERVERS=a:1,b:1:2", "\"a:1\""),

@@ -111,12 +111,20 @@ pub(super) fn run(arguments: &Arguments, environment: &Environment) -> Result<Ex
     Err(step("run", program)(command.exec()))
 }
 
-/// Warns in the minimal image, which knows only the official image's variables, of Bitnami's.
-pub(super) fn warn_of_bitnami(environment: &Environment) {
-    let volume = has_bitnami_volume().then_some("the volume below /bitnami");
+/// The minimal image knows only the official image's variables. With Bitnami's, a new server would
+/// be open, or write beside its volume, and is refused. One that has data goes on with a warning.
+pub(super) fn check_minimal(environment: &Environment, data_dir: &Path) -> Result<(), Failure> {
+    let is_unused = has_bitnami_volume() && !data_dir.starts_with("/bitnami");
+    let volume = is_unused.then_some("the volume below /bitnami");
     for what in guard(environment).into_iter().chain(volume) {
-        eprintln!("{what} has no effect in the minimal image: take the drop-in image");
+        let complaint =
+            format!("{what} has no effect in the minimal image: take the drop-in image");
+        if !has_data(data_dir) {
+            return Err(Failure::Refused(complaint));
+        }
+        eprintln!("{complaint}");
     }
+    Ok(())
 }
 
 fn guard(environment: &Environment) -> Option<&'static str> {
@@ -228,6 +236,18 @@ mod tests {
                 "{variables}"
             );
         }
+    }
+
+    #[test]
+    fn the_minimal_image_begins_no_server_that_was_meant_to_be_closed() {
+        let data = tempfile::tempdir().unwrap();
+        let check = |variables: &str| check_minimal(&Environment::of(variables), data.path());
+        check("ZOO_ENABLE_AUTH=no").unwrap();
+        let error = check("ZOO_ENABLE_AUTH=yes").unwrap_err().to_string();
+        assert!(error.contains("ZOO_ENABLE_AUTH has no effect"), "{error}");
+        fs::create_dir(data.path().join("version-2")).unwrap();
+        fs::write(data.path().join("version-2/snapshot.0"), "").unwrap();
+        check("ZOO_ENABLE_AUTH=yes").unwrap();
     }
 
     #[test]

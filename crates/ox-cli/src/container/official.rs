@@ -147,7 +147,7 @@ impl Container {
     }
 
     fn serve(&self) -> Result<ExitCode, Failure> {
-        drop_in::warn_of_bitnami(&Environment::of_process());
+        drop_in::check_minimal(&Environment::of_process(), &self.data_dir)?;
         self.drop_root()?;
         self.prepare()?;
         let variables = self.variables()?;
