@@ -6,7 +6,7 @@ use std::path::Path;
 use ox_client::Servers;
 
 use crate::Error;
-use crate::load::{CONNECTIONS, rate};
+use crate::load::{Shape, rate};
 use crate::server::{Home, Kind, Server, free_ports};
 
 /// Running servers. They end and their data are deleted when this is dropped.
@@ -108,7 +108,7 @@ impl Cluster {
 
 /// How many connections each of these servers gets if they are distributed in turn.
 fn connections_of_each(servers: usize) -> impl Iterator<Item = usize> {
-    let connections = usize::try_from(CONNECTIONS).unwrap_or(usize::MAX);
+    let connections = Shape::BUSY.connections;
     (0..servers).map(move |server| (connections + servers - 1 - server) / servers)
 }
 

@@ -1,14 +1,16 @@
-//! Measures both servers under the same load, in turns.
+//! Measures several kinds of server under the same load, in turns.
 
 use std::path::Path;
-
-use hdrhistogram::Histogram;
+use std::rc::Rc;
+use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::load::{self, Outcome, rate};
-use crate::report::{Report, median, say};
-use crate::server::Kind;
-use crate::workload::Workload;
+use crate::load::{self, Outcome, Shape};
+use crate::report::{Report, say};
+use crate::sample::{Figure, Sample};
+use crate::server::{Kind, Make};
+use crate::sessions::{self, FanOut};
+use crate::workload::{SMALL, Way, Workload, Znodes};
 use crate::{Error, Plan};
 
 /// How many servers of a kind run.
@@ -27,209 +29,205 @@ impl Setup {
         }
     }
 
-    fn title(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
-            Self::Alone => "a server alone",
-            Self::Ensemble => "an ensemble of three servers: CPU and memory of all three",
+            Self::Alone => "one server",
+            Self::Ensemble => "three servers",
         }
     }
 
-    /// Begins the name of a workload in a verdict.
-    fn prefix(self) -> &'static str {
-        match self {
-            Self::Alone => "",
-            Self::Ensemble => "ensemble, ",
-        }
-    }
-
-    /// The required ratio to the other's operations per CPU second.
-    fn goal(self, workload: Workload, other: &Kind) -> Option<f64> {
-        if !other.is_java {
-            return Some(0.97);
-        }
-        match (workload, self) {
-            (Workload::Get, _) => Some(10.0),
-            (Workload::Set | Workload::Create, Self::Alone) => Some(5.0),
-            (Workload::Set | Workload::Create, Self::Ensemble) => Some(4.0),
-            (Workload::Mix, _) => None,
+    /// The ratios of our figures to those of another kind that are aimed at.
+    fn goals(self, workload: Workload, other: Make) -> &'static [(Figure, f64)] {
+        use Figure::{P50, P99, P999, PerCpuSecond, Throughput};
+        use Workload::{
+            Children, Create, Exists, FanOut, Get, Mix, Multi, OneGet, OneSet, Sessions, Set,
+        };
+        match (other, self, workload) {
+            (Make::Oxkeeper, ..) => &[(PerCpuSecond, 0.97)],
+            (Make::Floor, _, Get | Exists) => &[(PerCpuSecond, 0.8)],
+            (Make::Floor, ..) => &[],
+            (_, Self::Alone, Get | Exists) => &[(PerCpuSecond, 24.0)],
+            (_, Self::Alone, Children) => &[(PerCpuSecond, 15.0)],
+            (_, Self::Alone, Set | Create | Mix) => &[(PerCpuSecond, 12.0)],
+            (_, Self::Alone, Multi) => &[(PerCpuSecond, 10.0)],
+            (_, Self::Alone, OneGet) => &[(P50, 0.25), (P999, 0.3)],
+            (_, Self::Alone, OneSet) => &[(P50, 0.6), (P999, 0.3)],
+            (_, Self::Alone, Sessions) => &[(PerCpuSecond, 8.0)],
+            (_, Self::Alone, FanOut) => &[(P99, 0.2)],
+            (_, Self::Ensemble, Get) => &[(PerCpuSecond, 10.0)],
+            (_, Self::Ensemble, Set | Create) => &[(PerCpuSecond, 12.0), (Throughput, 6.0)],
+            _ => &[],
         }
     }
 }
 
-/// The measurements of one workload in one round.
-#[derive(Clone, Copy, Debug, Default)]
-struct Sample {
-    per_second: f64,
-    p50: f64,
-    p99: f64,
-    p999: f64,
-    cpu_seconds: f64,
-    per_cpu_second: f64,
-    rss_mib: f64,
+/// The running servers of one kind. They idle while others have their turn, so that a JVM stays warm.
+struct Rival<'a> {
+    kind: &'a Kind,
+    cluster: Cluster,
+    znodes: Rc<Znodes>,
 }
 
-impl Sample {
-    fn new(outcome: &Outcome, cpu_seconds: f64, rss_mib: f64) -> Self {
-        Self {
-            per_second: outcome.per_second(),
-            p50: quantile(&outcome.latencies, 0.5),
-            p99: quantile(&outcome.latencies, 0.99),
-            p999: quantile(&outcome.latencies, 0.999),
-            cpu_seconds,
-            per_cpu_second: rate(outcome.operations, cpu_seconds),
-            rss_mib,
+impl Rival<'_> {
+    /// A floor knows neither sessions nor watches.
+    fn serves(&self, workload: Workload) -> bool {
+        self.kind.make != Make::Floor || matches!(workload.way(), Way::Requests(_))
+    }
+
+    async fn turn(&self, workload: Workload, duration: Duration) -> Result<Sample, Error> {
+        let servers = self.cluster.servers();
+        let drive = |workload, shape| {
+            load::drive(&servers, shape, duration, move |seed| {
+                self.znodes.requests(workload, seed)
+            })
+        };
+        match workload.way() {
+            Way::Requests(shape) => {
+                if workload == Workload::Delete {
+                    drive(Workload::Create, shape).await?;
+                }
+                self.measure(drive(workload, shape)).await
+            }
+            Way::Sessions => {
+                self.measure(sessions::come_and_go(&servers, duration))
+                    .await
+            }
+            Way::FanOut(watchers) => {
+                let mut fan_out = FanOut::open(&servers, watchers).await?;
+                let run = async { fan_out.run(duration).await.map_err(Error::io("a watcher")) };
+                let sample = self.measure(run).await?;
+                fan_out.close().await?;
+                Ok(sample)
+            }
         }
     }
 
-    /// The median of each number.
-    fn median(samples: &[Self]) -> Self {
-        let of = |field: fn(&Self) -> f64| median(samples.iter().map(field).collect());
-        Self {
-            per_second: of(|sample| sample.per_second),
-            p50: of(|sample| sample.p50),
-            p99: of(|sample| sample.p99),
-            p999: of(|sample| sample.p999),
-            cpu_seconds: of(|sample| sample.cpu_seconds),
-            per_cpu_second: of(|sample| sample.per_cpu_second),
-            rss_mib: of(|sample| sample.rss_mib),
-        }
-    }
-
-    fn print(&self, workload: Workload, name: &str) {
-        let Self {
-            per_second,
-            p50,
-            p99,
-            p999,
-            cpu_seconds,
-            per_cpu_second,
-            rss_mib,
-        } = self;
-        say(format!(
-            "{:<10} {name:<13} {per_second:>9.0} {p50:>7.0} {p99:>7.0} {p999:>8.0} \
-             {cpu_seconds:>7.2} {per_cpu_second:>11.0} {rss_mib:>8.0}",
-            workload.name()
-        ));
+    async fn measure(
+        &self,
+        load: impl Future<Output = Result<Outcome, Error>>,
+    ) -> Result<Sample, Error> {
+        let before = self.cluster.cpu_seconds()?;
+        let outcome = load.await?;
+        let cpu_seconds = self.cluster.cpu_seconds()? - before;
+        Ok(Sample::new(&outcome, cpu_seconds, self.cluster.rss_mib()?))
     }
 }
 
-/// A quantile in microseconds.
-pub(crate) fn quantile(latencies: &Histogram<u64>, quantile: f64) -> f64 {
-    rate(latencies.value_at_quantile(quantile), 1.0)
-}
+/// The samples of each kind under one workload; ours come first.
+type Row<'a> = Vec<(&'a Kind, Vec<Sample>)>;
 
-/// The samples of one kind of server, with a list for each workload of the plan.
-type Samples = Vec<Vec<Sample>>;
-
+/// Compares the first of `kinds` with the others.
 pub(crate) async fn run(
     setup: Setup,
     plan: &Plan,
-    oxkeeper: &Kind,
-    other: Result<&Kind, &String>,
+    kinds: &[Kind],
     data: &Path,
     report: &mut Report,
 ) -> Result<(), Error> {
+    let Shape {
+        connections,
+        outstanding,
+    } = Shape::BUSY;
     say(format!(
-        "\n{}\nload         {} connections x {} outstanding, 100-byte values, {} znodes; {} rounds \
-         of {} s each, {} s warm-up left out; fsync on",
-        setup.title(),
-        load::CONNECTIONS,
-        load::OUTSTANDING,
-        load::ZNODES,
+        "\n{}: {connections} connections x {outstanding} outstanding on {} znodes of {} bytes, fsync on; \
+         medians of {} turns of {:?}",
+        setup.name(),
+        SMALL.znodes,
+        SMALL.length,
         plan.rounds,
-        plan.measure.as_secs(),
-        plan.warm_up.as_secs()
+        plan.measure,
     ));
-    say(format!("Oxkeeper     {}", oxkeeper.describe()));
-    match other {
-        Ok(kind) => say(format!("{:<12} {}", kind.name, kind.describe())),
-        Err(why) => say(format!("Apache       skipped: {why}")),
-    }
-    let mut ours: Samples = vec![Vec::new(); plan.workloads.len()];
-    let mut theirs = ours.clone();
-    for number in 1..=plan.rounds {
-        round(setup, number, plan, oxkeeper, data, &mut ours).await?;
-        if let Ok(kind) = other {
-            round(setup, number, plan, kind, data, &mut theirs).await?;
+    let mut rivals = Vec::new();
+    for kind in kinds
+        .iter()
+        .filter(|kind| kind.make != Make::Floor || setup == Setup::Alone)
+    {
+        let cluster = Cluster::start(kind, setup.size(), data)?;
+        say(format!("{:<16} {}", kind.name, kind.describe()));
+        if setup == Setup::Ensemble {
+            say(format!("{:<16} {}", "", cluster.describe()));
         }
+        let znodes = Znodes::prepare(&cluster.servers()).await?;
+        rivals.push(Rival {
+            kind,
+            cluster,
+            znodes,
+        });
     }
     say("");
-    say("workload   server            ops/s  p50 us  p99 us p99.9 us   CPU s   ops/CPU s  RSS MiB");
-    let samples = || plan.workloads.iter().zip(&ours).zip(&theirs);
-    for ((&workload, ours), theirs) in samples() {
-        Sample::median(ours).print(workload, oxkeeper.name);
-        if let Ok(kind) = other {
-            Sample::median(theirs).print(workload, kind.name);
-        }
-    }
-    say("");
-    for ((&workload, ours), theirs) in samples() {
-        judge(setup, workload, ours, theirs, other, report);
-    }
-    Ok(())
-}
-
-fn judge(
-    setup: Setup,
-    workload: Workload,
-    ours: &[Sample],
-    theirs: &[Sample],
-    other: Result<&Kind, &String>,
-    report: &mut Report,
-) {
-    let name = format!("{}{}", setup.prefix(), workload.name());
-    let (ours, theirs) = (Sample::median(ours), Sample::median(theirs));
-    let ratio = ours.per_cpu_second / theirs.per_cpu_second;
-    let other = match other {
-        Ok(other) => other,
-        Err(why) => return report.skip(&format!("{name} against Apache"), why),
-    };
-    let result = format!(
-        "{ratio:.2} times (throughput {:.2} times)",
-        ours.per_second / theirs.per_second
-    );
-    let other_name = other.name;
-    match setup.goal(workload, other) {
-        Some(goal) => report.check(
-            goal <= ratio,
-            &format!("{name}: at least {goal} times the operations per CPU second of {other_name}"),
-            result,
-        ),
-        None => say(format!(
-            "{name}: operations per CPU second of {other_name}: {result}"
-        )),
-    }
-}
-
-/// Starts new servers, warms them up with all workloads, and measures each workload.
-async fn round(
-    setup: Setup,
-    number: usize,
-    plan: &Plan,
-    kind: &Kind,
-    data: &Path,
-    samples: &mut Samples,
-) -> Result<(), Error> {
-    let cluster = Cluster::start(kind, setup.size(), data)?;
-    match setup {
-        Setup::Alone => {}
-        Setup::Ensemble => say(format!(
-            "round {number}      {}: {}",
-            kind.name,
-            cluster.describe()
-        )),
-    }
-    let servers = cluster.servers();
-    load::prepare(&servers).await?;
-    let each = u32::try_from(plan.workloads.len()).unwrap_or(1).max(1);
+    line("workload", "server", |figure| figure.name().into());
+    let mut rows = Vec::new();
     for &workload in &plan.workloads {
-        load::drive(&servers, workload, 0, plan.warm_up / each).await?;
+        let row = measure(plan, workload, &rivals).await?;
+        print(workload, &row);
+        rows.push((workload, row));
     }
-    for (&workload, samples) in plan.workloads.iter().zip(samples) {
-        let before = cluster.cpu_seconds()?;
-        let outcome = load::drive(&servers, workload, 1, plan.measure).await?;
-        let cpu_seconds = cluster.cpu_seconds()? - before;
-        samples.push(Sample::new(&outcome, cpu_seconds, cluster.rss_mib()?));
+    say("");
+    for (workload, row) in rows {
+        judge(setup, workload, &row, report);
     }
-    cluster.stop()
+    rivals
+        .into_iter()
+        .try_for_each(|rival| rival.cluster.stop())
+}
+
+async fn measure<'a>(
+    plan: &Plan,
+    workload: Workload,
+    rivals: &[Rival<'a>],
+) -> Result<Row<'a>, Error> {
+    let rivals = || rivals.iter().filter(|rival| rival.serves(workload));
+    for rival in rivals() {
+        // Only a JVM compiles while it runs.
+        let share = if rival.kind.make == Make::Apache {
+            1
+        } else {
+            20
+        };
+        rival.turn(workload, plan.warm_up / share).await?;
+    }
+    let mut row: Row<'_> = rivals().map(|rival| (rival.kind, Vec::new())).collect();
+    for _ in 0..plan.rounds {
+        for (rival, (_, samples)) in rivals().zip(&mut row) {
+            // A floor has no snapshots and no collections of garbage that would have to even out.
+            let share = if rival.kind.make == Make::Floor { 2 } else { 1 };
+            samples.push(rival.turn(workload, plan.measure / share).await?);
+        }
+    }
+    Ok(row)
+}
+
+fn line(workload: &str, server: &str, cell: impl Fn(Figure) -> String) {
+    let cells = Figure::ALL.map(|figure| format!("{:>10}", cell(figure)));
+    say(format!("{workload:<19}{server:<20}{}", cells.concat()));
+}
+
+fn print(workload: Workload, row: &Row<'_>) {
+    for (place, (kind, samples)) in row.iter().enumerate() {
+        line(workload.name(), kind.name, |figure| {
+            format!("{:.0}", figure.median(samples))
+        });
+        if place > 0 && kind.make != Make::Floor {
+            let ratio = |figure: Figure| format!("{:.2}", figure.ratio(&row[0].1, samples));
+            line(workload.name(), "  ratio", ratio);
+        }
+    }
+}
+
+fn judge(setup: Setup, workload: Workload, row: &Row<'_>, report: &mut Report) {
+    for (other, theirs) in &row[1..] {
+        for &(figure, goal) in setup.goals(workload, other.make) {
+            let ratio = figure.ratio(&row[0].1, theirs);
+            let (is_met, bound) = match figure.more_is_better() {
+                true => (goal <= ratio, "least"),
+                false => (ratio <= goal, "most"),
+            };
+            let [setup, workload, figure] = [setup.name(), workload.name(), figure.name()];
+            let goal = format!(
+                "{setup}, {workload}, {figure}: at {bound} {goal} times {}",
+                other.name
+            );
+            report.check(is_met, &goal, format!("{ratio:.2}"));
+        }
+    }
 }

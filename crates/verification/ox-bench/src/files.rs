@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use crate::load::{self, rate};
 use crate::report::{Report, say};
 use crate::server::{Home, Kind, status_bytes};
-use crate::workload::{Numbers, Template};
+use crate::template::{Numbers, Template};
 use crate::{Error, Plan};
 
 const ZNODES: u64 = 1_000_000;
@@ -127,19 +127,19 @@ async fn fill(home: &Home, znodes: u64, transactions: u64) -> Result<i64, Error>
     let (server, _) = home.start(&[SNAPSHOTS])?;
     let servers = server.servers();
     load::folder(&servers, "/f").await?;
-    load::fill(&servers, PREFIX, WIDTH, znodes).await?;
+    load::fill(&servers, Template::create(PREFIX, WIDTH, 100), znodes).await?;
     let mut numbers = Numbers::new(1);
-    let mut template = Template::set(PREFIX, WIDTH);
+    let mut template = Template::set(PREFIX, WIDTH, 100);
     let mut left = transactions - znodes;
     let next = |xid, out: &mut _| {
         if left == 0 {
             return false;
         }
         left -= 1;
-        template.write(xid, numbers.below(znodes), out);
+        template.write(xid, || numbers.below(znodes), out);
         true
     };
-    load::one(&servers, next, |_| {}).await?;
+    load::one(&servers, 512, next, |_| {}).await?;
     let last = server.last_zxid()?;
     server.stop()?;
     Ok(last)

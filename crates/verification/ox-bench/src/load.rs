@@ -1,6 +1,7 @@
-//! The load: sixteen connections with sixteen requests in progress on each, from one thread.
+//! The load: connections that are kept full of requests, from one thread.
 
 use std::cell::{Cell, RefCell};
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -9,36 +10,46 @@ use ox_client::{Client, ConnectOptions, Creation, Pipeline, Servers};
 use tokio::task::LocalSet;
 
 use crate::Error;
-use crate::workload::{Numbers, Template, Workload};
+use crate::template::Template;
 
-pub(crate) const CONNECTIONS: u64 = 16;
-pub(crate) const OUTSTANDING: usize = 16;
+/// How many connections there are, and how many requests are in progress on each.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shape {
+    pub(crate) connections: usize,
+    pub(crate) outstanding: usize,
+}
 
-/// The number of znodes that are read and set.
-pub(crate) const ZNODES: u64 = 10_000;
-const FOLDER: &str = "/bench";
-const ZNODE: &str = "/bench/n";
-const WIDTH: usize = 7;
-
-/// The parent of created znodes. Their numbers begin with the connection's.
-const CREATED: &str = "/created";
-const CREATED_ZNODE: &str = "/created/n";
-const CREATED_WIDTH: usize = 10;
-const PER_CONNECTION: u64 = 100_000_000;
+impl Shape {
+    pub(crate) const BUSY: Self = Self {
+        connections: 16,
+        outstanding: 16,
+    };
+    pub(crate) const LONE: Self = Self {
+        connections: 1,
+        outstanding: 1,
+    };
+}
 
 /// The results of a run.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    pub(crate) operations: u64,
     pub(crate) elapsed: Duration,
-    /// The latencies of all requests in microseconds.
+    /// The latencies of all operations in microseconds.
     pub(crate) latencies: Histogram<u64>,
 }
 
 impl Outcome {
-    pub(crate) fn per_second(&self) -> f64 {
-        rate(self.operations, self.elapsed.as_secs_f64())
+    pub(crate) fn new(begun: Instant, latencies: Histogram<u64>) -> Self {
+        Self {
+            elapsed: begun.elapsed(),
+            latencies,
+        }
     }
+}
+
+/// A quantile in microseconds.
+pub(crate) fn quantile(latencies: &Histogram<u64>, quantile: f64) -> f64 {
+    rate(latencies.value_at_quantile(quantile), 1.0)
 }
 
 /// `count` per `seconds`.
@@ -57,15 +68,12 @@ pub(crate) fn record(latencies: &mut Histogram<u64>, took: Duration) {
     latencies.saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
 }
 
-/// Creates the znodes that the workloads use, on all servers.
-pub(crate) async fn prepare(servers: &Servers) -> Result<(), Error> {
-    folder(servers, FOLDER).await?;
-    folder(servers, CREATED).await?;
-    fill(servers, ZNODE, WIDTH, ZNODES).await?;
+/// Waits until every server has all that is committed.
+pub(crate) async fn catch_up(servers: &Servers) -> Result<(), Error> {
     for place in 0..servers.hosts.len() {
         let (client, _events) =
             Client::connect(&nth(servers, place), &ConnectOptions::default()).await?;
-        client.sync(FOLDER).await?;
+        client.sync("/").await?;
         client.close().await?;
     }
     Ok(())
@@ -87,111 +95,66 @@ pub(crate) async fn folder(servers: &Servers, path: &str) -> Result<(), Error> {
     Ok(client.close().await?)
 }
 
-/// Creates `count` znodes with data; their names are `prefix` and a number.
-pub(crate) async fn fill(
-    servers: &Servers,
-    prefix: &str,
-    width: usize,
-    count: u64,
-) -> Result<(), Error> {
-    let next = Rc::new(Cell::new(0));
-    let template = Template::create(prefix, width);
-    all(servers, |_| {
-        let next = next.clone();
-        let mut template = template.clone();
-        (
-            move |xid, out: &mut _| {
-                let number = next.get();
-                if count <= number {
-                    return false;
-                }
-                next.set(number + 1);
-                template.write(xid, number, out);
-                true
-            },
-            |_| {},
-        )
+/// Sends a request for each number below `count`.
+pub(crate) async fn fill(servers: &Servers, template: Template, count: u64) -> Result<(), Error> {
+    let numbers = Rc::new(RefCell::new(0..count));
+    together(Shape::BUSY.connections, |connection| {
+        let (numbers, mut template) = (Rc::clone(&numbers), template.clone());
+        let servers = nth(servers, connection);
+        let next = move |xid, out: &mut _| {
+            let number = numbers.borrow_mut().next();
+            number
+                .map(|number| template.write(xid, || number, out))
+                .is_some()
+        };
+        async move { one(&servers, Shape::BUSY.outstanding, next, |_| {}).await }
     })
     .await
 }
 
-/// Runs `workload` for a while. Each run of creates needs its own `run`.
-pub(crate) async fn drive(
+/// Sends requests for a while, or until there are no more. `requests` makes those of a connection
+/// from a seed.
+pub(crate) async fn drive<Next>(
     servers: &Servers,
-    workload: Workload,
-    run: u64,
+    shape: Shape,
     duration: Duration,
-) -> Result<Outcome, Error> {
+    requests: impl Fn(u64) -> Next,
+) -> Result<Outcome, Error>
+where
+    Next: FnMut(ox_proto::Xid, &mut bytes::BytesMut) -> bool + 'static,
+{
     let begun = Instant::now();
     let stop = Rc::new(Cell::new(false));
     let latencies = Rc::new(RefCell::new(histogram()));
-    let load = all(servers, |connection| {
-        let latencies = latencies.clone();
-        (
-            requests(workload, connection, run, stop.clone()),
-            move |took| record(&mut latencies.borrow_mut(), took),
-        )
-    });
-    let timer = async {
-        tokio::time::sleep(duration).await;
-        stop.set(true);
-    };
-    let (ended, ()) = tokio::join!(load, timer);
-    ended?;
-    let latencies = latencies.borrow().clone();
-    Ok(Outcome {
-        operations: latencies.len(),
-        elapsed: begun.elapsed(),
-        latencies,
-    })
-}
-
-/// The requests of one connection until `stop`.
-pub(crate) fn requests(
-    workload: Workload,
-    connection: u64,
-    run: u64,
-    stop: Rc<Cell<bool>>,
-) -> impl FnMut(ox_proto::Xid, &mut bytes::BytesMut) -> bool + use<> {
-    let mut get = Template::get(ZNODE, WIDTH);
-    let mut set = Template::set(ZNODE, WIDTH);
-    let mut create = Template::create(CREATED_ZNODE, CREATED_WIDTH);
-    let mut numbers = Numbers::new(run * CONNECTIONS + connection + 1);
-    // All runs share the numbers of a connection, which are ten million each.
-    let mut created = connection * PER_CONNECTION + run * (PER_CONNECTION / 10);
-    move |xid, out| {
-        if stop.get() {
-            return false;
+    let mut load = pin!(together(shape.connections, |connection| {
+        let (stop, latencies) = (Rc::clone(&stop), Rc::clone(&latencies));
+        let (servers, mut next) = (nth(servers, connection), requests(connection as u64 + 1));
+        let next = move |xid, out: &mut _| !stop.get() && next(xid, out);
+        let done = move |took| record(&mut latencies.borrow_mut(), took);
+        async move { one(&servers, shape.outstanding, next, done).await }
+    }));
+    match tokio::time::timeout(duration, &mut load).await {
+        Ok(ended) => ended?,
+        Err(_) => {
+            stop.set(true);
+            load.await?;
         }
-        let number = numbers.below(ZNODES);
-        match workload {
-            Workload::Get => get.write(xid, number, out),
-            Workload::Set => set.write(xid, number, out),
-            Workload::Create => {
-                create.write(xid, created, out);
-                created += 1;
-            }
-            Workload::Mix if numbers.below(10) == 0 => set.write(xid, number, out),
-            Workload::Mix => get.write(xid, number, out),
-        }
-        true
     }
+    Ok(Outcome::new(begun, latencies.replace(histogram())))
 }
 
-/// Runs all connections at once. `make` returns the source of requests and the receiver of
-/// latencies for each. A refused request fails the run, because none should be refused here.
-async fn all<Next, Done>(servers: &Servers, make: impl Fn(u64) -> (Next, Done)) -> Result<(), Error>
+/// Runs so many clients at once.
+pub(crate) async fn together<Client>(
+    count: usize,
+    client: impl Fn(usize) -> Client,
+) -> Result<(), Error>
 where
-    Next: FnMut(ox_proto::Xid, &mut bytes::BytesMut) -> bool + 'static,
-    Done: FnMut(Duration) + 'static,
+    Client: Future<Output = Result<(), Error>> + 'static,
 {
     let local = LocalSet::new();
-    let mut tasks = Vec::new();
-    for (number, connection) in (0..CONNECTIONS).enumerate() {
-        let (next, done) = make(connection);
-        let servers = nth(servers, number);
-        tasks.push(local.spawn_local(async move { one(&servers, next, done).await }));
-    }
+    let tasks: Vec<_> = (0..count)
+        .map(|number| local.spawn_local(client(number)))
+        .collect();
     local
         .run_until(async {
             for task in tasks {
@@ -203,16 +166,17 @@ where
         .await
 }
 
-/// Runs one connection.
+/// Runs one connection. A refused request fails the run, because none should be refused here.
 pub(crate) async fn one(
     servers: &Servers,
+    outstanding: usize,
     next: impl FnMut(ox_proto::Xid, &mut bytes::BytesMut) -> bool,
     mut done: impl FnMut(Duration),
 ) -> Result<(), Error> {
     let mut pipeline = Pipeline::connect(servers, &ConnectOptions::default()).await?;
     let mut refused = None;
     pipeline
-        .run(OUTSTANDING, next, |error, took| {
+        .run(outstanding, next, |error, took| {
             if error != 0 {
                 refused.get_or_insert(error);
             }

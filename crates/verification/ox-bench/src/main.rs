@@ -1,5 +1,5 @@
-//! `ox-bench`: compares Oxkeeper with Apache ZooKeeper 3.9.5, alone and as ensembles of three, and
-//! then measures a million znodes and the tools for files.
+//! `ox-bench`: compares Oxkeeper with Apache ZooKeeper 3.9.5 and with the floor of the machine, alone
+//! and as ensembles of three, and then measures large trees and the tools for files.
 //!
 //! All servers run with fsync on, on their own ports and on the same file system, one kind at a
 //! time, in turns. The load generator shares the machine with the servers, so the measure is
@@ -8,11 +8,17 @@
 mod cluster;
 mod compare;
 mod files;
+mod floor;
+mod instructions;
 mod load;
 mod machine;
 mod million;
 mod report;
+mod sample;
 mod server;
+mod sessions;
+mod template;
+mod tenfold;
 mod workload;
 
 use std::io;
@@ -20,11 +26,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use tokio::signal::unix::{SignalKind, signal};
 
 use compare::Setup;
+use floor::Calls;
 use report::{Report, say};
+use server::{Kind, Make};
 use workload::Workload;
 
 /// Compares Oxkeeper with Apache ZooKeeper and measures a million znodes.
@@ -43,23 +51,33 @@ struct Arguments {
     #[arg(long, default_value = "target/bench")]
     data: PathBuf,
     /// How often each server is measured.
-    #[arg(long, default_value_t = 3)]
+    #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Seconds of each workload in each round.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 2)]
     seconds: u64,
-    /// Seconds of load before each round that are not measured.
-    #[arg(long, default_value_t = 10)]
+    /// Seconds of each workload that a JVM gets before it is measured.
+    #[arg(long, default_value_t = 5)]
     warm_up: u64,
     /// One short round, which shows that everything works, but not how fast.
     #[arg(long)]
     quick: bool,
-    /// Run only this part.
-    #[arg(long)]
-    only: Option<Part>,
-    /// Compare only this workload.
-    #[arg(long)]
-    workload: Option<Workload>,
+    /// Run only these parts. Instructions are counted only if they are named here.
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Part>,
+    /// Compare only these workloads.
+    #[arg(long, value_delimiter = ',')]
+    workload: Vec<Workload>,
+    #[command(subcommand)]
+    role: Option<Role>,
+}
+
+/// What this program is when the benchmark starts it.
+#[derive(Debug, Subcommand)]
+enum Role {
+    /// A server of canned replies.
+    #[command(hide = true)]
+    Floor { calls: Calls, config: PathBuf },
 }
 
 /// The parts that can be run separately.
@@ -73,6 +91,10 @@ enum Part {
     Million,
     /// The tools for files.
     Files,
+    /// Ten million znodes.
+    Tenfold,
+    /// The instructions that a request takes.
+    Instructions,
 }
 
 /// What is measured, and for how long.
@@ -122,16 +144,31 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: &Arguments) -> Result<Report, Error> {
-    let seconds = |seconds: u64| Duration::from_secs(seconds);
-    let workloads = arguments
-        .workload
-        .map_or(Workload::ALL.to_vec(), |only| vec![only]);
+    if let Some(Role::Floor { calls, config }) = &arguments.role {
+        floor::serve(*calls, config).map_err(Error::io("the floor"))?;
+    }
+    let seconds = Duration::from_secs;
+    let workloads = match &arguments.workload[..] {
+        [] => Workload::value_variants().to_vec(),
+        named => named.to_vec(),
+    };
+    let parts: &[Part] = match &arguments.only[..] {
+        [] if arguments.quick => &[Part::Standalone, Part::Ensemble],
+        [] => &[
+            Part::Standalone,
+            Part::Ensemble,
+            Part::Million,
+            Part::Tenfold,
+            Part::Files,
+        ],
+        named => named,
+    };
     let plan = match arguments.quick {
         true => Plan {
             workloads,
             rounds: 1,
-            measure: seconds(2),
-            warm_up: seconds(2),
+            measure: seconds(1),
+            warm_up: seconds(1),
         },
         false => Plan {
             workloads,
@@ -141,38 +178,44 @@ fn run(arguments: &Arguments) -> Result<Report, Error> {
         },
     };
     let data = folder(&arguments.data)?;
-    machine::describe(&data)?;
+    if parts != [Part::Instructions] {
+        machine::describe(&data)?;
+    }
+    ox_net::raise_limit().map_err(Error::io("raising the limit of open files"))?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(Error::io("starting a runtime"))?;
     let mut report = Report::default();
-    let oxkeeper = server::Kind::oxkeeper(&arguments.server)?;
-    let other = match &arguments.baseline {
-        Some(binary) => Ok(server::Kind::baseline(binary)?),
-        None => server::Kind::apache(&arguments.jars),
-    };
+    let oxkeeper = Kind::oxkeeper(&arguments.server)?;
     runtime.block_on(async {
+        let (plan, data, report) = (&plan, &data, &mut report);
         let benchmarks = async {
-            for part in Part::value_variants() {
-                if arguments.only.is_some_and(|only| only != *part) {
-                    continue;
-                }
-                let setup = match part {
-                    Part::Standalone => Setup::Alone,
-                    Part::Ensemble => Setup::Ensemble,
-                    Part::Million => {
-                        million::run(&plan, &oxkeeper, &data, &mut report).await?;
-                        continue;
+            for part in parts {
+                match part {
+                    Part::Standalone => {
+                        compare::run(Setup::Alone, plan, &kinds(arguments, report)?, data, report)
+                            .await?
                     }
+                    Part::Ensemble => {
+                        compare::run(
+                            Setup::Ensemble,
+                            plan,
+                            &kinds(arguments, report)?,
+                            data,
+                            report,
+                        )
+                        .await?
+                    }
+                    Part::Million => million::run(plan, &oxkeeper, data, report).await?,
+                    Part::Tenfold => tenfold::run(&oxkeeper, data, report).await?,
+                    Part::Instructions => instructions::run(&oxkeeper, data, report).await?,
                     Part::Files => {
-                        let java = other.as_ref().ok().filter(|other| other.is_java);
-                        files::run(&plan, &oxkeeper, java, &data, &mut report).await?;
-                        continue;
+                        let kinds = kinds(arguments, report)?;
+                        let java = kinds.iter().find(|kind| kind.make == Make::Apache);
+                        files::run(plan, &oxkeeper, java, data, report).await?;
                     }
-                };
-                let other = other.as_ref();
-                compare::run(setup, &plan, &oxkeeper, other, &data, &mut report).await?;
+                }
             }
             Ok(())
         };
@@ -182,6 +225,26 @@ fn run(arguments: &Arguments) -> Result<Report, Error> {
         }
     })?;
     Ok(report)
+}
+
+/// Our server, and those that it is compared with as far as this machine can run them.
+fn kinds(arguments: &Arguments, report: &mut Report) -> Result<Vec<Kind>, Error> {
+    let mut kinds = vec![Kind::oxkeeper(&arguments.server)?];
+    if let Some(binary) = &arguments.baseline {
+        kinds.push(Kind::baseline(binary)?);
+        return Ok(kinds);
+    }
+    match Kind::apache(&arguments.jars) {
+        Ok(apache) => kinds.push(apache),
+        Err(why) => report.skip("the comparison with Apache", why),
+    }
+    for calls in Calls::value_variants() {
+        match Kind::floor(*calls) {
+            Ok(floor) => kinds.push(floor),
+            Err(why) => report.skip(&format!("the floor by {calls:?}"), why),
+        }
+    }
+    Ok(kinds)
 }
 
 /// Waits for SIGINT or SIGTERM. Both end the benchmark with an error, so that no servers and no

@@ -10,13 +10,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ox_client::Servers;
+use ox_proto::OpCode;
 use tokio::task::LocalSet;
 
-use crate::compare::quantile;
-use crate::load::{self, histogram, rate, record};
+use crate::load::{self, Shape, histogram, quantile, rate, record};
 use crate::report::{Report, median, say};
 use crate::server::{Home, Kind, Server};
-use crate::workload::{Numbers, Template};
+use crate::template::{Numbers, Template};
 use crate::{Error, Plan};
 
 const ZNODES: u64 = 1_000_000;
@@ -24,9 +24,9 @@ const PREFIX: &str = "/f/n";
 const WIDTH: usize = 7;
 
 /// The limit for the memory per znode, in bytes.
-const BYTES: f64 = 250.0;
+const BYTES: f64 = 200.0;
 /// The limit for the time to start, with a limited number of transactions to replay.
-const START: Duration = Duration::from_millis(800);
+const START: Duration = Duration::from_millis(400);
 const REPLAYED: i64 = 100_000;
 /// How many starts are measured.
 const STARTS: usize = 5;
@@ -50,7 +50,12 @@ pub(crate) async fn run(
     let empty = server.memory("RssAnon")?;
     let begun = Instant::now();
     load::folder(&server.servers(), "/f").await?;
-    load::fill(&server.servers(), PREFIX, WIDTH, ZNODES).await?;
+    load::fill(
+        &server.servers(),
+        Template::create(PREFIX, WIDTH, 100),
+        ZNODES,
+    )
+    .await?;
     say(format!("created in {:.1} s", begun.elapsed().as_secs_f64()));
     let behind = settle(&server, &home.files()).await?;
     memory(&server, empty, "before a restart", report)?;
@@ -109,7 +114,7 @@ async fn settle(server: &Server, files: &Path) -> Result<i64, Error> {
 }
 
 /// The zxid in the name of the newest snapshot; 0 if there is none.
-fn newest_snapshot(files: &Path) -> i64 {
+pub(crate) fn newest_snapshot(files: &Path) -> i64 {
     names(files)
         .iter()
         .filter_map(|name| name.strip_prefix("snapshot."))
@@ -118,7 +123,7 @@ fn newest_snapshot(files: &Path) -> i64 {
         .unwrap_or(0)
 }
 
-fn is_being_written(files: &Path) -> bool {
+pub(crate) fn is_being_written(files: &Path) -> bool {
     names(files)
         .iter()
         .any(|name| name.starts_with("tmp.snapshot."))
@@ -214,19 +219,20 @@ async fn read_for(
     let under_way = watch.map_or_else(Arc::default, |watch| watch.under_way.clone());
     let local = LocalSet::new();
     let mut tasks = vec![local.spawn_local(writer(servers.clone(), stop.clone()))];
-    for connection in 1..load::CONNECTIONS {
+    for connection in 1..Shape::BUSY.connections as u64 {
         let (servers, stop) = (servers.clone(), stop.clone());
         let (latencies, under_way) = (latencies.clone(), under_way.clone());
         tasks.push(local.spawn_local(async move {
-            let mut template = Template::get(PREFIX, WIDTH);
+            let mut template = Template::read(OpCode::GetData, PREFIX, WIDTH);
             let mut numbers = Numbers::new(connection);
             load::one(
                 &servers,
+                Shape::BUSY.outstanding,
                 |xid, out| {
                     if stop.get() {
                         return false;
                     }
-                    template.write(xid, numbers.below(ZNODES), out);
+                    template.write(xid, || numbers.below(ZNODES), out);
                     true
                 },
                 |took| {
@@ -263,15 +269,16 @@ async fn read_for(
 
 /// One connection that sets znodes until `stop`.
 async fn writer(servers: Servers, stop: Rc<Cell<bool>>) -> Result<(), Error> {
-    let mut template = Template::set(PREFIX, WIDTH);
+    let mut template = Template::set(PREFIX, WIDTH, 100);
     let mut numbers = Numbers::new(0);
     load::one(
         &servers,
+        Shape::BUSY.outstanding,
         |xid, out| {
             if stop.get() {
                 return false;
             }
-            template.write(xid, numbers.below(ZNODES), out);
+            template.write(xid, || numbers.below(ZNODES), out);
             true
         },
         |_| {},

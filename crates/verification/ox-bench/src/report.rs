@@ -39,7 +39,7 @@ impl Report {
     /// Reports a goal that could not be checked.
     pub(crate) fn skip(&mut self, goal: &str, why: impl Display) {
         self.skipped += 1;
-        say(format!("skipped: {goal}: {why}"));
+        say(format!("{goal} ... skipped: {why}"));
     }
 
     /// Prints the last line, and returns the exit code.

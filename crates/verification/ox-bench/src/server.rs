@@ -14,6 +14,7 @@ use rustix::param::clock_ticks_per_second;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Error;
+use crate::floor::Calls;
 
 /// The time limit for starting and for ending a server.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,8 +27,15 @@ const JVM_FLAGS: [&str; 1] = ["-Xmx1000m"];
 pub(crate) struct Kind {
     pub(crate) name: &'static str,
     command: Vec<String>,
-    /// If this is false, system properties follow `serve`, before the configuration.
-    pub(crate) is_java: bool,
+    pub(crate) make: Make,
+}
+
+/// Which program a server is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Make {
+    Oxkeeper,
+    Apache,
+    Floor,
 }
 
 impl Kind {
@@ -38,7 +46,7 @@ impl Kind {
         Ok(Self {
             name: "Oxkeeper",
             command: vec![binary.display().to_string(), "serve".into()],
-            is_java: false,
+            make: Make::Oxkeeper,
         })
     }
 
@@ -48,6 +56,30 @@ impl Kind {
             name: "the baseline",
             ..Self::oxkeeper(binary)?
         })
+    }
+
+    /// This program as a [floor](crate::floor).
+    pub(crate) fn floor(calls: Calls) -> io::Result<Self> {
+        calls.check()?;
+        let (name, word) = match calls {
+            Calls::Epoll => ("floor by epoll", "epoll"),
+            Calls::IoUring => ("floor by io_uring", "io-uring"),
+        };
+        let program = std::env::current_exe()?.display().to_string();
+        Ok(Self {
+            name,
+            command: vec![program, "floor".into(), word.into()],
+            make: Make::Floor,
+        })
+    }
+
+    /// The same server, run by a program that these words start.
+    pub(crate) fn under(&self, words: &[&str]) -> Self {
+        let words = words.iter().map(|&word| word.to_owned());
+        Self {
+            command: words.chain(self.command.clone()).collect(),
+            ..*self
+        }
     }
 
     /// Returns the reason if it is not available.
@@ -80,7 +112,7 @@ impl Kind {
         Ok(Self {
             name: "Apache 3.9.5",
             command,
-            is_java: true,
+            make: Make::Apache,
         })
     }
 
@@ -184,7 +216,7 @@ impl Home {
         let mut command = Command::new(program);
         command.args(words);
         command.args(properties.iter().map(|property| format!("-D{property}")));
-        if self.kind.is_java {
+        if self.kind.make == Make::Apache {
             command
                 .arg(format!("-Dlogback.configurationFile={}", quiet.display()))
                 .arg("org.apache.zookeeper.server.quorum.QuorumPeerMain");
@@ -226,6 +258,10 @@ impl Server {
     pub(crate) fn servers(&self) -> Servers {
         let Ok(servers) = self.address.to_string().parse();
         servers
+    }
+
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

@@ -1,152 +1,191 @@
-//! Writes requests from templates; only the xid and some digits change.
+//! What the clients do in each row of the benchmark, and the znodes that they need for it.
 
-use bytes::{Bytes, BytesMut};
-use ox_jute::{Jute, end_frame, start_frame};
-use ox_proto::{Acl, CreateRequest, OpCode, ReadRequest, RequestHeader, SetDataRequest, Xid};
+use std::cell::Cell;
+use std::rc::Rc;
 
-/// The data of every znode.
-pub(crate) const VALUE: [u8; 100] = [b'x'; 100];
+use bytes::BytesMut;
+use ox_client::Servers;
+use ox_proto::{OpCode, Xid};
 
-/// What the clients do.
+use crate::Error;
+use crate::load::{self, Shape};
+use crate::template::{Numbers, Template};
+
+/// Znodes with names that end in a number, below one parent.
+pub(crate) struct Folder {
+    pub(crate) path: &'static str,
+    pub(crate) znodes: u64,
+    /// Bytes of the data of each.
+    pub(crate) length: usize,
+}
+
+pub(crate) const SMALL: Folder = Folder {
+    path: "/bench",
+    znodes: 10_000,
+    length: 100,
+};
+pub(crate) const LARGE: Folder = Folder {
+    path: "/large",
+    znodes: 200,
+    length: 10 << 10,
+};
+pub(crate) const LISTED: Folder = Folder {
+    path: "/listed",
+    znodes: 100,
+    length: 100,
+};
+const CREATED: Folder = Folder {
+    path: "/created",
+    znodes: 0,
+    length: 100,
+};
+
+const WIDTH: usize = 7;
+const CREATED_WIDTH: usize = 10;
+
+/// The sets in a multi.
+pub(crate) const PARTS: usize = 8;
+
+impl Folder {
+    fn prefix(&self) -> String {
+        format!("{}/n", self.path)
+    }
+}
+
+/// The rows, in the order in which they run: those that leave a large tree come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Workload {
     Get,
-    Set,
-    Create,
+    Exists,
+    Children,
+    LargeGet,
     /// Nine gets for each set.
     Mix,
+    Set,
+    Multi,
+    /// One connection with one request at a time.
+    OneGet,
+    OneSet,
+    Sessions,
+    FanOut,
+    WideFanOut,
+    LargeSet,
+    Delete,
+    Create,
+}
+
+/// How clients bring a workload about.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Way {
+    /// Connections that stay open send requests.
+    Requests(Shape),
+    /// Sessions are opened and closed.
+    Sessions,
+    /// So many clients watch a znode that one more sets.
+    FanOut(usize),
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 4] = [Self::Get, Self::Set, Self::Create, Self::Mix];
-
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Get => "get",
+            Self::Exists => "exists",
+            Self::Children => "getChildren of 100",
+            Self::LargeGet => "get of 10 KiB",
+            Self::Mix => "90:10",
             Self::Set => "set",
+            Self::Multi => "multi of 8",
+            Self::OneGet => "1 x 1 get",
+            Self::OneSet => "1 x 1 set",
+            Self::Sessions => "session",
+            Self::FanOut => "fan-out to 500",
+            Self::WideFanOut => "fan-out to 5,000",
+            Self::LargeSet => "set of 10 KiB",
+            Self::Delete => "delete",
             Self::Create => "create",
-            Self::Mix => "90/10 mix",
+        }
+    }
+
+    pub(crate) fn way(self) -> Way {
+        match self {
+            Self::Get
+            | Self::Exists
+            | Self::Children
+            | Self::LargeGet
+            | Self::Mix
+            | Self::Set
+            | Self::Multi
+            | Self::LargeSet
+            | Self::Delete
+            | Self::Create => Way::Requests(Shape::BUSY),
+            Self::OneGet | Self::OneSet => Way::Requests(Shape::LONE),
+            Self::Sessions => Way::Sessions,
+            Self::FanOut => Way::FanOut(500),
+            Self::WideFanOut => Way::FanOut(5000),
         }
     }
 }
 
-/// A complete frame whose path ends in a number of fixed width.
-#[derive(Clone, Debug)]
-pub(crate) struct Template {
-    frame: Vec<u8>,
-    /// The end of the digits, and their count.
-    end: usize,
-    width: usize,
+/// The znodes of the workloads on some servers.
+#[derive(Debug, Default)]
+pub(crate) struct Znodes {
+    /// The numbers of the next znode to be created, and of the next to be deleted.
+    created: Cell<u64>,
+    deleted: Cell<u64>,
 }
 
-impl Template {
-    /// A getData of `prefix` and a number.
-    pub(crate) fn get(prefix: &str, width: usize) -> Self {
-        let path = path(prefix, width);
-        let length = path.len();
-        let record = ReadRequest { path, watch: false };
-        Self::new(OpCode::GetData, &record, length, width)
+impl Znodes {
+    /// Creates them, and waits until all servers have them.
+    pub(crate) async fn prepare(servers: &Servers) -> Result<Rc<Self>, Error> {
+        for folder in [SMALL, LARGE, LISTED, CREATED] {
+            load::folder(servers, folder.path).await?;
+            let template = Template::create(&folder.prefix(), WIDTH, folder.length);
+            load::fill(servers, template, folder.znodes).await?;
+        }
+        load::catch_up(servers).await?;
+        Ok(Rc::default())
     }
 
-    /// A setData that accepts any version.
-    pub(crate) fn set(prefix: &str, width: usize) -> Self {
-        let path = path(prefix, width);
-        let length = path.len();
-        let record = SetDataRequest {
-            path,
-            data: Some(Bytes::from_static(&VALUE)),
-            version: -1,
+    /// The requests of one connection. They end only when there is nothing left to delete.
+    pub(crate) fn requests(
+        self: &Rc<Self>,
+        workload: Workload,
+        seed: u64,
+    ) -> impl FnMut(Xid, &mut BytesMut) -> bool + use<> {
+        let folder = match workload {
+            Workload::LargeGet | Workload::LargeSet => LARGE,
+            Workload::Create | Workload::Delete => CREATED,
+            _ => SMALL,
         };
-        Self::new(OpCode::SetData, &record, length, width)
-    }
-
-    /// A create of a persistent znode.
-    pub(crate) fn create(prefix: &str, width: usize) -> Self {
-        let path = path(prefix, width);
-        let length = path.len();
-        let record = CreateRequest {
-            path,
-            data: Some(Bytes::from_static(&VALUE)),
-            acl: Some(vec![Acl::world(Acl::ALL).into()]),
-            flags: 0,
+        let prefix = folder.prefix();
+        let mut set = Template::set(&prefix, WIDTH, folder.length);
+        let mut template = match workload {
+            Workload::Get | Workload::OneGet | Workload::LargeGet | Workload::Mix => {
+                Template::read(OpCode::GetData, &prefix, WIDTH)
+            }
+            Workload::Exists => Template::read(OpCode::Exists, &prefix, WIDTH),
+            Workload::Children => Template::read(OpCode::GetChildren, LISTED.path, 0),
+            Workload::Set | Workload::OneSet | Workload::LargeSet => set.clone(),
+            Workload::Multi => Template::multi(&prefix, WIDTH, folder.length, PARTS),
+            Workload::Create => Template::create(&prefix, CREATED_WIDTH, folder.length),
+            Workload::Delete => Template::delete(&prefix, CREATED_WIDTH),
+            Workload::Sessions | Workload::FanOut | Workload::WideFanOut => {
+                unreachable!("{workload:?} is not a row of requests")
+            }
         };
-        Self::new(OpCode::Create, &record, length, width)
-    }
-
-    fn new(op: OpCode, record: &impl Jute, path_length: usize, width: usize) -> Self {
-        /// The length of the part before the path: frame length, xid, opcode, and path length.
-        const BEFORE_PATH: usize = 16;
-        let mut frame = Vec::new();
-        let start = start_frame(&mut frame);
-        RequestHeader {
-            xid: Xid(0),
-            r#type: op.code(),
+        let (znodes, mut numbers) = (Rc::clone(self), Numbers::new(seed));
+        let next = |number: &Cell<u64>| number.replace(number.get() + 1);
+        move |xid, out| {
+            match workload {
+                Workload::Create => template.write(xid, || next(&znodes.created), out),
+                Workload::Delete if znodes.deleted == znodes.created => return false,
+                Workload::Delete => template.write(xid, || next(&znodes.deleted), out),
+                Workload::Mix if numbers.below(10) == 0 => {
+                    set.write(xid, || numbers.below(folder.znodes), out);
+                }
+                _ => template.write(xid, || numbers.below(folder.znodes), out),
+            }
+            true
         }
-        .encode(&mut frame);
-        record.encode(&mut frame);
-        end_frame(&mut frame, start);
-        Self {
-            frame,
-            end: BEFORE_PATH + path_length,
-            width,
-        }
-    }
-
-    /// Appends the frame for `number`.
-    pub(crate) fn write(&mut self, xid: Xid, mut number: u64, out: &mut BytesMut) {
-        self.frame[4..8].copy_from_slice(&xid.0.to_be_bytes());
-        for digit in self.frame[self.end - self.width..self.end].iter_mut().rev() {
-            *digit = b'0' + u8::try_from(number % 10).expect("a digit");
-            number /= 10;
-        }
-        out.extend_from_slice(&self.frame);
-    }
-}
-
-fn path(prefix: &str, width: usize) -> String {
-    format!("{prefix}{:0width$}", 0)
-}
-
-/// Pseudo-random numbers that the seed determines.
-#[derive(Clone, Debug)]
-pub(crate) struct Numbers(u64);
-
-impl Numbers {
-    pub(crate) fn new(seed: u64) -> Self {
-        // Xorshift needs a seed other than zero.
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
-    }
-
-    /// A number below `limit`.
-    pub(crate) fn below(&mut self, limit: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % limit
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ox_jute::{Decoder, Frames};
-
-    #[test]
-    fn a_template_writes_whole_requests() {
-        let mut out = BytesMut::new();
-        let mut template = Template::create("/f/n", 7);
-        template.write(Xid(1), 123, &mut out);
-        template.write(Xid(2), 9_999_999, &mut out);
-        let mut frames = Frames::new(&out, 1 << 20);
-        for (xid, path) in [(1, "/f/n0000123"), (2, "/f/n9999999")] {
-            let mut decoder = Decoder::new(frames.next_frame().unwrap().unwrap());
-            let header = RequestHeader::decode(&mut decoder).unwrap();
-            assert_eq!((header.xid, header.r#type), (Xid(xid), 1));
-            let request = CreateRequest::decode(&mut decoder).unwrap();
-            assert_eq!(request.path, path);
-            assert_eq!(request.data.as_deref(), Some(&VALUE[..]));
-            assert!(decoder.remaining().is_empty());
-        }
-        assert!(frames.rest().is_empty());
     }
 }

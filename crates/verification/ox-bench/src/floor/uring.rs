@@ -1,0 +1,90 @@
+//! The floor by io_uring: one system call for the reads and writes of all connections.
+//!
+//! Invariant: a connection has one operation in the ring at most, and is neither changed nor dropped
+//! before that has completed.
+
+#![expect(unsafe_code, reason = "the kernel is lent buffers")]
+
+use std::io;
+use std::net::{TcpListener, TcpStream};
+use std::os::fd::AsRawFd as _;
+
+use io_uring::{IoUring, opcode, squeue::Entry, types::Fd};
+use ox_txnlog::Log;
+use rustix::event::PollFlags;
+use slab::Slab;
+
+use super::{Canned, READ};
+
+const LISTENER: u64 = u64::MAX;
+
+struct Connection {
+    stream: TcpStream,
+    canned: Canned,
+    buffer: Vec<u8>,
+}
+
+impl Connection {
+    /// It sends as long as it has output, and receives otherwise.
+    fn next_operation(&mut self) -> Entry {
+        let socket = Fd(self.stream.as_raw_fd());
+        let length = |bytes: &[u8]| u32::try_from(bytes.len()).unwrap_or(u32::MAX);
+        match &self.canned.output[..] {
+            [] => {
+                let room = length(&self.buffer);
+                opcode::Recv::new(socket, self.buffer.as_mut_ptr(), room).build()
+            }
+            output => opcode::Send::new(socket, output.as_ptr(), length(output)).build(),
+        }
+    }
+}
+
+pub(super) fn ring() -> io::Result<IoUring> {
+    IoUring::builder()
+        .setup_single_issuer()
+        .setup_defer_taskrun()
+        .build(256)
+}
+
+pub(super) fn serve(listener: &TcpListener, mut log: Log) -> io::Result<()> {
+    // After an error the kernel may still have their buffers.
+    let connections = Box::leak(Box::new(Slab::<Connection>::new()));
+    let mut ring = ring()?;
+    let listen = opcode::PollAdd::new(Fd(listener.as_raw_fd()), PollFlags::IN.bits().into());
+    let listen = listen.build().user_data(LISTENER);
+    let mut next = vec![listen.clone()];
+    loop {
+        // SAFETY: the entries point to buffers on the heap, which stay as they are by the invariant.
+        unsafe { ring.submission().push_multiple(&next) }.map_err(io::Error::other)?;
+        next.clear();
+        ring.submit_and_wait(1)?;
+        let mut has_writes = false;
+        for completed in ring.completion() {
+            let key = if completed.user_data() == LISTENER {
+                next.push(listen.clone());
+                connections.insert(Connection {
+                    stream: listener.accept()?.0,
+                    canned: Canned::default(),
+                    buffer: vec![0; READ],
+                })
+            } else {
+                let key = usize::try_from(completed.user_data()).map_err(io::Error::other)?;
+                let Connection { canned, buffer, .. } = &mut connections[key];
+                let count = usize::try_from(completed.result()).unwrap_or(0);
+                match canned.output.is_empty() {
+                    true => has_writes |= canned.receive(&buffer[..count], &mut log)?,
+                    false => drop(canned.output.drain(..count)),
+                }
+                if count == 0 || canned.is_over && canned.output.is_empty() {
+                    connections.remove(key);
+                    continue;
+                }
+                key
+            };
+            next.push(connections[key].next_operation().user_data(key as u64));
+        }
+        if has_writes {
+            log.sync().map_err(io::Error::other)?;
+        }
+    }
+}

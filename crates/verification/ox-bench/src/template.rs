@@ -1,0 +1,148 @@
+//! Writes requests from templates; only the xid and some digits change.
+
+use bytes::BytesMut;
+use ox_jute::{Jute, end_frame, start_frame};
+use ox_proto::{
+    Acl, CreateRequest, DeleteRequest, MultiHeader, OpCode, ReadRequest, RequestHeader,
+    SetDataRequest, Xid,
+};
+
+/// A complete frame whose paths end in numbers of fixed width.
+#[derive(Clone, Debug)]
+pub(crate) struct Template {
+    frame: Vec<u8>,
+    /// Where the digits of each path end, and how many they are.
+    ends: Vec<usize>,
+    width: usize,
+}
+
+impl Template {
+    /// A read of `prefix` and a number.
+    pub(crate) fn read(op: OpCode, prefix: &str, width: usize) -> Self {
+        Self::new(op, width).with(prefix, |path| ReadRequest { path, watch: false })
+    }
+
+    /// An exists that leaves a watch.
+    pub(crate) fn watch(prefix: &str, width: usize) -> Self {
+        Self::new(OpCode::Exists, width).with(prefix, |path| ReadRequest { path, watch: true })
+    }
+
+    /// A setData of `length` bytes that accepts any version.
+    pub(crate) fn set(prefix: &str, width: usize, length: usize) -> Self {
+        Self::new(OpCode::SetData, width).with(prefix, |path| set(path, length))
+    }
+
+    /// A multi of so many sets.
+    pub(crate) fn multi(prefix: &str, width: usize, length: usize, parts: usize) -> Self {
+        let header = MultiHeader {
+            r#type: OpCode::SetData.code(),
+            done: false,
+            err: -1,
+        };
+        let add = |multi: Self, _| multi.and(&header).with(prefix, |path| set(path, length));
+        (0..parts)
+            .fold(Self::new(OpCode::Multi, width), add)
+            .and(&MultiHeader::END)
+    }
+
+    /// A create of a persistent znode.
+    pub(crate) fn create(prefix: &str, width: usize, length: usize) -> Self {
+        Self::new(OpCode::Create, width).with(prefix, |path| CreateRequest {
+            path,
+            data: Some(vec![b'x'; length].into()),
+            acl: Some(vec![Acl::world(Acl::ALL).into()]),
+            flags: 0,
+        })
+    }
+
+    pub(crate) fn delete(prefix: &str, width: usize) -> Self {
+        Self::new(OpCode::Delete, width).with(prefix, |path| DeleteRequest { path, version: -1 })
+    }
+
+    fn new(op: OpCode, width: usize) -> Self {
+        let (mut frame, ends) = (Vec::new(), Vec::new());
+        start_frame(&mut frame);
+        Self { frame, ends, width }.and(&RequestHeader {
+            xid: Xid(0),
+            r#type: op.code(),
+        })
+    }
+
+    /// Appends a record that begins with its path.
+    fn with<T: Jute>(mut self, prefix: &str, record: impl FnOnce(String) -> T) -> Self {
+        let path = prefix.to_owned() + &"0".repeat(self.width);
+        self.ends.push(self.frame.len() + 4 + path.len());
+        self.and(&record(path))
+    }
+
+    fn and(mut self, record: &impl Jute) -> Self {
+        record.encode(&mut self.frame);
+        end_frame(&mut self.frame, 0);
+        self
+    }
+
+    /// Appends the frame, with one of `numbers` in each path.
+    pub(crate) fn write(&mut self, xid: Xid, mut numbers: impl FnMut() -> u64, out: &mut BytesMut) {
+        self.frame[4..8].copy_from_slice(&xid.0.to_be_bytes());
+        for &end in &self.ends {
+            let mut number = numbers();
+            for digit in self.frame[end - self.width..end].iter_mut().rev() {
+                *digit = b'0' + u8::try_from(number % 10).expect("a digit");
+                number /= 10;
+            }
+        }
+        out.extend_from_slice(&self.frame);
+    }
+}
+
+fn set(path: String, length: usize) -> SetDataRequest {
+    SetDataRequest {
+        path,
+        data: Some(vec![b'x'; length].into()),
+        version: -1,
+    }
+}
+
+/// Pseudo-random numbers that the seed determines.
+#[derive(Clone, Debug)]
+pub(crate) struct Numbers(u64);
+
+impl Numbers {
+    pub(crate) fn new(seed: u64) -> Self {
+        // Xorshift needs a seed other than zero.
+        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+    }
+
+    /// A number below `limit`.
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 >> 11) % limit
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ox_jute::{Decoder, Frames};
+
+    #[test]
+    fn a_template_writes_whole_requests() {
+        let mut out = BytesMut::new();
+        let mut template = Template::create("/f/n", 7, 100);
+        template.write(Xid(1), || 123, &mut out);
+        template.write(Xid(2), || 9_999_999, &mut out);
+        let mut frames = Frames::new(&out, 1 << 20);
+        for (xid, path) in [(1, "/f/n0000123"), (2, "/f/n9999999")] {
+            let mut decoder = Decoder::new(frames.next_frame().unwrap().unwrap());
+            let header = RequestHeader::decode(&mut decoder).unwrap();
+            assert_eq!((header.xid, header.r#type), (Xid(xid), 1));
+            let request = CreateRequest::decode(&mut decoder).unwrap();
+            assert_eq!(request.path, path);
+            assert_eq!(request.data.as_deref(), Some(&[b'x'; 100][..]));
+            assert!(decoder.remaining().is_empty());
+        }
+        assert!(frames.rest().is_empty());
+    }
+}
