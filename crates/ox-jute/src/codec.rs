@@ -6,7 +6,6 @@
 use bytes::Bytes;
 use nom::Parser;
 use nom::bytes::complete::take;
-use nom::number::complete::{be_i32, be_i64, be_u8};
 
 use crate::text;
 
@@ -92,23 +91,35 @@ impl<'a> Decoder<'a> {
         Ok(value)
     }
 
+    /// A number is loaded whole; nom's parsers put it together byte by byte.
+    #[inline]
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
+        let (bytes, rest) = self.rest.split_first_chunk().ok_or(DecodeError::End)?;
+        self.rest = rest;
+        Ok(*bytes)
+    }
+
+    #[inline]
     pub fn byte(&mut self) -> Result<u8, DecodeError> {
-        self.run(be_u8)
+        self.array().map(u8::from_be_bytes)
     }
 
     /// A boolean: any byte but zero is true.
+    #[inline]
     pub fn boolean(&mut self) -> Result<bool, DecodeError> {
         Ok(self.byte()? != 0)
     }
 
     /// A 32-bit integer.
+    #[inline]
     pub fn int(&mut self) -> Result<i32, DecodeError> {
-        self.run(be_i32)
+        self.array().map(i32::from_be_bytes)
     }
 
     /// A 64-bit integer.
+    #[inline]
     pub fn long(&mut self) -> Result<i64, DecodeError> {
-        self.run(be_i64)
+        self.array().map(i64::from_be_bytes)
     }
 
     /// The next `length` bytes, whatever they are.
@@ -237,6 +248,9 @@ impl Jute for String {
     const NAME: &'static str = "ustring";
 
     fn encode(&self, out: &mut Vec<u8>) {
+        if self.is_ascii() {
+            return encode_slice(self.as_bytes(), out);
+        }
         encode_length(text::encoded_len(self), out);
         text::encode(self, out);
     }

@@ -40,9 +40,6 @@ fn lossy(bytes: &[u8]) -> String {
 
 /// Length of `text` as Java writes it.
 pub(crate) fn encoded_len(text: &str) -> usize {
-    if text.is_ascii() {
-        return text.len();
-    }
     text.chars()
         .map(|c| if c.len_utf8() == 4 { 6 } else { c.len_utf8() })
         .sum()
@@ -50,10 +47,6 @@ pub(crate) fn encoded_len(text: &str) -> usize {
 
 /// Writes `text` as Java does: a character above U+FFFF as two surrogates of three bytes each.
 pub(crate) fn encode(text: &str, out: &mut Vec<u8>) {
-    if text.is_ascii() {
-        out.extend_from_slice(text.as_bytes());
-        return;
-    }
     for c in text.chars() {
         let mut units = [0_u16; 2];
         match c.encode_utf16(&mut units) {

@@ -18,7 +18,7 @@ pub fn is_reserved(path: &str) -> bool {
 
 /// The first of two checks, which create and delete make before they look at the parent.
 pub fn passes_quick_check(path: &str) -> bool {
-    path.contains('/') && !path.contains('\0')
+    path.bytes().any(|byte| byte == b'/') && !path.contains('\0')
 }
 
 /// The whole check of a znode's path.
@@ -26,11 +26,24 @@ pub fn is_valid(path: &str) -> bool {
     let Some(names) = path.strip_prefix('/') else {
         return false;
     };
-    names.is_empty() || names.split('/').all(is_valid_name)
-}
-
-fn is_valid_name(name: &str) -> bool {
-    !matches!(name, "" | "." | "..") && name.chars().all(is_valid_char)
+    let is_name = |name: &[u8]| !matches!(name, b"" | b"." | b"..");
+    // Nearly all paths are printable ASCII without a dot, and one pass says all about them.
+    let mut before = b'/';
+    let is_plain = names.bytes().all(|byte| match byte {
+        b'0'..=b'~' | b' '..=b'-' => {
+            before = byte;
+            true
+        }
+        b'/' => std::mem::replace(&mut before, byte) != b'/',
+        _ => false,
+    });
+    match is_plain {
+        true => before != b'/' || names.is_empty(),
+        false => {
+            names.as_bytes().split(|byte| *byte == b'/').all(is_name)
+                && names.chars().all(is_valid_char)
+        }
+    }
 }
 
 fn is_valid_char(c: char) -> bool {
@@ -38,17 +51,25 @@ fn is_valid_char(c: char) -> bool {
         '\u{0}'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }
 
+/// What stands before the last `/`, and what after it. For names of usual length this takes a
+/// quarter of the instructions of `rsplit_once`.
+#[inline]
+pub fn split(path: &str) -> Option<(&str, &str)> {
+    let at = path.bytes().rposition(|byte| byte == b'/')?;
+    Some((&path[..at], &path[at + 1..]))
+}
+
 /// The path above: everything before the last `/`, or the root. The root is its own parent.
 pub fn parent(path: &str) -> &str {
-    match path.rfind('/') {
-        None | Some(0) => ROOT,
-        Some(end) => &path[..end],
+    match split(path) {
+        None | Some(("", _)) => ROOT,
+        Some((parent, _)) => parent,
     }
 }
 
 /// The last element; empty for the root.
 pub fn name(path: &str) -> &str {
-    path.rsplit_once('/').map_or(path, |(_, name)| name)
+    split(path).map_or(path, |(_, name)| name)
 }
 
 /// The path of the child `name` of `parent`.
@@ -102,6 +123,15 @@ mod tests {
             "/\u{1f600}",
         ] {
             assert!(!is_valid(path), "{path:?}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_path_is_valid_if_each_of_its_names_is(names in "[//.a0~ \\-\u{1f}\u{7f}\u{e9}]{1,5}") {
+            let is_name = |name: &str| !["", ".", ".."].contains(&name) && name.chars().all(is_valid_char);
+            assert_eq!(is_valid(&format!("/{names}")), names.split('/').all(is_name));
+            assert_eq!(split(&names), names.rsplit_once('/'));
         }
     }
 

@@ -257,6 +257,17 @@ impl MultiOp {
         }
     }
 
+    /// The znode that it is about.
+    pub fn path(&self) -> &str {
+        match self {
+            Self::Create(create) => &create.path,
+            Self::Delete(request) => &request.path,
+            Self::SetData(request) => &request.path,
+            Self::Check(request) => &request.path,
+            Self::GetData(request) | Self::GetChildren(request) => &request.path,
+        }
+    }
+
     /// Appends a whole request body: the operations and the end mark.
     pub fn encode_all(ops: &[Self], out: &mut Vec<u8>) {
         for op in ops {

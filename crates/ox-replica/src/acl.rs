@@ -76,6 +76,25 @@ pub(crate) fn resolve(
     }
 }
 
+/// The list to store if a client has sent the usual one, a single entry for everybody. It takes the
+/// strings that were sent.
+pub(crate) fn take_world(sent: Option<&mut [RawAcl]>) -> Option<Vec<Acl>> {
+    let [
+        RawAcl {
+            perms,
+            scheme: Some(scheme),
+            id: Some(id),
+        },
+    ] = sent?
+    else {
+        return None;
+    };
+    (scheme == "world" && id == "anyone").then(|| {
+        let id = Id::new(std::mem::take(scheme), std::mem::take(id));
+        vec![Acl { perms: *perms, id }]
+    })
+}
+
 /// True where Java, looking for duplicates, compares a null with what an earlier entry has in its
 /// place: perms come first, then the scheme, then the id.
 fn compares_null(sent: &[RawAcl]) -> bool {
@@ -104,7 +123,10 @@ impl Verdicts {
 
     /// Forgets everything: another client asks, or lists may have gone.
     pub(crate) fn clear(&mut self) {
-        self.0.clear();
+        // Also to clear an empty map is work, and nearly all are empty.
+        if !self.0.is_empty() {
+            self.0.clear();
+        }
     }
 
     /// As [`AuthSettings::permits`].

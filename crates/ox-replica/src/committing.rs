@@ -19,6 +19,7 @@ use crate::turn::{Newcomer, Origin, Pending, Turn};
 impl Stage {
     /// Applies a transaction: events first, then the answer, then the reads that waited for it.
     pub(crate) fn commit(&mut self, turn: &mut Turn<'_>, zxid: Zxid) {
+        warm(turn, zxid);
         let Pending { record, origin } = turn.pending.pop_front().expect("it is in the log");
         assert_eq!(record.header.zxid, zxid, "commit order");
         let events_begin = turn.effects.len();
@@ -151,6 +152,20 @@ impl Comparison {
             self.is_suspended = !was_prepared_here;
             self.differs = Some((zxid, ours));
         }
+    }
+}
+
+/// Now and then makes the znodes of the next transactions ready together: they commit in batches,
+/// though a learner is told of them one by one.
+fn warm(turn: &Turn<'_>, zxid: Zxid) {
+    const TOGETHER: u32 = 16;
+    if zxid.counter().is_multiple_of(TOGETHER) {
+        let next = turn.pending.iter().take(TOGETHER as usize);
+        let parts = next.flat_map(|pending| match &pending.record.txn {
+            Txn::Multi(multi) => &multi.txns[..],
+            txn => std::slice::from_ref(txn),
+        });
+        turn.database.tree.warm(parts.filter_map(Txn::path));
     }
 }
 

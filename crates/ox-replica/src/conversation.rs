@@ -25,7 +25,7 @@ use ox_proto::{
 
 use crate::auth::AuthSettings;
 use crate::database::Database;
-use crate::read::Reader;
+use crate::read::{Reader, ends_connection};
 use crate::request::{ClientRequest, Refusal, Work};
 
 /// The longest connect request.
@@ -361,19 +361,20 @@ impl Conversation {
             if enough <= out.len() {
                 break;
             }
-            let Some(request) = self.waiting.pop_front() else {
+            let Some(request) = self.waiting.front() else {
                 break;
             };
             let start = out.len();
-            database.answer(reader, &request, out);
+            database.answer(reader, request, out);
             if reader.longest < out.len() - start {
                 out.truncate(start);
                 out.shrink_to_fit();
-                self.waiting.push_front(request);
                 return Pause::TooLong;
             }
-            let goes_on = goes_on(&request, &out[start..]);
-            if matches!(&request.work, Work::Refused(refusal) if refusal.close) {
+            let goes_on = goes_on(request, &out[start..]);
+            let is_last = ends_connection(request);
+            self.waiting.pop_front();
+            if is_last {
                 return Pause::Close;
             }
             if !goes_on {
@@ -386,13 +387,11 @@ impl Conversation {
     /// Takes the next requests for the core: writes, and reads after them where `has_room` for their
     /// answers. Other reads wait until the core has answered everything, and are answered here.
     pub fn hand_over(&mut self, in_core: usize, has_room: bool) -> Vec<ClientRequest> {
-        let mut batch = Vec::new();
+        let mut count = 0;
         let room = MAX_IN_CORE.saturating_sub(in_core);
-        while batch.len() < room
-            && let Some(request) = self.waiting.front()
-        {
+        for request in self.waiting.iter().take(room) {
             if !request.work.goes_to_leader() {
-                let follows_a_write = 0 < in_core || !batch.is_empty();
+                let follows_a_write = 0 < in_core || 0 < count;
                 let is_short = !request.work.is_broad_read();
                 let is_for_core = follows_a_write
                     && is_short
@@ -403,9 +402,9 @@ impl Conversation {
                 }
                 self.reads_in_core += 1;
             }
-            batch.extend(self.waiting.pop_front());
+            count += 1;
         }
-        batch
+        self.waiting.drain(..count).collect()
     }
 }
 

@@ -297,8 +297,9 @@ impl Effects {
     }
 
     fn end_row(&mut self) {
-        self.events_in_row = 0;
-        self.newest_events.clear();
+        if std::mem::take(&mut self.events_in_row) > Self::BURST {
+            self.newest_events.clear();
+        }
     }
 
     /// How many effects wait.

@@ -1,19 +1,21 @@
 //! The tree as it will be once everything proposed is applied.
 //!
 //! Invariant: a znode that a proposal changes has a record here until that proposal commits, and the
-//! record is that of the newest proposal. All others are as in the committed tree. Source: `ChangeRecord` and
+//! newest record counts. All others are as in the committed tree. Source: `ChangeRecord` and
 //! `ZooKeeperServer.outstandingChanges`; client-protocol.md 4.3, storage.md 9.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::hash::{BuildHasher as _, Hasher as _};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use hashbrown::hash_map::{Entry, EntryRef};
+use hashbrown::hash_table::Entry;
+use hashbrown::{HashMap, HashTable};
 use ox_mutant::{Mutant, is_on};
 use ox_proto::{Acl, SessionId, StatPersisted, Zxid};
 use ox_tree::DataTree;
 use ox_tree::digest::DigestPrefix;
+use smallvec::SmallVec;
 
 /// A znode as proposals will leave it.
 #[derive(Clone, Debug)]
@@ -50,49 +52,66 @@ impl PendingNode {
     }
 }
 
-#[derive(Clone, Debug)]
+/// One change of one znode.
+#[derive(Debug)]
 struct Record {
     zxid: Zxid,
+    /// Most paths need no allocation.
+    path: SmallVec<[u8; 64]>,
+    hash: u64,
     /// `None` for a znode that will be gone.
     node: Option<PendingNode>,
+    /// The number of the record that counted for this znode before.
+    replaces: Option<usize>,
+    /// The session for which it makes an ephemeral.
+    born: Option<SessionId>,
+}
+
+/// Records, oldest first. Each keeps its number as long as it is here.
+#[derive(Debug, Default)]
+struct Records {
+    queue: VecDeque<Record>,
+    first: usize,
+}
+
+impl Records {
+    fn get(&self, number: usize) -> &Record {
+        &self.queue[number.wrapping_sub(self.first)]
+    }
+
+    fn next_number(&self) -> usize {
+        self.first.wrapping_add(self.queue.len())
+    }
 }
 
 /// What has been proposed and not applied.
 #[derive(Debug)]
 pub(crate) struct PendingView {
-    records: HashMap<Arc<str>, Record, FixedState>,
-    /// Every record set, oldest first, so that a commit finds what it ends.
-    order: VecDeque<Set>,
-    /// Ephemerals that are to be made, by session, oldest first; some may have gone again.
-    born: HashMap<SessionId, VecDeque<Arc<str>>, FixedState>,
+    records: Records,
+    /// The number of the newest record of each znode, by the hash of its path.
+    newest: HashTable<usize>,
+    hasher: FixedState,
+    /// The records that make ephemerals, by session, oldest first; some znodes may have gone again.
+    born: HashMap<SessionId, VecDeque<usize>, FixedState>,
     /// The digest of the tree with all of it applied.
     digest: i64,
-    /// What the proposal that is being prepared has replaced.
     undo: Undo,
 }
 
-/// One record that was set.
-#[derive(Debug)]
-struct Set {
-    zxid: Zxid,
-    path: Arc<str>,
-    /// The session for which it makes an ephemeral.
-    born: Option<SessionId>,
-}
-
+/// How things were before the proposal that is being prepared.
 #[derive(Debug, Default)]
 struct Undo {
     digest: i64,
-    /// For each of the last in `order`.
-    replaced: Vec<Option<Record>>,
+    next_number: usize,
 }
 
 impl PendingView {
     /// Nothing is pending on `tree`.
     pub(crate) fn new(tree: &DataTree, hash_seed: u64) -> Self {
         Self {
-            records: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
-            order: VecDeque::new(),
+            records: Records::default(),
+            newest: HashTable::new(),
+            hasher: FixedState::with_seed(hash_seed),
             born: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             digest: tree.digest(),
             undo: Undo::default(),
@@ -106,7 +125,7 @@ impl PendingView {
 
     /// The znode as it will be.
     pub(crate) fn node(&self, tree: &DataTree, path: &str) -> Option<PendingNode> {
-        match self.records.get(path) {
+        match self.record(path) {
             Some(record) => record.node.clone(),
             None => tree.node(path).map(|node| PendingNode {
                 stat: node.stat_persisted(),
@@ -121,7 +140,7 @@ impl PendingView {
 
     /// Whether there will be a znode.
     pub(crate) fn contains(&self, tree: &DataTree, path: &str) -> bool {
-        match self.records.get(path) {
+        match self.record(path) {
             Some(record) => record.node.is_some(),
             None => tree.node(path).is_some(),
         }
@@ -169,66 +188,91 @@ impl PendingView {
             .digest
             .wrapping_sub(digest_before.into())
             .wrapping_add(digest.into());
-        let record = Record { zxid, node };
-        let (path, replaced) = match self.records.entry_ref(path) {
-            EntryRef::Occupied(mut entry) => {
-                let replaced = entry.insert(record);
-                (Arc::clone(entry.key()), Some(replaced))
-            }
-            EntryRef::Vacant(entry) => {
-                let path: Arc<str> = path.into();
-                entry.insert_with_key(Arc::clone(&path), record);
-                (path, None)
+        let (hash, records) = (self.hash(path), &self.records);
+        let number = records.next_number();
+        let is_same = |other: &usize| *records.get(*other).path == *path.as_bytes();
+        let replaces = match self
+            .newest
+            .entry(hash, is_same, |other| records.get(*other).hash)
+        {
+            Entry::Occupied(mut entry) => Some(std::mem::replace(entry.get_mut(), number)),
+            Entry::Vacant(entry) => {
+                entry.insert(number);
+                None
             }
         };
-        self.order.push_back(Set {
+        self.records.queue.push_back(Record {
             zxid,
-            path,
+            path: SmallVec::from_slice(path.as_bytes()),
+            hash,
+            node,
+            replaces,
             born: None,
         });
-        self.undo.replaced.push(replaced);
+    }
+
+    fn hash(&self, path: &str) -> u64 {
+        let mut hasher = self.hasher.build_hasher();
+        hasher.write(path.as_bytes());
+        hasher.finish()
+    }
+
+    /// The record that counts for a znode.
+    fn record(&self, path: &str) -> Option<&Record> {
+        let is_it = |number: &usize| *self.records.get(*number).path == *path.as_bytes();
+        let number = self.newest.find(self.hash(path), is_it)?;
+        Some(self.records.get(*number))
     }
 
     /// What was set last makes an ephemeral of this session.
     fn note_born(&mut self, session: Option<SessionId>) {
         if let Some(session) = session
-            && let Some(set) = self.order.back_mut()
+            && let Some(record) = self.records.queue.back_mut()
         {
-            set.born = Some(session);
-            let paths = self.born.entry(session).or_default();
-            paths.push_back(Arc::clone(&set.path));
+            record.born = Some(session);
+            let number = self.records.next_number().wrapping_sub(1);
+            self.born.entry(session).or_default().push_back(number);
         }
     }
 
     /// Begins a proposal: [`roll_back`](Self::roll_back) returns to here.
     pub(crate) fn begin(&mut self) {
-        self.undo.digest = self.digest;
-        self.undo.replaced.clear();
+        self.undo = Undo {
+            digest: self.digest,
+            next_number: self.records.next_number(),
+        };
     }
 
-    /// Forgets what was set since [`begin`](Self::begin).
+    /// Forgets what was set since [`begin`](Self::begin). Nothing has been applied meanwhile.
     pub(crate) fn roll_back(&mut self) {
         self.digest = self.undo.digest;
-        while let Some(replaced) = self.undo.replaced.pop() {
-            let set = self.order.pop_back().expect("what was replaced was set");
-            self.forget_born(set.born, VecDeque::pop_back);
-            match replaced {
-                Some(record) => self.records.insert(set.path, record),
-                None => self.records.remove(&set.path),
-            };
+        while self.records.next_number() != self.undo.next_number {
+            let record = self.records.queue.pop_back().expect("it has a number");
+            self.forget_born(record.born, VecDeque::pop_back);
+            let number = self.records.next_number();
+            let entry = self
+                .newest
+                .find_entry(record.hash, |other| *other == number);
+            let mut entry = entry.expect("the last record is the newest of its znode");
+            match record.replaces {
+                Some(before) => *entry.get_mut() = before,
+                None => {
+                    entry.remove();
+                }
+            }
         }
     }
 
     fn forget_born(
         &mut self,
         session: Option<SessionId>,
-        pop: fn(&mut VecDeque<Arc<str>>) -> Option<Arc<str>>,
+        pop: fn(&mut VecDeque<usize>) -> Option<usize>,
     ) {
         if let Some(session) = session
-            && let Some(paths) = self.born.get_mut(&session)
+            && let Some(numbers) = self.born.get_mut(&session)
         {
-            pop(paths);
-            if paths.is_empty() {
+            pop(numbers);
+            if numbers.is_empty() {
                 self.born.remove(&session);
             }
         }
@@ -236,29 +280,39 @@ impl PendingView {
 
     /// The proposal `zxid` has been applied: the tree tells by itself what it did.
     pub(crate) fn applied(&mut self, zxid: Zxid) {
-        while let Some(set) = self.order.pop_front_if(|set| set.zxid <= zxid) {
-            self.forget_born(set.born, VecDeque::pop_front);
-            if let Entry::Occupied(entry) = self.records.entry(set.path)
-                && entry.get().zxid <= zxid
+        while let Some(record) = self
+            .records
+            .queue
+            .pop_front_if(|record| record.zxid <= zxid)
+        {
+            let number = self.records.first;
+            self.records.first = number.wrapping_add(1);
+            self.forget_born(record.born, VecDeque::pop_front);
+            if let Ok(entry) = self
+                .newest
+                .find_entry(record.hash, |other| *other == number)
             {
                 entry.remove();
             }
         }
     }
 
-    /// Every record is that of the last proposal that has set it.
+    /// The record that counts for a znode is its newest.
     pub(crate) fn assert_invariants(&self) {
-        let zxids = self.order.iter().map(|set| set.zxid);
-        assert!(zxids.is_sorted(), "proposals are in order");
-        let sets = self.order.iter().map(|set| (&set.path, set.zxid));
-        let records = self.records.iter();
-        let records = records.map(|(path, record)| (path, record.zxid));
-        assert_eq!(
-            sets.collect::<BTreeMap<_, _>>(),
-            records.collect(),
-            "the newest record of each znode counts"
+        let records = || self.records.queue.iter();
+        assert!(
+            records().is_sorted_by_key(|record| record.zxid),
+            "proposals are in order"
         );
-        let born = self.order.iter().filter(|set| set.born.is_some()).count();
+        let newest: BTreeMap<_, _> = records().map(|record| (record.path(), record)).collect();
+        assert_eq!(newest.len(), self.newest.len());
+        for (path, newest) in newest {
+            let counts = self
+                .record(path)
+                .is_some_and(|found| std::ptr::eq(found, newest));
+            assert!(counts, "the newest record of {path} counts");
+        }
+        let born = records().filter(|record| record.born.is_some()).count();
         assert_eq!(self.born.values().map(VecDeque::len).sum::<usize>(), born);
     }
 
@@ -268,9 +322,9 @@ impl PendingView {
         let born = born.into_iter().flatten();
         let mut paths: Vec<_> = tree
             .ephemerals(session)
-            .chain(born.map(|path| path.to_string()))
+            .chain(born.map(|number| self.records.get(*number).path().to_owned()))
             .filter(|path| {
-                let record = self.records.get(path.as_str());
+                let record = self.record(path);
                 record.is_none_or(|record| record.owner() == Some(session))
             })
             .collect();
@@ -281,6 +335,10 @@ impl PendingView {
 }
 
 impl Record {
+    fn path(&self) -> &str {
+        str::from_utf8(&self.path).expect("it was copied from a string")
+    }
+
     fn owner(&self) -> Option<SessionId> {
         owner(&self.node.as_ref()?.stat)
     }

@@ -133,7 +133,7 @@ impl Prep {
         if !path::passes_quick_check(&create.path) {
             return Err(ErrorCode::BadArguments);
         }
-        let acl = self.resolve_acl(cx, create.acl.as_deref())?;
+        let acl = self.resolve_acl(cx, create.acl)?;
         let mut parent = self.permitted(cx, path::parent(&create.path), Acl::CREATE)?;
         let path = match mode.is_sequential() {
             true if is_on(Mutant::T04) => format!("{}{:010}", create.path, parent.children),
@@ -300,7 +300,7 @@ impl Prep {
         let SetAclRequest { path, acl, version } = request;
         cx.writes?;
         check_path(&path)?;
-        let acl = self.resolve_acl(cx, acl.as_deref())?;
+        let acl = self.resolve_acl(cx, acl)?;
         let mut node = self.permitted(cx, &path, Acl::ADMIN)?;
         let version = check_version(version, node.stat.aversion)?;
         node.stat.aversion = version;
@@ -329,6 +329,7 @@ impl Prep {
     pub(crate) fn multi(&mut self, cx: Context<'_>, ops: Vec<MultiOp>) -> Result<Txn, ErrorCode> {
         let enforces = self.enforce_quota;
         self.enforce_quota &= !is_on(Mutant::Q01);
+        cx.tree.warm(ops.iter().map(MultiOp::path));
         let mut failed = false;
         let mut txns = Vec::with_capacity(ops.len());
         for op in ops {
@@ -423,8 +424,15 @@ impl Prep {
         }
     }
 
-    fn resolve_acl(&self, cx: Context<'_>, sent: Option<&[RawAcl]>) -> Result<Vec<Acl>, ErrorCode> {
-        acl::resolve(&self.auth, sent, cx.ids, self.max_record)
+    fn resolve_acl(
+        &self,
+        cx: Context<'_>,
+        mut sent: Option<Vec<RawAcl>>,
+    ) -> Result<Vec<Acl>, ErrorCode> {
+        match acl::take_world(sent.as_deref_mut()) {
+            Some(acl) => Ok(acl),
+            None => acl::resolve(&self.auth, sent.as_deref(), cx.ids, self.max_record),
+        }
     }
 
     fn existing(&self, cx: Context<'_>, path: &str) -> Result<PendingNode, ErrorCode> {

@@ -407,9 +407,9 @@ fn write_data(node: &Node<'_>, out: &mut Vec<u8>) {
 /// Names of znodes hold no characters that Java writes differently from UTF-8.
 fn write_children(node: &Node<'_>, out: &mut Vec<u8>) {
     write_length(node.child_count(), out);
-    for name in node.children() {
+    for name in node.children_as_bytes() {
         write_length(name.len(), out);
-        out.extend_from_slice(name.as_bytes());
+        out.extend_from_slice(name);
     }
 }
 

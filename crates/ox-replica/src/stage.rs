@@ -47,10 +47,7 @@ impl Stage {
             Input::Touched { session, at_ms } => {
                 self.hear(turn, session, at_ms);
             }
-            Input::Flushed(zxid) => {
-                warm(turn, zxid);
-                turn.peer.handle(now, ox_zab::Input::Flushed(zxid));
-            }
+            Input::Flushed(zxid) => turn.peer.handle(now, ox_zab::Input::Flushed(zxid)),
             Input::Peer(input) => turn.peer.handle(now, input),
             Input::State { link, state } => {
                 let continues = || state.tree.may_continue(&turn.database.tree);
@@ -226,10 +223,13 @@ impl Stage {
         };
         let paths = requests.iter().filter_map(|request| request.work.path());
         turn.database.tree.warm(paths);
+        let mut is_heard = false;
         for request in requests {
-            if !self.hear(turn, session, turn.now.monotonic_ms) {
+            if !is_heard && !self.hear(turn, session, turn.now.monotonic_ms) {
                 return;
             }
+            // Once is enough for requests of one moment, unless one of them can change the session.
+            is_heard = !request.work.closes_session() && turn.local.is_none();
             if request.work.closes_session() && turn.is_local(session) {
                 return local::close(turn, client, session, request);
             }
@@ -331,14 +331,6 @@ impl Stage {
             Self::ReadOnly(_) => {}
         }
     }
-}
-
-/// Makes the znodes ready that are about to be looked up, if all up to `zxid` commits.
-fn warm(turn: &Turn<'_>, zxid: Zxid) {
-    let records = turn.pending.iter().map(|pending| &pending.record);
-    let flushed = records.take_while(|record| record.header.zxid <= zxid);
-    let paths = flushed.filter_map(|record| record.txn.path());
-    turn.database.tree.warm(paths);
 }
 
 /// Puts another state in place of all that was applied, and of all that was not.

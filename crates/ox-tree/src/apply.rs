@@ -220,7 +220,8 @@ impl DataTree {
     ) -> Result<Option<Stat>, ErrorCode> {
         let (parent_path, name) = split(new.path).ok_or(ErrorCode::NoNode)?;
         let parent = self.resolve(parent_path).ok_or(ErrorCode::NoNode)?;
-        if let Some(existing) = self.resolve(new.path) {
+        let hash = self.hash(new.path);
+        if let Some(existing) = self.resolve_hashed(new.path, hash) {
             // The image that this znode came from may lack its acl (ZOOKEEPER-4846).
             self.set_acl(existing, new.acl);
             return Err(ErrorCode::NodeExists);
@@ -237,9 +238,10 @@ impl DataTree {
             ..StatPersisted::default()
         };
         let acl = self.acls.acquire(new.acl);
-        let id = self.insert(
+        let id = self.insert_hashed(
             parent,
             new.path,
+            hash,
             NewNode {
                 stat,
                 acl,
@@ -290,7 +292,10 @@ impl DataTree {
         let id = self.resolve(path).ok_or(ErrorCode::NoNode)?;
         // A znode with children was created again later; the records of the children come after
         // this one.
-        let mut below: Vec<u32> = self.subtree(id).skip(1).collect();
+        let mut below: Vec<u32> = match self.child_ids(id) {
+            [] => Vec::new(),
+            _ => self.subtree(id).skip(1).collect(),
+        };
         while let Some(id) = below.pop() {
             let path = self.path_of(id);
             self.remove_counted(id, &path);
@@ -370,8 +375,7 @@ impl DataTree {
 
 /// The parent's path, where the root is the empty string, and the name. The root has neither.
 fn split(path: &str) -> Option<(&str, &str)> {
-    path.rsplit_once('/')
-        .filter(|(parent, _)| path != path::ROOT && *parent != path::ROOT)
+    path::split(path).filter(|(parent, _)| path != path::ROOT && *parent != path::ROOT)
 }
 
 /// A code that no version of the server writes has no meaning here either.

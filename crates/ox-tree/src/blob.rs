@@ -30,6 +30,23 @@ impl Blob {
         Self(bytes.into_boxed_slice())
     }
 
+    /// Replaces the data. Data of the same length, as counters and states have, keep their place.
+    pub(crate) fn set_data(&mut self, data: Option<&[u8]>) {
+        match (self.data(), data) {
+            (Some(old), Some(new)) if old.len() == new.len() => {
+                let start = self.0.len() - new.len();
+                self.0[start..].copy_from_slice(new);
+            }
+            _ => *self = Self::new(self.name(), data),
+        }
+    }
+
+    /// The name, and the data right after it.
+    #[inline]
+    pub(crate) fn name_and_data(&self) -> &[u8] {
+        &self.0[self.header().0..]
+    }
+
     /// True for a slot without a znode.
     pub(crate) fn is_vacant(&self) -> bool {
         self.0.is_empty()
@@ -40,19 +57,25 @@ impl Blob {
         self.0.first().copied()
     }
 
+    #[inline]
     pub(crate) fn name(&self) -> &[u8] {
         let (header_len, name_len, _) = self.header();
         &self.0[header_len..header_len + name_len]
     }
 
     /// The data; `None` is null, which differs from empty.
+    #[inline]
     pub(crate) fn data(&self) -> Option<&[u8]> {
         let (header_len, name_len, has_data) = self.header();
         has_data.then(|| &self.0[header_len + name_len..])
     }
 
     /// Length of the header and of the name, and whether there is data.
+    #[inline]
     fn header(&self) -> (usize, usize, bool) {
+        if let Some(&byte @ ..0x80) = self.0.first() {
+            return (1, usize::from(byte >> 1), byte & 1 == 1);
+        }
         let (mut value, mut len) = (0, 0);
         for byte in &self.0 {
             value |= usize::from(byte & 0x7f) << (7 * len);

@@ -35,13 +35,11 @@ impl DigestPrefix {
     }
 
     /// The prefix for a path and data that are given in pieces.
+    #[inline]
     pub(crate) fn of_parts(parts: &[&[u8]]) -> Self {
-        let mut hasher = Hasher::new();
-        for part in parts {
-            hasher.update(part);
+        Self {
+            crc: Some(crc_of(parts)),
         }
-        let crc = Some(hasher.finalize());
-        Self { crc }
     }
 
     /// The digest of the znode with this stat.
@@ -52,6 +50,29 @@ impl DigestPrefix {
             hasher.finalize()
         })
     }
+}
+
+/// The digest of a znode that counts, other than the root.
+pub(crate) fn of_leaf(parent: &str, name_and_data: &[u8], stat: &StatPersisted) -> u32 {
+    crc_of(&[parent.as_bytes(), b"/", name_and_data, &stat_bytes(stat)])
+}
+
+/// Short parts are put together first: to begin and to end a CRC costs more than a hundred bytes of it.
+#[inline]
+fn crc_of(parts: &[&[u8]]) -> u32 {
+    const SHORT: usize = 256;
+    let mut hasher = Hasher::new();
+    if SHORT < parts.iter().map(|part| part.len()).sum() {
+        parts.iter().for_each(|part| hasher.update(part));
+    } else {
+        let (mut together, mut length) = ([0; SHORT], 0);
+        for part in parts {
+            together[length..length + part.len()].copy_from_slice(part);
+            length += part.len();
+        }
+        hasher.update(&together[..length]);
+    }
+    hasher.finalize()
 }
 
 /// True for paths that do not count.

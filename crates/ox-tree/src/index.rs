@@ -36,13 +36,19 @@ impl PathIndex {
     }
 
     pub(crate) fn hash(&self, path: &str) -> u32 {
+        self.hash_bytes(path.as_bytes())
+    }
+
+    #[inline]
+    pub(crate) fn hash_bytes(&self, path: &[u8]) -> u32 {
         let mut hasher = FoldHasher::with_seed(self.seed, &self.shared_seed);
-        hasher.write(path.as_bytes());
+        hasher.write(path);
         let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
         u32::from_le_bytes([a, b, c, d])
     }
 
     /// The number with this hash for which `is_it` returns true.
+    #[inline]
     pub(crate) fn find(&self, hash: u32, mut is_it: impl FnMut(u32) -> bool) -> Option<u32> {
         self.shards[shard(hash)]
             .find(widen(hash), |entry| entry.hash == hash && is_it(entry.id))

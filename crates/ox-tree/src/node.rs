@@ -143,6 +143,7 @@ pub struct Node<'a> {
 
 impl<'a> Node<'a> {
     /// The data; `None` is null, which differs from empty.
+    #[inline]
     pub fn data(&self) -> Option<&'a [u8]> {
         self.znode.blob.data()
     }
@@ -192,14 +193,15 @@ impl<'a> Node<'a> {
     /// children.
     pub fn kept_digest_prefix(&self) -> Option<DigestPrefix> {
         self.tree
-            .directory(self.id)
+            .directory_of(self.znode)
             .map(|directory| directory.prefix)
     }
 
     pub fn acl(&self) -> &'a Arc<[Acl]> {
-        self.tree.acl_of(self.id)
+        self.tree.acls.list(self.znode.acl.number())
     }
 
+    #[inline]
     pub fn child_count(&self) -> usize {
         self.child_ids().len()
     }
@@ -208,6 +210,12 @@ impl<'a> Node<'a> {
     pub fn children(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let tree = self.tree;
         self.child_ids().iter().map(move |id| tree.name(*id))
+    }
+
+    /// The same as bytes, which spares checking once more that they are text.
+    pub fn children_as_bytes(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        let nodes = &self.tree.nodes;
+        self.child_ids().iter().map(|id| nodes[*id].blob.name())
     }
 
     /// The children at these places among all of them, as far as there are so many. A znode that goes makes
@@ -224,7 +232,9 @@ impl<'a> Node<'a> {
         })
     }
 
+    #[inline]
     fn child_ids(&self) -> &'a [u32] {
-        self.tree.child_ids(self.id)
+        let directory = self.tree.directory_of(self.znode);
+        directory.map_or(&[], |directory| &directory.children)
     }
 }

@@ -175,7 +175,10 @@ fn governed_path(parent: &str) -> Option<&str> {
 /// Whether a znode may get this data. Limits and usage must be readable, and belong to a path below
 /// the root; any other znode may have any data.
 pub fn accepts_quota_data(path: &str, data: Option<&[u8]>) -> bool {
-    let Some((parent, LIMITS | STATS)) = path.rsplit_once('/') else {
+    if !path.starts_with(path::QUOTA) {
+        return true;
+    }
+    let Some((parent, LIMITS | STATS)) = path::split(path) else {
         return true;
     };
     if parent == path::QUOTA {
@@ -216,7 +219,7 @@ impl DataTree {
 
     /// Counts a deleted znode, and removes its quota if it belonged to one.
     pub(crate) fn quota_deleted(&mut self, path: &str, bytes: usize) {
-        if let Some((parent, LIMITS)) = path.rsplit_once('/')
+        if let Some((parent, LIMITS)) = path::split(path)
             && let Some(governed) = governed_path(parent)
         {
             self.governed.remove(governed);

@@ -270,8 +270,9 @@ impl DataTree {
     }
 
     /// The znode at this path, or another one whose path has the same hash.
-    pub(crate) fn candidate(&self, path: &str) -> Option<u32> {
-        self.index.find(self.index.hash(path), |_| true)
+    #[inline]
+    pub(crate) fn candidate(&self, path: &[u8]) -> Option<u32> {
+        self.index.find(self.index.hash_bytes(path), |_| true)
     }
 
     pub(crate) fn reserve(&mut self, znodes: usize) {
@@ -289,6 +290,7 @@ impl DataTree {
     }
 
     /// True if this is the path of the znode, which is not the root.
+    #[inline]
     fn is_at(&self, id: u32, path: &[u8]) -> bool {
         let node = &self.nodes[id];
         path.strip_suffix(node.blob.name())
@@ -310,6 +312,7 @@ impl DataTree {
 
     /// The path of the parent of a znode other than the root; it is empty if the parent is the
     /// root.
+    #[inline]
     pub(crate) fn parent_path(&self, id: u32) -> &str {
         &self.directories[self.nodes[id].parent].path
     }
@@ -320,9 +323,14 @@ impl DataTree {
         (parent != NONE).then(|| &self.directories[parent])
     }
 
+    #[inline]
     pub(crate) fn directory(&self, id: u32) -> Option<&Directory> {
-        let directory = self.nodes[id].directory;
-        (directory != NONE).then(|| &self.directories[directory])
+        self.directory_of(&self.nodes[id])
+    }
+
+    #[inline]
+    pub(crate) fn directory_of(&self, node: &Znode) -> Option<&Directory> {
+        (node.directory != NONE).then(|| &self.directories[node.directory])
     }
 
     pub(crate) fn child_ids(&self, id: u32) -> &[u32] {
@@ -339,6 +347,7 @@ impl DataTree {
         self.owned.len()
     }
 
+    #[inline]
     pub(crate) fn data_len(&self, id: u32) -> usize {
         self.nodes[id].blob.data().map_or(0, <[u8]>::len)
     }
@@ -356,8 +365,13 @@ impl DataTree {
         self.directory(id).map_or(0, |directory| directory.cversion)
     }
 
+    #[inline]
     pub(crate) fn stat_persisted(&self, id: u32) -> StatPersisted {
         let node = &self.nodes[id];
+        let (cversion, pzxid) = match self.directory_of(node) {
+            Some(directory) => (directory.cversion, directory.pzxid),
+            None => (0, node.czxid),
+        };
         let aversion = match node.acl.has_aversion() {
             true => self.aversions.get(&id).copied().unwrap_or_default(),
             false => 0,
@@ -368,14 +382,14 @@ impl DataTree {
             ctime: node.ctime,
             mtime: node.mtime,
             version: node.version,
-            cversion: self.cversion(id),
+            cversion,
             aversion,
             ephemeral_owner: if node.acl.is_owned() {
                 self.owned.owner(id)
             } else {
                 0
             },
-            pzxid: self.pzxid(id),
+            pzxid,
         }
     }
 
@@ -422,8 +436,9 @@ impl DataTree {
         });
         self.directories[parent].children.push(id);
         self.index.insert(hash, id);
-        self.data_size += (path_size(path) + self.data_len(id)).cast_signed();
-        self.longest_data = self.longest_data.max(self.data_len(id));
+        let length = new.data.map_or(0, <[u8]>::len);
+        self.data_size += (path_size(path) + length).cast_signed();
+        self.longest_data = self.longest_data.max(length);
         self.set_stat(id, &new.stat, new.acl);
         self.renew_digest(id);
         id
@@ -522,12 +537,12 @@ impl DataTree {
     }
 
     fn set_blob(&mut self, id: u32, data: Option<&[u8]>) {
-        self.data_size -= self.data_len(id).cast_signed();
-        let blob = &mut self.nodes[id].blob;
-        *blob = Blob::new(blob.name(), data);
-        self.data_size += self.data_len(id).cast_signed();
-        self.longest_data = self.longest_data.max(self.data_len(id));
-        let directory = self.nodes[id].directory;
+        let length = data.map_or(0, <[u8]>::len);
+        self.data_size += length.cast_signed() - self.data_len(id).cast_signed();
+        self.longest_data = self.longest_data.max(length);
+        let node = &mut self.nodes[id];
+        node.blob.set_data(data);
+        let directory = node.directory;
         if directory != NONE {
             self.directories[directory].prefix = self.hash_prefix(id);
         }
@@ -600,7 +615,12 @@ impl DataTree {
 impl DataTree {
     /// Updates the digest after a znode has changed.
     fn renew_digest(&mut self, id: u32) {
-        let digest = self.digest_prefix(id).digest(&self.stat_persisted(id));
+        let (node, stat) = (&self.nodes[id], self.stat_persisted(id));
+        let digest = match self.directory_of(node) {
+            Some(directory) => directory.prefix.digest(&stat),
+            None if !self.options.digest || self.is_excluded(id) => 0,
+            None => digest::of_leaf(self.parent_path(id), node.blob.name_and_data(), &stat),
+        };
         let before = std::mem::replace(&mut self.nodes[id].digest, digest);
         self.digest = self
             .digest
@@ -645,6 +665,7 @@ impl DataTree {
         }
     }
 
+    #[inline]
     fn is_excluded(&self, id: u32) -> bool {
         id != ROOT && {
             let parent = self.parent_path(id);
@@ -656,7 +677,10 @@ impl DataTree {
 /// The part of a path in the size of the data: Java counts its characters. No valid path has a
 /// character that takes two units of UTF-16.
 fn path_size(path: &str) -> usize {
-    path.chars().count()
+    match path.is_ascii() {
+        true => path.len(),
+        false => path.chars().count(),
+    }
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::hint::black_box;
 use crate::tree::{DataTree, ROOT};
 
 /// Paths that are prepared together: about as many reads as a core can have in progress.
-const SIDE_BY_SIDE: usize = 16;
+pub(crate) const SIDE_BY_SIDE: usize = 16;
 
 impl DataTree {
     /// Reads the memory that the lookups of these paths are going to read. This pays off for paths
@@ -20,10 +20,12 @@ impl DataTree {
         let mut paths = paths.into_iter().peekable();
         while paths.peek().is_some() {
             let mut found = [ROOT; SIDE_BY_SIDE];
+            let mut count = 0;
             for (place, path) in found.iter_mut().zip(&mut paths) {
-                *place = self.candidate(path).unwrap_or(ROOT);
+                *place = self.candidate(path.as_bytes()).unwrap_or(ROOT);
+                count += 1;
             }
-            for id in found {
+            for &id in &found[..count] {
                 black_box(self.nodes[id].blob.first_byte());
             }
         }

@@ -186,7 +186,8 @@ fn admit(
     if shared.config.limits.tcp_keep_alive {
         let _ = SockRef::from(&stream).set_keepalive(true);
     }
-    let (shared, core, stop) = (Arc::clone(shared), core.clone(), stop.clone());
+    // A connection locks its token each time it wakes, so it gets one of its own.
+    let (shared, core, stop) = (Arc::clone(shared), core.clone(), stop.child_token());
     connections.spawn(connection::run(stream, client, shared, core, stop));
 }
 

@@ -4,6 +4,9 @@
 //! path comes twice, the last one counts. What the image does not hold is computed: children,
 //! owners, quotas and their usage, the digest.
 
+use std::borrow::Cow;
+use std::hint::black_box;
+
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ox_jute::{DecodeError, Decoder, Jute};
@@ -13,6 +16,7 @@ use super::OPEN_NUMBER;
 use crate::acl_table::OPEN;
 use crate::owner::{TreeOptions, is_unknown_feature};
 use crate::tree::{DataTree, NewNode, ROOT};
+use crate::warm::SIDE_BY_SIDE;
 
 /// Why bytes are not the image of a tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -98,7 +102,7 @@ impl ImageLoader {
         /// Bytes per znode in an image. Most znodes take more.
         const TYPICAL: usize = 200;
         /// At most this many znodes are reserved; beyond that the tree grows as usual.
-        const MOST: usize = 1 << 22;
+        const MOST: usize = 1 << 24;
         self.tree.reserve((bytes / TYPICAL).min(MOST));
     }
 
@@ -162,6 +166,9 @@ impl ImageLoader {
     }
 
     fn node(&mut self, input: &mut Decoder<'_>) -> Result<(), ImageError> {
+        if self.tree.node_count().is_multiple_of(SIDE_BY_SIDE) {
+            self.warm_index(input.clone());
+        }
         let path = input.slice()?.ok_or(DecodeError::Null)?;
         if path == path::ROOT.as_bytes() {
             self.next = Section::End;
@@ -169,7 +176,8 @@ impl ImageLoader {
         }
         let (data, acl) = (input.slice()?, input.long()?);
         let stat = StatPersisted::decode(input)?;
-        let path = String::from_utf8_lossy(path);
+        let path =
+            str::from_utf8(path).map_or_else(|_| String::from_utf8_lossy(path), Cow::Borrowed);
         self.check_owner(&path, stat.ephemeral_owner)?;
         let acl = self.acl(acl);
         let new = NewNode { stat, acl, data };
@@ -193,10 +201,24 @@ impl ImageLoader {
         Ok(())
     }
 
+    /// Reads the places in the index that the next znodes will take, as [`DataTree::warm`] does.
+    fn warm_index(&self, mut ahead: Decoder<'_>) {
+        /// The number of the acl, and the stat.
+        const AFTER_DATA: usize = 8 + 60;
+        let paths: [_; SIDE_BY_SIDE] = std::array::from_fn(|_| {
+            let path = ahead.slice().ok()?;
+            ahead.slice().and_then(|_| ahead.take(AFTER_DATA)).ok()?;
+            path
+        });
+        for path in paths.into_iter().flatten() {
+            black_box(self.tree.candidate(path));
+        }
+    }
+
     /// Finds the parent. Siblings often follow one another in an image, so the last parent is tried
     /// first.
     fn parent(&self, path: &str) -> Option<u32> {
-        let (parent, _) = path.rsplit_once('/')?;
+        let (parent, _) = path::split(path)?;
         if self.tree.is_directory_at(self.last_parent, parent) {
             return Some(self.last_parent);
         }

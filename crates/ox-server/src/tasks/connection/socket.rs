@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::net::RecvFlags;
 use rustls::{ServerConfig, ServerConnection};
 use tokio::io::{AsyncWriteExt as _, Interest};
 use tokio::net::TcpStream;
@@ -123,7 +124,8 @@ fn receive(stream: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
     let room = buffer.len();
     let mut received = 0;
     let outcome = stream.try_io(Interest::READABLE, || {
-        received = rustix::io::read(stream, buffer)?;
+        // `read` would take the way through the layer of files.
+        (received, _) = rustix::net::recv(stream, buffer, RecvFlags::empty())?;
         match received {
             0 => Ok(()),
             all if all == room => Ok(()),
