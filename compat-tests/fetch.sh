@@ -39,6 +39,24 @@ jars() { # what, version, pom, folder, the property of the pom that is the versi
     fi
 }
 
+# ZooKeeper's own two jars of a release, with the libraries of an earlier one of its line.
+own_jars() { # version, the earlier version
+    local folder=$cache/jars-$1 name
+    filled "jars-$1" "$2" && return
+    [ -f "$cache/jars-$2/.stamp" ] || { missing "Apache ZooKeeper $1 (jars)" "it needs those of $2"; return; }
+    echo "fetch: jars of Apache ZooKeeper $1"
+    rm -rf "$folder"
+    mkdir "$folder"
+    cp "$cache/jars-$2"/*.jar "$folder"
+    for name in zookeeper zookeeper-jute; do
+        rm "$folder/$name-$2.jar"
+        (cd "$folder" && mvn -B -q dependency:copy -Dartifact="org.apache.zookeeper:$name:$1" \
+            -DoutputDirectory="$folder") >>"$log" 2>&1 ||
+            { missing "Apache ZooKeeper $1 (jars)" "Maven could not fetch them"; return; }
+    done
+    stamp "jars-$1" "$2"
+}
+
 venv() {
     local want
     want=$(cat "$here/drivers/python/requirements.txt")
@@ -147,6 +165,8 @@ c_secure_build() { # folder
 for version in 3.10.0 3.9.6 3.9.5 3.8.6 3.8.0; do
     jars "Apache ZooKeeper" $version pom-${version%.*}.xml jars-$version
 done
+# Not every repository has the parent pom of 3.8.7, which names its libraries.
+own_jars 3.8.7 3.8.6
 jars "Apache's AdminServer" 12.1.12 pom-admin.xml jars-admin jetty.version
 venv
 debian debian "zookeeper-bin libzookeeper-mt2 libzookeeper-mt-dev" "the C client"

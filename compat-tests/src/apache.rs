@@ -8,8 +8,8 @@ use std::fmt;
 pub enum ApacheVersion {
     /// The first of its line. It writes epochs before data, and acknowledges proposals early.
     V3_8_0,
-    /// The newest of its line that is available.
-    V3_8_6,
+    /// The newest of its line.
+    V3_8_7,
     V3_9_5,
     V3_9_6,
     V3_10_0,
@@ -21,7 +21,7 @@ impl ApacheVersion {
         Self::V3_10_0,
         Self::V3_9_6,
         Self::V3_9_5,
-        Self::V3_8_6,
+        Self::V3_8_7,
         Self::V3_8_0,
     ];
 
@@ -41,7 +41,7 @@ impl ApacheVersion {
     pub fn name(self) -> &'static str {
         match self {
             Self::V3_8_0 => "3.8.0",
-            Self::V3_8_6 => "3.8.6",
+            Self::V3_8_7 => "3.8.7",
             Self::V3_9_5 => "3.9.5",
             Self::V3_9_6 => "3.9.6",
             Self::V3_10_0 => "3.10.0",

@@ -72,7 +72,7 @@ pub(crate) fn all() -> Vec<Client> {
         .into_iter()
         .filter(|version| match version {
             ApacheVersion::V3_10_0 | ApacheVersion::V3_9_6 | ApacheVersion::V3_9_5 => true,
-            ApacheVersion::V3_8_6 | ApacheVersion::V3_8_0 => false,
+            ApacheVersion::V3_8_7 | ApacheVersion::V3_8_0 => false,
         });
     let mut clients: Vec<Client> = newest
         .map(|version| {
