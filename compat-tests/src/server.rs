@@ -5,7 +5,7 @@
 use std::fmt::{self, Write as _};
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::apache::ApacheVersion;
 use crate::cache;
+use crate::ports::Port;
 use crate::suite::Skip;
 
 /// The time limit from the start to the first `srvr` with a mode.
@@ -258,8 +259,9 @@ impl Setup {
         let in_lines = self
             .value("clientPort")
             .map(|text| text.parse().expect("a port"));
+        let mut claim = None;
         let port = in_lines.or(self.port).unwrap_or_else(|| {
-            let port = free_port();
+            let port = claim.insert(Port::claim()).number();
             writeln!(text, "clientPort={port}\nclientPortAddress=127.0.0.1").expect("as above");
             port
         });
@@ -288,6 +290,7 @@ impl Setup {
             child,
             address: SocketAddr::from((self.host, port)),
             log_path,
+            _claim: claim,
         })
     }
 
@@ -337,15 +340,6 @@ impl Setup {
     }
 }
 
-/// A port that is probably free.
-fn free_port() -> u16 {
-    let listener = TcpListener::bind(("127.0.0.1", 0)).expect("loopback has free ports");
-    listener
-        .local_addr()
-        .expect("a bound socket has an address")
-        .port()
-}
-
 /// A running server.
 #[derive(Debug)]
 pub struct Server {
@@ -353,6 +347,8 @@ pub struct Server {
     child: Child,
     address: SocketAddr,
     log_path: PathBuf,
+    /// Other tests leave its port alone, also before it listens there.
+    _claim: Option<Port>,
 }
 
 impl Server {
