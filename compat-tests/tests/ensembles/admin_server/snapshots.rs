@@ -134,6 +134,14 @@ pub(crate) fn refused() -> Result<(), Skip> {
         });
         assert_eq!(restore(port.number(), &file).status, 200, "{kind}");
         assert_eq!(restore(port.number(), &file).status, 429, "{kind}");
+        let counted = server.four_letter_word("mntr").expect("an answer");
+        for line in [
+            "zk_restore_rate_limited_count\t1",
+            "zk_restore_error_count\t0",
+            "zk_snapshot_error_count\t0",
+        ] {
+            assert!(counted.lines().any(|found| found == line), "{kind}: {line}");
+        }
         server.kill();
 
         let off = [

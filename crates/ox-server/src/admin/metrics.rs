@@ -150,6 +150,14 @@ metrics! {
     node_children_watch_count: Summary,
     /// How long snapshots took.
     snapshottime: Histogram,
+    /// Snapshots that the AdminServer has failed to take.
+    snapshot_error_count: Counter,
+    /// Those that it was asked for too soon.
+    snapshot_rate_limited_count: Counter,
+    /// Restores that have failed.
+    restore_error_count: Counter,
+    /// Those that were asked for too soon.
+    restore_rate_limited_count: Counter,
     /// TTL nodes that transactions have made, also those that a start has replayed.
     ttl_node_created_count: Counter,
     /// TTL nodes that transactions have deleted.

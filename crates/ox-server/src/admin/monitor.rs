@@ -159,6 +159,16 @@ pub(super) fn counted(metrics: &Metrics) -> Vec<(String, Measured<'_>)> {
             "fsync_threshold_exceed_count",
             &metrics.fsync_threshold_exceed_count,
         ),
+        ("snapshot_error_count", &metrics.snapshot_error_count),
+        (
+            "snapshot_rate_limited_count",
+            &metrics.snapshot_rate_limited_count,
+        ),
+        ("restore_error_count", &metrics.restore_error_count),
+        (
+            "restore_rate_limited_count",
+            &metrics.restore_rate_limited_count,
+        ),
         ("diff_count", &metrics.diff_count),
         ("snap_count", &metrics.snap_count),
         ("proposal_count", &metrics.proposal_count),

@@ -27,6 +27,8 @@ fn every_key_of_mntr_is_javas_and_so_is_its_value() {
         let differs = key.ends_with("readlatency")
             || key.starts_with("zk_op_count_")
             || key.starts_with("zk_ttl_node_")
+            || key.starts_with("zk_snapshot_")
+            || key.starts_with("zk_restore_")
             || key.ends_with("updatelatency")
             || ["zk_version", "zk_fsync_threshold_exceed_count"].contains(&key);
         if !differs {

@@ -70,8 +70,32 @@ pub(super) async fn answer(
             answered.map(|fields| to_json(command.name(), Ok(fields)))
         }
     };
-    // A server that does not serve repeats the name as it was sent.
-    answered.unwrap_or_else(|refused| to_json(name, Err(refused)))
+    answered.unwrap_or_else(|refused| {
+        count_refusal(server, command, refused.status);
+        // A server that does not serve repeats the name as it was sent.
+        to_json(name, Err(refused))
+    })
+}
+
+fn count_refusal(server: &AdminServer, command: Command, status: StatusCode) {
+    let metrics = &server.shared.metrics;
+    let (errors, limited) = match command {
+        Command::Snapshot => (
+            &metrics.snapshot_error_count,
+            &metrics.snapshot_rate_limited_count,
+        ),
+        Command::Restore => (
+            &metrics.restore_error_count,
+            &metrics.restore_rate_limited_count,
+        ),
+        _ => return,
+    };
+    match status {
+        StatusCode::TOO_MANY_REQUESTS => limited.add(1),
+        // Java answers 500 also to a snapshot that it cannot read.
+        StatusCode::INTERNAL_SERVER_ERROR | StatusCode::BAD_REQUEST => errors.add(1),
+        _ => {}
+    }
 }
 
 /// The links to all commands.
