@@ -294,6 +294,7 @@ pub(crate) fn renewal() -> Result<(), Skip> {
     let authority = Authority::new(&home.path().join("authority"))?;
     authority.issue("server", "CN=Server", Validity::Now);
     authority.issue("client", "CN=Client", Validity::Now);
+    authority.issue("renewed", "CN=Renewed", Validity::Now);
     let (setup, claim) = setup(&home.path().join("server"), &authority, Form::Pkcs12);
     // Java reads certificates again only with this setting; Oxkeeper does so by default.
     let secured = start((setup.line("client.certReload", "true"), claim))?;
@@ -303,7 +304,6 @@ pub(crate) fn renewal() -> Result<(), Skip> {
     // keytool writes a store in several steps, so it writes to another file that is then renamed.
     // Otherwise the server could read an incomplete store.
     let store = authority.store("server", Form::Pkcs12);
-    authority.issue("renewed", "CN=Renewed", Validity::Now);
     std::fs::rename(authority.store("renewed", Form::Pkcs12), &store).expect("it was written");
     wait_for("the new certificate", || {
         shown(&secured, &authority)

@@ -20,6 +20,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The number of seconds after which a client gives up. A client that is accepted connects in less
 /// than one.
 const SECONDS: &str = "6";
+/// The same for one that is to get in, also on a busy machine.
+const WELCOME_SECONDS: &str = "20";
 
 type Reasons = [&'static str; 2];
 
@@ -82,7 +84,7 @@ fn credentials() -> Result<Vec<Credentials>, Skip> {
 fn matrix(
     client: &str,
     has_none: bool,
-    connects: impl Fn(&Secured, &Credentials) -> bool,
+    connects: impl Fn(&Secured, &Credentials, &str) -> bool,
 ) -> Result<(), Skip> {
     let home = tempfile::tempdir().expect("a temporary folder");
     let World { authority, .. } = world()?;
@@ -101,8 +103,12 @@ fn matrix(
                 continue;
             }
             let before = secured.server.log().len();
-            let is_in = connects(&secured, &credentials);
             let reasons = credentials.refused[column];
+            let is_in = connects(
+                &secured,
+                &credentials,
+                reasons.map_or(WELCOME_SECONDS, |_| SECONDS),
+            );
             let verdict = if is_in { "accepted" } else { "refused" };
             say(format!(
                 "   {client} | {name}, {} | {verdict}",
@@ -115,7 +121,11 @@ fn matrix(
         }
         // Valid credentials are still accepted afterwards.
         let mut credentials = credentials()?;
-        assert!(connects(&secured, &credentials.swap_remove(0)));
+        assert!(connects(
+            &secured,
+            &credentials.swap_remove(0),
+            WELCOME_SECONDS
+        ));
         secured.server.terminate();
     }
     Ok(())
@@ -150,31 +160,36 @@ fn outcome(mut command: Command) -> (bool, String) {
 pub(crate) fn java() -> Result<(), Skip> {
     let World { authority, .. } = world()?;
     let classes = world()?.classes()?;
-    matrix(&programs::java_client(), true, |secured, credentials| {
-        let store = |key: &str, path: &Path| format!("-Dzookeeper.ssl.{key}={}", path.display());
-        let mut more = vec![
-            store("trustStore.location", &credentials.trust),
-            format!("-Dpatience.ms={SECONDS}000"),
-        ];
-        match &credentials.own {
-            Some(own) => more.push(store("keyStore.location", own)),
-            // If a property is set twice, Java uses the last value.
-            None => more.push("-Dzookeeper.ssl.keyStore.location=".into()),
-        }
-        let more: Vec<&str> = more.iter().map(String::as_str).collect();
-        let address = format!("localhost:{}", secured.port);
-        let (is_in, said) = run_java(classes, &address, authority, Form::Pem, &more);
-        assert!(is_in || said.contains("not connected"), "{said}");
-        is_in
-    })
+    matrix(
+        &programs::java_client(),
+        true,
+        |secured, credentials, seconds| {
+            let store =
+                |key: &str, path: &Path| format!("-Dzookeeper.ssl.{key}={}", path.display());
+            let mut more = vec![
+                store("trustStore.location", &credentials.trust),
+                format!("-Dpatience.ms={seconds}000"),
+            ];
+            match &credentials.own {
+                Some(own) => more.push(store("keyStore.location", own)),
+                // If a property is set twice, Java uses the last value.
+                None => more.push("-Dzookeeper.ssl.keyStore.location=".into()),
+            }
+            let more: Vec<&str> = more.iter().map(String::as_str).collect();
+            let address = format!("localhost:{}", secured.port);
+            let (is_in, said) = run_java(classes, &address, authority, Form::Pem, &more);
+            assert!(is_in || said.contains("not connected"), "{said}");
+            is_in
+        },
+    )
 }
 
 pub(crate) fn kazoo() -> Result<(), Skip> {
     compat_tests::cache::python()?;
-    matrix("kazoo 2.11.0", true, |secured, credentials| {
+    matrix("kazoo 2.11.0", true, |secured, credentials, seconds| {
         let mut command = programs::kazoo(PATIENCE, "tls.py").expect("it has been looked for");
         command.arg(format!("localhost:{}", secured.port));
-        command.arg(&credentials.trust).arg(SECONDS);
+        command.arg(&credentials.trust).arg(seconds);
         command.args(&credentials.own);
         let (is_in, said) = outcome(command);
         assert!(is_in || said.contains("KazooTimeoutError"), "{said}");
@@ -185,9 +200,9 @@ pub(crate) fn kazoo() -> Result<(), Skip> {
 pub(crate) fn c() -> Result<(), Skip> {
     let home = tempfile::tempdir().expect("a temporary folder");
     let client = SecureC::compile(home.path())?;
-    matrix("C client 3.8.0", false, |secured, credentials| {
+    matrix("C client 3.8.0", false, |secured, credentials, seconds| {
         let mut command = client.command(PATIENCE);
-        command.args(["tls", &secured.address(), SECONDS]);
+        command.args(["tls", &secured.address(), seconds]);
         command.arg(&credentials.trust);
         // One file holds both the certificate and the key.
         command.args([&credentials.own, &credentials.own].into_iter().flatten());
