@@ -41,12 +41,18 @@ ensemble: quick ## builds and runs three servers on ports 2181 to 2183 with ./da
 fetch: ## fetches what the tests drive: Apache ZooKeeper, kazoo, the C client
 	compat-tests/fetch.sh
 
+# The one feature is the allocator, which the server under test has, and which takes long to build.
+ALL := --locked --workspace --no-default-features
+
 .PHONY: test
-test: quick fetch ## the whole gate: format, lints, all tests, docs
+test: ## the whole gate: format, lints, all tests, docs
+	compat-tests/fetch.sh & trap wait EXIT; $(MAKE) quick
 	cargo fmt --all --check
-	cargo clippy --locked --workspace --all-targets -- -D warnings
-	cargo test --locked --workspace --no-fail-fast 2>&1 | tee $(RESULTS)
-	RUSTDOCFLAGS="-D warnings" cargo doc --locked --workspace --no-deps --document-private-items
+	cargo clippy $(ALL) --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" cargo doc $(ALL) --no-deps --document-private-items
+	cargo test $(ALL) --no-run --message-format=json-render-diagnostics >$(TARGET)/test-programs.json
+	cargo test $(ALL) --doc 2>&1 | tee $(RESULTS)
+	compat-tests/side-by-side.sh <$(TARGET)/test-programs.json | tee -a $(RESULTS)
 	@compat-tests/summary.sh $(RESULTS)
 
 # The long forms of the compat tests.
@@ -60,7 +66,7 @@ FETCHED_APART := matrix peers
 compat: quick ## the compat tests in full, or with PART=<suite> one suite of them
 	rm -rf $(TARGET)/compat-results$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
-	$(FULL) cargo test --locked -p compat-tests --no-fail-fast $(PART:%=--test %) 2>&1 | \
+	$(FULL) cargo test $(if $(PART),$(ALL) --test $(PART),--locked -p compat-tests) --no-fail-fast 2>&1 | \
 	    tee $(RESULTS)
 	@compat-tests/summary.sh $(RESULTS)
 
@@ -131,6 +137,11 @@ sim-seed: ## replays one of them: make sim-seed SEED=n, or a small one with SMAL
 bench: build fetch ## compares speed, memory and start with Apache ZooKeeper (about 25 minutes)
 	cargo build --release --locked -p ox-bench
 	$(TARGET)/release/ox-bench --server $(RELEASE)
+
+.PHONY: bench-quick
+bench-quick: quick fetch ## one short turn of each row, with the quick build (about 3 minutes)
+	cargo build --profile quick --locked -p ox-bench
+	$(TARGET)/quick/ox-bench --server $(QUICK) --quick
 
 .PHONY: fix
 fix: ## formats, and applies what the lints suggest

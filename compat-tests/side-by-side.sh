@@ -6,11 +6,11 @@
 #   cargo test --workspace --no-run --message-format=json | side-by-side.sh
 set -euo pipefail
 
-lanes=${OX_LANES:-4}
+lanes=${OX_LANES:-3}
 # These take the whole machine, or judge how soon a server answers. They run last, and alone.
-alone='flood|pressure'
+alone='flood|pressure|console'
 # These take longest, and begin first.
-long='faults|mixed|differential|tls|sasl|reconfig'
+long='tls|faults|seeds|mixed|doctor|sasl|reconfig'
 
 outputs=$(mktemp -d)
 trap 'rm -rf "$outputs"' EXIT

@@ -53,6 +53,7 @@ pub fn compile_java_with(home: &Path, jars: &str, sources: &[PathBuf]) -> Result
     cache::needs_command("javac")?;
     let classes = home.join("classes");
     let mut javac = Command::new("javac");
+    javac.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"]);
     javac.args(["--release", "11", "-encoding", "UTF-8"]);
     javac.args(["-nowarn", "-cp", jars, "-d"]);
     succeeds(javac.arg(&classes).args(sources));

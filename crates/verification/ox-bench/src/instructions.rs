@@ -14,13 +14,13 @@ use crate::workload::{Workload, Znodes};
 /// For the profile `quick` on x86-64: about a sixth above what was counted, which leaves room for
 /// other processors, C libraries and compilers. Lower a budget when its request has become cheaper.
 const BUDGETS: [(Workload, u64); 7] = [
-    (Workload::Get, 1),
-    (Workload::Exists, 1),
-    (Workload::Children, 1),
-    (Workload::Set, 1),
-    (Workload::Multi, 1),
-    (Workload::Create, 1),
-    (Workload::Delete, 1),
+    (Workload::Get, 2_850),
+    (Workload::Exists, 2_800),
+    (Workload::Children, 11_300),
+    (Workload::Set, 12_000),
+    (Workload::Multi, 60_000),
+    (Workload::Create, 17_000),
+    (Workload::Delete, 12_600),
 ];
 
 /// Requests of each workload, and how many of them are sent together. No snapshot falls among so few.

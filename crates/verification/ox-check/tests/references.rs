@@ -172,7 +172,7 @@ impl Repository {
         if name.contains('/') {
             return (!self.root.join(name).is_file()).then(|| format!("there is no {name}"));
         }
-        if self.root.join("docs").join(name).is_file() {
+        if self.root.join(name).is_file() || self.root.join("docs").join(name).is_file() {
             return None;
         }
         if !self.protocol.iter().any(|(document, _)| document == name) {
