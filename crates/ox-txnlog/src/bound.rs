@@ -100,8 +100,8 @@ impl SyncedBound {
         disk.sync_dir(dir)
     }
 
-    /// Durably names the newest log in the folder of the snapshots. The note means nothing in a copy,
-    /// because a copy of the logs may have been made earlier.
+    /// Durably names the newest log in the folder of the snapshots. In a copy the note only tells that
+    /// there were logs, because a copy of the logs may have been made earlier.
     pub(crate) fn name_beside_snapshots(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         let mut file = BoundFile::open(disk, dir)?;
         file.note(self)?;
@@ -118,6 +118,12 @@ impl SyncedBound {
     /// copied from a folder in which a log was open.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Self>> {
         Ok(read_line(disk, dir)?.and_then(|(line, seal)| Self::parse(&line, seal)))
+    }
+
+    /// The log that the note in a folder names, also if the note is a copy. Nothing checks the name.
+    pub(crate) fn named_log(disk: &dyn Disk, dir: &Path) -> io::Result<Option<String>> {
+        let line = read_line(disk, dir)?;
+        Ok(line.and_then(|(line, _)| Some(line.split_once(' ')?.0.to_owned())))
     }
 
     /// Whether the folder has exactly this note, valid in copies too.

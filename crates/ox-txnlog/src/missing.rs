@@ -80,7 +80,14 @@ pub fn missing_log(dirs: &DataDirs) -> Result<Option<MissingLog>, IoFailure> {
     let newest = logs.last().map(|&(_, zxid)| zxid);
     let mut missing: Option<MissingLog> = None;
     for dir in dirs.each() {
-        let Some((noted, first)) = noted_log(dirs, dir)? else {
+        // The logs of a copy may be older than its note, but without any log it is half a copy.
+        let name = match newest {
+            Some(_) => noted_log(dirs, dir)?.map(|(noted, _)| noted.log),
+            None => SyncedBound::named_log(&*dirs.disk, dir)
+                .doing("read the note of what is durable in", dir)?,
+        };
+        let name = name.unwrap_or_default();
+        let Some(first) = parse_log_name(name.as_ref()) else {
             continue;
         };
         if newest < Some(first) {
@@ -89,7 +96,7 @@ pub fn missing_log(dirs: &DataDirs) -> Result<Option<MissingLog>, IoFailure> {
                 .map_or_else(Vec::new, |missing| missing.notes);
             notes.push(dir.join(NAME));
             missing = Some(MissingLog {
-                path: dirs.log.join(&noted.log),
+                path: dirs.log.join(name),
                 first,
                 notes,
                 instead: Instead::Nothing,
@@ -236,6 +243,25 @@ mod tests {
         fs::remove_dir_all(&dirs.log).unwrap();
         fs::create_dir(&dirs.log).unwrap();
         assert_eq!(missing_log(&dirs).unwrap().unwrap().first, Zxid(2));
+    }
+
+    #[test]
+    fn a_copy_of_the_snapshots_misses_the_logs_only_if_there_is_none() {
+        let root = tempfile::tempdir().unwrap();
+        let original = written(root.path(), "snapshots", 2);
+        let copy = written(&root.path().join("copy"), "snapshots", 0);
+        fs::copy(original.snap.join(NAME), copy.snap.join(NAME)).unwrap();
+        // A copy that is made within one tick of the file system's clock has the seal of its original.
+        let mut note = fs::read(copy.snap.join(NAME)).unwrap();
+        note.splice(note.len() - 9.., *b"5ea15ea1\n");
+        fs::write(copy.snap.join(NAME), note).unwrap();
+        let missing = missing_log(&copy).unwrap().expect("no log was copied");
+        assert_eq!(
+            (missing.first, missing.notes),
+            (Zxid(2), vec![copy.snap.join(NAME)])
+        );
+        fs::copy(original.log.join("log.1"), copy.log.join("log.1")).unwrap();
+        assert_eq!(missing_log(&copy).unwrap(), None);
     }
 
     /// The volume of another server is mounted in the place of this one's logs.
