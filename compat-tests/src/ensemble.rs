@@ -476,11 +476,17 @@ pub const DIGEST_INTERVAL: i64 = 128;
 /// served. While a server loads its data such a line can be harmless, because a snapshot taken
 /// under load already contains some of the transactions that are applied again. A Java server
 /// reports at INFO when it begins to serve; ours words the line differently while it loads.
+///
+/// After a whole state a Java server serves before it has applied all that the state holds already
+/// (quorum.md 4.3). There only the comparison of trees and digests can tell.
 fn digest_mismatch(kind: Kind, log: &str) -> Option<String> {
     let mut serving = kind == Kind::Oxkeeper;
+    let mut is_fuzzy = false;
     for line in log.lines() {
+        is_fuzzy |= line.contains("Getting a snapshot from leader");
         if let Some((_, state)) = line.split_once("Peer state changed: ") {
-            serving = state.ends_with("broadcast");
+            is_fuzzy &= !state.starts_with("looking");
+            serving = state.ends_with("broadcast") && !is_fuzzy;
         }
         let loaded = line.contains("; stored ");
         if serving && !loaded && line.contains(DIGEST_MISMATCH) {
@@ -543,5 +549,13 @@ mod tests {
         assert_eq!(digest_mismatch(apache, java), None);
         let serving = format!("Peer state changed: leading - broadcast\n{java}");
         assert_eq!(digest_mismatch(apache, &serving).as_deref(), Some(java));
+        let state = "Getting a snapshot from leader";
+        assert_eq!(
+            digest_mismatch(apache, &format!("{state}\n{serving}")),
+            None
+        );
+        let later = format!("{state}\nPeer state changed: looking\n{serving}");
+        assert!(digest_mismatch(apache, &later).is_some());
+        assert!(digest_mismatch(Kind::Oxkeeper, &format!("{state}\n{applied}")).is_some());
     }
 }
