@@ -11,6 +11,7 @@
 //! order and without a gap.
 
 mod error;
+mod repeats;
 
 use std::path::{Path, PathBuf};
 
@@ -26,6 +27,7 @@ use crate::reader::{Damage, LogReader};
 use crate::scan::{find_last_record, find_nonzero};
 use crate::step::Step;
 use crate::{CallerError, DataDirs};
+use repeats::Repeats;
 
 pub use error::{Evidence, ReplayError, ReplayWarning};
 
@@ -289,6 +291,7 @@ impl Run<'_> {
         let begin = reader.offset;
         let mut offset = begin;
         let mut damage = None;
+        let mut repeats = Repeats::default();
         while damage.is_none() {
             offset = reader.offset;
             damage = match reader.next()? {
@@ -296,7 +299,7 @@ impl Run<'_> {
                     let path = reader.path;
                     return Err(ReplayError::Beginning { path, zxid });
                 }
-                Ok(zxid) => self.take(&reader, offset, zxid, each)?,
+                Ok(zxid) => self.take(&reader, offset, zxid, &mut repeats, each)?,
                 Err(damage) => Some(damage),
             };
         }
@@ -354,6 +357,7 @@ impl Run<'_> {
         reader: &LogReader,
         offset: u64,
         zxid: Zxid,
+        repeats: &mut Repeats,
         each: &mut EachPlace<'_>,
     ) -> Result<Option<Damage>, ReplayError> {
         if zxid <= self.after {
@@ -380,6 +384,9 @@ impl Run<'_> {
             return Ok(None);
         }
         if zxid <= last {
+            if repeats.has(self.disk, reader, offset, self.options.max_record)? {
+                return Ok(None);
+            }
             return Err(ReplayError::Order {
                 path: path(),
                 offset,
