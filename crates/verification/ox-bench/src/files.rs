@@ -199,7 +199,9 @@ fn measure(tool: &mut Command) -> Result<Used, Error> {
             None => thread::sleep(LOOK),
         }
     };
-    if !status.success() {
+    // The doctor rightly warns that clients cannot list a million children.
+    let has_warned = status.code() == Some(4) && tool.get_args().any(|word| word == "doctor");
+    if !status.success() && !has_warned {
         return Err(Error::Other(format!("{tool:?} has failed: {status}")));
     }
     Ok(Used {
