@@ -52,8 +52,8 @@ pub(crate) async fn run(
         snapshots.len(),
         bytes(&snapshots) >> 20
     ));
+    let restored = directory.with_file_name("restored").display().to_string();
     let directory = directory.display().to_string();
-    let restored = data.join("restored").display().to_string();
     let middle = format!("{:#x}", last / 2);
     let znode = format!("{PREFIX}{:0WIDTH$}", znodes / 2);
     let tree = znodes * TREE + STREAMING;
@@ -73,8 +73,6 @@ pub(crate) async fn run(
         let goal = format!("oxkeeper {}: at most {} MiB", what.join(" "), limit >> 20);
         report.check(used.peak <= limit, &goal, used);
     }
-    // It was written only to be measured.
-    let _ = fs::remove_dir_all(data.join("restored"));
 
     let newest = snapshots
         .last()
