@@ -75,9 +75,12 @@ compat-docs: ## writes what `make compat` has found of clients into docs/compati
 	compat-tests/docs.sh $(TARGET)/compat-results docs/compatibility.md
 
 .PHONY: compat-apps
-compat-apps: quick ## Kafka and Hadoop on three servers of ours, and on Apache's (about 10 minutes)
+compat-apps: export OX_APPS := $(or $(APP),yes)
+compat-apps: export APACHE := $(or $(APACHE),3.9.5)
+compat-apps: quick ## real applications on three servers of ours and of Apache's (about an hour); APP=hbase for one
 	compat-tests/fetch.sh apps
-	OX_APPS=yes cargo test --locked -p compat-tests --test apps 2>&1 | tee $(RESULTS)
+	trap 'compat-tests/docs.sh $(TARGET)/compat-results' EXIT; \
+	    cargo test --locked -p compat-tests --test apps 2>&1 | tee $(RESULTS)
 	@compat-tests/summary.sh $(RESULTS)
 
 .PHONY: differential

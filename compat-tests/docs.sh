@@ -1,24 +1,58 @@
 #!/usr/bin/env bash
-# Writes the rows that the suites `matrix` and `peers` have left in a folder into a file, between
-# the lines "<!-- begin <suite> -->" and "<!-- end <suite> -->", each with the day of its run.
+# docs.sh FOLDER FILE writes the rows that the suites `matrix`, `peers` and `apps` have left in the
+# folder into the file, between the lines "<!-- begin <table> -->" and "<!-- end <table> -->", each with
+# the day of its run. A table without results stays as it is, and so does an application that was not run.
+# docs.sh FOLDER prints the applications that were run.
 set -euo pipefail
+export LC_ALL=C
 results=$1
-file=$2
+file=${2:-}
 
-for suite in matrix peers; do
-    [ -d "$results/$suite" ] || { echo "no results of $suite: make compat PART=$suite"; exit 1; }
-    table=$(for row in "$results/$suite"/*; do
+heading() { # table
+    local line apps="\`APP=\` | version | Apache | steps passed"
+    case $1 in
+    apps) line="$apps | stall in s: its own leader killed | ZooKeeper's leader killed | all servers restarted" ;;
+    apps-moved) line="$apps | stall in s: on the way here | on the way back | written, and none lost" ;;
+    apps-kraft) line="$apps | stall in s: until KRaft leads | ZooKeeper's leader killed | until the end" ;;
+    *) line="whose | version | from | passed/failed/skipped here | on Apache ${APACHE:-3.10.0} | fails here alone | passes with neither" ;;
+    esac
+    echo "| $line | run |" | sed -E 'p; s/[^|]+/ --- /g'
+}
+
+new_rows() { # table
+    local row
+    for row in "$results/$1"/*; do
         sed "s/\$/ $(date -u -r "$row" +%F) |/" "$row"
-    done | sort -V)
-    awk -v suite="$suite" -v table="$table" -v apache="${APACHE:-3.10.0}" '
-        $0 == "<!-- end " suite " -->" { inside = 0 }
+    done
+}
+
+old_rows() { # table
+    [ -z "$file" ] || sed -n "/^<!-- begin $1 -->/,/^<!-- end $1 -->/{/^|/p}" "$file" | tail -n +3
+}
+
+table() { # table
+    heading "$1"
+    case $1 in
+    apps*) { new_rows "$1" && old_rows "$1"; } | sort --stable --unique -t '`' -k 2,2 ;;
+    *) new_rows "$1" | sort -V ;;
+    esac
+}
+
+if [ -z "$file" ]; then
+    for name in apps apps-moved apps-kraft; do
+        [ ! -d "$results/$name" ] || printf '\n%s\n' "$(table $name)"
+    done
+    printf '\nTwo figures are: on Oxkeeper / on Apache.\n'
+    exit
+fi
+
+[ -d "$results" ] || { echo "no results in $results: make compat, or make compat-apps"; exit 1; }
+for name in matrix peers apps apps-moved apps-kraft; do
+    [ -d "$results/$name" ] || { echo "no results of $name: its table stays as it is"; continue; }
+    TABLE=$(table $name) awk -v name=$name '
+        $0 == "<!-- end " name " -->" { inside = 0 }
         !inside { print }
-        $0 == "<!-- begin " suite " -->" {
-            inside = 1
-            print "| whose | version | from | passed/failed/skipped here | on Apache " apache " | fails here alone | passes with neither | run |"
-            print "| --- | --- | --- | --- | --- | --- | --- | --- |"
-            print table
-        }
+        $0 == "<!-- begin " name " -->" { inside = 1; print ENVIRON["TABLE"] }
     ' "$file" >"$file.new"
     mv "$file.new" "$file"
 done

@@ -1,42 +1,66 @@
 //! Applications that keep their state in ZooKeeper, on three of our servers and on three of Apache
 //! ZooKeeper, with the same steps and the same faults.
 //!
-//! Each prints its steps, and the longest stall after each fault. This takes minutes, and is
-//! skipped unless `OX_APPS` is set, as by `make compat-apps`.
+//! Each row takes minutes, and is skipped unless `OX_APPS` is its name or `yes`, as by
+//! `make compat-apps`.
 
-mod hadoop;
-mod kafka;
+mod driver;
+mod elector;
+mod faults;
+mod isolation;
+#[expect(dead_code, reason = "the suite kerberos uses the rest")]
+#[path = "../../security/kerberos/kdc.rs"]
+mod kdc;
+mod kraft;
+#[expect(dead_code, reason = "the suite kerberos uses the rest")]
+#[path = "../../security/kerberos/login.rs"]
+mod login;
+mod moving;
+mod processes;
+mod rows;
+mod run;
+mod secured;
+mod servers;
+mod starts;
 mod steps;
 
 use std::process::ExitCode;
 
-use compat_tests::ensemble::{Ensemble, Plan};
-use compat_tests::server::Kind;
-use compat_tests::suite::{self, Case, Skip};
-use tempfile::TempDir;
+use compat_tests::suite::{self, Case, Skip, say};
 
-/// An application's steps on an ensemble.
-type App = fn(&mut Ensemble, &TempDir) -> Result<(), Skip>;
-
-const APPS: &[(&str, App)] = &[("kafka", kafka::run), ("hadoop", hadoop::run)];
+use crate::rows::{ROWS, Row};
+use crate::run::Run;
 
 fn main() -> ExitCode {
-    let servers = [Kind::Oxkeeper, Kind::reference()];
-    let cases = APPS.iter().flat_map(|&(name, app)| {
-        servers.map(|kind| Case {
-            name: format!("{name}_on_{kind}"),
-            run: Box::new(move || run(kind, app)),
+    let Ok(wanted) = std::env::var("OX_APPS") else {
+        return skip(ROWS.iter(), "it takes minutes: make compat-apps");
+    };
+    let is_wanted = |row: &&Row| wanted == "yes" || wanted == row.name;
+    let rows: Vec<&Row> = ROWS.iter().filter(is_wanted).collect();
+    if rows.is_empty() {
+        let names: Vec<&str> = ROWS.iter().map(|row| row.name).collect();
+        say(format!("APP={wanted}: it is one of {}", names.join(", ")));
+        return ExitCode::FAILURE;
+    }
+    if let Err(Skip(reason)) = isolation::enter() {
+        return skip(rows.into_iter(), &reason);
+    }
+    let cases = rows.iter().flat_map(|&row| {
+        row.servers().into_iter().map(move |kind| Case {
+            name: format!("{}_on_{kind}", row.name),
+            run: Box::new(move || Run::perform(row, kind)),
         })
     });
     suite::run("apps", cases.collect())
 }
 
-fn run(kind: Kind, app: App) -> Result<(), Skip> {
-    if std::env::var_os("OX_APPS").is_none() {
-        return Err(Skip("it takes minutes: make compat-apps".to_owned()));
-    }
-    let home = tempfile::tempdir().expect("a temporary folder");
-    let mut ensemble = Plan::voters(&[kind; 3]).lay_out(&home.path().join("servers"));
-    ensemble.start_all()?;
-    app(&mut ensemble, &home)
+fn skip<'a>(rows: impl Iterator<Item = &'a Row>, reason: &str) -> ExitCode {
+    let cases = rows.map(|row| {
+        let skip = Skip(reason.to_owned());
+        Case {
+            name: row.name.to_owned(),
+            run: Box::new(move || Err(skip.clone())),
+        }
+    });
+    suite::run("apps", cases.collect())
 }

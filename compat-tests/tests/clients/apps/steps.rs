@@ -1,24 +1,38 @@
-//! Reports the steps and the stalls of an application's run.
+//! Reports the steps and the stalls of a run, and leaves its row for `compat-tests/docs.sh`.
 
+use std::fs;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use compat_tests::ensemble::{Ensemble, Sid, wait_for};
+use compat_tests::cache;
+use compat_tests::server::Kind;
 use compat_tests::suite::say;
-use compat_tests::wire::{self, Client};
 
-/// Counts the steps of a run, and notes the stalls.
+use crate::rows::{Row, Table};
+
+/// Each table has this many columns of figures after that of the steps.
+const FIGURES: usize = 3;
+
 pub(crate) struct Steps {
+    row: &'static Row,
+    kind: Kind,
     begun: Instant,
     done: usize,
     stalls: Vec<String>,
+    /// What the application has acknowledged.
+    pub(crate) work: String,
 }
 
 impl Steps {
-    pub(crate) fn begin() -> Self {
+    pub(crate) fn begin(row: &'static Row, kind: Kind) -> Self {
+        say(format!("{} on {kind}", row.name));
         Self {
+            row,
+            kind,
             begun: Instant::now(),
             done: 0,
             stalls: Vec::new(),
+            work: String::new(),
         }
     }
 
@@ -29,50 +43,54 @@ impl Steps {
         say(format!("   {:2}. {what} ({at:.1} s)", self.done));
     }
 
-    /// Reports how long an application stood still after a fault.
-    pub(crate) fn stall(&mut self, fault: &str, stall: Duration) {
-        self.stalls
-            .push(format!("{fault} {:.2} s", stall.as_secs_f64()));
+    /// Reports the end of a step whose stall is the next column of the table.
+    pub(crate) fn stalled(&mut self, what: &str, stall: Duration) {
+        let seconds = format!("{:.1}", stall.as_secs_f64());
+        self.done(&format!("{what}; longest stall {seconds} s"));
+        self.stalls.push(seconds);
     }
 
-    /// Prints the row of the application.
-    pub(crate) fn end(self, row: &str) {
-        let stalls = self.stalls.join(", ");
-        say(format!(
-            "   {row}: {} of {} steps passed; longest stall after: {stalls}",
-            self.done, self.done
-        ));
+    /// Keeps the cells of this run, and writes the row from them and those of the other server.
+    pub(crate) fn end(&self, has_passed: bool) {
+        let Row {
+            name,
+            application,
+            table,
+            ..
+        } = self.row;
+        let mut cells = vec![match has_passed {
+            true => self.done.to_string(),
+            false => format!("FAILED after {}", self.done),
+        }];
+        cells.extend(self.stalls.clone());
+        if *table == Table::Moves {
+            cells.push(self.work.clone());
+        }
+        let file = |kind| folder("apps-runs").join(format!("{name}-on-{kind}"));
+        fs::write(file(self.kind), cells.join("\n")).expect("a file of ours");
+
+        let read = |kind| fs::read_to_string(file(kind)).unwrap_or_else(|_| "not run".to_owned());
+        let runs: Vec<String> = self.row.servers().into_iter().map(read).collect();
+        let mut row = format!(
+            "| `{name}` | {} | {} |",
+            application.title,
+            Kind::reference()
+        );
+        for column in 0..=FIGURES {
+            let cells: Vec<&str> = runs
+                .iter()
+                .map(|run| run.lines().nth(column).unwrap_or("-"))
+                .collect();
+            row += &format!(" {} |", cells.join(" / "));
+        }
+        fs::write(folder(table.name()).join(name), row + "\n").expect("a file of ours");
     }
 }
 
-/// kill -9 of the ensemble's leader.
-pub(crate) fn kill_leader(ensemble: &mut Ensemble) -> Sid {
-    let leader = ensemble.leader();
-    ensemble.kill(leader);
-    leader
-}
-
-/// The data of a znode on a server that runs; `None` if it does not exist.
-pub(crate) fn data(ensemble: &Ensemble, path: &str) -> Option<String> {
-    let mut client = connect(ensemble);
-    let found = client.get(path);
-    client.close();
-    found.map(|(data, _)| String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
-}
-
-/// The transaction that created a znode.
-pub(crate) fn made_by(ensemble: &Ensemble, path: &str) -> Option<i64> {
-    let mut client = connect(ensemble);
-    let found = client.get(path);
-    client.close();
-    found.map(|(_, stat)| stat.czxid)
-}
-
-/// A session with the leader, which never returns older data.
-fn connect(ensemble: &Ensemble) -> Client {
-    let request = wire::connect_request(0, &[0; 16], 30_000, 0);
-    wait_for("a session", || {
-        let address = ensemble.address(ensemble.leader());
-        Client::dial(address, &request, wire::PATIENCE).ok()
-    })
+fn folder(name: &str) -> PathBuf {
+    let target = std::env::var_os("CARGO_TARGET_DIR");
+    let target = target.map_or_else(|| cache::repository().join("target"), PathBuf::from);
+    let folder = target.join("compat-results").join(name);
+    fs::create_dir_all(&folder).expect("the target folder can be written");
+    folder
 }

@@ -1,21 +1,17 @@
 //! Hadoop's ActiveStandbyElector, with which two services decide which of them is active. It leaves
 //! a breadcrumb: a service that takes over from one which may still be active has to fence it.
 
-use std::process::Command;
 use std::sync::mpsc::Receiver;
 use std::time::Instant;
 
-use compat_tests::cache;
 use compat_tests::ensemble::{DEADLINE, Ensemble, wait_for};
-use compat_tests::programs::{Program, compile_java_with, source};
+use compat_tests::programs::{Program, source};
 use compat_tests::suite::Skip;
 use rustix::process::Signal;
-use tempfile::TempDir;
 
-use crate::steps::{Steps, data, kill_leader, made_by};
-
-/// The session timeout of the electors, after which a dead one is noticed.
-const SESSION_MS: u64 = 6000;
+use crate::processes::Processes;
+use crate::run::Run;
+use crate::servers::{self, SESSION_MS, data, made_by};
 
 const PARENT: &str = "/hadoop-ha/cluster";
 const LOCK: &str = "/hadoop-ha/cluster/ActiveStandbyElectorLock";
@@ -29,11 +25,9 @@ struct Elector {
 }
 
 impl Elector {
-    fn join(class_path: &str, servers: &str, name: &'static str) -> Self {
-        let mut command = Command::new("java");
-        command.args(["-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
-        command.args(["-cp", class_path, "ElectorMember"]);
-        command.args([servers, &SESSION_MS.to_string(), PARENT, name]);
+    fn join(processes: &mut Processes, name: &'static str) -> Self {
+        let mut command = processes.command(name, "ElectorMember {{servers}}");
+        command.args([SESSION_MS, PARENT, name]);
         let (mut program, lines) = Program::start(&mut command);
         program.tell("join");
         Self {
@@ -81,53 +75,59 @@ fn check_active(ensemble: &Ensemble, name: &str) {
     }
 }
 
-pub(crate) fn run(ensemble: &mut Ensemble, home: &TempDir) -> Result<(), Skip> {
-    let jars = cache::app_jars("hadoop")?;
-    let member = source("java/src/ElectorMember.java");
-    let class_path = compile_java_with(home.path(), &jars, &[member])?;
-    let row = format!("Hadoop on {}", ensemble.kind(1));
-    let mut steps = Steps::begin();
-    let servers = ensemble.connect_string();
+pub(crate) fn run(run: &mut Run) -> Result<(), Skip> {
+    let Run {
+        processes,
+        ensemble,
+        steps,
+        ..
+    } = run;
+    processes.compile(source("java/src/ElectorMember.java"));
+    ensemble.start_all()?;
 
-    let first = Elector::join(&class_path, &servers, "first");
+    let first = Elector::join(processes, "first");
     assert!(first.says("ACTIVE").is_empty());
     check_active(ensemble, "first");
     steps.done("who comes first is active, fences nobody, and leaves its breadcrumb");
 
-    let second = Elector::join(&class_path, &servers, "second");
+    let second = Elector::join(processes, "second");
     second.says("STANDBY");
     steps.done("who comes second stands by");
 
     let killed = Instant::now();
     first.kill();
     assert_eq!(second.says("ACTIVE"), ["FENCES first"]);
-    steps.stall("kill -9 of the active one", killed.elapsed());
+    let stall = killed.elapsed();
     check_active(ensemble, "second");
-    steps.done("the second one fences the first when that is killed, and is active");
+    steps.stalled(
+        "the second one fences the first when that is killed, and is active",
+        stall,
+    );
 
-    let mut first = Elector::join(&class_path, &servers, "first");
+    let mut first = Elector::join(processes, "first");
     first.says("STANDBY");
     steps.done("the first one is back, and stands by");
 
     let lock = made_by(ensemble, LOCK);
-    let killed = Instant::now();
-    let leader = kill_leader(ensemble);
-    let next = ensemble.leader();
-    // It loses its connection, and finds on the next one that it still has the lock.
-    assert_eq!(second.says("ACTIVE"), ["NEUTRAL"]);
-    steps.stall("the kill of ZooKeeper's leader", killed.elapsed());
-    check_active(ensemble, "second");
-    assert_eq!(made_by(ensemble, LOCK), lock, "no other election was held");
-    steps.done(&format!(
-        "server {next} leads when {leader} is killed, and the second one is still active"
-    ));
-    ensemble.start(leader)?;
-    ensemble.wait_until_all_serve();
+    let mut outlives = |what: &str, fault: fn(&mut Ensemble) -> Result<(), Skip>| {
+        let killed = Instant::now();
+        fault(ensemble)?;
+        // It loses its connection, and finds on the next one that it still has the lock.
+        assert_eq!(second.says("ACTIVE"), ["NEUTRAL"]);
+        let stall = killed.elapsed();
+        check_active(ensemble, "second");
+        assert_eq!(made_by(ensemble, LOCK), lock, "no other election was held");
+        steps.stalled(
+            &format!("{what}, and the second one is still active"),
+            stall,
+        );
+        ensemble.start_all()
+    };
+    outlives("ZooKeeper's leader is killed", servers::kill_leader)?;
+    outlives("all three servers are restarted", servers::restart)?;
 
     second.program.signal(Signal::STOP);
-    let stopped = Instant::now();
     let before = first.says("ACTIVE");
-    steps.stall("a pause of the active one", stopped.elapsed());
     assert_eq!(before.last().map(String::as_str), Some("FENCES second"));
     check_active(ensemble, "first");
     steps.done("the first one fences the second when that is paused for longer than its session");
@@ -148,6 +148,5 @@ pub(crate) fn run(ensemble: &mut Ensemble, home: &TempDir) -> Result<(), Skip> {
     second.kill();
     ensemble.check_same_state();
     steps.done("the three servers hold the same");
-    steps.end(&row);
     Ok(())
 }

@@ -1,16 +1,16 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The jars of a Kafka broker and its clients: 3.9 is the last line with ZooKeeper mode. -->
+<!-- The jars of Kafka's brokers and clients: 3.9 is the last line with ZooKeeper mode. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>oxkeeper.compat</groupId>
-  <artifactId>apache-kafka</artifactId>
+  <artifactId>kafka</artifactId>
   <version>1</version>
   <packaging>pom</packaging>
   <dependencies>
     <dependency>
       <groupId>org.apache.kafka</groupId>
       <artifactId>kafka_2.13</artifactId>
-      <version>${kafka.version}</version>
+      <version>3.9.1</version>
     </dependency>
     <dependency>
       <groupId>ch.qos.logback</groupId>

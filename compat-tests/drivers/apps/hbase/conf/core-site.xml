@@ -1,0 +1,3 @@
+<configuration>
+  {{security}}
+</configuration>

@@ -1,0 +1,98 @@
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Properties;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.IntegerDeserializer;
+import org.apache.kafka.common.serialization.IntegerSerializer;
+
+/** Produces numbers to four partitions with acks=all, consumes them in a group, and makes topics. */
+final class KafkaDriver extends Driver {
+    private static final String LOAD = "load";
+    private static final int PARTITIONS = 4;
+    private final Set<Integer> consumed = ConcurrentHashMap.newKeySet();
+    private final Properties settings = new Properties();
+    private Admin admin;
+    private KafkaProducer<Integer, Integer> producer;
+
+    @Override
+    void connect() {
+        settings.put("bootstrap.servers", address("broker-1") + "," + address("broker-2"));
+        settings.put("enable.metrics.push", "false");
+        settings.put("reconnect.backoff.max.ms", "200");
+        settings.put("acks", "all");
+        settings.put("group.id", LOAD);
+        settings.put("auto.offset.reset", "earliest");
+        admin = Admin.create(settings);
+    }
+
+    @Override
+    void whole() throws Exception {
+        var brokers = admin.describeCluster().nodes().get();
+        require(brokers.size() == 2, brokers);
+        for (var topic : admin.describeTopics(admin.listTopics().names().get()).allTopicNames().get().values()) {
+            topic.partitions().forEach(partition -> require(partition.isr().containsAll(partition.replicas()), topic));
+        }
+    }
+
+    @Override
+    void prepare() throws Exception {
+        if (!admin.listTopics().names().get().contains(LOAD)) {
+            admin.createTopics(List.of(new NewTopic(LOAD, PARTITIONS, (short) 2))).all().get();
+        }
+        producer = new KafkaProducer<>(settings, new IntegerSerializer(), new IntegerSerializer());
+        begin(new Thread(this::consume));
+    }
+
+    private void consume() {
+        try (var consumer = new KafkaConsumer<>(settings, new IntegerDeserializer(), new IntegerDeserializer())) {
+            consumer.subscribe(List.of(LOAD));
+            Map<Integer, Integer> last = new HashMap<>();
+            while (true) {
+                for (var record : consumer.poll(Duration.ofSeconds(1))) {
+                    // What has been consumed may come again. Anything else comes as it was produced.
+                    if (consumed.add(record.value())) {
+                        Integer before = last.put(record.partition(), record.value());
+                        check(before == null || before < record.value(), record + " after " + before);
+                    }
+                }
+            }
+        }
+    }
+
+    @Override
+    void work(int number) {
+        try {
+            producer.send(new ProducerRecord<>(LOAD, number % PARTITIONS, number, number)).get();
+        } catch (Exception exception) {
+            // The producer tries again by itself, so its user sees none of these faults.
+            throw new AssertionError(exception);
+        }
+    }
+
+    @Override
+    String change(String name) throws Exception {
+        short replicas = (short) admin.describeCluster().nodes().get().size();
+        admin.createTopics(List.of(new NewTopic(name, 1, replicas))).all().get();
+        return "a topic is made";
+    }
+
+    @Override
+    String leader() throws Exception {
+        return "broker-" + admin.describeCluster().controller().get().id();
+    }
+
+    @Override
+    String verify(List<Integer> works, List<String> changes) throws Exception {
+        requireAll(works, consumed);
+        requireAll(changes, admin.listTopics().names().get());
+        return "records";
+    }
+}

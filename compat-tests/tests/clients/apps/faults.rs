@@ -1,0 +1,112 @@
+//! The faults that every application meets under load: its own leader is killed, then ZooKeeper's,
+//! then all three servers.
+
+use std::net::Ipv4Addr;
+
+use compat_tests::ensemble::Place;
+use compat_tests::suite::Skip;
+
+use crate::run::Run;
+use crate::servers;
+
+pub(crate) fn usual(run: &mut Run) -> Result<(), Skip> {
+    with(run, |_| {})
+}
+
+/// The usual steps, and more of them before the end.
+pub(crate) fn with(run: &mut Run, more: impl FnOnce(&mut Run)) -> Result<(), Skip> {
+    run.begin()?;
+    let leader = run.until("leader");
+    let line = kill(run, &leader);
+    run.until(&format!("replaced {leader}"));
+    let stall = run.stall();
+    run.steps.stalled(
+        &format!("{leader} is killed, and another takes over"),
+        stall,
+    );
+    run.change();
+    bring_back(run, &leader, &line);
+    of_the_servers(run)?;
+    more(run);
+    run.verify();
+    run.compare_servers();
+    Ok(())
+}
+
+pub(crate) fn hbase(run: &mut Run) -> Result<(), Skip> {
+    with(run, |run| {
+        kill(run, "regionserver-1");
+        run.stall();
+        run.steps
+            .done("a region server is killed, and the other serves its regions");
+    })
+}
+
+pub(crate) fn hdfs(run: &mut Run) -> Result<(), Skip> {
+    with(run, |run| {
+        let active = run.until("leader");
+        kill(run, &active.replace("namenode", "zkfc"));
+        run.until(&format!("replaced {active}"));
+        run.stall();
+        run.steps
+            .done("the controller of the active NameNode is killed, and the other takes over");
+    })
+}
+
+/// Storm has one setting for the port of all servers, and one for that of every Nimbus. So the servers
+/// get an address each, and the only Nimbus is its own successor.
+pub(crate) fn storm(run: &mut Run) -> Result<(), Skip> {
+    let places = [1, 2, 3]
+        .map(|last| Ipv4Addr::new(127, 0, 0, last))
+        .map(|host| Place {
+            host,
+            second: host,
+            enter: Vec::new(),
+        });
+    let plan = servers::plan(run.ensemble.kind(1)).places(places.into());
+    run.ensemble = plan.lay_out(&run.processes.path(""));
+    run.begin()?;
+    let line = kill(run, "nimbus");
+    bring_back(run, "nimbus", &line);
+    let stall = run.stall();
+    run.steps
+        .stalled("it knows the topology that ran when it was killed", stall);
+    run.change();
+    of_the_servers(run)?;
+    run.verify();
+    run.compare_servers();
+    Ok(())
+}
+
+/// kill -9, and waits until ZooKeeper has noticed. Returns the line that starts the process.
+fn kill(run: &mut Run, name: &str) -> String {
+    let before = run.sessions();
+    run.stall();
+    let line = run.processes.kill(name);
+    run.wait(
+        |run| match servers::owners(&run.ensemble)?.is_superset(&before) {
+            true => Err(format!("no session has ended with {name}")),
+            false => Ok(()),
+        },
+    );
+    run.sessions();
+    line
+}
+
+fn bring_back(run: &mut Run, name: &str, line: &str) {
+    run.processes.start(name, line);
+    run.until("whole");
+    run.steps.done(&format!("{name} is back"));
+}
+
+fn of_the_servers(run: &mut Run) -> Result<(), Skip> {
+    let stall = run.disturb(servers::kill_leader)?;
+    run.steps.stalled("ZooKeeper's leader is killed", stall);
+    run.change();
+    run.ensemble.start_all()?;
+    let stall = run.disturb(servers::restart)?;
+    run.steps
+        .stalled("all three servers are killed and started again", stall);
+    run.change();
+    Ok(())
+}

@@ -1,0 +1,55 @@
+//! Puts the suite into namespaces of its own, for which it need not be root.
+//!
+//! Invariant: there is no network but loopback, so whatever an application binds or calls by its
+//! defaults, nothing gets in or out. No process outlives the suite.
+
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use compat_tests::faults::run;
+use compat_tests::suite::Skip;
+
+/// This variable is set within the namespaces.
+const INSIDE: &str = "OX_APPS_ISOLATED";
+
+/// The shell stays as the first process, to reap orphans.
+const UNSHARE: [&str; 12] = [
+    "unshare",
+    "--map-root-user",
+    "--net",
+    "--uts",
+    "--pid",
+    "--fork",
+    "--kill-child",
+    "--mount-proc",
+    "sh",
+    "-c",
+    "PATH=$PATH:/sbin ip link set lo up && hostname localhost && \"$@\"; exit $?",
+    "sh",
+];
+
+/// Continues this program within new namespaces.
+pub(crate) fn enter() -> Result<(), Skip> {
+    if std::env::var_os(INSIDE).is_some() {
+        return Ok(());
+    }
+    let probe = [&UNSHARE[..], &["true"]].concat();
+    run(&probe).map_err(|error| Skip(format!("no network of our own: {error}")))?;
+    let error = Command::new(UNSHARE[0])
+        .args(&UNSHARE[1..])
+        .arg(std::env::current_exe().expect("this program"))
+        .args(std::env::args_os().skip(1))
+        .env(INSIDE, "1")
+        .exec();
+    panic!("unshare: {error}");
+}
+
+/// How often something in here has tried an IPv4 address beyond loopback.
+pub(crate) fn calls_out() -> u64 {
+    let text = fs::read_to_string("/proc/net/snmp").expect("Linux has it");
+    let mut lines = text.lines().map(str::split_whitespace);
+    let (names, values) = lines.next().zip(lines.next()).expect("two lines about IP");
+    let found = names.zip(values).find(|(name, _)| *name == "OutNoRoutes");
+    found.expect("Linux counts it").1.parse().expect("a number")
+}

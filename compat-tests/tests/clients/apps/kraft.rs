@@ -1,0 +1,98 @@
+//! Kafka's migration from ZooKeeper to KRaft (KIP-866), under load and to its end.
+
+use compat_tests::suite::Skip;
+use serde_json::Value;
+
+use crate::run::Run;
+use crate::servers::{self, data, with_client};
+use crate::starts::{BROKERS, WITH_ZOOKEEPER, kafka_line};
+
+const QUORUM: &str = "controller.quorum.voters=3000@127.0.0.1:{{port:controller}} \
+                      controller.listener.names=CONTROLLER";
+const MIGRATING: &str = "zookeeper.metadata.migration.enable=true";
+
+pub(crate) fn migration(run: &mut Run) -> Result<(), Skip> {
+    run.begin()?;
+    run.change();
+    let cluster = field(run, "/cluster/id", "id");
+    run.processes
+        .define("cluster", cluster.as_str().expect("a text"));
+    run.processes.tool(
+        "controller",
+        "kafka.tools.StorageTool format --config controller.properties --cluster-id={{cluster}}",
+    );
+    let line = kafka_line("controller", &[WITH_ZOOKEEPER, MIGRATING]);
+    run.processes.start("controller", &line);
+    restart_brokers(
+        run,
+        &[
+            WITH_ZOOKEEPER,
+            MIGRATING,
+            QUORUM,
+            "inter.broker.protocol.version=3.9",
+        ],
+    );
+    run.until_logged("controller", "to DUAL_WRITE state");
+    assert_eq!(field(run, "/controller", "brokerid"), 3000);
+    let stall = run.stall();
+    run.steps.stalled(
+        "a KRaft controller has copied the metadata, and taken over",
+        stall,
+    );
+    change_in_both(run);
+
+    let stall = run.disturb(servers::kill_leader)?;
+    run.steps.stalled("ZooKeeper's leader is killed", stall);
+    change_in_both(run);
+    run.ensemble.start_all()?;
+
+    restart_brokers(run, &[QUORUM, "process.roles=broker"]);
+    let registered = with_client(&run.ensemble, |client| client.children("/brokers/ids"));
+    assert!(registered.is_empty(), "{registered:?}");
+    run.steps.done("the brokers have left ZooKeeper");
+    change_in_both(run);
+    run.compare_servers();
+
+    run.processes.stop("controller");
+    run.processes
+        .start("controller", &kafka_line("controller", &[]));
+    run.until_logged("controller", "Completing the ZK migration");
+    for sid in run.ensemble.sids() {
+        run.ensemble.stop(sid);
+    }
+    let stall = run.stall();
+    run.steps
+        .stalled("the migration is final, and ZooKeeper is stopped", stall);
+    run.change();
+    run.verify();
+    Ok(())
+}
+
+fn restart_brokers(run: &mut Run, settings: &[&str]) {
+    for (name, id) in BROKERS {
+        run.processes.stop(name);
+        run.processes
+            .start(name, &kafka_line("broker", &[settings, &[id]].concat()));
+        run.until("whole");
+    }
+}
+
+/// Until the migration is final, the controller repeats each change in ZooKeeper, as a way back.
+fn change_in_both(run: &mut Run) {
+    let topics =
+        |run: &Run| with_client(&run.ensemble, |client| client.children("/brokers/topics"));
+    let before = topics(run);
+    run.change();
+    run.wait(|run| match before.len() < topics(run).len() {
+        true => Ok(()),
+        false => Err(format!("ZooKeeper has no topics but {before:?}")),
+    });
+    run.steps
+        .done("the controller has written it to ZooKeeper too");
+}
+
+#[track_caller]
+fn field(run: &Run, path: &str, name: &str) -> Value {
+    let text = data(&run.ensemble, path).unwrap_or_else(|| panic!("no {path}"));
+    serde_json::from_str::<Value>(&text).expect("Kafka writes JSON")[name].take()
+}

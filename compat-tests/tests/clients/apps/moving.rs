@@ -1,0 +1,43 @@
+//! Apache's servers under a working application are replaced by ours, one after the other on the data
+//! they leave, and then back.
+
+use std::time::Duration;
+
+use compat_tests::server::Kind;
+use compat_tests::suite::Skip;
+
+use crate::run::Run;
+
+pub(crate) fn there_and_back(run: &mut Run) -> Result<(), Skip> {
+    run.begin()?;
+    let leader = run.until("leader");
+    for kind in [Kind::Oxkeeper, Kind::reference()] {
+        let mut longest = Duration::ZERO;
+        // Followers first, so that there is one election.
+        for sid in run
+            .ensemble
+            .learners()
+            .into_iter()
+            .chain([run.ensemble.leader()])
+        {
+            let stall = run.disturb(|ensemble| {
+                ensemble.stop(sid);
+                ensemble.start_as(sid, kind)?;
+                ensemble.wait_until_all_serve();
+                Ok(())
+            })?;
+            run.steps
+                .done(&format!("server {sid} is {kind}, and all sessions go on"));
+            run.change();
+            longest = longest.max(stall).max(run.stall());
+        }
+        assert_eq!(run.until("leader"), leader);
+        run.steps.stalled(
+            &format!("all are {kind}, and {leader} still leads"),
+            longest,
+        );
+    }
+    run.verify();
+    run.compare_servers();
+    Ok(())
+}

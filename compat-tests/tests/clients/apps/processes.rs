@@ -1,0 +1,269 @@
+//! The JVMs of an application, each with a name, a folder and a log.
+//!
+//! A process finds the files of `drivers/apps/<application>/conf` in its folder, which is on its
+//! class path. In them and in its arguments `{{name}}` is its name, `{{home}}` the folder of the
+//! run, `{{port:x}}` the port called x, `{{port}}` the port called as the process, and
+//! `{{port.web}}` the one called `<name>.web`. [`Processes::define`] adds more.
+//!
+//! Invariant: a process ends with its value, and so do those that it has started.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use compat_tests::cache;
+use compat_tests::ensemble::wait_for;
+use compat_tests::ports::Port;
+use compat_tests::programs::{source, succeeds};
+use compat_tests::suite::Skip;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+
+use crate::rows::Application;
+
+struct Process {
+    child: Child,
+    line: String,
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // An error means that they have ended already.
+        let _ = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+        let _ = self.child.wait();
+    }
+}
+
+pub(crate) struct Processes {
+    home: PathBuf,
+    sources: PathBuf,
+    class_path: String,
+    values: BTreeMap<String, String>,
+    ports: BTreeMap<String, Port>,
+    running: BTreeMap<String, Process>,
+    /// Options of all JVMs that are started from now on.
+    pub(crate) options: Vec<String>,
+    /// Their variables. They inherit none but `PATH`.
+    pub(crate) environment: Vec<(&'static str, &'static str)>,
+    /// Whether a process that ends by itself is started again. Otherwise the run fails.
+    pub(crate) are_supervised: bool,
+}
+
+impl Processes {
+    pub(crate) fn new(application: &Application, home: &Path) -> Result<Self, Skip> {
+        cache::needs_command("javac")?;
+        let fetched = cache::folder().join("apps").join(application.folder);
+        if !fetched.join(".stamp").exists() {
+            let folder = fetched.display();
+            return Err(Skip(format!(
+                "nothing in {folder}: run compat-tests/fetch.sh apps"
+            )));
+        }
+        let jars = fs::read_to_string(fetched.join("class-path")).expect("it is fetched");
+        let own = [home.join("classes"), source("apps/common")];
+        let paths = own
+            .into_iter()
+            .chain(jars.trim().split(':').map(|jar| fetched.join(jar)));
+        let paths: Vec<String> = paths.map(|path| path.display().to_string()).collect();
+        let mut processes = Self {
+            home: home.to_owned(),
+            sources: source("apps").join(application.folder),
+            class_path: paths.join(":"),
+            values: BTreeMap::new(),
+            ports: BTreeMap::new(),
+            running: BTreeMap::new(),
+            options: Vec::new(),
+            environment: vec![
+                ("AWS_EC2_METADATA_DISABLED", "true"),
+                ("OTEL_SDK_DISABLED", "true"),
+            ],
+            are_supervised: false,
+        };
+        processes.define("home", home.display());
+        processes.define("jars", fetched.join("jars").display());
+        processes.define("common", source("apps/common").display());
+        Ok(processes)
+    }
+
+    /// Compiles a source, and those that it uses.
+    pub(crate) fn compile(&self, file: impl AsRef<Path>) {
+        let mut javac = Command::new("javac");
+        javac.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"]);
+        javac.args(["-proc:none", "-cp", &self.class_path]);
+        javac.arg("-sourcepath").arg(source("apps/common"));
+        javac.arg("-d").arg(self.home.join("classes"));
+        succeeds(javac.arg(self.sources.join(file)));
+    }
+
+    pub(crate) fn define(&mut self, key: &str, value: impl ToString) {
+        self.values.insert(key.to_owned(), value.to_string());
+    }
+
+    pub(crate) fn value(&self, key: &str) -> &str {
+        self.values
+            .get(key)
+            .unwrap_or_else(|| panic!("nothing is called {key}"))
+    }
+
+    pub(crate) fn port(&mut self, name: &str) -> u16 {
+        self.ports
+            .entry(name.to_owned())
+            .or_insert_with(Port::claim)
+            .number()
+    }
+
+    /// A path in the folder of the run.
+    pub(crate) fn path(&self, below: &str) -> PathBuf {
+        self.home.join(below)
+    }
+
+    fn fill_in(&mut self, name: &str, mut text: &str) -> String {
+        let mut filled = String::new();
+        while let Some((before, rest)) = text.split_once("{{") {
+            let (key, after) = rest.split_once("}}").expect("braces are closed");
+            filled += before;
+            filled += &if key == "name" {
+                name.to_owned()
+            } else if let Some(port) = key.strip_prefix("port:") {
+                self.port(port).to_string()
+            } else if let Some(ending) = key.strip_prefix("port") {
+                self.port(&format!("{name}{ending}")).to_string()
+            } else {
+                self.value(key).to_owned()
+            };
+            text = after;
+        }
+        filled + text
+    }
+
+    /// Makes the folder of a process, with its configuration.
+    pub(crate) fn furnish(&mut self, name: &str) -> PathBuf {
+        let folder = self.path(name);
+        fs::create_dir_all(&folder).expect("a folder of ours");
+        // Not every application has files.
+        for entry in fs::read_dir(self.sources.join("conf"))
+            .into_iter()
+            .flatten()
+        {
+            let entry = entry.expect("a folder of ours");
+            let text = fs::read_to_string(entry.path()).expect("a file of ours");
+            fs::write(folder.join(entry.file_name()), self.fill_in(name, &text))
+                .expect("a file of ours");
+        }
+        folder
+    }
+
+    /// `java` with the words of `line`: options, a class and its arguments. The ports so far are its
+    /// system properties `port.<name>`.
+    pub(crate) fn command(&mut self, name: &str, line: &str) -> Command {
+        let folder = self.furnish(name);
+        let mut command = Command::new("java");
+        command
+            .env_clear()
+            .envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
+        for (variable, value) in self.environment.clone() {
+            command.env(variable, self.fill_in(name, value));
+        }
+        // By this variable they also reach the JVMs that an application starts.
+        let options =
+            fs::read_to_string(source("apps/common/jvm.options")).expect("a file of ours");
+        let file = folder.join("jvm.options");
+        fs::write(&file, self.fill_in(name, &options)).expect("a file of ours");
+        command.env("JDK_JAVA_OPTIONS", format!("\"@{}\"", file.display()));
+        command.args(["-cp", &format!("{}:{}", folder.display(), self.class_path)]);
+        command.args(
+            self.ports
+                .iter()
+                .map(|(name, port)| format!("-Dport.{name}={}", port.number())),
+        );
+        for word in self
+            .options
+            .clone()
+            .iter()
+            .map(String::as_str)
+            .chain(line.split_whitespace())
+        {
+            command.arg(self.fill_in(name, word));
+        }
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.log_path(name));
+        let log = log.expect("a file of ours");
+        command.stdout(log.try_clone().expect("a file handle can be copied"));
+        command.stderr(log).stdin(Stdio::null()).current_dir(folder);
+        command
+    }
+
+    fn log_path(&self, name: &str) -> PathBuf {
+        self.path(&format!("{name}.log"))
+    }
+
+    pub(crate) fn log(&self, name: &str) -> String {
+        String::from_utf8_lossy(&fs::read(self.log_path(name)).expect("it has been started"))
+            .into_owned()
+    }
+
+    pub(crate) fn start(&mut self, name: &str, line: &str) {
+        let child = self.command(name, line).process_group(0).spawn();
+        let process = Process {
+            child: child.expect("java can be run"),
+            line: line.to_owned(),
+        };
+        self.running.insert(name.to_owned(), process);
+    }
+
+    /// Starts `<role>-1`, `<role>-2` and so on.
+    pub(crate) fn start_several(&mut self, count: usize, role: &str, line: &str) {
+        for number in 1..=count {
+            self.start(&format!("{role}-{number}"), line);
+        }
+    }
+
+    /// Runs a tool, which must succeed.
+    #[track_caller]
+    pub(crate) fn tool(&mut self, name: &str, line: &str) {
+        self.start(name, line);
+        let mut tool = self.take(name);
+        let status = wait_for(line, || tool.child.try_wait().expect("our own child"));
+        assert!(status.success(), "{name}: {line}: {status}");
+    }
+
+    /// kill -9. Returns the line with which it was started.
+    #[track_caller]
+    pub(crate) fn kill(&mut self, name: &str) -> String {
+        self.take(name).line.clone()
+    }
+
+    /// Ends a process in good order.
+    #[track_caller]
+    pub(crate) fn stop(&mut self, name: &str) {
+        let mut process = self.take(name);
+        kill_process(Pid::from_child(&process.child), Signal::TERM).expect("our own child");
+        wait_for(&format!("the end of {name}"), || {
+            process.child.try_wait().expect("our own child")
+        });
+    }
+
+    #[track_caller]
+    fn take(&mut self, name: &str) -> Process {
+        self.running
+            .remove(name)
+            .unwrap_or_else(|| panic!("{name} does not run"))
+    }
+
+    /// Looks for a process that has ended by itself.
+    #[track_caller]
+    pub(crate) fn look_after(&mut self) {
+        let ended = self.running.iter_mut().find_map(|(name, process)| {
+            let status = process.child.try_wait().expect("our own child")?;
+            Some((name.clone(), status))
+        });
+        if let Some((name, status)) = ended {
+            assert!(self.are_supervised, "{name} has ended by itself: {status}");
+            let line = self.kill(&name);
+            self.start(&name, &line);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The applications, and the rows that they have in the tables of `docs/compatibility.md`.
+
+use compat_tests::server::Kind;
+use compat_tests::suite::Skip;
+
+use crate::run::Run;
+use crate::{elector, faults, kraft, moving, secured, starts};
+
+pub(crate) const ROWS: &[Row] = &[
+    row("bookkeeper", &BOOKKEEPER, Table::Faults, faults::usual),
+    row("drill", &DRILL, Table::Faults, faults::usual),
+    row("druid", &DRUID, Table::Faults, faults::usual),
+    row("dubbo", &DUBBO, Table::Faults, faults::usual),
+    row("elector", &HDFS, Table::Faults, elector::run),
+    row("flink", &FLINK, Table::Faults, faults::usual),
+    row("hbase", &HBASE, Table::Faults, faults::hbase),
+    row("hbase-moved", &HBASE, Table::Moves, moving::there_and_back),
+    row("hbase-sasl", &HBASE, Table::Faults, secured::hbase),
+    row("hdfs", &HDFS, Table::Faults, faults::hdfs),
+    row("kafka", &KAFKA, Table::Faults, faults::usual),
+    row("kafka-kraft", &KAFKA, Table::Kraft, kraft::migration),
+    row("kafka-moved", &KAFKA, Table::Moves, moving::there_and_back),
+    row("kafka-tls", &KAFKA, Table::Faults, secured::kafka),
+    row("pulsar", &PULSAR, Table::Faults, faults::usual),
+    row(
+        "pulsar-metadata",
+        &PULSAR_METADATA,
+        Table::Faults,
+        faults::usual,
+    ),
+    row("solr", &SOLR, Table::Faults, faults::usual),
+    row("solr-sasl", &SOLR, Table::Faults, secured::solr),
+    row("spark", &SPARK, Table::Faults, faults::usual),
+    row("storm", &STORM, Table::Faults, faults::storm),
+    row("yarn", &YARN, Table::Faults, faults::usual),
+];
+
+type Script = fn(&mut Run) -> Result<(), Skip>;
+
+pub(crate) struct Row {
+    /// Its name in `make compat-apps APP=name`.
+    pub(crate) name: &'static str,
+    pub(crate) application: &'static Application,
+    pub(crate) table: Table,
+    pub(crate) script: Script,
+}
+
+const fn row(
+    name: &'static str,
+    application: &'static Application,
+    table: Table,
+    script: Script,
+) -> Row {
+    Row {
+        name,
+        application,
+        table,
+        script,
+    }
+}
+
+impl Row {
+    /// The servers with which its runs begin.
+    pub(crate) fn servers(&self) -> Vec<Kind> {
+        match self.table {
+            Table::Faults | Table::Kraft => vec![Kind::Oxkeeper, Kind::reference()],
+            Table::Moves => vec![Kind::reference()],
+        }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Table {
+    Faults,
+    Moves,
+    Kraft,
+}
+
+impl Table {
+    /// What `compat-tests/docs.sh` calls it.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Faults => "apps",
+            Self::Moves => "apps-moved",
+            Self::Kraft => "apps-kraft",
+        }
+    }
+}
+
+pub(crate) struct Application {
+    pub(crate) title: &'static str,
+    /// Its folder in `drivers/apps`, with the `pom.xml` that decides on its version.
+    pub(crate) folder: &'static str,
+    /// Its class there that extends `Driver`.
+    pub(crate) driver: &'static str,
+    pub(crate) start: fn(&mut Run),
+}
+
+const BOOKKEEPER: Application = Application {
+    title: "BookKeeper 4.18.2",
+    folder: "bookkeeper",
+    driver: "BookKeeperDriver",
+    start: starts::bookkeeper,
+};
+
+const DRILL: Application = Application {
+    title: "Drill 1.22.0",
+    folder: "drill",
+    driver: "DrillDriver",
+    start: starts::drill,
+};
+
+const DRUID: Application = Application {
+    title: "Druid 33.0.0",
+    folder: "druid",
+    driver: "DruidDriver",
+    start: starts::druid,
+};
+
+const DUBBO: Application = Application {
+    title: "Dubbo 3.3.6",
+    folder: "dubbo",
+    driver: "DubboDriver",
+    start: starts::dubbo,
+};
+
+const FLINK: Application = Application {
+    title: "Flink 2.3.0",
+    folder: "flink",
+    driver: "FlinkDriver",
+    start: starts::flink,
+};
+
+const HBASE: Application = Application {
+    title: "HBase 2.6.4",
+    folder: "hbase",
+    driver: "HBaseDriver",
+    start: starts::hbase,
+};
+
+const HDFS: Application = Application {
+    title: "Hadoop 3.4.2",
+    folder: "hadoop",
+    driver: "HdfsDriver",
+    start: starts::hdfs,
+};
+
+const KAFKA: Application = Application {
+    title: "Kafka 3.9.1",
+    folder: "kafka",
+    driver: "KafkaDriver",
+    start: starts::kafka,
+};
+
+const PULSAR: Application = Application {
+    title: "Pulsar 4.2.4",
+    folder: "pulsar",
+    driver: "PulsarDriver",
+    start: starts::pulsar,
+};
+
+const PULSAR_METADATA: Application = Application {
+    title: "Pulsar 4.2.4",
+    folder: "pulsar",
+    driver: "MetadataDriver",
+    start: starts::pulsar_metadata,
+};
+
+const SOLR: Application = Application {
+    title: "Solr 9.10.1",
+    folder: "solr",
+    driver: "SolrDriver",
+    start: starts::solr,
+};
+
+const SPARK: Application = Application {
+    title: "Spark 4.3.0",
+    folder: "spark",
+    driver: "SparkDriver",
+    start: starts::spark,
+};
+
+const STORM: Application = Application {
+    title: "Storm 2.8.2",
+    folder: "storm",
+    driver: "StormDriver",
+    start: starts::storm,
+};
+
+const YARN: Application = Application {
+    title: "Hadoop 3.4.2",
+    folder: "hadoop",
+    driver: "YarnDriver",
+    start: starts::yarn,
+};

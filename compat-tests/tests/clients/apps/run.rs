@@ -1,0 +1,168 @@
+//! One run of a row: three servers, the application and its driver, and the steps that all rows share.
+
+use std::fs;
+use std::time::{Duration, Instant};
+
+use compat_tests::ensemble::Ensemble;
+use compat_tests::server::Kind;
+use compat_tests::suite::{Skip, say};
+use tempfile::TempDir;
+
+use crate::driver::{Driver, LOOK, PATIENCE};
+use crate::isolation;
+use crate::processes::Processes;
+use crate::rows::{Application, Row};
+use crate::servers::{self, SESSION_MS, Sessions};
+use crate::steps::Steps;
+
+pub(crate) struct Run {
+    pub(crate) application: &'static Application,
+    driver: Option<Driver>,
+    pub(crate) processes: Processes,
+    pub(crate) ensemble: Ensemble,
+    pub(crate) steps: Steps,
+    home: TempDir,
+}
+
+impl Run {
+    pub(crate) fn perform(row: &'static Row, kind: Kind) -> Result<(), Skip> {
+        let calls_out = isolation::calls_out();
+        let home = TempDir::with_prefix(format!("{}-", row.name)).expect("a temporary folder");
+        fs::create_dir(home.path().join("tmp")).expect("a folder of ours");
+        let mut run = Self {
+            application: row.application,
+            driver: None,
+            processes: Processes::new(row.application, home.path())?,
+            ensemble: servers::plan(kind).lay_out(home.path()),
+            steps: Steps::begin(row, kind),
+            home,
+        };
+        run.processes
+            .define("servers", run.ensemble.connect_string());
+        run.processes.define("session", SESSION_MS);
+        run.processes.define("security", "");
+        (row.script)(&mut run)?;
+        assert_eq!(
+            isolation::calls_out(),
+            calls_out,
+            "attempts to reach another host"
+        );
+        run.steps.end(true);
+        Ok(())
+    }
+
+    /// Repeats a look until it succeeds.
+    #[track_caller]
+    pub(crate) fn wait<T>(&mut self, mut look: impl FnMut(&mut Self) -> Result<T, String>) -> T {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            self.processes.look_after();
+            match look(self) {
+                Ok(found) => return found,
+                Err(reason) => assert!(Instant::now() < deadline, "after {PATIENCE:?}: {reason}"),
+            }
+            std::thread::sleep(LOOK);
+        }
+    }
+
+    /// Asks the driver until the application agrees, which it need not while it starts or elects.
+    #[track_caller]
+    pub(crate) fn until(&mut self, words: &str) -> String {
+        self.wait(|run| {
+            let driver = run.driver.as_mut().expect("the run has begun");
+            let answer = driver.ask(&mut run.processes, words);
+            answer.map_err(|reason| format!("{words}: {reason}"))
+        })
+    }
+
+    #[track_caller]
+    pub(crate) fn until_logged(&mut self, name: &str, text: &str) {
+        self.wait(|run| match run.processes.log(name).contains(text) {
+            true => Ok(()),
+            false => Err(format!("{name} has not logged {text:?}")),
+        });
+    }
+
+    /// Starts everything, and the load.
+    pub(crate) fn begin(&mut self) -> Result<(), Skip> {
+        let class = self.application.driver;
+        self.processes.compile(format!("{class}.java"));
+        self.ensemble.start_all()?;
+        (self.application.start)(self);
+        self.driver = Some(Driver::start(&mut self.processes, class));
+        self.until("connect");
+        self.until("whole");
+        self.steps.done("all its processes have found each other");
+        self.until("prepare");
+        self.until("begin");
+        self.stall();
+        self.steps.done("the load runs");
+        Ok(())
+    }
+
+    /// Waits until the load goes on. Returns its longest stall since the last call.
+    #[track_caller]
+    pub(crate) fn stall(&mut self) -> Duration {
+        let done = self.until("done");
+        let stall = self.until(&format!("stall {done}"));
+        Duration::from_millis(stall.parse().expect("a number"))
+    }
+
+    /// Has the application do something for which it needs ZooKeeper.
+    #[track_caller]
+    pub(crate) fn change(&mut self) {
+        let what = self.until("change");
+        self.steps.done(&what);
+    }
+
+    /// Waits until every session with ephemeral znodes has a client, and returns those.
+    #[track_caller]
+    pub(crate) fn sessions(&mut self) -> Sessions {
+        self.wait(|run| {
+            let owners = servers::owners(&run.ensemble)?;
+            servers::are_connected(&run.ensemble, &owners).map(|()| owners)
+        })
+    }
+
+    /// Does something to the servers that the application's sessions must outlive, unless its processes
+    /// end by themselves. Returns the longest stall until all is as before.
+    pub(crate) fn disturb(
+        &mut self,
+        disturbance: impl FnOnce(&mut Ensemble) -> Result<(), Skip>,
+    ) -> Result<Duration, Skip> {
+        let sessions = self.sessions();
+        self.stall();
+        disturbance(&mut self.ensemble)?;
+        self.sessions();
+        if !self.processes.are_supervised {
+            self.wait(|run| servers::are_connected(&run.ensemble, &sessions));
+        }
+        self.until("whole");
+        Ok(self.stall())
+    }
+
+    /// Ends the load, and looks for all that the application has acknowledged.
+    pub(crate) fn verify(&mut self) {
+        self.steps.work = self.until("verify");
+        self.steps
+            .done(&format!("nothing is lost of {}", self.steps.work));
+    }
+
+    pub(crate) fn compare_servers(&mut self) {
+        servers::check_same_digest(&self.ensemble);
+        self.steps.done("the three servers hold the same");
+    }
+}
+
+impl Drop for Run {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.steps.end(false);
+            self.home.disable_cleanup(true);
+            say(format!(
+                "   all logs are kept in {}",
+                self.home.path().display()
+            ));
+        }
+    }
+}

@@ -1,0 +1,98 @@
+//! The ensemble under an application: its settings, its faults, and what it knows of the application.
+
+use std::collections::BTreeSet;
+
+use compat_tests::ensemble::{DIGEST_INTERVAL, Ensemble, Plan, wait_for};
+use compat_tests::server::Kind;
+use compat_tests::suite::Skip;
+use compat_tests::wire::{self, Client, Fields, op};
+
+/// The timeout of all sessions, after which a dead process is noticed. Three JVMs start within it.
+pub(crate) const SESSION_MS: &str = "15000";
+
+/// Session ids, as four-letter words write them.
+pub(crate) type Sessions = BTreeSet<String>;
+
+pub(crate) fn plan(kind: Kind) -> Plan {
+    // Spark has no setting for its timeout.
+    Plan::voters(&[kind; 3]).line("maxSessionTimeout", SESSION_MS)
+}
+
+/// kill -9 of the leader. It stays down.
+pub(crate) fn kill_leader(ensemble: &mut Ensemble) -> Result<(), Skip> {
+    ensemble.kill(ensemble.leader());
+    ensemble.leader();
+    Ok(())
+}
+
+/// kill -9 of all servers, which are started again at once.
+pub(crate) fn restart(ensemble: &mut Ensemble) -> Result<(), Skip> {
+    for sid in ensemble.awake() {
+        ensemble.kill(sid);
+    }
+    ensemble.start_all()
+}
+
+/// The sessions that have ephemeral znodes. Every application has some.
+pub(crate) fn owners(ensemble: &Ensemble) -> Result<Sessions, String> {
+    let dump = ensemble.ask(ensemble.leader(), "dump");
+    let pairs = dump.lines().zip(dump.lines().skip(1));
+    let owners: Sessions = pairs
+        .filter(|(line, next)| line.starts_with("0x") && next.starts_with("\t/"))
+        .map(|(line, _)| line.trim_end_matches(':').to_owned())
+        .collect();
+    match owners.is_empty() {
+        true => Err(format!("no ephemeral znodes in {dump}")),
+        false => Ok(owners),
+    }
+}
+
+pub(crate) fn are_connected(ensemble: &Ensemble, sessions: &Sessions) -> Result<(), String> {
+    // Apache's `cons` leaves out clients with TLS, but their watches tell of them.
+    let ask = |sid| ["cons", "wchc"].map(|word| ensemble.ask(sid, word));
+    let clients: String = ensemble.awake().into_iter().flat_map(ask).collect();
+    match sessions.iter().find(|session| !clients.contains(*session)) {
+        Some(session) => Err(format!("session {session} has no client")),
+        None => Ok(()),
+    }
+}
+
+/// All servers have the same digest of their trees at one new zxid. Unlike reading the trees, this
+/// needs neither the application's permission nor its silence.
+#[track_caller]
+pub(crate) fn check_same_digest(ensemble: &Ensemble) {
+    let zxid = with_client(ensemble, |client| {
+        let path = client.create("/pass-a-digest", b"", 0);
+        let set = Fields::new().string(&path).buffer(Some(b"")).int(-1);
+        let mut zxids = std::iter::repeat_with(|| client.ok(op::SET_DATA, &set).zxid);
+        zxids
+            .find(|zxid| zxid % DIGEST_INTERVAL == 0)
+            .expect("they do not end")
+    });
+    let digest = |sid| wait_for("a digest", || ensemble.digests(sid).remove(&zxid));
+    let digests: BTreeSet<i64> = ensemble.sids().into_iter().map(digest).collect();
+    assert_eq!(digests.len(), 1, "digests at {zxid:#x}: {digests:?}");
+}
+
+/// The data of a znode, if it exists.
+pub(crate) fn data(ensemble: &Ensemble, path: &str) -> Option<String> {
+    let (data, _) = with_client(ensemble, |client| client.get(path))?;
+    Some(String::from_utf8_lossy(&data.unwrap_or_default()).into_owned())
+}
+
+/// The transaction that created a znode.
+pub(crate) fn made_by(ensemble: &Ensemble, path: &str) -> Option<i64> {
+    with_client(ensemble, |client| client.get(path)).map(|(_, stat)| stat.czxid)
+}
+
+/// Uses a session without credentials. It is with the leader, which never returns older data.
+pub(crate) fn with_client<T>(ensemble: &Ensemble, work: impl FnOnce(&mut Client) -> T) -> T {
+    let request = wire::connect_request(0, &[0; 16], 30_000, 0);
+    let mut client = wait_for("a session", || {
+        let address = ensemble.address(ensemble.leader());
+        Client::dial(address, &request, wire::PATIENCE).ok()
+    });
+    let result = work(&mut client);
+    client.close();
+    result
+}

@@ -1,0 +1,203 @@
+//! The processes of each application, and what has to be done before they can start.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::process::Command;
+
+use compat_tests::programs::succeeds;
+
+use crate::run::Run;
+
+pub(crate) fn bookkeeper(run: &mut Run) {
+    let processes = &mut run.processes;
+    processes.define("servers", run.ensemble.connect_string().replace(',', ";"));
+    processes.tool(
+        "shell",
+        "org.apache.bookkeeper.bookie.BookieShell -conf bookie.conf initnewcluster",
+    );
+    processes.start_several(
+        3,
+        "bookie",
+        "org.apache.bookkeeper.server.Main --conf bookie.conf",
+    );
+}
+
+pub(crate) fn drill(run: &mut Run) {
+    run.processes
+        .environment
+        .push(("DRILL_HOST_NAME", "127.0.0.1"));
+    run.processes
+        .start_several(2, "drillbit", "org.apache.drill.exec.server.Drillbit");
+}
+
+pub(crate) fn druid(run: &mut Run) {
+    let line = |role: &str| {
+        format!("-Ddruid.service=druid/{role} org.apache.druid.cli.Main server {role}")
+    };
+    // Otherwise a coordinator starts a database of its own, which dies with it.
+    run.processes.start(
+        "derby",
+        "org.apache.derby.drda.NetworkServerControl start -h 127.0.0.1 -p {{port}} -noSecurityManager",
+    );
+    run.until_logged("derby", "ready to accept connections");
+    // Two at once would both make its tables.
+    run.processes.start("coordinator-1", &line("coordinator"));
+    run.until_logged("coordinator-1", "Successfully started lifecycle [module]");
+    run.processes.start("coordinator-2", &line("coordinator"));
+    for role in ["historical", "middleManager", "broker"] {
+        run.processes.start(role, &line(role));
+    }
+}
+
+pub(crate) fn dubbo(run: &mut Run) {
+    run.processes.define(
+        "servers",
+        run.ensemble.connect_string().replacen(',', "?backup=", 1),
+    );
+    run.processes
+        .start_several(2, "provider", "DubboDriver$Provider {{name}}");
+}
+
+pub(crate) fn flink(run: &mut Run) {
+    run.processes.start_several(
+        2,
+        "jobmanager",
+        "org.apache.flink.runtime.entrypoint.StandaloneSessionClusterEntrypoint --configDir .",
+    );
+    run.processes.start(
+        "taskmanager",
+        "org.apache.flink.runtime.taskexecutor.TaskManagerRunner --configDir .",
+    );
+}
+
+pub(crate) fn hbase(run: &mut Run) {
+    let processes = &mut run.processes;
+    processes.start_several(2, "master", "org.apache.hadoop.hbase.master.HMaster start");
+    processes.start_several(
+        2,
+        "regionserver",
+        "org.apache.hadoop.hbase.regionserver.HRegionServer start",
+    );
+}
+
+pub(crate) fn hdfs(run: &mut Run) {
+    const NAMENODE: &str =
+        "org.apache.hadoop.hdfs.server.namenode.NameNode -D dfs.ha.namenode.id={{name}}";
+    const ZKFC: &str = "org.apache.hadoop.hdfs.tools.DFSZKFailoverController";
+    let zkfc = |number: usize| format!("{ZKFC} -D dfs.ha.namenode.id=namenode-{number}");
+    let processes = &mut run.processes;
+    processes.tool("namenode-1", &format!("{NAMENODE} -format -force"));
+    processes.tool("zkfc-1", &format!("{} -formatZK -force", zkfc(1)));
+    let folders = ["namenode-1", "namenode-2"].map(|name| processes.path(name));
+    succeeds(Command::new("cp").arg("-r").args(folders));
+    processes.start_several(2, "namenode", NAMENODE);
+    processes.start("zkfc-1", &zkfc(1));
+    processes.start("zkfc-2", &zkfc(2));
+    processes.start(
+        "datanode",
+        "org.apache.hadoop.hdfs.server.datanode.DataNode",
+    );
+}
+
+pub(crate) const BROKERS: [(&str, &str); 2] =
+    [("broker-1", "broker.id=1"), ("broker-2", "broker.id=2")];
+
+pub(crate) const WITH_ZOOKEEPER: &str = "zookeeper.connect={{servers}}";
+
+pub(crate) fn kafka(run: &mut Run) {
+    for (name, id) in BROKERS {
+        run.processes
+            .start(name, &kafka_line("broker", &[id, WITH_ZOOKEEPER]));
+    }
+}
+
+/// A broker or a controller, with settings besides those of its file.
+pub(crate) fn kafka_line(role: &str, settings: &[&str]) -> String {
+    let settings = settings.iter().flat_map(|some| some.split(' '));
+    settings.fold(format!("kafka.Kafka {role}.properties"), |line, setting| {
+        line + " --override " + setting
+    })
+}
+
+pub(crate) fn pulsar(run: &mut Run) {
+    let processes = &mut run.processes;
+    processes.options = [("bookie", "Bookie"), ("client", "Client")]
+        .map(|(side, class)| {
+            format!(
+                "-Dbookkeeper.metadata.{side}.drivers=\
+                 org.apache.pulsar.metadata.bookkeeper.PulsarMetadata{class}Driver"
+            )
+        })
+        .into();
+    processes.tool(
+        "setup",
+        "org.apache.pulsar.PulsarClusterMetadataSetup --cluster cluster \
+         --metadata-store zk:{{servers}} --configuration-metadata-store zk:{{servers}} \
+         --web-service-url http://127.0.0.1:{{port:broker-1}},127.0.0.1:{{port:broker-2}}",
+    );
+    processes.start(
+        "bookie",
+        "org.apache.bookkeeper.server.Main --conf bookie.conf",
+    );
+    processes.start_several(
+        2,
+        "broker",
+        "org.apache.pulsar.PulsarBrokerStarter --broker-conf broker.conf",
+    );
+}
+
+pub(crate) fn pulsar_metadata(run: &mut Run) {
+    let line = "-Dservers={{servers}} -Dsession={{session}} MetadataDriver$Member {{name}}";
+    run.processes.start_several(2, "member", line);
+}
+
+pub(crate) fn solr(run: &mut Run) {
+    run.processes.options.push("-Dsolr.http1=true".to_owned());
+    run.processes
+        .start_several(2, "node", "-DzkHost={{servers}} SolrDriver$Node {{port}}");
+}
+
+pub(crate) fn spark(run: &mut Run) {
+    let processes = &mut run.processes;
+    // The active master ends itself whenever it loses its connection to ZooKeeper.
+    processes.are_supervised = true;
+    symlink(processes.value("jars"), processes.path("jars")).expect("a folder of ours");
+    processes.environment.extend([
+        ("SPARK_HOME", "{{home}}"),
+        ("SPARK_CONF_DIR", "{{home}}/{{name}}"),
+        ("SPARK_SCALA_VERSION", "2.13"),
+        ("SPARK_LOCAL_IP", "127.0.0.1"),
+    ]);
+    processes.start_several(
+        2,
+        "master",
+        "org.apache.spark.deploy.master.Master --host 127.0.0.1 --port {{port}} --webui-port {{port.web}}",
+    );
+    processes.start(
+        "worker",
+        "org.apache.spark.deploy.worker.Worker --host 127.0.0.1 --webui-port {{port.web}} \
+         --cores 1 --memory 1g spark://127.0.0.1:{{port:master-1}},127.0.0.1:{{port:master-2}}",
+    );
+}
+
+pub(crate) fn storm(run: &mut Run) {
+    let processes = &mut run.processes;
+    // Workers look for their jars and their configuration in Storm's home.
+    symlink(processes.value("jars"), processes.path("lib-worker")).expect("a folder of ours");
+    processes.furnish("conf");
+    fs::create_dir(processes.path("logs")).expect("a folder of ours");
+    processes.options.push("-Dstorm.home={{home}}".to_owned());
+    processes.start("nimbus", "org.apache.storm.daemon.nimbus.Nimbus");
+    processes.start(
+        "supervisor",
+        "org.apache.storm.daemon.supervisor.Supervisor",
+    );
+}
+
+pub(crate) fn yarn(run: &mut Run) {
+    run.processes.start_several(
+        2,
+        "manager",
+        "org.apache.hadoop.yarn.server.resourcemanager.ResourceManager",
+    );
+}
