@@ -81,6 +81,8 @@ pub(crate) fn kafka(run: &mut Run) -> Result<(), Skip> {
         let port = run.processes.port(&format!("server-{sid}")).to_string();
         let mut set = |key: &str, value: &str| run.ensemble.set_line(sid, key, value);
         set("secureClientPort", &port);
+        // Kafka offers only TLS 1.2 by default, and Apache 3.9.5 accepts only 1.3.
+        set("ssl.enabledProtocols", "TLSv1.2,TLSv1.3");
         set(
             "serverCnxnFactory",
             "org.apache.zookeeper.server.NettyServerCnxnFactory",
