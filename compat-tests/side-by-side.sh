@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the test programs of the workspace several at a time: most of them wait for timeouts of real
 # servers, and `cargo test` runs one after the other. Each program's output is printed in one piece when
-# it has ended. Fails if any program fails.
+# it has ended. Fails if any program fails, and repeats their panics at the end.
 #
 #   cargo test --workspace --no-run --message-format=json | side-by-side.sh
 set -euo pipefail
@@ -38,4 +38,9 @@ named() { # names, options of grep
 status=0
 { named "$long"; named "$long|$alone" --invert-match; } | run_all "$lanes" || status=1
 named "$alone" | run_all 1 || status=1
+for output in "$outputs"/*; do
+    if grep -q '^error: .* ended with' "$output"; then
+        grep --after-context=3 --max-count=5 'panicked at' "$output" | cut -c -400 || true
+    fi
+done
 exit $status

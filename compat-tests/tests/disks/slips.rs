@@ -15,9 +15,6 @@ use compat_tests::wire::Client;
 /// How many writes are acknowledged before the mistake.
 const WRITES: usize = 50;
 
-/// What a leader says when all voters are there and can tell their data from another ensemble's.
-const NAMED: &str = "the data of this ensemble are called";
-
 fn main() -> ExitCode {
     suite::main(
         "slips",
@@ -124,18 +121,27 @@ fn says(ensemble: &Ensemble, sid: Sid, words: &str) {
     wait_for(words, || ensemble.log(sid).contains(words).then_some(()));
 }
 
+/// Waits until every member can tell its data from another ensemble's. The leader logs the name before that.
+#[track_caller]
+fn wait_until_named(ensemble: &Ensemble) {
+    for sid in ensemble.sids() {
+        let note = ensemble.data(sid).join("oxkeeper.ensemble");
+        wait_for("the name of the data", || note.exists().then_some(()));
+    }
+}
+
 /// A follower comes back with a directory of an ensemble whose epochs are far later.
 fn another_ensembles_directory() -> Result<(), Skip> {
     let home = tempfile::tempdir().expect("a temporary folder");
     let (mut other, _) = three(&home.path().join("other"), "other")?;
-    says(&other, other.leader(), NAMED);
+    wait_until_named(&other);
     for _ in 0..3 {
         stop_all(&mut other);
         other.start_all()?;
     }
     stop_all(&mut other);
     let (mut ensemble, written) = three(&home.path().join("ours"), "ours")?;
-    says(&ensemble, ensemble.leader(), NAMED);
+    wait_until_named(&ensemble);
     let wrong = ensemble.learners()[0];
     ensemble.stop(wrong);
     replace(&other.data(wrong), &ensemble.data(wrong));
@@ -147,9 +153,12 @@ fn another_ensembles_directory() -> Result<(), Skip> {
     restart(&mut ensemble, leader)?;
     assert_eq!(ensemble.mode(wrong), None);
     ensemble.stop(wrong);
+    ensemble.wait_until_all_serve();
     check(&ensemble, &[&written]);
     ensemble.start_with(wrong, &["--repair-from-peers"])?;
     ensemble.wait_until_serving(wrong);
+    // It has promised a later epoch, for which all have elected again.
+    ensemble.wait_until_all_serve();
     check(&ensemble, &[&written]);
     Ok(())
 }

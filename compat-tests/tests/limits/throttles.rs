@@ -6,7 +6,7 @@ use std::time::Duration;
 use compat_tests::ensemble::{Ensemble, Plan, wait_for};
 use compat_tests::server::{Kind, Server, Setup};
 use compat_tests::suite::{self, Skip};
-use compat_tests::wire::{Client, Fields, create, op};
+use compat_tests::wire::{Client, Fields, create, op, request};
 
 const THROTTLED: i32 = -127;
 
@@ -149,9 +149,9 @@ fn rates() -> Result<(), Skip> {
     let mut client = Client::attach(server.address(), 0, 12_000).expect("a session");
     client.create("/fast", b"", 0);
     let exists = |path: &str| Fields::new().string(path).boolean(false);
-    for _ in 0..10 {
-        client.send(op::EXISTS, &exists("/slow"));
-    }
+    // In one piece: what the server reads later has waited already, and may pass.
+    let ten = (100..110).map(|xid| request(xid, op::EXISTS, &exists("/slow")));
+    client.connection().send(&ten.collect::<Vec<_>>().concat());
     let answers: Vec<i32> = (0..10)
         .map(|_| client.reply().expect("an answer").error)
         .collect();
