@@ -49,7 +49,7 @@ pub fn admin_server_jars() -> Result<String, Skip> {
 pub fn app_jars(name: &str) -> Result<String, Skip> {
     needs_command("java")?;
     let jars = folder().join(format!("jars-{name}"));
-    fetched(&jars, "fetch.sh apps")?;
+    fetched(&jars, "fetch.sh kerberos")?;
     Ok(format!("{}/*", jars.display()))
 }
 

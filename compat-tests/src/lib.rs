@@ -13,6 +13,7 @@ pub mod fixtures;
 pub mod history;
 pub mod hosts;
 pub mod http;
+mod keytool;
 pub mod load;
 pub mod pki;
 pub mod ports;

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use crate::cache;
+use crate::keytool::Keytool;
 use crate::suite::Skip;
 
 /// The password of every store.
@@ -38,6 +39,7 @@ impl Form {
 #[derive(Debug)]
 pub struct Authority {
     folder: PathBuf,
+    keytool: Keytool,
 }
 
 /// When a certificate is valid.
@@ -70,11 +72,14 @@ impl Default for Strength {
 impl Authority {
     /// Creates an authority, with stores that trust it: `trust.*`.
     pub fn new(folder: &Path) -> Result<Self, Skip> {
-        cache::needs_command("keytool")?;
+        cache::needs_command("javac")?;
         cache::needs_command("openssl")?;
         fs::create_dir_all(folder).expect("a folder can be made");
         let folder = folder.to_path_buf();
-        let authority = Self { folder };
+        let authority = Self {
+            keytool: Keytool::new(&folder),
+            folder,
+        };
         let name = format!("CN=Authority,OU={}", authority.folder.display());
         authority.keytool(&[
             "-genkeypair",
@@ -194,7 +199,7 @@ impl Authority {
         ]);
         self.keytool(&[&["-importcert", "-file", &issued][..], &alias].concat());
         let jks = format!("{name}.jks");
-        self.run(keytool().args([
+        self.keytool.run(&[
             "-importkeystore",
             "-noprompt",
             "-srckeystore",
@@ -209,7 +214,7 @@ impl Authority {
             PASSWORD,
             "-srcalias",
             name,
-        ]));
+        ]);
         let pass = format!("pass:{PASSWORD}");
         let pem = self.run(
             Command::new("openssl").args(["pkcs12", "-in", &store, "-passin", &pass, "-nodes"]),
@@ -236,9 +241,8 @@ impl Authority {
     }
 
     fn keytool(&self, arguments: &[&str]) {
-        let mut command = keytool();
-        command.args(arguments);
-        self.run(command.args(["-noprompt", "-storepass", PASSWORD]));
+        self.keytool
+            .run(&[arguments, &["-noprompt", "-storepass", PASSWORD]].concat());
     }
 
     fn run(&self, command: &mut Command) -> Output {
@@ -254,13 +258,6 @@ impl Authority {
     }
 }
 
-/// keytool runs briefly and often, so optimizations for a long life only cost time.
-fn keytool() -> Command {
-    let mut command = Command::new("keytool");
-    command.args(["-J-XX:TieredStopAtLevel=1", "-J-XX:+UseSerialGC"]);
-    command
-}
-
 /// An authority and its certificates as OpenSSL makes them by default: they have version 1 and no
 /// extensions. They exist only as PEM.
 pub fn plain_openssl(folder: &Path) -> Result<Authority, Skip> {
@@ -268,6 +265,7 @@ pub fn plain_openssl(folder: &Path) -> Result<Authority, Skip> {
     fs::create_dir_all(folder).expect("a folder can be made");
     let authority = Authority {
         folder: folder.to_path_buf(),
+        keytool: Keytool::new(folder),
     };
     let openssl = |words: &str| {
         authority.run(Command::new("openssl").args(words.split(' ')));
