@@ -14,6 +14,13 @@ pub trait Jute: Sized {
     /// The record's name in `zookeeper.jute`, for error messages.
     const NAME: &'static str;
 
+    /// The length of its encoding if it is a number, and 0 otherwise.
+    const WIDTH: usize = 0;
+
+    /// Writes a number into its [`WIDTH`](Self::WIDTH) bytes. A record of numbers is put together in this
+    /// way and appended in one piece, which takes a third of the instructions.
+    fn store(&self, _place: &mut [u8]) {}
+
     /// Appends the encoding to `out`.
     fn encode(&self, out: &mut Vec<u8>);
 
@@ -71,6 +78,15 @@ impl<'a> Decoder<'a> {
         }
     }
 
+    /// Reads another part of the same bytes, which its buffers share as those of this decoder do.
+    #[inline]
+    pub fn within(&self, part: &'a [u8]) -> Self {
+        Self {
+            rest: part,
+            ..*self
+        }
+    }
+
     /// Sets the largest length in bytes that a string or buffer may have.
     pub fn with_limit(self, max_length: usize) -> Self {
         Self { max_length, ..self }
@@ -123,11 +139,13 @@ impl<'a> Decoder<'a> {
     }
 
     /// The next `length` bytes, whatever they are.
+    #[inline]
     pub fn take(&mut self, length: usize) -> Result<&'a [u8], DecodeError> {
         self.run(take(length))
     }
 
     /// The bytes of a string or buffer; `None` is null.
+    #[inline]
     pub fn slice(&mut self) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = self.int()?;
         if length == -1 {
@@ -140,20 +158,28 @@ impl<'a> Decoder<'a> {
     }
 
     /// A buffer; `None` is null, which differs from empty.
+    #[inline]
     pub fn buffer(&mut self) -> Result<Option<Bytes>, DecodeError> {
-        let slice = self.slice()?;
-        Ok(slice.map(|slice| match self.shared {
-            Some(bytes) => bytes.slice_ref(slice),
-            None => Bytes::copy_from_slice(slice),
-        }))
+        Ok(self.slice()?.map(|slice| self.keep(slice)))
+    }
+
+    /// A part of these bytes that outlives the decoder: shared if they may be, and copied otherwise.
+    #[inline]
+    pub fn keep(&self, part: &'a [u8]) -> Bytes {
+        match self.shared {
+            Some(bytes) => bytes.slice_ref(part),
+            None => Bytes::copy_from_slice(part),
+        }
     }
 
     /// A string; `None` is null, which differs from empty.
+    #[inline]
     pub fn ustring(&mut self) -> Result<Option<String>, DecodeError> {
         Ok(self.slice()?.map(text::decode))
     }
 
     /// A string that must not be null.
+    #[inline]
     pub fn string(&mut self) -> Result<String, DecodeError> {
         self.ustring()?.ok_or(DecodeError::Null)
     }
@@ -165,7 +191,8 @@ impl<'a> Decoder<'a> {
         if count == -1 {
             return Ok(None);
         }
-        let mut items = Some(Vec::new());
+        // Most vectors are acls of one entry.
+        let mut items = Some(Vec::with_capacity(usize::from(count == 1)));
         for _ in 0..count {
             match (null_later(T::decode(self))?, &mut items) {
                 (Some(item), Some(items)) => items.push(item),
@@ -218,6 +245,12 @@ impl Jute for bool {
 
 impl Jute for i32 {
     const NAME: &'static str = "int";
+    const WIDTH: usize = 4;
+
+    #[inline]
+    fn store(&self, place: &mut [u8]) {
+        place.copy_from_slice(&self.to_be_bytes());
+    }
 
     #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
@@ -232,6 +265,12 @@ impl Jute for i32 {
 
 impl Jute for i64 {
     const NAME: &'static str = "long";
+    const WIDTH: usize = 8;
+
+    #[inline]
+    fn store(&self, place: &mut [u8]) {
+        place.copy_from_slice(&self.to_be_bytes());
+    }
 
     #[inline]
     fn encode(&self, out: &mut Vec<u8>) {

@@ -32,7 +32,15 @@ macro_rules! records {
             const NAME: &'static str = stringify!($name);
 
             fn encode(&self, out: &mut Vec<u8>) {
-                let _ = &out;
+                if const { $(<$type as $crate::Jute>::WIDTH > 0)&&* } {
+                    let (mut bytes, mut at) = ([0; 0 $(+ <$type as $crate::Jute>::WIDTH)*], 0);
+                    $(
+                        let width = <$type as $crate::Jute>::WIDTH;
+                        $crate::Jute::store(&self.$field, &mut bytes[at..at + width]);
+                        at += width;
+                    )*
+                    return out.extend_from_slice(&bytes[..at]);
+                }
                 $($crate::Jute::encode(&self.$field, out);)*
             }
 

@@ -93,6 +93,12 @@ macro_rules! transparent {
     ($($name:ident($type:ty);)*) => {$(
         impl Jute for $name {
             const NAME: &'static str = <$type as Jute>::NAME;
+            const WIDTH: usize = <$type as Jute>::WIDTH;
+
+            #[inline]
+            fn store(&self, place: &mut [u8]) {
+                self.0.store(place);
+            }
 
             fn encode(&self, out: &mut Vec<u8>) {
                 self.0.encode(out);

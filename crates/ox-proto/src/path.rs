@@ -21,6 +21,23 @@ pub fn passes_quick_check(path: &str) -> bool {
     path.bytes().any(|byte| byte == b'/') && !path.contains('\0')
 }
 
+const SLASH: u8 = 1;
+const UNUSUAL: u8 = 2;
+
+/// What each byte is in a path; 0 may stand anywhere.
+const KINDS: [u8; 256] = {
+    let (mut kinds, mut byte) = ([UNUSUAL; 256], b' ');
+    while byte <= b'~' {
+        kinds[byte as usize] = match byte {
+            b'/' => SLASH,
+            b'.' => UNUSUAL,
+            _ => 0,
+        };
+        byte += 1;
+    }
+    kinds
+};
+
 /// The whole check of a znode's path.
 pub fn is_valid(path: &str) -> bool {
     let Some(names) = path.strip_prefix('/') else {
@@ -28,17 +45,14 @@ pub fn is_valid(path: &str) -> bool {
     };
     let is_name = |name: &[u8]| !matches!(name, b"" | b"." | b"..");
     // Nearly all paths are printable ASCII without a dot, and one pass says all about them.
-    let mut before = b'/';
-    let is_plain = names.bytes().all(|byte| match byte {
-        b'0'..=b'~' | b' '..=b'-' => {
-            before = byte;
-            true
-        }
-        b'/' => std::mem::replace(&mut before, byte) != b'/',
-        _ => false,
-    });
-    match is_plain {
-        true => before != b'/' || names.is_empty(),
+    let (mut before, mut doubts) = (SLASH, 0);
+    for byte in names.bytes() {
+        let kind = KINDS[usize::from(byte)];
+        doubts |= kind & (before | UNUSUAL);
+        before = kind;
+    }
+    match doubts == 0 {
+        true => before != SLASH || names.is_empty(),
         false => {
             names.as_bytes().split(|byte| *byte == b'/').all(is_name)
                 && names.chars().all(is_valid_char)

@@ -237,7 +237,7 @@ impl Jute for MultiTxn {
             let op = op.ok_or(DecodeError::Value(code))?;
             txns.push(Txn::decode(
                 op,
-                &mut Decoder::new(bytes).with_limit(bytes.len()),
+                &mut input.within(bytes).with_limit(bytes.len()),
             )?);
         }
         Ok(Self { txns })

@@ -20,23 +20,25 @@ impl Stage {
     /// Applies a transaction: events first, then the answer, then the reads that waited for it.
     pub(crate) fn commit(&mut self, turn: &mut Turn<'_>, zxid: Zxid) {
         warm(turn, zxid);
-        let Pending { record, origin } = turn.pending.pop_front().expect("it is in the log");
+        let Some(Pending { ref record, origin }) = turn.pending.pop_front() else {
+            panic!("{zxid} commits, and is not in the log");
+        };
         assert_eq!(record.header.zxid, zxid, "commit order");
         let events_begin = turn.effects.len();
-        let outcome = self.apply(turn, &record);
+        let outcome = self.apply(turn, record);
         let events = events_begin..turn.effects.len();
         let origin = match self {
             Self::Idle(_) | Self::ReadOnly(_) => None,
             Self::Leading(_) => origin,
-            Self::Learning(learning) => learning.take_origin(&record),
+            Self::Learning(learning) => learning.take_origin(record),
         };
         match origin {
-            Some(Origin::Connect(newcomer)) => connected(turn, newcomer, &record),
+            Some(Origin::Connect(newcomer)) => connected(turn, newcomer, record),
             Some(Origin::Request {
                 client,
                 answers,
                 error,
-            }) => answer_write(turn, client, answers, error, &record, &outcome),
+            }) => answer_write(turn, client, answers, error, record, &outcome),
             Some(Origin::Upgrade) | None => {}
         }
         if matches!(record.txn, Txn::CloseSession(_))
@@ -65,7 +67,12 @@ impl Stage {
     }
 
     fn apply(&mut self, turn: &mut Turn<'_>, record: &TxnRecord) -> Outcome {
-        let outcome = change_tree(turn, record);
+        let outcome = match self {
+            Self::Leading(leading) => {
+                change_tree(turn, record, &leading.digests(record.header.zxid))
+            }
+            Self::Idle(_) | Self::Learning(_) | Self::ReadOnly(_) => change_tree(turn, record, &[]),
+        };
         let session = record.header.client_id;
         match &record.txn {
             Txn::CreateSession(txn) => {
@@ -170,7 +177,7 @@ fn warm(turn: &Turn<'_>, zxid: Zxid) {
 }
 
 /// Applies a transaction to the tree, and sends the events that its changes fire.
-fn change_tree(turn: &mut Turn<'_>, record: &TxnRecord) -> Outcome {
+fn change_tree(turn: &mut Turn<'_>, record: &TxnRecord, digests: &[u32]) -> Outcome {
     let zxid = record.header.zxid;
     let Database {
         tree,
@@ -181,7 +188,7 @@ fn change_tree(turn: &mut Turn<'_>, record: &TxnRecord) -> Outcome {
     let (effects, auth) = (&mut *turn.effects, &turn.settings.auth);
     let session = record.header.client_id;
     let audits_deletions = turn.settings.audit && matches!(record.txn, Txn::CloseSession(_));
-    tree.apply(&record.header, &record.txn, &mut |change| {
+    tree.apply_prepared(&record.header, &record.txn, digests, &mut |change| {
         if audits_deletions && change.kind == ChangeKind::Deleted {
             let audited = Audited::end_of_ephemeral(session, change.path);
             effects.audited.push(audited);

@@ -41,9 +41,6 @@ const MAX_IN_CORE: usize = 1024;
 /// them all in one turn.
 const MAX_READS_IN_CORE: usize = 16;
 
-/// Bytes of a request's header: xid and operation.
-const HEADER_LENGTH: usize = 8;
-
 /// What a client may send.
 #[derive(Clone, Copy, Debug)]
 pub struct PacketLimits {
@@ -263,11 +260,24 @@ impl Conversation {
     ) -> Result<Received, Fault> {
         let mut decoded = Received::default();
         let mut frames = Frames::new(bytes, self.limits.packet);
+        // One copy of a run of packets with data, which their requests share, and how much of it is read.
+        let (mut run, mut read) = (Bytes::new(), 0);
         while !self.is_refused
+            && let ahead = frames.rest()
             && let Some(packet) = frames.next_frame().map_err(Fault::Length)?
         {
             decoded.packets += 1;
-            let mut input = Decoder::new(packet).with_limit(self.limits.record);
+            if read == run.len() && has_data(packet) {
+                (run, read) = (self.copy_of_run(ahead), 0);
+            }
+            let input = match run.get(read + 4..read + 4 + packet.len()) {
+                Some(copy) => {
+                    read += 4 + packet.len();
+                    Decoder::sharing(&run).within(copy)
+                }
+                None => Decoder::new(packet),
+            };
+            let mut input = input.with_limit(self.limits.record);
             let header =
                 RequestHeader::decode(&mut input).map_err(|error| bad("request header", error))?;
             let op = OpCode::from_code(header.r#type);
@@ -292,6 +302,15 @@ impl Conversation {
         Ok(decoded)
     }
 
+    /// Copies the whole packets with data that stand at the front, with their lengths. No others are among
+    /// them, so a short write does not keep much memory for long.
+    fn copy_of_run(&self, bytes: &[u8]) -> Bytes {
+        let mut frames = Frames::new(bytes, self.limits.packet);
+        let packets = std::iter::from_fn(|| frames.next_frame().ok().flatten());
+        let run = packets.take_while(|packet| has_data(packet));
+        Bytes::copy_from_slice(&bytes[..run.map(|packet| 4 + packet.len()).sum()])
+    }
+
     fn request(
         &self,
         header: RequestHeader,
@@ -301,6 +320,7 @@ impl Conversation {
         received: i64,
         auth: &AuthSettings,
     ) -> ClientRequest {
+        let whole = body.clone();
         let work = match auth.satisfied_by(&self.ids) {
             true => Work::decode(op, &mut body),
             false => Work::Refused(Refusal {
@@ -317,7 +337,7 @@ impl Conversation {
             ids: Arc::clone(&self.ids),
             received,
             size: packet.len(),
-            body: may_be_forwarded.then(|| Bytes::copy_from_slice(&packet[HEADER_LENGTH..])),
+            body: may_be_forwarded.then(|| whole.keep(whole.remaining())),
         }
     }
 
@@ -424,6 +444,21 @@ impl Access<'_> {
         };
         tree.warm(requests.filter_map(|request| request.work.path()));
     }
+}
+
+/// Whether a packet is one of the usual writes of data. This decides only where its bytes are kept.
+fn has_data(packet: &[u8]) -> bool {
+    /// A longer one may be mostly padding, which is not to be kept.
+    const LONGEST: usize = 16 << 10;
+    let usual = [
+        OpCode::SetData,
+        OpCode::Create,
+        OpCode::Create2,
+        OpCode::Multi,
+    ];
+    let code = packet.get(4..).and_then(<[u8]>::first_chunk);
+    packet.len() <= LONGEST
+        && code.is_some_and(|code| usual.iter().any(|op| op.code().to_be_bytes() == *code))
 }
 
 fn credentials(op: Option<OpCode>, input: &mut Decoder<'_>) -> Result<Option<Credentials>, Fault> {

@@ -135,7 +135,7 @@ pub struct Happened {
 ///     }
 ///     while let Some(output) = core.poll_output() {
 ///         match output {
-///             Output::Append { zxid, payload } => { /* to the log, then to the disk */ }
+///             Output::Append(batch) => { /* to the log, then to the disk */ }
 ///             Output::Disk(request) => { /* the same queue, after what was appended before */ }
 ///             Output::Send { client, frames, .. } => { /* to the client's queue */ }
 ///             Output::Network(output) => { /* to the other members */ }

@@ -1,6 +1,9 @@
 //! What the core wants sent and written, in order, in one arena.
 //!
-//! Invariant: effects leave in the order in which they arose, so an event enters a client's queue
+//! Transactions leave as one batch, after the other effects or before the next request to the disk, and
+//! answers to one client that follow each other leave in one piece.
+//!
+//! Invariant: all else leaves in the order in which it arose, so an event enters a client's queue
 //! before the answer that its transaction gave, and before any read that can see it. An event for
 //! many clients is encoded once. A burst of them is few effects for each client: the end of one session may
 //! take a hundred thousand znodes with it, and thousands of clients may watch them.
@@ -13,6 +16,7 @@ use ox_session::ClientId;
 use ox_zab::{DiskRequest, LinkId, ToNetwork};
 
 use crate::audit::Audited;
+use crate::batch::Batch;
 use crate::database::Database;
 use crate::mode::Mode;
 use crate::reply;
@@ -21,21 +25,16 @@ use crate::state::StateImage;
 /// What the core wants done. The bytes are the core's until the next call.
 #[derive(Debug)]
 pub enum Output<'a> {
-    /// Write this payload to the log; `Flushed` must follow.
-    Append {
-        /// Its zxid.
-        zxid: Zxid,
-        /// The transaction, encoded.
-        payload: &'a [u8],
-    },
+    /// Write these transactions to the log; `Flushed` must follow.
+    Append(Batch),
     /// Queue these frames for a client.
     Send {
         /// The connection.
         client: ClientId,
         /// Whole frames.
         frames: &'a [u8],
-        /// The request that they answer; `None` with events.
-        answers: Option<Answers>,
+        /// The requests that they answer, each with the bytes of `frames` that are for it; none with events.
+        answers: &'a [(Answers, usize)],
     },
     /// The connection has its session; requests may follow.
     Established {
@@ -97,14 +96,11 @@ pub struct Answers {
 
 #[derive(Debug)]
 enum Step {
-    Append {
-        zxid: Zxid,
-        payload: Range<usize>,
-    },
+    Append(Batch),
     Send {
         client: ClientId,
         frames: Range<usize>,
-        answers: Option<Answers>,
+        answers: Range<usize>,
     },
     Established {
         client: ClientId,
@@ -136,7 +132,10 @@ enum Step {
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     bytes: Vec<u8>,
+    answers: Vec<(Answers, usize)>,
     steps: VecDeque<Step>,
+    /// What goes to the log after all steps.
+    pub(crate) log: Batch,
     /// What an audit log is to tell; it is fetched by itself.
     pub(crate) audited: Vec<Audited>,
     /// The event encoded last, for all its watchers.
@@ -160,14 +159,12 @@ impl Effects {
         let Some(step) = self.steps.pop_front() else {
             self.bytes.clear();
             self.bytes.shrink_to(Self::KEPT_CAPACITY);
+            self.answers.clear();
             self.event = None;
-            return None;
+            return self.log.take().map(Output::Append);
         };
         Some(match step {
-            Step::Append { zxid, payload } => Output::Append {
-                zxid,
-                payload: &self.bytes[payload],
-            },
+            Step::Append(batch) => Output::Append(batch),
             Step::Send {
                 client,
                 frames,
@@ -175,7 +172,7 @@ impl Effects {
             } => Output::Send {
                 client,
                 frames: &self.bytes[frames],
-                answers,
+                answers: &self.answers[answers],
             },
             Step::Established {
                 client,
@@ -203,12 +200,6 @@ impl Effects {
         })
     }
 
-    /// Writes a transaction for the log.
-    pub(crate) fn append(&mut self, zxid: Zxid, payload: &[u8]) {
-        let payload = self.write(|out| out.extend_from_slice(payload));
-        self.push(Step::Append { zxid, payload });
-    }
-
     /// Writes an answer.
     pub(crate) fn answer(
         &mut self,
@@ -217,11 +208,22 @@ impl Effects {
         write: impl FnOnce(&mut Vec<u8>),
     ) {
         let frames = self.write(write);
-        self.push(Step::Send {
-            client,
-            frames,
-            answers: Some(answers),
-        });
+        let place = self.answers.len();
+        self.answers.push((answers, frames.len()));
+        match self.steps.back_mut() {
+            Some(Step::Send {
+                client: last,
+                frames: before,
+                answers,
+            }) if *last == client && answers.start < answers.end && before.end == frames.start => {
+                (before.end, answers.end) = (frames.end, place + 1);
+            }
+            _ => self.push(Step::Send {
+                client,
+                frames,
+                answers: place..place + 1,
+            }),
+        }
     }
 
     /// Writes frames that answer no request of the pipeline.
@@ -230,7 +232,7 @@ impl Effects {
         self.push(Step::Send {
             client,
             frames,
-            answers: None,
+            answers: 0..0,
         });
     }
 
@@ -272,7 +274,7 @@ impl Effects {
         self.steps.push_back(Step::Send {
             client,
             frames,
-            answers: None,
+            answers: 0..0,
         });
     }
 
@@ -294,6 +296,12 @@ impl Effects {
     fn push(&mut self, step: Step) {
         self.end_row();
         self.steps.push_back(step);
+    }
+
+    fn end_batch(&mut self) {
+        if let Some(batch) = self.log.take() {
+            self.push(Step::Append(batch));
+        }
     }
 
     fn end_row(&mut self) {
@@ -330,6 +338,7 @@ impl Effects {
     }
 
     pub(crate) fn disk(&mut self, request: DiskRequest) {
+        self.end_batch();
         self.push(Step::Disk(request));
     }
 
@@ -338,6 +347,7 @@ impl Effects {
     }
 
     pub(crate) fn mode(&mut self, mode: Option<Mode>, epoch: u32) {
+        self.end_batch();
         self.push(Step::Mode { mode, epoch });
     }
 
@@ -364,6 +374,43 @@ mod tests {
             *pieces += 1;
         }
         sent
+    }
+
+    #[test]
+    fn no_batch_and_no_run_of_answers_reaches_across_what_must_come_between() {
+        let (mut effects, client) = (Effects::default(), ClientId(1));
+        for n in 1..=6 {
+            effects.log.push(Zxid(n.into()), |out| out.push(0));
+            let answers = Answers {
+                op: OpCode::SetData,
+                xid: Xid(n),
+                received: 0,
+                write: true,
+            };
+            effects.answer(if n == 6 { ClientId(2) } else { client }, answers, |out| {
+                out.push(0)
+            });
+            match n {
+                2 => effects.event(client, Zxid(2), EventType::NodeDeleted, "/"),
+                4 => effects.disk(DiskRequest::Reload),
+                _ => {}
+            }
+        }
+        let mut told = Vec::new();
+        while let Some(output) = effects.poll() {
+            told.push(match output {
+                Output::Append(batch) => format!("log {}", batch.iter().len()),
+                Output::Send { answers: [], .. } => "event".into(),
+                Output::Send { answers, .. } => {
+                    answers.iter().map(|(it, _)| it.xid.0.to_string()).collect()
+                }
+                _ => "disk".into(),
+            });
+        }
+        assert_eq!(
+            told,
+            ["12", "event", "34", "log 4", "disk", "5", "6", "log 2"]
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ox_jute::Decoder;
 use ox_mutant::{Mutant, is_on};
 use ox_proto::{
@@ -20,6 +20,7 @@ use ox_zab::LinkId;
 
 use crate::audit::Intent;
 use crate::local::Upgrade;
+use crate::pending::Digests;
 use crate::prep::{Context, Prep};
 use crate::reaper::Reaper;
 use crate::reconfig::{Planner, config_of};
@@ -45,8 +46,8 @@ pub(crate) struct Leading {
     proposed: VecDeque<(Zxid, usize)>,
     proposed_bytes: usize,
     long_records: LongRecords,
-    /// The record that was encoded last.
-    payload: Vec<u8>,
+    /// Where the next short records are put for the learners.
+    for_learners: BytesMut,
 }
 
 /// Whether the operator has been told of packets that another server may not take. What a Java server is
@@ -121,8 +122,8 @@ impl Wanted<'_> {
 }
 
 impl Leading {
-    /// How much memory is kept for encoding records.
-    const KEPT_CAPACITY: usize = 1 << 20;
+    /// How much memory is taken at a time for the records that learners are sent.
+    const FOR_LEARNERS: usize = 16 << 10;
 
     /// Begins on what is committed. Every session starts with its full timeout.
     pub(crate) fn new(turn: &Turn<'_>) -> Self {
@@ -141,7 +142,7 @@ impl Leading {
             proposed: VecDeque::new(),
             proposed_bytes: 0,
             long_records: LongRecords::default(),
-            payload: Vec::new(),
+            for_learners: BytesMut::new(),
         }
     }
 
@@ -185,6 +186,11 @@ impl Leading {
     /// A client has come with its session, here or to a learner. False if the session is over.
     fn take_up(&mut self, session: SessionId, timeout_ms: i32, now: i64) -> bool {
         self.tracker.touch(session, Some(timeout_ms), now) || is_on(Mutant::S03)
+    }
+
+    /// The digests of the znodes that the oldest proposal creates or sets, if that is `zxid`.
+    pub(crate) fn digests(&self, zxid: Zxid) -> Digests {
+        self.prep.digests(zxid)
     }
 
     /// A transaction has been applied.
@@ -275,13 +281,14 @@ impl Leading {
         self.propose(turn, wanted, |prep, cx| Ok(prep.close_session(cx)));
     }
 
-    /// A request of one of our own clients.
+    /// A request of one of our own clients. `may_write` keeps the check of its session for the next one.
     pub(crate) fn request(
         &mut self,
         turn: &mut Turn<'_>,
         client: ClientId,
         session: SessionId,
         request: ClientRequest,
+        may_write: &mut Option<Result<(), ErrorCode>>,
     ) {
         let answers = request.answers();
         let write = match request.work {
@@ -307,7 +314,7 @@ impl Leading {
             session,
             cxid: request.xid.0,
             ids: &request.ids,
-            writes: self.check_session(turn, session, None),
+            writes: *may_write.get_or_insert_with(|| self.check_session(turn, session, None)),
             ephemerals: match upgrade {
                 Upgrade::NotNeeded | Upgrade::First(_) => Ok(()),
                 Upgrade::Refused => Err(ErrorCode::EphemeralOnLocalSession),
@@ -344,8 +351,7 @@ impl Leading {
         };
         self.prep.begin();
         let txn = make(&mut self.prep, wanted.context(turn, zxid)).unwrap_or_else(error_txn);
-        let is_undecodable = txn == error_txn(ErrorCode::MarshallingError);
-        let zxid = match is_on(Mutant::M29) && is_undecodable {
+        let zxid = match is_on(Mutant::M29) && txn == error_txn(ErrorCode::MarshallingError) {
             true => turn.peer.last_proposed(),
             false => zxid,
         };
@@ -353,6 +359,7 @@ impl Leading {
         self.hand_over(turn, header, txn, wanted.origin);
     }
 
+    /// Encodes a transaction for our own log, and hands it to the quorum.
     fn hand_over(
         &mut self,
         turn: &mut Turn<'_>,
@@ -360,8 +367,17 @@ impl Leading {
         txn: Txn,
         origin: Option<Origin>,
     ) {
-        let mut record = self.record(header, txn);
-        let (length, longest) = (self.payload.len(), turn.settings.max_record);
+        let (now, zxid) = (turn.now.monotonic_ms, header.zxid);
+        let digest = self.prep.digest().filter(|_| !matches!(txn, Txn::Error(_)));
+        let record = TxnRecord {
+            header,
+            txn,
+            digest,
+        };
+        let Pending { record, .. } = turn.pending.push_back_mut(Pending { record, origin });
+        let log = &mut turn.effects.log;
+        let mut payload = log.push(zxid, |out| record.encode(out));
+        let (length, longest) = (payload.len(), turn.settings.max_record);
         // A Java server writes such a record, and fails to read it back at its next start.
         if length > longest {
             tracing::warn!(
@@ -371,50 +387,37 @@ impl Leading {
                  allows {longest}",
             );
             self.prep.roll_back();
-            record = self.record(header, error_txn(ErrorCode::MarshallingError));
+            record.txn = error_txn(ErrorCode::MarshallingError);
+            (record.header.op, record.digest) = (record.txn.op(), None);
+            log.pop();
+            payload = log.push(zxid, |out| record.encode(out));
         }
-        if self.payload.len() > Decoder::DEFAULT_MAX_LENGTH && !turn.peer.is_alone() {
-            self.long_records.warn_once(self.payload.len(), "learner");
-        }
-        let length = self.payload.len();
-        self.proposed.push_back((header.zxid, length));
-        self.proposed_bytes += length;
-        self.broadcast(turn, record, origin);
-    }
-
-    /// The record of a transaction, encoded into `payload`.
-    fn record(&mut self, header: TxnHeader, txn: Txn) -> TxnRecord {
-        let digest = match txn {
-            Txn::Error(_) => None,
-            _ => self.prep.digest(),
-        };
-        let op = txn.op();
-        let header = TxnHeader { op, ..header };
-        let record = TxnRecord {
-            header,
-            txn,
-            digest,
-        };
-        self.payload.clear();
-        record.encode(&mut self.payload);
-        record
-    }
-
-    /// Hands a record that is in `payload` to the quorum and to our own log.
-    fn broadcast(&mut self, turn: &mut Turn<'_>, record: TxnRecord, origin: Option<Origin>) {
-        let (now, zxid) = (turn.now.monotonic_ms, record.header.zxid);
+        self.proposed.push_back((zxid, payload.len()));
+        self.proposed_bytes += payload.len();
         let shared = match turn.peer.is_alone() {
             // Nobody else is sent it.
             true => Bytes::new(),
-            false => Bytes::copy_from_slice(&self.payload),
+            false => self.for_learners(payload),
         };
         match config_of(&record.txn) {
             None => turn.peer.propose(now, zxid, shared),
             Some(config) => turn.peer.propose_reconfig(now, zxid, shared, config),
         }
-        turn.effects.append(zxid, &self.payload);
-        self.payload.shrink_to(Self::KEPT_CAPACITY);
-        turn.pending.push_back(Pending { record, origin });
+    }
+
+    /// A copy that all learners share, also those that catch up later.
+    fn for_learners(&mut self, payload: &[u8]) -> Bytes {
+        if payload.len() > Decoder::DEFAULT_MAX_LENGTH {
+            self.long_records.warn_once(payload.len(), "learner");
+        }
+        if Self::FOR_LEARNERS / 8 < payload.len() {
+            return Bytes::copy_from_slice(payload);
+        }
+        if self.for_learners.capacity() < payload.len() {
+            self.for_learners = BytesMut::with_capacity(Self::FOR_LEARNERS);
+        }
+        self.for_learners.extend_from_slice(payload);
+        self.for_learners.split().freeze()
     }
 
     /// Closes the sessions that have been silent for too long.

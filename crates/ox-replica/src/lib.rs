@@ -8,6 +8,7 @@
 mod acl;
 mod audit;
 mod auth;
+mod batch;
 mod clients;
 mod committing;
 mod connecting;
@@ -39,6 +40,7 @@ mod turn;
 
 pub use audit::{Asker, Audited, AuditedOperation};
 pub use auth::{AuthSettings, Authentication, DigestAlgorithm};
+pub use batch::Batch;
 pub use conversation::{
     Access, Admission, Conversation, Credentials, Fault, HIGH_WATER, Identify, MAX_CONNECT,
     PacketLimits, Pause, Reads, Received,

@@ -30,7 +30,12 @@ pub(crate) struct PendingNode {
     prefix: Option<DigestPrefix>,
     /// Its digest, as of the last change that was set.
     digest: u32,
+    /// Whether the last change has given it data.
+    has_new_data: bool,
 }
+
+/// Of the znodes that one transaction creates or sets, in order.
+pub(crate) type Digests = SmallVec<[u32; 8]>;
 
 impl PendingNode {
     /// One that is to be made, without data yet.
@@ -42,12 +47,14 @@ impl PendingNode {
             length: 0,
             prefix: None,
             digest: 0,
+            has_new_data: false,
         }
     }
 
     /// Gives the znode at `path` other data.
     pub(crate) fn set_data(&mut self, tree: &DataTree, path: &str, data: Option<&[u8]>) {
         self.length = data.map_or(0, <[u8]>::len);
+        self.has_new_data = true;
         self.prefix = Some(tree.digest_prefix_of(path, data));
     }
 }
@@ -126,7 +133,10 @@ impl PendingView {
     /// The znode as it will be.
     pub(crate) fn node(&self, tree: &DataTree, path: &str) -> Option<PendingNode> {
         match self.record(path) {
-            Some(record) => record.node.clone(),
+            Some(record) => record.node.clone().map(|node| PendingNode {
+                has_new_data: false,
+                ..node
+            }),
             None => tree.node(path).map(|node| PendingNode {
                 stat: node.stat_persisted(),
                 children: node.child_count(),
@@ -134,6 +144,7 @@ impl PendingView {
                 length: node.data().map_or(0, <[u8]>::len),
                 prefix: node.kept_digest_prefix(),
                 digest: node.digest(),
+                has_new_data: false,
             }),
         }
     }
@@ -276,6 +287,22 @@ impl PendingView {
                 self.born.remove(&session);
             }
         }
+    }
+
+    /// The digests that the oldest proposal gives its znodes, if that is `zxid`.
+    pub(crate) fn digests(&self, zxid: Zxid) -> Digests {
+        let mut digests = Digests::new();
+        for record in self
+            .records
+            .queue
+            .iter()
+            .take_while(|record| record.zxid == zxid)
+        {
+            if let Some(node) = record.node.as_ref().filter(|node| node.has_new_data) {
+                digests.push(node.digest);
+            }
+        }
+        digests
     }
 
     /// The proposal `zxid` has been applied: the tree tells by itself what it did.

@@ -19,7 +19,7 @@ use ox_tree::{CONTAINER_OWNER, DataTree, MAX_TTL, OwnerKind, TreeOptions, owner_
 
 use crate::acl::{self, Verdicts};
 use crate::auth::AuthSettings;
-use crate::pending::{PendingNode, PendingView};
+use crate::pending::{Digests, PendingNode, PendingView};
 use crate::reaper::is_collectable;
 use crate::reconfig::Planner;
 use crate::settings::{ReaperSettings, Settings};
@@ -99,6 +99,11 @@ impl Prep {
         })
     }
 
+    /// See [`PendingView::digests`].
+    pub(crate) fn digests(&self, zxid: Zxid) -> Digests {
+        self.pending.digests(zxid)
+    }
+
     /// The transaction `zxid` has been applied.
     pub(crate) fn applied(&mut self, zxid: Zxid) {
         self.pending.applied(zxid);
@@ -134,7 +139,8 @@ impl Prep {
             return Err(ErrorCode::BadArguments);
         }
         let acl = self.resolve_acl(cx, create.acl)?;
-        let mut parent = self.permitted(cx, path::parent(&create.path), Acl::CREATE)?;
+        let above = path::parent(&create.path).len();
+        let mut parent = self.permitted(cx, &create.path[..above], Acl::CREATE)?;
         let path = match mode.is_sequential() {
             true if is_on(Mutant::T04) => format!("{}{:010}", create.path, parent.children),
             true => format!("{}{:010}", create.path, parent.stat.cversion),
@@ -167,7 +173,7 @@ impl Prep {
         parent.children += 1;
         let parent_cversion = parent.stat.cversion;
         self.pending
-            .change(cx.tree, cx.zxid, path::parent(&path), parent);
+            .change(cx.tree, cx.zxid, &path[..above], parent);
         self.pending.create(cx.zxid, &path, node);
         Ok(match create.op {
             OpCode::CreateContainer => Txn::CreateContainer(CreateContainerTxn {

@@ -1,14 +1,17 @@
 //! Finds containers that are empty and TTL nodes whose time is over.
 //!
-//! Invariant: it only names candidates; whether one goes is decided when its turn comes. Source:
+//! Invariant: it only names candidates; whether one goes is decided when its turn comes. However
+//! many znodes there are to look at, it looks at [`AT_ONCE`] of each kind in a millisecond. Source:
 //! `ContainerManager.java`; client-protocol.md 4.7.
 
 use std::collections::VecDeque;
 
 use ox_proto::StatPersisted;
-use ox_tree::{DataTree, OwnerKind, TreeOptions, owner_kind};
+use ox_tree::{DataTree, Node, OwnerKind, TreeOptions, owner_kind};
 
 use crate::settings::ReaperSettings;
+
+const AT_ONCE: usize = 4096;
 
 /// When to look, and what was found and not yet tried.
 #[derive(Debug)]
@@ -17,6 +20,9 @@ pub(crate) struct Reaper {
     next_check: i64,
     next_candidate: i64,
     candidates: VecDeque<String>,
+    /// Where a look goes on among the containers, and among the TTL nodes, if it is not over.
+    places: [Option<u32>; 2],
+    next_piece: i64,
 }
 
 impl Reaper {
@@ -27,23 +33,33 @@ impl Reaper {
             next_check: now.saturating_add(settings.check_interval_ms),
             next_candidate: now,
             candidates: VecDeque::new(),
+            places: [None; 2],
+            next_piece: now,
         }
     }
 
     /// When there is something to do, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self) -> i64 {
-        if self.candidates.is_empty() {
-            self.next_check
-        } else {
-            self.next_candidate
+        match self.places {
+            _ if !self.candidates.is_empty() => self.next_candidate,
+            [None, None] => self.next_check,
+            _ => self.next_piece,
         }
     }
 
     /// The candidate whose turn it is. `wall` is the time in milliseconds since 1970.
     pub(crate) fn poll(&mut self, now: i64, wall: i64, tree: &DataTree) -> Option<String> {
-        if self.candidates.is_empty() && now >= self.next_check {
-            self.next_check = now.saturating_add(self.settings.check_interval_ms);
-            self.candidates = self.find(wall, tree);
+        if self.candidates.is_empty() && now >= self.poll_timeout() {
+            if self.places == [None; 2] {
+                self.next_check = now.saturating_add(self.settings.check_interval_ms);
+                self.places = [Some(0); 2];
+            }
+            let [containers, ttl_nodes] = self.places;
+            self.places = [
+                containers.and_then(|from| self.look_at(tree.containers(from), wall, tree)),
+                ttl_nodes.and_then(|from| self.look_at(tree.ttl_nodes(from), wall, tree)),
+            ];
+            self.next_piece = now.saturating_add(1);
         }
         if self.candidates.is_empty() || now < self.next_candidate {
             return None;
@@ -52,18 +68,20 @@ impl Reaper {
         self.candidates.pop_front()
     }
 
-    fn find(&self, wall: i64, tree: &DataTree) -> VecDeque<String> {
-        let owned = tree.containers().chain(tree.ttl_nodes());
-        owned
-            .filter(|path| self.is_candidate(wall, tree, path))
-            .collect()
-    }
-
-    fn is_candidate(&self, wall: i64, tree: &DataTree, path: &str) -> bool {
-        tree.node(path).is_some_and(|node| {
+    /// Notes the candidates among the first of these znodes. Returns the place of the next one.
+    fn look_at<'a>(
+        &mut self,
+        mut znodes: impl Iterator<Item = (u32, Node<'a>)>,
+        wall: i64,
+        tree: &DataTree,
+    ) -> Option<u32> {
+        for (_, node) in znodes.by_ref().take(AT_ONCE) {
             let (stat, children) = (node.stat_persisted(), node.child_count());
-            is_collectable(&self.settings, &tree.options(), wall, &stat, children)
-        })
+            if is_collectable(&self.settings, &tree.options(), wall, &stat, children) {
+                self.candidates.push_back(node.path());
+            }
+        }
+        znodes.next().map(|(place, _)| place)
     }
 }
 
@@ -83,4 +101,43 @@ pub(crate) fn is_collectable(
         OwnerKind::Persistent | OwnerKind::Ephemeral(_) => false,
     };
     is_over && children == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use ox_proto::{CreateContainerTxn, SessionId, Txn, TxnHeader, Zxid};
+
+    use super::*;
+
+    #[test]
+    fn many_containers_are_looked_at_in_pieces_and_none_is_missed() {
+        let mut tree = DataTree::new(1, TreeOptions::default());
+        let paths: Vec<_> = (0..=2 * AT_ONCE).map(|n| format!("/{n}")).collect();
+        for path in paths.clone() {
+            let txn = Txn::CreateContainer(CreateContainerTxn {
+                path,
+                ..Default::default()
+            });
+            let header = TxnHeader {
+                client_id: SessionId::NONE,
+                cxid: 0,
+                zxid: Zxid(1),
+                time: 0,
+                op: txn.op(),
+            };
+            tree.apply(&header, &txn, &mut |_| {});
+        }
+        let settings = ReaperSettings {
+            check_interval_ms: 100,
+            pause_ms: 0,
+            max_never_used_ms: 1,
+        };
+        let mut reaper = Reaper::new(settings, 0);
+        for (now, piece) in (100..).zip(paths.chunks(AT_ONCE)) {
+            assert_eq!(reaper.poll_timeout(), now);
+            let named: Vec<_> = std::iter::from_fn(|| reaper.poll(now, 9, &tree)).collect();
+            assert!(named == piece, "{} at {now}", named.len());
+        }
+        assert_eq!(reaper.poll_timeout(), 200);
+    }
 }

@@ -94,7 +94,9 @@ impl Stage {
             ToCore::Commit(zxid) => self.commit(turn, zxid),
             ToCore::Append { record, payload } => {
                 if let Some(payload) = payload {
-                    turn.effects.append(record.header.zxid, &payload);
+                    turn.effects
+                        .log
+                        .push(record.header.zxid, |out| out.extend_from_slice(&payload));
                 }
                 turn.pending.push_back(Pending {
                     record: *record,
@@ -221,13 +223,16 @@ impl Stage {
         let Some(session) = turn.clients.find(client).and_then(|state| state.session) else {
             return;
         };
-        let paths = requests.iter().filter_map(|request| request.work.path());
-        turn.database.tree.warm(paths);
-        let mut is_heard = false;
+        if let Self::Leading(_) = self {
+            let paths = requests.iter().filter_map(|request| request.work.path());
+            turn.database.tree.warm(paths);
+        }
+        let (mut is_heard, mut may_write) = (false, None);
         for request in requests {
             if !is_heard && !self.hear(turn, session, turn.now.monotonic_ms) {
                 return;
             }
+            may_write = may_write.filter(|_| is_heard);
             // Once is enough for requests of one moment, unless one of them can change the session.
             is_heard = !request.work.closes_session() && turn.local.is_none();
             if request.work.closes_session() && turn.is_local(session) {
@@ -235,7 +240,9 @@ impl Stage {
             }
             match self {
                 Self::Idle(_) => {}
-                Self::Leading(leading) => leading.request(turn, client, session, request),
+                Self::Leading(leading) => {
+                    leading.request(turn, client, session, request, &mut may_write)
+                }
                 Self::Learning(learning) => learning.request(turn, client, session, request),
                 Self::ReadOnly(role) => role.request(turn, client, session, request),
             }

@@ -100,12 +100,16 @@ impl Turn<'_> {
 
     /// Answers the reads that waited for a write, up to the next one.
     pub(crate) fn answer_waiting(&mut self, client: ClientId) {
-        while let Some(request) = self.clients.get(client).lane.pop_read() {
-            if let Some(session) = self.clients.get(client).answered() {
+        let mut state = self.clients.get(client);
+        while let Some(request) = state.lane.pop_read() {
+            if let Some(session) = state.answered() {
                 self.answer(client, session, &request);
+                state = self.clients.get(client);
             }
         }
-        self.release_if_done(client);
+        if state.gone {
+            self.release_if_done(client);
+        }
     }
 
     pub(crate) fn answer(&mut self, client: ClientId, session: SessionId, request: &ClientRequest) {

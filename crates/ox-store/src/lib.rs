@@ -6,7 +6,9 @@
 //! runs the same code on a simulated disk. What a transaction means, and when something is due, is
 //! decided elsewhere.
 
+mod applier;
 mod config_files;
+mod digest_check;
 mod image;
 mod known_data;
 mod load;

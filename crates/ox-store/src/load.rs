@@ -6,17 +6,17 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Instant;
 
-use ox_proto::{SessionId, Txn, TxnDigest, Zxid};
+use ox_proto::{SessionId, Zxid};
 use ox_replica::{DigestLog, State};
 use ox_tree::DataTree;
 use ox_tree::image::ImageLoader;
 use ox_txnlog::{
-    Before, DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotDigest,
-    SnapshotError, SnapshotFile, SnapshotTail, load_newest, load_snapshot, parse_snapshot_name,
-    replay,
+    DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotError, SnapshotFile,
+    SnapshotTail, load_newest, load_snapshot, parse_snapshot_name, replay,
 };
 use ox_zab::History;
 
+use crate::applier::Applier;
 use crate::settings::StoreSettings;
 
 /// Why the database cannot be loaded.
@@ -64,8 +64,8 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
     let loaded = load_newest(dirs, LoadOptions { trust_empty }, || {
         Sink(ImageLoader::new(hash_seed, options).with_limit(settings.max_record))
     })?;
-    let mut check = DigestCheck::default();
-    let (mut tree, sessions, snapshot) = match loaded {
+    let mut digest = None;
+    let (tree, sessions, snapshot) = match loaded {
         None => (DataTree::new(hash_seed, options), Vec::new(), None),
         Some(loaded) => {
             for error in &loaded.rejected {
@@ -74,16 +74,17 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
             tracing::info!("Reading snapshot {}", loaded.file.path.display());
             let (mut tree, sessions) = loaded.sink.0.finish()?;
             tree.set_last_zxid(loaded.file.zxid);
-            check = DigestCheck::new(loaded.file.zxid, loaded.tail.digest.as_ref());
+            digest = loaded.tail.digest;
             (tree, sessions, Some(loaded.file.zxid))
         }
     };
-    let mut sessions: BTreeMap<SessionId, i32> = sessions.into_iter().collect();
     let after = tree.last_zxid();
-    let mut digests = DigestLog::default();
-    if options.digest {
-        check.reach_target(after, tree.digest());
-    }
+    let state = State {
+        tree,
+        sessions: sessions.into_iter().collect(),
+        digests: DigestLog::default(),
+    };
+    let mut applier = Applier::new(state, digest.as_ref());
     let keep = settings.member.map(|member| member.commit_log_count);
     let mut history = History::new(after, keep.unwrap_or(0));
     let replay_options = settings.replay_options();
@@ -92,27 +93,18 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
         after,
         &replay_options,
         &mut |payload, record, before| {
-            tree.apply(&record.header, &record.txn, &mut |_| {});
-            let zxid = record.header.zxid;
             if keep.is_some() {
-                history.recovered(zxid, payload);
+                history.recovered(record.header.zxid, payload);
             }
-            match &record.txn {
-                Txn::CreateSession(txn) => {
-                    sessions.insert(record.header.client_id, txn.timeout_ms);
-                }
-                Txn::CloseSession(_) => {
-                    sessions.remove(&record.header.client_id);
-                }
-                _ => {}
-            }
-            if options.digest {
-                check.applied(zxid, record.digest.as_ref(), tree.digest(), before)?;
-            }
-            digests.note(zxid, tree.digest());
-            Ok(())
+            Ok(applier.push(record, payload.len(), before)?)
         },
-    )?;
+    );
+    let State {
+        tree,
+        sessions,
+        digests,
+    } = applier.finish();
+    let replayed = replayed?;
     for warning in &replayed.warnings {
         tracing::warn!("{warning}");
     }
@@ -192,96 +184,6 @@ pub(crate) fn chain(error: &dyn Error) -> String {
         cause = error.source();
     }
     text
-}
-
-/// Compares digests while the log is replayed. A snapshot that was taken while the server worked
-/// matches no digest until the log has made it complete; its own digest says when that is. A
-/// mismatch is fatal only where one of our logs may have lost its end; Java ignores every mismatch.
-/// Source: storage.md 8.4 and 9.4.
-#[derive(Default)]
-struct DigestCheck {
-    /// The snapshot's digest, and the transaction after which the tree must have it.
-    target: Option<(Zxid, i64)>,
-    reported: bool,
-    /// True while records may be missing and nothing has disproved it.
-    is_doubtful: bool,
-}
-
-/// One of our logs has lost its last records, and has zeros in their place.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the log before it has lost its last records: with this one the tree has digest {found:#x}, \
-     it had {expected:#x}"
-)]
-struct Lost {
-    expected: i64,
-    found: i64,
-}
-
-impl DigestCheck {
-    fn new(snapshot: Zxid, digest: Option<&SnapshotDigest>) -> Self {
-        let usable = |digest: &&SnapshotDigest| {
-            // A new server writes a digest of zero, for zxid 0, before anything is applied.
-            digest.version == SnapshotDigest::VERSION
-                && snapshot <= digest.zxid
-                && digest.zxid != Zxid::ZERO
-        };
-        let target = digest
-            .filter(usable)
-            .map(|digest| (digest.zxid, digest.digest));
-        Self {
-            target,
-            ..Self::default()
-        }
-    }
-
-    fn applied(
-        &mut self,
-        zxid: Zxid,
-        stored: Option<&TxnDigest>,
-        tree: i64,
-        before: Before,
-    ) -> Result<(), Lost> {
-        // After a mismatch digests prove nothing.
-        self.is_doubtful |= before == Before::Doubtful && !self.reported;
-        let expected = match self.target {
-            Some((target, digest)) => (target == zxid).then_some(digest),
-            None => stored
-                .filter(|stored| stored.version == TxnDigest::VERSION)
-                .map(|stored| stored.tree_digest),
-        };
-        let Some(expected) = expected else {
-            return Ok(());
-        };
-        self.target = None;
-        self.compare(zxid, expected, tree);
-        let is_doubtful = std::mem::take(&mut self.is_doubtful);
-        match is_doubtful && expected != tree {
-            true => Err(Lost {
-                expected,
-                found: tree,
-            }),
-            false => Ok(()),
-        }
-    }
-
-    fn reach_target(&mut self, zxid: Zxid, tree: i64) {
-        if let Some((_, digest)) = self.target.take_if(|(target, _)| *target == zxid) {
-            self.compare(zxid, digest, tree);
-        }
-    }
-
-    /// After one mismatch, all later ones are consequences of it.
-    fn compare(&mut self, zxid: Zxid, stored: i64, tree: i64) {
-        if stored != tree && !self.reported {
-            self.reported = true;
-            tracing::error!(
-                "Digests are not matching. Value is Zxid. Value:{}; stored {stored:#x}, the tree \
-                 has {tree:#x}",
-                zxid.0,
-            );
-        }
-    }
 }
 
 struct Sink(ImageLoader);

@@ -9,9 +9,10 @@
 use std::sync::Arc;
 
 use ox_mutant::{Mutant, is_on};
-use ox_proto::{Acl, ErrorCode, SessionId, Stat, StatPersisted, Txn, TxnHeader, Zxid, path};
+use ox_proto::{
+    Acl, ErrorCode, SessionId, SetDataTxn, Stat, StatPersisted, Txn, TxnHeader, Zxid, path,
+};
 
-use crate::node::Node;
 use crate::owner::{CONTAINER_OWNER, is_unknown_feature, ttl_owner};
 use crate::tree::{DataTree, NewNode, ROOT};
 
@@ -77,6 +78,7 @@ struct Creation<'a> {
     acl: &'a [Acl],
     owner: i64,
     parent_cversion: i32,
+    digest: Option<u32>,
 }
 
 impl DataTree {
@@ -88,9 +90,21 @@ impl DataTree {
         txn: &Txn,
         on_change: &mut OnChange<'_>,
     ) -> Outcome {
+        self.apply_prepared(header, txn, &[], on_change)
+    }
+
+    /// As [`Self::apply`], for the server that has made the transaction, and has hashed its data for that.
+    /// `digests` are those of the znodes that it creates or sets, in order.
+    pub fn apply_prepared(
+        &mut self,
+        header: &TxnHeader,
+        txn: &Txn,
+        mut digests: &[u32],
+        on_change: &mut OnChange<'_>,
+    ) -> Outcome {
         let outcome = match txn {
-            Txn::Multi(multi) => self.apply_multi(header, &multi.txns, on_change),
-            _ => self.apply_one(header, txn, on_change).into(),
+            Txn::Multi(multi) => self.apply_multi(header, &multi.txns, digests, on_change),
+            _ => self.apply_one(header, txn, &mut digests, on_change).into(),
         };
         self.advance(header.zxid);
         self.assert_invariants_now_and_then();
@@ -103,6 +117,7 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txns: &[Txn],
+        mut digests: &[u32],
         on_change: &mut OnChange<'_>,
     ) -> Outcome {
         let failed = txns.iter().any(|txn| matches!(txn, Txn::Error(_)));
@@ -116,7 +131,7 @@ impl DataTree {
                 }
                 _ if past_error => Outcome::error(ErrorCode::RuntimeInconsistency),
                 _ if failed && !is_on(Mutant::T01) => Outcome::error(ErrorCode::Ok),
-                _ => self.apply_one(header, txn, on_change).into(),
+                _ => self.apply_one(header, txn, &mut digests, on_change).into(),
             })
             .collect();
         let errors = subs.iter().map(|sub| sub.error);
@@ -131,8 +146,10 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txn: &Txn,
+        digests: &mut &[u32],
         on_change: &mut OnChange<'_>,
     ) -> Result<Option<Stat>, ErrorCode> {
+        let mut next_digest = || digests.split_off_first().copied();
         match txn {
             Txn::Create(create) | Txn::Create2(create) => {
                 let owner = match create.ephemeral {
@@ -150,6 +167,7 @@ impl DataTree {
                     acl: &create.acl,
                     owner,
                     parent_cversion: create.parent_cversion,
+                    digest: next_digest(),
                 };
                 let created = self.create(header, &creation, on_change);
                 // In Java only this kind of create has this step. With it for the others our
@@ -169,6 +187,7 @@ impl DataTree {
                     acl: &txn.acl,
                     owner: CONTAINER_OWNER,
                     parent_cversion: txn.parent_cversion,
+                    digest: next_digest(),
                 };
                 self.create(header, &creation, on_change)
             }
@@ -180,17 +199,16 @@ impl DataTree {
                     // Java accepts a request without a time to live, and stops here.
                     owner: ttl_owner(txn.ttl).ok_or(ErrorCode::BadArguments)?,
                     parent_cversion: txn.parent_cversion,
+                    digest: next_digest(),
                 };
                 self.create(header, &creation, on_change)
             }
             Txn::Delete(txn) | Txn::DeleteContainer(txn) => self
                 .delete(header.zxid, &txn.path, on_change)
                 .map(|()| None),
-            Txn::SetData(txn) | Txn::Reconfig(txn) => {
-                let data = txn.data.as_deref();
-                self.apply_set_data(header, &txn.path, data, txn.version, on_change)
-                    .map(Some)
-            }
+            Txn::SetData(txn) | Txn::Reconfig(txn) => self
+                .apply_set_data(header, txn, next_digest(), on_change)
+                .map(Some),
             Txn::SetAcl(txn) => {
                 let id = self.resolve(&txn.path).ok_or(ErrorCode::NoNode)?;
                 self.set_acl(id, &txn.acl);
@@ -246,6 +264,7 @@ impl DataTree {
                 stat,
                 acl,
                 data: new.data,
+                digest: new.digest,
             },
         );
         self.ttl_changes.created += u64::from(self.is_ttl_node(id));
@@ -321,14 +340,14 @@ impl DataTree {
     fn apply_set_data(
         &mut self,
         header: &TxnHeader,
-        path: &str,
-        data: Option<&[u8]>,
-        version: i32,
+        txn: &SetDataTxn,
+        digest: Option<u32>,
         on_change: &mut OnChange<'_>,
     ) -> Result<Stat, ErrorCode> {
+        let (path, data) = (txn.path.as_str(), txn.data.as_deref());
         let id = self.resolve(path).ok_or(ErrorCode::NoNode)?;
         let old_bytes = self.data_len(id);
-        self.set_data(id, data, version, header.zxid, header.time);
+        self.set_data(id, data, txn.version, header.zxid, header.time, digest);
         self.quota_changed(path, old_bytes, self.data_len(id));
         on_change(&Change {
             kind: ChangeKind::DataChanged,
@@ -359,12 +378,7 @@ impl DataTree {
     }
 
     fn stat(&self, id: u32) -> Stat {
-        Node {
-            tree: self,
-            id,
-            znode: &self.nodes[id],
-        }
-        .stat()
+        self.node_of(id).stat()
     }
 
     fn parent_of(&self, id: u32) -> u32 {

@@ -1,41 +1,75 @@
-//! The name and the data of a znode in one allocation.
+//! The name and the data of a znode in one allocation, behind a pointer without a length.
 //!
-//! Layout: a variable-length integer (seven bits a byte, low bits first) of twice the name's
-//! length, plus one if there is data; the name; the data. A name below 64 bytes costs one byte of
-//! header, which keeps 8 + 100 bytes within the allocator's class of 112 bytes; six bytes of header
-//! would cost 16 more for each znode. Only the default is empty: a slot without a znode.
+//! Layout: a header, the name, the data. The header has the length of the name, and that of the data
+//! plus one, where 0 is null: a byte for each, or [`LONG`] and four bytes for each. The short form keeps
+//! 8 + 100 bytes within the allocator's class of 112, and the thin pointer keeps a znode within a line
+//! of the cache.
+//!
+//! Invariant: the pointer comes from a `Box<[u8]>` whose length is what its header says, and a header is
+//! never changed.
 
+#![expect(
+    unsafe_code,
+    reason = "a box of a slice would keep the length a second time"
+)]
+
+use std::ptr::NonNull;
+
+/// The first byte of a long header.
+const LONG: u8 = u8::MAX;
+
+/// Only the default is vacant: a slot without a znode.
 #[derive(Default)]
-pub(crate) struct Blob(Box<[u8]>);
+pub(crate) struct Blob(Option<NonNull<u8>>);
+
+// SAFETY: it owns its bytes as a box does, and changes them only through `&mut self`.
+unsafe impl Send for Blob {}
+// SAFETY: as above.
+unsafe impl Sync for Blob {}
+
+/// Where the parts of a blob begin, and where it ends.
+#[derive(Clone, Copy, Default)]
+struct Parts {
+    name: usize,
+    data: usize,
+    end: usize,
+    has_data: bool,
+}
 
 impl Blob {
     pub(crate) fn new(name: &[u8], data: Option<&[u8]>) -> Self {
-        let mut header = [0; 10];
-        let mut header_len = 0;
-        let mut rest = name.len() << 1 | usize::from(data.is_some());
-        loop {
-            let [low, ..] = rest.to_le_bytes();
-            rest >>= 7;
-            header[header_len] = if rest == 0 { low } else { low | 0x80 };
-            header_len += 1;
-            if rest == 0 {
-                break;
+        let lengths = [name.len(), data.map_or(0, |data| data.len() + 1)];
+        let data = data.unwrap_or_default();
+        let with_header = |length| Vec::with_capacity(length + name.len() + data.len());
+        let mut bytes;
+        if let [Ok(first), Ok(second)] = lengths.map(u8::try_from)
+            && first != LONG
+        {
+            bytes = with_header(2);
+            bytes.extend_from_slice(&[first, second]);
+        } else {
+            bytes = with_header(9);
+            bytes.push(LONG);
+            for length in lengths {
+                let length = u32::try_from(length).expect("a record has less than 2 GiB");
+                bytes.extend_from_slice(&length.to_ne_bytes());
             }
         }
-        let data = data.unwrap_or_default();
-        let mut bytes = Vec::with_capacity(header_len + name.len() + data.len());
-        bytes.extend_from_slice(&header[..header_len]);
         bytes.extend_from_slice(name);
         bytes.extend_from_slice(data);
-        Self(bytes.into_boxed_slice())
+        Self(Some(
+            NonNull::from(Box::leak(bytes.into_boxed_slice())).cast(),
+        ))
     }
 
     /// Replaces the data. Data of the same length, as counters and states have, keep their place.
     pub(crate) fn set_data(&mut self, data: Option<&[u8]>) {
-        match (self.data(), data) {
-            (Some(old), Some(new)) if old.len() == new.len() => {
-                let start = self.0.len() - new.len();
-                self.0[start..].copy_from_slice(new);
+        let (mut all, parts) = self.raw();
+        match data {
+            Some(new) if parts.has_data && parts.end - parts.data == new.len() => {
+                // SAFETY: `self` owns these bytes and is borrowed exclusively. The header stays.
+                let all = unsafe { all.as_mut() };
+                all[parts.data..].copy_from_slice(new);
             }
             _ => *self = Self::new(self.name(), data),
         }
@@ -44,47 +78,75 @@ impl Blob {
     /// The name, and the data right after it.
     #[inline]
     pub(crate) fn name_and_data(&self) -> &[u8] {
-        &self.0[self.header().0..]
+        let (all, parts) = self.bytes();
+        &all[parts.name..]
     }
 
     /// True for a slot without a znode.
     pub(crate) fn is_vacant(&self) -> bool {
-        self.0.is_empty()
+        self.0.is_none()
     }
 
-    /// The first byte of the allocation; `None` if the slot is vacant.
-    pub(crate) fn first_byte(&self) -> Option<u8> {
-        self.0.first().copied()
+    /// The last byte of the allocation; `None` if the slot is vacant. It is found by the first ones.
+    #[inline]
+    pub(crate) fn last_byte(&self) -> Option<u8> {
+        self.bytes().0.last().copied()
     }
 
     #[inline]
     pub(crate) fn name(&self) -> &[u8] {
-        let (header_len, name_len, _) = self.header();
-        &self.0[header_len..header_len + name_len]
+        let (all, parts) = self.bytes();
+        &all[parts.name..parts.data]
     }
 
     /// The data; `None` is null, which differs from empty.
     #[inline]
     pub(crate) fn data(&self) -> Option<&[u8]> {
-        let (header_len, name_len, has_data) = self.header();
-        has_data.then(|| &self.0[header_len + name_len..])
+        let (all, parts) = self.bytes();
+        parts.has_data.then(|| &all[parts.data..])
     }
 
-    /// Length of the header and of the name, and whether there is data.
     #[inline]
-    fn header(&self) -> (usize, usize, bool) {
-        if let Some(&byte @ ..0x80) = self.0.first() {
-            return (1, usize::from(byte >> 1), byte & 1 == 1);
-        }
-        let (mut value, mut len) = (0, 0);
-        for byte in &self.0 {
-            value |= usize::from(byte & 0x7f) << (7 * len);
-            len += 1;
-            if byte & 0x80 == 0 {
-                break;
+    fn bytes(&self) -> (&[u8], Parts) {
+        let (all, parts) = self.raw();
+        // SAFETY: `self` owns these bytes, or they are none.
+        (unsafe { all.as_ref() }, parts)
+    }
+
+    /// The whole allocation; it is empty if the slot is vacant.
+    #[inline]
+    fn raw(&self) -> (NonNull<[u8]>, Parts) {
+        let Some(start) = self.0 else {
+            return (
+                NonNull::slice_from_raw_parts(NonNull::dangling(), 0),
+                Parts::default(),
+            );
+        };
+        // SAFETY: every header has two bytes at least.
+        let (header, name, data) = match unsafe { start.cast::<[u8; 2]>().read() } {
+            [LONG, _] => {
+                // SAFETY: this header has nine.
+                let [name, data] = unsafe { start.add(1).cast::<[u32; 2]>().read_unaligned() };
+                (9, name as usize, data as usize)
             }
+            [name, data] => (2, name.into(), data.into()),
+        };
+        let parts = Parts {
+            name: header,
+            data: header + name,
+            end: header + name + data.saturating_sub(1),
+            has_data: data > 0,
+        };
+        (NonNull::slice_from_raw_parts(start, parts.end), parts)
+    }
+}
+
+impl Drop for Blob {
+    fn drop(&mut self) {
+        if !self.is_vacant() {
+            // SAFETY: by the invariant this is the box that `new` has made.
+            drop(unsafe { Box::from_raw(self.raw().0.as_ptr()) });
         }
-        (len, value >> 1, value & 1 == 1)
     }
 }
 
@@ -92,26 +154,41 @@ impl Blob {
 mod tests {
     use super::*;
 
-    #[track_caller]
-    fn check(name: &[u8], data: Option<&[u8]>, len: usize) {
-        let blob = Blob::new(name, data);
-        assert_eq!((blob.name(), blob.data(), blob.0.len()), (name, data, len));
-        assert!(!blob.is_vacant());
+    #[test]
+    fn name_and_data_come_back_around_the_limits_of_the_short_header() {
+        let bytes: Vec<u8> = (0..=255).rev().cycle().take(70_001).collect();
+        let lengths = [0, 1, 253, 254, 255, 256, 70_000];
+        let all = |from: usize| {
+            lengths
+                .map(|length| Some(&bytes[from..][..length]))
+                .into_iter()
+                .chain([None])
+        };
+        for name in all(0).flatten() {
+            for (first, second) in
+                all(0).flat_map(|first| all(1).map(move |second| (first, second)))
+            {
+                let mut blob = Blob::new(name, first);
+                assert_eq!((blob.name(), blob.data()), (name, first));
+                blob.set_data(second);
+                assert_eq!((blob.name(), blob.data()), (name, second));
+                assert_eq!(
+                    blob.name_and_data(),
+                    [name, second.unwrap_or_default()].concat()
+                );
+            }
+        }
     }
 
     #[test]
-    fn name_and_data_come_back() {
-        check(b"n0000123", Some(&[7; 100]), 109);
-        check(b"n", None, 2);
-        check(b"n", Some(b""), 2);
-        check(b"", Some(b""), 1);
-        check(&[b'x'; 63], Some(b"y"), 65);
-        check(&[b'x'; 64], Some(b"y"), 67);
-        check(&[b'x'; 1_000_000], Some(b"y"), 1_000_004);
+    fn a_usual_znode_has_two_bytes_of_header() {
+        assert_eq!(Blob::new(b"n0000123", Some(&[7; 100])).bytes().0.len(), 110);
     }
 
     #[test]
     fn only_the_default_is_vacant() {
-        assert!(Blob::default().is_vacant());
+        let vacant = Blob::default();
+        assert!(vacant.is_vacant() && vacant.name().is_empty() && vacant.data().is_none());
+        assert!(!Blob::new(b"", None).is_vacant());
     }
 }

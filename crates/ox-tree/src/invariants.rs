@@ -52,6 +52,15 @@ impl DataTree {
         if let Some(directory) = self.directory(id) {
             let expected = if id == ROOT { "" } else { &path };
             assert_eq!((directory.node, &*directory.path), (id, expected));
+            let below = directory
+                .children
+                .iter()
+                .map(|&child| 1 + self.descendants_of(child));
+            assert_eq!(
+                directory.descendants,
+                below.sum(),
+                "the znodes below {path}"
+            );
         }
         assert_eq!(id == ROOT, self.nodes[id].parent == NONE, "one root");
     }

@@ -1,6 +1,6 @@
 //! How a znode is stored, and how callers see it.
 //!
-//! Invariant: a znode takes 72 bytes. What few znodes have is stored elsewhere: children, `pzxid`
+//! Invariant: a znode takes 64 bytes. What few znodes have is stored elsewhere: children, `pzxid`
 //! and `cversion` in a [`Directory`], owners and aversions in tables of the tree. A znode without a
 //! directory never had a child, so its `pzxid` equals its `czxid` and its `cversion` is 0.
 
@@ -15,8 +15,8 @@ use crate::owner::{OwnerKind, owner_kind};
 use crate::slab::NONE;
 use crate::tree::DataTree;
 
-/// One znode. The fields that a lookup needs come first and share a cache line.
-#[repr(C)]
+/// One znode, in one line of the cache.
+#[repr(align(64))]
 pub(crate) struct Znode {
     pub(crate) blob: Blob,
     /// The directory it is listed in; none for the root.
@@ -37,7 +37,7 @@ pub(crate) struct Znode {
 }
 
 const _: () = assert!(
-    size_of::<Znode>() == 72,
+    size_of::<Znode>() == 64,
     "a million znodes are to fit the memory they have"
 );
 
@@ -109,6 +109,8 @@ pub(crate) struct Directory {
     pub(crate) path: Box<str>,
     /// The children in no order: the last one takes the place of a removed one.
     pub(crate) children: Vec<u32>,
+    /// How many znodes are below it, at any depth.
+    pub(crate) descendants: u32,
     pub(crate) pzxid: i64,
     /// The number of children ever created. This is the stored value, not the one that clients see.
     pub(crate) cversion: i32,
@@ -125,6 +127,7 @@ impl Default for Directory {
         Self {
             path: Box::default(),
             children: Vec::new(),
+            descendants: 0,
             pzxid: 0,
             cversion: 0,
             node: 0,
@@ -142,6 +145,10 @@ pub struct Node<'a> {
 }
 
 impl<'a> Node<'a> {
+    pub fn path(&self) -> String {
+        self.tree.path_of(self.id)
+    }
+
     /// The data; `None` is null, which differs from empty.
     #[inline]
     pub fn data(&self) -> Option<&'a [u8]> {
@@ -150,6 +157,7 @@ impl<'a> Node<'a> {
 
     /// The stat as clients see it: `cversion` counts deletions too, and only ephemerals have an
     /// owner.
+    #[inline]
     pub fn stat(&self) -> Stat {
         let stored = self.stat_persisted();
         // Both fit, because they are bounded by what a log record or a client's request can hold.
@@ -175,6 +183,7 @@ impl<'a> Node<'a> {
     }
 
     /// The stat as it is stored and digested.
+    #[inline]
     pub fn stat_persisted(&self) -> StatPersisted {
         self.tree.stat_persisted(self.id)
     }
@@ -197,6 +206,7 @@ impl<'a> Node<'a> {
             .map(|directory| directory.prefix)
     }
 
+    #[inline]
     pub fn acl(&self) -> &'a Arc<[Acl]> {
         self.tree.acls.list(self.znode.acl.number())
     }

@@ -84,16 +84,16 @@ impl Owned {
         self.owners.len() - self.containers.len() - self.ttl_nodes.len()
     }
 
-    pub(crate) fn containers(&self) -> impl Iterator<Item = u32> {
-        self.containers.iter().copied()
+    pub(crate) fn containers(&self, from: u32) -> impl Iterator<Item = u32> {
+        self.containers.range(from..).copied()
     }
 
     pub(crate) fn is_ttl_node(&self, id: u32) -> bool {
         self.ttl_nodes.contains(&id)
     }
 
-    pub(crate) fn ttl_nodes(&self) -> impl Iterator<Item = u32> {
-        self.ttl_nodes.iter().copied()
+    pub(crate) fn ttl_nodes(&self, from: u32) -> impl Iterator<Item = u32> {
+        self.ttl_nodes.range(from..).copied()
     }
 }
 
@@ -125,8 +125,8 @@ mod tests {
         assert_eq!(owned.ephemerals(SessionId(7)).collect::<Vec<_>>(), [1, 2]);
         assert_eq!(
             owned
-                .containers()
-                .chain(owned.ttl_nodes())
+                .containers(0)
+                .chain(owned.ttl_nodes(0))
                 .collect::<Vec<_>>(),
             [4, 5]
         );
@@ -134,7 +134,7 @@ mod tests {
             owned.remove(id, &options);
         }
         assert_eq!(owned.sessions().collect::<Vec<_>>(), [SessionId(8)]);
-        assert_eq!(owned.containers().chain(owned.ttl_nodes()).count(), 0);
+        assert_eq!(owned.containers(0).chain(owned.ttl_nodes(0)).count(), 0);
         assert_eq!(owned.ephemeral_count(), 1);
     }
 }

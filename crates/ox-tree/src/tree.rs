@@ -34,7 +34,7 @@ const FEW_CHILDREN: usize = 16;
 pub struct DataTree {
     pub(crate) nodes: Slab<Znode>,
     directories: Slab<Directory>,
-    index: PathIndex,
+    pub(crate) index: PathIndex,
     pub(crate) acls: AclTable,
     aversions: HashMap<u32, i32, FixedState>,
     owned: Owned,
@@ -58,6 +58,8 @@ pub(crate) struct NewNode<'a> {
     /// The znode takes over one use of this list.
     pub(crate) acl: u32,
     pub(crate) data: Option<&'a [u8]>,
+    /// Its digest, if that has been computed before.
+    pub(crate) digest: Option<u32>,
 }
 
 impl DataTree {
@@ -84,6 +86,7 @@ impl DataTree {
                     stat,
                     acl,
                     data: Some(b""),
+                    digest: None,
                 },
             );
         }
@@ -125,12 +128,17 @@ impl DataTree {
 
     /// The znode at a path. The root has two paths: `/` and the empty one.
     pub fn node(&self, path: &str) -> Option<Node<'_>> {
-        let id = self.resolve(path)?;
-        Some(Node {
+        self.resolve(path).map(|id| self.node_of(id))
+    }
+
+    #[inline]
+    pub(crate) fn node_of(&self, id: u32) -> Node<'_> {
+        let znode = &self.nodes[id];
+        Node {
             tree: self,
             id,
-            znode: &self.nodes[id],
-        })
+            znode,
+        }
     }
 
     pub fn options(&self) -> TreeOptions {
@@ -186,14 +194,14 @@ impl DataTree {
         self.owned.sessions()
     }
 
-    /// The paths of all containers.
-    pub fn containers(&self) -> impl Iterator<Item = String> {
-        self.owned.containers().map(|id| self.path_of(id))
+    /// The containers from a place on, each with its place. A znode keeps its place as long as it is there.
+    pub fn containers(&self, from: u32) -> impl Iterator<Item = (u32, Node<'_>)> {
+        self.owned.containers(from).map(|id| (id, self.node_of(id)))
     }
 
-    /// The paths of all znodes with a time to live.
-    pub fn ttl_nodes(&self) -> impl Iterator<Item = String> {
-        self.owned.ttl_nodes().map(|id| self.path_of(id))
+    /// The same of the znodes with a time to live.
+    pub fn ttl_nodes(&self, from: u32) -> impl Iterator<Item = (u32, Node<'_>)> {
+        self.owned.ttl_nodes(from).map(|id| (id, self.node_of(id)))
     }
 
     /// How many TTL nodes transactions have made and deleted since the last call.
@@ -228,10 +236,7 @@ impl DataTree {
     /// for its other name, the empty one, Java counts one more.
     pub fn descendants(&self, path: &str) -> Option<i32> {
         let top = self.resolve(path)?;
-        let count = match top {
-            ROOT => self.node_count() - usize::from(!path.is_empty()),
-            _ => self.subtree(top).count() - 1,
-        };
+        let count = self.descendants_of(top) + u32::from(path.is_empty());
         Some(i32::try_from(count).unwrap_or(i32::MAX))
     }
 }
@@ -261,7 +266,7 @@ impl DataTree {
         if path.is_empty() || path == path::ROOT {
             return Some(ROOT);
         }
-        self.resolve_hashed(path, self.index.hash(path))
+        self.resolve_hashed(path, self.hash(path))
     }
 
     /// As [`resolve`](Self::resolve), for a path other than the root's whose hash is known.
@@ -269,18 +274,9 @@ impl DataTree {
         self.index.find(hash, |id| self.is_at(id, path.as_bytes()))
     }
 
-    /// The znode at this path, or another one whose path has the same hash.
     #[inline]
-    pub(crate) fn candidate(&self, path: &[u8]) -> Option<u32> {
-        self.index.find(self.index.hash_bytes(path), |_| true)
-    }
-
-    pub(crate) fn reserve(&mut self, znodes: usize) {
-        self.index.reserve(znodes);
-    }
-
     pub(crate) fn hash(&self, path: &str) -> u32 {
-        self.index.hash(path)
+        self.index.hash(path.as_bytes())
     }
 
     /// True if this znode has, or had, children and its path is `path`; the root's path is empty.
@@ -336,6 +332,11 @@ impl DataTree {
     pub(crate) fn child_ids(&self, id: u32) -> &[u32] {
         self.directory(id)
             .map_or(&[], |directory| &directory.children)
+    }
+
+    pub(crate) fn descendants_of(&self, id: u32) -> u32 {
+        self.directory(id)
+            .map_or(0, |directory| directory.descendants)
     }
 
     pub(crate) fn is_ttl_node(&self, id: u32) -> bool {
@@ -414,7 +415,7 @@ impl DataTree {
 impl DataTree {
     /// Adds a child of `parent` at a path that is not in use.
     pub(crate) fn insert(&mut self, parent: u32, path: &str, new: NewNode<'_>) -> u32 {
-        self.insert_hashed(parent, path, self.index.hash(path), new)
+        self.insert_hashed(parent, path, self.hash(path), new)
     }
 
     /// As [`insert`](Self::insert), for a path whose hash is known.
@@ -425,8 +426,8 @@ impl DataTree {
         hash: u32,
         new: NewNode<'_>,
     ) -> u32 {
-        let name = path::name(path);
         let parent = self.require_directory(parent);
+        let name = &path[self.directories[parent].path.len() + 1..];
         let place = self.directories[parent].children.len();
         let id = self.nodes.insert(Znode {
             blob: Blob::new(name.as_bytes(), new.data),
@@ -435,12 +436,13 @@ impl DataTree {
             ..Znode::default()
         });
         self.directories[parent].children.push(id);
+        self.count_below(parent, 1);
         self.index.insert(hash, id);
         let length = new.data.map_or(0, <[u8]>::len);
         self.data_size += (path_size(path) + length).cast_signed();
         self.longest_data = self.longest_data.max(length);
         self.set_stat(id, &new.stat, new.acl);
-        self.renew_digest(id);
+        self.take_digest(id, new.digest);
         id
     }
 
@@ -465,7 +467,8 @@ impl DataTree {
         if node.directory != NONE {
             self.directories.remove(node.directory);
         }
-        self.index.remove(self.index.hash(path), id);
+        self.index.remove(self.hash(path), id);
+        self.count_below(node.parent, -1);
         let siblings = &mut self.directories[node.parent].children;
         siblings.swap_remove(node.place as usize);
         if let Some(moved) = siblings.get(node.place as usize) {
@@ -473,6 +476,17 @@ impl DataTree {
         }
         if siblings.len() * 4 < siblings.capacity() && siblings.capacity() > FEW_CHILDREN {
             siblings.shrink_to(siblings.len() * 2);
+        }
+    }
+
+    /// A directory has gained or lost a child, and all above it a descendant.
+    fn count_below(&mut self, mut directory: u32, change: i32) {
+        while directory != NONE {
+            let Directory {
+                descendants, node, ..
+            } = &mut self.directories[directory];
+            *descendants = descendants.wrapping_add_signed(change);
+            directory = self.nodes[*node].parent;
         }
     }
 
@@ -491,13 +505,14 @@ impl DataTree {
         version: i32,
         zxid: Zxid,
         time: i64,
+        digest: Option<u32>,
     ) {
         self.set_blob(id, data);
         let node = &mut self.nodes[id];
         node.version = version;
         node.mzxid = zxid.0;
         node.mtime = time;
-        self.renew_digest(id);
+        self.take_digest(id, digest);
     }
 
     pub(crate) fn set_acl(&mut self, id: u32, acl: &[Acl]) {
@@ -527,7 +542,7 @@ impl DataTree {
     pub fn set_config(&mut self, text: &str, version: Zxid, time: i64) {
         // Only an image of some other software can lack this znode.
         if let Some(id) = self.resolve(path::CONFIG) {
-            self.set_data(id, Some(text.as_bytes()), -1, version, time);
+            self.set_data(id, Some(text.as_bytes()), -1, version, time, None);
         }
     }
 
@@ -601,6 +616,7 @@ impl DataTree {
         let directory = self.directories.insert(Directory {
             path: self.path_of(id).into(),
             children: Vec::new(),
+            descendants: 0,
             pzxid: self.nodes[id].czxid,
             cversion: 0,
             node: id,
@@ -621,6 +637,23 @@ impl DataTree {
             None if !self.options.digest || self.is_excluded(id) => 0,
             None => digest::of_leaf(self.parent_path(id), node.blob.name_and_data(), &stat),
         };
+        self.set_digest(id, digest);
+    }
+
+    /// The same, where the new digest may be known. It counts for a leaf only: the stat of a parent
+    /// depends on its children too.
+    fn take_digest(&mut self, id: u32, known: Option<u32>) {
+        match known.filter(|_| self.nodes[id].directory == NONE) {
+            Some(digest) => self.set_digest(id, digest),
+            None => self.renew_digest(id),
+        }
+        debug_assert!(
+            known.is_none() || self.has_fresh_digest(id),
+            "the digest prepared is the digest applied"
+        );
+    }
+
+    fn set_digest(&mut self, id: u32, digest: u32) {
         let before = std::mem::replace(&mut self.nodes[id].digest, digest);
         self.digest = self
             .digest
@@ -724,6 +757,7 @@ mod tests {
                     stat,
                     acl,
                     data: Some(b"data"),
+                    digest: None,
                 },
             )
         };
@@ -742,7 +776,16 @@ mod tests {
         let add = |n| {
             let (stat, data) = (StatPersisted::default(), None);
             let acl = OPEN;
-            tree.insert(ROOT, &path(n), NewNode { stat, acl, data })
+            tree.insert(
+                ROOT,
+                &path(n),
+                NewNode {
+                    stat,
+                    acl,
+                    data,
+                    digest: None,
+                },
+            )
         };
         let ids: Vec<u32> = (0..100).map(add).collect();
         let mut seen = std::collections::BTreeSet::new();
@@ -778,6 +821,7 @@ mod tests {
                         stat,
                         acl: OPEN,
                         data,
+                        digest: None,
                     },
                 )
             })

@@ -1,7 +1,7 @@
 //! Prepares the lookups of many paths together.
 //!
-//! In a tree that is larger than the caches, a lookup mostly waits for memory, four times in a row:
-//! twice for the index, then for the znode, then for its name and data. The lookups of a batch
+//! In a tree that is larger than the caches, a lookup mostly waits for memory, three times in a row:
+//! for the index, then for the znode, then for its name and data. The lookups of a batch
 //! would also wait for each other. Here the same memory is read for all paths of a batch, stage by
 //! stage. Within a stage no read depends on another, so the processor does many at once. Invariant:
 //! this changes nothing and answers nothing; without it the results are the same, only later.
@@ -19,15 +19,27 @@ impl DataTree {
     pub fn warm<'a>(&self, paths: impl IntoIterator<Item = &'a str>) {
         let mut paths = paths.into_iter().peekable();
         while paths.peek().is_some() {
-            let mut found = [ROOT; SIDE_BY_SIDE];
+            let mut numbers = [0; SIDE_BY_SIDE];
             let mut count = 0;
-            for (place, path) in found.iter_mut().zip(&mut paths) {
-                *place = self.candidate(path.as_bytes()).unwrap_or(ROOT);
+            for (hash, path) in numbers.iter_mut().zip(&mut paths) {
+                *hash = self.hash(path);
                 count += 1;
             }
-            for &id in &found[..count] {
-                black_box(self.nodes[id].blob.first_byte());
-            }
+            self.warm_hashes(&mut numbers[..count]);
+        }
+    }
+
+    /// Each hash becomes the number of a znode that has it.
+    fn warm_hashes(&self, numbers: &mut [u32]) {
+        numbers.iter().for_each(|&hash| self.index.warm(hash));
+        for number in &mut *numbers {
+            *number = self.index.find(*number, |_| true).unwrap_or(ROOT);
+        }
+        for &id in &*numbers {
+            black_box(self.nodes[id].parent);
+        }
+        for &id in &*numbers {
+            black_box(self.nodes[id].blob.last_byte());
         }
     }
 }

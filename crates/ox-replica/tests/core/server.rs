@@ -337,23 +337,32 @@ impl Server {
     fn perform(&mut self) {
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::Append { zxid, payload } => {
-                    if self.name.is_empty() {
-                        self.said.push(format!("log {}", short(zxid)));
+                Output::Append(batch) => {
+                    for (zxid, payload) in batch.iter() {
+                        if self.name.is_empty() {
+                            self.said.push(format!("log {}", short(zxid)));
+                        }
+                        self.log.push((zxid, payload.to_vec()));
+                        self.wanted.push_back(Wanted::Append(zxid));
                     }
-                    self.log.push((zxid, payload.to_vec()));
-                    self.wanted.push_back(Wanted::Append(zxid));
                 }
                 Output::Send {
                     client,
                     frames,
                     answers,
                 } => {
-                    let mut frames = Frames::new(frames, usize::MAX);
-                    while let Some(frame) = frames.next_frame().expect("whole frames") {
-                        let name = &self.name;
-                        self.said
-                            .push(format!("{name}{}: {}", client.0, told(frame, answers)));
+                    let mut rest = frames;
+                    let pieces = answers.chunks(1).map(|one| (one, one[0].1));
+                    for (answers, length) in
+                        pieces.chain(answers.is_empty().then_some((answers, frames.len())))
+                    {
+                        let mut frames =
+                            Frames::new(rest.split_off(..length).expect("its bytes"), usize::MAX);
+                        while let Some(frame) = frames.next_frame().expect("whole frames") {
+                            let name = &self.name;
+                            self.said
+                                .push(format!("{name}{}: {}", client.0, told(frame, answers)));
+                        }
                     }
                 }
                 Output::Established {
@@ -467,9 +476,9 @@ fn short(zxid: Zxid) -> String {
 }
 
 /// A frame in words: an event, an answer with its error, or a refused session.
-fn told(frame: &[u8], answers: Option<Answers>) -> String {
+fn told(frame: &[u8], answers: &[(Answers, usize)]) -> String {
     let mut input = Decoder::new(frame);
-    if answers.is_none() && frame.len() > 30 && frame[..4] == [0; 4] {
+    if answers.is_empty() && frame.len() > 30 && frame[..4] == [0; 4] {
         let response = ConnectResponse::decode(&mut input).expect("a connect response");
         assert_eq!(response.session_id, SessionId::NONE);
         return "refused".into();
@@ -484,7 +493,9 @@ fn told(frame: &[u8], answers: Option<Answers>) -> String {
             _ => format!("{kind:?} {} @{zxid}", event.path),
         };
     }
-    let answers = answers.expect("an answer answers something");
+    let [(answers, _)] = answers else {
+        panic!("an answer answers one request")
+    };
     let what = match (header.err, answers.op) {
         (0, OpCode::Create) => String::decode(&mut input).expect("a path"),
         (0, OpCode::GetData | OpCode::Reconfig) => {

@@ -165,9 +165,9 @@ impl Client {
         self.in_core.fetch_add(count, Ordering::AcqRel);
     }
 
-    /// The core has answered one, and its answer is queued.
-    pub(crate) fn answered(&self) {
-        self.in_core.fetch_sub(1, Ordering::AcqRel);
+    /// The core has answered so many, and their answers are queued.
+    pub(crate) fn answered(&self, count: usize) {
+        self.in_core.fetch_sub(count, Ordering::AcqRel);
     }
 
     /// It is measured how soon the answer leaves that is queued at this moment.

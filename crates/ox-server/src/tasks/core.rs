@@ -9,9 +9,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ox_jute::Frames;
 use ox_proto::{ConnectRequest, Id, OpCode, PeerState, Zxid};
-use ox_replica::{Answers, ClientRequest, Core, Input, Mode, Output, TrackedSessions};
+use ox_replica::{ClientRequest, Core, Input, Mode, Output, TrackedSessions};
 use ox_session::ClientId;
 use ox_store::{Done, Replacement};
 use ox_tree::TtlChanges;
@@ -19,7 +18,6 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
 use crate::admin::Answered;
-use crate::admin::metrics::Metrics;
 use crate::shared::Shared;
 use crate::shared::answer_count::AnswerCount;
 use crate::shared::client::Client;
@@ -27,12 +25,19 @@ use crate::shared::clock::ms_from_micros;
 use crate::shared::outbox::Copies;
 use crate::shared::room::Room;
 use crate::shared::status::Status;
+use crate::tasks::delivery::{deliver, deliver_events, each_answer};
 use crate::tasks::ensemble::{Arrival, Incoming, Member, ObserverReport};
-use crate::tasks::log::{Batch, LogQueue, LogReport};
+use crate::tasks::log::{LogQueue, LogReport};
 use crate::tasks::road::Road;
 
-/// Inputs per turn: readers wait while a turn lasts.
+/// Messages of connections per turn: readers wait while a turn lasts.
 const TURN: usize = 64;
+
+/// The same of packets from other members, each of which is about one transaction.
+const PACKETS: usize = 1024;
+
+/// After several requests were on their way at once, so many turns wait for the other sockets.
+const BUSY_TURNS: u8 = 8;
 
 /// Bytes of proposals, or of forwarded requests, that may wait for the quorum. A learner is given up that has
 /// not acknowledged a proposal within `syncLimit`, so no more may wait than slow disks and lines take in a
@@ -79,7 +84,6 @@ pub(crate) struct CoreTask {
     clients: Vec<Option<Arc<Client>>>,
     /// Those with something new in their queue.
     to_wake: Vec<ClientId>,
-    batch: Batch,
     /// What the requests of this turn take up of the intake.
     room: Option<Room>,
     /// The same of transactions that the log has, up to each zxid.
@@ -105,7 +109,6 @@ impl CoreTask {
             member,
             clients,
             to_wake,
-            batch: Batch::default(),
             room: None,
             room_in_log: VecDeque::new(),
             restoring: None,
@@ -126,7 +129,7 @@ impl CoreTask {
     ) {
         let mut turn = Vec::with_capacity(TURN);
         let mut alarm = pin!(sleep_until(Instant::now().into()));
-        let mut open = true;
+        let (mut open, mut busy_turns) = (true, 0);
         while open || self.has_to_finish() {
             let due = self.shared.clock.at(self.core.poll_timeout()).into();
             if alarm.deadline() != due {
@@ -151,18 +154,25 @@ impl CoreTask {
                     None => open = false,
                 },
             }
-            while turn.len() < TURN
+            // The runtime runs this task right after the first one that wakes it. Those whose sockets are
+            // ready too come first now, so that their writes share a turn and a sync (decision 0027).
+            let has_answers = matches!(turn.first(), Some(Input::Flushed(_)));
+            if busy_turns > 0 && !has_answers && messages.len() < TURN {
+                tokio::task::yield_now().await;
+            }
+            while turn.len() < PACKETS
                 && self.restoring.is_none()
                 && let Some(event) = incoming.as_mut().and_then(Incoming::try_next)
             {
                 self.accept_arrival(Arrival::Event(event), &mut turn);
             }
-            while turn.len() < TURN
+            let full = turn.len() + TURN;
+            while turn.len() < full
                 && let Ok(report) = reports.try_recv()
             {
                 self.accept_report(report, &mut turn);
             }
-            while turn.len() < TURN
+            while turn.len() < full
                 && self.has_room()
                 && let Ok(message) = messages.try_recv()
             {
@@ -174,6 +184,10 @@ impl CoreTask {
                 self.turn(&mut turn);
             }
             self.publish_status();
+            busy_turns = match self.core.outstanding() {
+                0 | 1 => u8::saturating_sub(busy_turns, 1),
+                _ => BUSY_TURNS,
+            };
         }
         self.log.close();
         if let Some(member) = self.member {
@@ -354,14 +368,15 @@ impl CoreTask {
         self.audit();
         let mut count = AnswerCount::new(&shared.metrics);
         let mut copies = Copies::new(&shared.backlog);
+        let mut logged = None;
         while let Some(output) = self.core.poll_output() {
             self.road.leaves(&output);
             match output {
-                Output::Append { zxid, payload } => {
-                    if self.member.is_some() {
-                        self.shared.metrics.proposal_size.record(payload.len());
-                    }
-                    self.batch.push(zxid, payload);
+                Output::Append(batch) => {
+                    let batch = Arc::new(batch);
+                    logged = batch.last().map(|(zxid, _)| zxid);
+                    self.log.push(Arc::clone(&batch));
+                    self.road.proposed(&batch);
                 }
                 Output::Send {
                     client: id,
@@ -369,13 +384,14 @@ impl CoreTask {
                     answers,
                 } => {
                     if let Some(client) = &self.clients[slot(id)] {
-                        match answers {
-                            Some(answers) => {
-                                self.road.answers(client, &answers, frames, now);
-                                deliver(client, frames, answers, now, &mut count);
-                                shared.requests_done(1);
+                        if answers.is_empty() {
+                            deliver_events(&shared.metrics, client, frames, &mut copies);
+                        } else {
+                            for (answers, frame) in each_answer(frames, answers) {
+                                self.road.answers(client, answers, frame, now);
                             }
-                            None => deliver_events(&shared.metrics, client, frames, &mut copies),
+                            deliver(client, frames, answers, now, &mut count);
+                            shared.requests_done(answers.len());
                         }
                         wake_later(&mut self.to_wake, id);
                     }
@@ -425,13 +441,7 @@ impl CoreTask {
                     }
                     take_mode(&self.shared, mode, epoch);
                 }
-                Output::Disk(request) => {
-                    // After what was appended before it.
-                    if self.batch.last().is_some() {
-                        self.log.push(&mut self.batch);
-                    }
-                    self.log.request(request);
-                }
+                Output::Disk(request) => self.log.request(request),
                 Output::State { link, begin, image } => {
                     if let Some(member) = &self.member {
                         member.send_state(link, &begin, image);
@@ -450,11 +460,8 @@ impl CoreTask {
             member.flush();
         }
         // The requests of a turn count against the intake until they are on the disk.
-        let room = self.room.take();
-        if let Some(last) = self.batch.last() {
-            self.room_in_log.extend(room.map(|room| (last, room)));
-            self.log.push(&mut self.batch);
-        }
+        self.room_in_log.extend(logged.zip(self.room.take()));
+        self.road.ends();
     }
 
     /// Hands what is to be audited to the audit log, as long as all clients concerned are known here.
@@ -544,41 +551,6 @@ fn first_answer(client: &Client, zxid: Zxid, now: i64) -> Answered {
         at_ms: ms_from_micros(now),
         latency_ms: ms_from_micros(now - client.asked()),
     }
-}
-
-/// Queues events for a client, and counts them.
-fn deliver_events(metrics: &Metrics, client: &Client, frames: &[u8], copies: &mut Copies<'_>) {
-    let mut rest = Frames::new(frames, usize::MAX);
-    let events = std::iter::from_fn(|| rest.next_frame().ok().flatten());
-    let events = u64::try_from(events.count()).unwrap_or(u64::MAX);
-    metrics.packets_sent.add(events);
-    let bytes = u64::try_from(frames.len()).unwrap_or(u64::MAX);
-    metrics.watch_bytes.add(bytes);
-    client.write_events(frames, events, copies);
-}
-
-/// Queues an answer for a client, and counts it.
-fn deliver(client: &Client, frame: &[u8], answers: Answers, now: i64, count: &mut AnswerCount<'_>) {
-    let latency_ms = ms_from_micros(now - answers.received);
-    count.add(answers.op, answers.write, latency_ms, frame);
-    client.write(|out, stats| {
-        out.extend_from_slice(frame);
-        stats.sent(1);
-        stats.answered(Answered {
-            op: answers.op,
-            cxid: answers.xid.0,
-            zxid: zxid_of_reply(frame),
-            at_ms: ms_from_micros(now),
-            latency_ms,
-        });
-    });
-    client.answered();
-}
-
-/// The zxid in the header of a frame.
-pub(crate) fn zxid_of_reply(frame: &[u8]) -> Zxid {
-    let bytes = frame.get(8..16).and_then(|bytes| bytes.try_into().ok());
-    bytes.map_or(Zxid(-1), |bytes| Zxid(i64::from_be_bytes(bytes)))
 }
 
 fn slot(id: ClientId) -> usize {

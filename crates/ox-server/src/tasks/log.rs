@@ -13,9 +13,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ox_proto::Zxid;
-use ox_replica::State;
+use ox_replica::{Batch, State};
 use ox_store::{DiskError, Done, Replacement, Store, StoreSettings};
-use ox_txnlog::DataDirs;
+use ox_txnlog::{DataDirs, SyncReport};
 use ox_zab::DiskRequest;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
@@ -47,63 +47,27 @@ pub(crate) struct LogQueue {
 #[derive(Debug, Default)]
 struct Queued {
     items: VecDeque<Item>,
-    /// Memory for the next batch.
-    spare: Batch,
     closed: bool,
 }
 
 #[derive(Debug)]
 enum Item {
-    Records(Batch),
+    Records(Vec<Arc<Batch>>),
     Request(DiskRequest),
     Replace(Box<Replacement>, Zxid),
     /// Nothing has come for a while.
     Nothing,
 }
 
-/// Payloads back to back.
-#[derive(Debug, Default)]
-pub(crate) struct Batch {
-    bytes: Vec<u8>,
-    records: Vec<(Zxid, usize)>,
-}
-
-impl Batch {
-    /// How much memory an empty batch keeps.
-    const KEPT_CAPACITY: usize = 1 << 20;
-
-    /// Adds a transaction.
-    pub(crate) fn push(&mut self, zxid: Zxid, payload: &[u8]) {
-        self.bytes.extend_from_slice(payload);
-        self.records.push((zxid, payload.len()));
-    }
-
-    /// The zxid of the transaction added last.
-    pub(crate) fn last(&self) -> Option<Zxid> {
-        self.records.last().map(|(zxid, _)| *zxid)
-    }
-
-    fn clear(&mut self) {
-        self.bytes.clear();
-        self.bytes.shrink_to(Self::KEPT_CAPACITY);
-        self.records.clear();
-    }
-}
-
 impl LogQueue {
-    /// Queues all of `batch` and leaves it empty.
-    pub(crate) fn push(&self, batch: &mut Batch) {
+    /// Queues transactions, for the same sync as those that wait.
+    pub(crate) fn push(&self, batch: Arc<Batch>) {
         let mut state = self.state.lock();
         if let Some(Item::Records(waiting)) = state.items.back_mut() {
-            waiting.bytes.extend_from_slice(&batch.bytes);
-            waiting.records.extend_from_slice(&batch.records);
-            drop(state);
-            batch.clear();
-            return;
+            return waiting.push(batch);
         }
-        let spare = std::mem::take(&mut state.spare);
-        let full = std::mem::replace(batch, spare);
-        state.items.push_back(Item::Records(full));
+        state.items.push_back(Item::Records(vec![batch]));
+        drop(state);
         self.filled.notify_one();
     }
 
@@ -139,12 +103,6 @@ impl LogQueue {
             }
         }
         state.items.pop_front()
-    }
-
-    /// Gives the memory of a batch back.
-    fn give_back(&self, mut batch: Batch) {
-        batch.clear();
-        self.state.lock().spare = batch;
     }
 }
 
@@ -188,15 +146,13 @@ impl Writer {
                     self.store.idle()?;
                     patience = None;
                 }
-                Item::Records(batch) => {
+                Item::Records(batches) => {
                     patience = Some(IDLE);
-                    self.write(&batch)?;
-                    if let Some((zxid, _)) = batch.records.last() {
-                        report(LogReport::Flushed(*zxid));
+                    let synced = self.write(batches)?;
+                    if let Some(zxid) = synced.last {
+                        report(LogReport::Flushed(zxid));
                     }
-                    let records = batch.records.len();
-                    queue.give_back(batch);
-                    if self.store.begins_anew(records)? {
+                    if self.store.begins_anew(synced.records)? {
                         self.want_snapshot();
                     }
                 }
@@ -218,12 +174,11 @@ impl Writer {
         self.store.perform(request, &*self.shared)
     }
 
-    fn write(&mut self, batch: &Batch) -> Result<(), DiskError> {
-        let mut rest = &batch.bytes[..];
-        for (zxid, length) in &batch.records {
-            let (payload, after) = rest.split_at(*length);
-            self.store.append(*zxid, payload)?;
-            rest = after;
+    fn write(&mut self, batches: Vec<Arc<Batch>>) -> Result<SyncReport, DiskError> {
+        for batch in batches {
+            for (zxid, payload) in batch.iter() {
+                self.store.append(zxid, payload)?;
+            }
         }
         let report = self.store.sync()?;
         let took = u64::try_from(report.took.as_millis()).unwrap_or(u64::MAX);
@@ -239,7 +194,7 @@ impl Writer {
                 report.file_size,
             );
         }
-        Ok(())
+        Ok(report)
     }
 
     fn want_snapshot(&self) {

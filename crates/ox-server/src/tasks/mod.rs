@@ -6,6 +6,7 @@ pub(crate) mod certificates;
 pub(crate) mod connection;
 pub(crate) mod console;
 pub(crate) mod core;
+mod delivery;
 pub(crate) mod ensemble;
 pub(crate) mod http;
 pub(crate) mod listener;

@@ -6,14 +6,14 @@
 //! way, it takes bounded memory. Source: `Request.logLatency`; operations.md 5.2.
 
 mod batches;
-mod subject;
+mod subjects;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ox_jute::{Decoder, Jute as _};
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, TxnHeader, Zxid};
-use ox_replica::{Answers, Core, Database, Input, Mode, Output};
+use ox_replica::{Answers, Batch, Core, Database, Input, Mode, Output};
 use ox_session::{ClientId, Fired};
 use ox_zab::{LinkId, ToNetwork};
 
@@ -24,12 +24,9 @@ use crate::shared::Shared;
 use crate::shared::client::Client;
 use crate::shared::clock::{ms_from_micros, wall_ms};
 use crate::shared::slow::{SLOW, SlowRequest};
-use crate::tasks::core::zxid_of_reply;
+use crate::tasks::delivery::zxid_of_reply;
 use batches::Batches;
-use subject::Subject;
-
-/// Transactions whose paths are remembered until they are applied.
-const SUBJECTS: usize = 4096;
+use subjects::Subjects;
 
 /// Owned by the core's task.
 pub(crate) struct Road {
@@ -40,7 +37,7 @@ pub(crate) struct Road {
     now: i64,
     wall_ms: i64,
     batches: Batches,
-    subjects: VecDeque<Subject>,
+    subjects: Subjects,
     applied: Zxid,
     /// This server among those that acknowledge, and the others by connection.
     own: Option<Arc<Peer>>,
@@ -62,7 +59,7 @@ impl Road {
             now: 0,
             wall_ms: 0,
             batches: Batches::default(),
-            subjects: VecDeque::new(),
+            subjects: Subjects::default(),
             applied,
             own: None,
             peers: BTreeMap::new(),
@@ -79,14 +76,11 @@ impl Road {
         self.now = self.shared.clock.micros();
         self.wall_ms = wall_ms();
         self.is_measured = false;
-        while self
-            .subjects
-            .pop_front_if(|subject| subject.zxid <= self.applied)
-            .is_some()
-        {}
         let mut commits: Option<(Zxid, Zxid)> = None;
-        for input in inputs {
-            match input {
+        for run in inputs.chunk_by(|one, next| {
+            acknowledger(one).is_some() && acknowledger(one) == acknowledger(next)
+        }) {
+            match &run[run.len() - 1] {
                 Input::Requests { client, .. } => self.takes(*client),
                 Input::Connect { request, .. } if request.session_id.0 != 0 => {
                     self.shared.metrics.connection_revalidate_count.add(1);
@@ -97,7 +91,7 @@ impl Road {
                         let first = commits.map_or(packet.zxid, |(first, _)| first);
                         commits = Some((first, packet.zxid));
                     }
-                    _ => self.received(*link, packet),
+                    _ => self.received(*link, packet, run.len() as u64),
                 },
                 Input::Peer(ox_zab::Input::Closed { link }) => {
                     self.peers.remove(link);
@@ -160,7 +154,6 @@ impl Road {
     /// The core wants this done.
     pub(crate) fn leaves(&mut self, output: &Output<'_>) {
         match output {
-            Output::Append { zxid, payload } => self.proposed(*zxid, payload),
             Output::Mode { mode, .. } => self.becomes(*mode),
             Output::Network(ToNetwork::Send { packet, .. }) => match packet.r#type {
                 PacketType::Snap => self.shared.metrics.snap_count.add(1),
@@ -169,6 +162,11 @@ impl Road {
             },
             _ => {}
         }
+    }
+
+    /// All effects of a turn are performed.
+    pub(crate) fn ends(&mut self) {
+        self.subjects.forget(self.applied);
     }
 
     /// What this server does in its ensemble at the end of a turn.
@@ -204,12 +202,11 @@ impl Road {
         }
         if is_slow {
             let slowest = times.and_then(|times| times.into_iter().max_by_key(|(_, time)| *time));
-            let subject = self.subjects.iter().find(|subject| subject.zxid == zxid);
             self.shared.slow.tell(
                 &self.shared.metrics,
                 &SlowRequest {
                     op: answers.op,
-                    path: subject.and_then(Subject::path).as_deref(),
+                    path: self.subjects.path(zxid).as_deref(),
                     session: client.session().unwrap_or_default(),
                     took: now - answers.received,
                     slowest,
@@ -264,12 +261,12 @@ impl Road {
         if self.mode == Some(Mode::Leader)
             && let Some(own) = &self.own
         {
-            self.acknowledges(own, zxid);
+            self.acknowledges(own, zxid, 1);
         }
     }
 
-    /// Another member has sent something besides commits.
-    fn received(&mut self, link: LinkId, packet: &QuorumPacket) {
+    /// Another member has sent something besides commits: this packet, or so many ACKs up to it.
+    fn received(&mut self, link: LinkId, packet: &QuorumPacket, count: u64) {
         match packet.r#type {
             PacketType::FollowerInfo | PacketType::ObserverInfo => {
                 let info = packet.data.as_deref().map(LearnerInfo::parse);
@@ -281,7 +278,7 @@ impl Road {
             }
             PacketType::Ack => {
                 if let Some(peer) = self.peers.get(&link) {
-                    self.acknowledges(peer, packet.zxid);
+                    self.acknowledges(peer, packet.zxid, count);
                 }
             }
             PacketType::Revalidate if self.mode == Some(Mode::Leader) => {
@@ -291,45 +288,62 @@ impl Road {
         }
     }
 
-    fn acknowledges(&self, peer: &Peer, zxid: Zxid) {
+    fn acknowledges(&self, peer: &Peer, zxid: Zxid, count: u64) {
         if zxid.counter() == 0 {
             // It has our history, and all that comes after that is to be acknowledged.
             return peer.has_acknowledged(self.applied);
         }
         peer.has_acknowledged(zxid);
         if let Some(batch) = self.batches.of_or_after(zxid) {
-            peer.ack_latency.record_many(self.since(batch.made_ms), 1);
+            peer.ack_latency
+                .record_many(self.since(batch.made_ms), count);
         }
     }
 
-    /// A transaction goes to the log.
-    fn proposed(&mut self, zxid: Zxid, payload: &[u8]) {
-        let mut rest = Decoder::new(payload);
-        let Ok(header) = TxnHeader::decode(&mut rest) else {
+    /// Transactions go to the log.
+    pub(crate) fn proposed(&mut self, batch: &Arc<Batch>) {
+        let (Some((first, _)), Some((last, payload))) = (batch.iter().next(), batch.last()) else {
             return;
         };
-        // What comes again after a truncation takes the place of what was there.
-        while self.subjects.pop_back_if(|old| zxid <= old.zxid).is_some() {}
-        if self.subjects.len() < SUBJECTS {
-            self.subjects
-                .push_back(Subject::new(zxid, rest.remaining()));
+        let Ok(header) = TxnHeader::decode(&mut Decoder::new(payload)) else {
+            return;
+        };
+        if self.mode.is_some() {
+            self.subjects.push(last, batch);
         }
+        let count = batch.iter().len() as u64;
         let metrics = &self.shared.metrics;
         match self.mode {
-            Some(Mode::Leader) => metrics.proposal_count.add(1),
+            Some(Mode::Leader) => metrics.proposal_count.add(count),
             Some(Mode::Follower | Mode::Observer) => {
-                metrics.learner_proposal_received_count.add(1);
+                metrics.learner_proposal_received_count.add(count);
                 let latency = self.since(header.time);
-                metrics.proposal_latency.record_many(latency, 1);
+                metrics.proposal_latency.record_many(latency, count);
             }
             Some(Mode::Standalone | Mode::ReadOnly) | None => {}
         }
-        let proposed = || self.shared.clock.micros();
-        self.batches.push(zxid, header.time, self.now, proposed);
+        if self.shared.config.ensemble.is_some() {
+            let sizes = || batch.iter().map(|(_, payload)| payload.len());
+            for size in [sizes().min(), sizes().max(), Some(payload.len())]
+                .into_iter()
+                .flatten()
+            {
+                metrics.proposal_size.record(size);
+            }
+        }
+        // A synchronization may bring several epochs at once.
+        let first = first.max(Zxid::new(last.epoch(), 1)).min(last);
+        self.batches.push(
+            [first, last],
+            header.time,
+            self.now,
+            self.shared.clock.micros(),
+        );
     }
 
     fn becomes(&mut self, mode: Option<Mode>) {
         self.mode = mode;
+        self.subjects = Subjects::default();
         let metrics = &self.shared.metrics;
         let synchronized = match mode {
             Some(Mode::Leader) => {
@@ -366,6 +380,14 @@ pub(crate) fn has_left(client: &Client, shared: &Shared) {
         let took = shared.clock.micros() - queued;
         shared.metrics.stages.record(Stage::Answered, took);
     }
+}
+
+/// The link by which this input acknowledges a proposal, if it does.
+fn acknowledger(input: &Input) -> Option<LinkId> {
+    let Input::Peer(ox_zab::Input::Received { link, packet }) = input else {
+        return None;
+    };
+    (packet.r#type == PacketType::Ack && packet.zxid.counter() != 0).then_some(*link)
 }
 
 /// Clocks of two machines may disagree.

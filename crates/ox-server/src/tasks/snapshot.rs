@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::thread::JoinHandle;
+use std::thread::{JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
 use ox_store::{Progress, SnapshotImage};
@@ -25,7 +25,7 @@ const CHUNK: usize = 200;
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// A snapshot that lags behind by so many transactions rests for less: a start after a crash may
-/// have to replay them, and as many again.
+/// have to replay them, and as many again. So does one beside which nobody writes.
 const FAR_BEHIND: i64 = 1_000_000;
 const SHORT_PAUSE: Duration = Duration::from_micros(200);
 
@@ -102,6 +102,7 @@ fn write(
     let compression = shared.store.compression;
     let mut image = SnapshotImage::begin(dirs, compression, &shared.database.read());
     tracing::info!("Snapshotting: {} to {}", image.zxid(), dirs.snap.display());
+    let mut before = image.zxid();
     loop {
         image.write()?;
         if give_up() {
@@ -111,18 +112,14 @@ fn write(
             let database = shared.database.read();
             (image.read(&database, CHUNK), database.tree.last_zxid())
         };
+        let is_quiet = std::mem::replace(&mut before, last) == last;
         match progress {
-            Progress::More => std::thread::sleep(rest(last.0 - image.zxid().0)),
+            Progress::More if is_quiet || FAR_BEHIND <= last.0 - image.zxid().0 => {
+                sleep(SHORT_PAUSE)
+            }
+            Progress::More => sleep(PAUSE),
             Progress::Whole => return Ok(Some(image)),
             Progress::Replaced => return Ok(None),
         }
-    }
-}
-
-/// How long a snapshot rests that began so many transactions ago.
-fn rest(behind: i64) -> Duration {
-    match behind < FAR_BEHIND {
-        true => PAUSE,
-        false => SHORT_PAUSE,
     }
 }

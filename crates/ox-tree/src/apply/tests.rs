@@ -249,8 +249,9 @@ fn owners_are_told_to_clients_for_ephemerals_alone() {
         ]
     );
     assert_eq!(
-        tree.containers()
-            .chain(tree.ttl_nodes())
+        tree.containers(0)
+            .map(|(_, node)| node.path())
+            .chain(tree.ttl_nodes(0).map(|(_, node)| node.path()))
             .collect::<Vec<_>>(),
         ["/c", "/t"]
     );

@@ -5,7 +5,6 @@
 //! owners, quotas and their usage, the digest.
 
 use std::borrow::Cow;
-use std::hint::black_box;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -103,7 +102,7 @@ impl ImageLoader {
         const TYPICAL: usize = 200;
         /// At most this many znodes are reserved; beyond that the tree grows as usual.
         const MOST: usize = 1 << 24;
-        self.tree.reserve((bytes / TYPICAL).min(MOST));
+        self.tree.index.reserve((bytes / TYPICAL).min(MOST));
     }
 
     /// Reads the whole records at the front of `window`, which begins where the last record ended.
@@ -180,7 +179,12 @@ impl ImageLoader {
             str::from_utf8(path).map_or_else(|_| String::from_utf8_lossy(path), Cow::Borrowed);
         self.check_owner(&path, stat.ephemeral_owner)?;
         let acl = self.acl(acl);
-        let new = NewNode { stat, acl, data };
+        let new = NewNode {
+            stat,
+            acl,
+            data,
+            digest: None,
+        };
         if path.is_empty() {
             self.root_seen = true;
             self.tree.overwrite(ROOT, new);
@@ -205,13 +209,13 @@ impl ImageLoader {
     fn warm_index(&self, mut ahead: Decoder<'_>) {
         /// The number of the acl, and the stat.
         const AFTER_DATA: usize = 8 + 60;
-        let paths: [_; SIDE_BY_SIDE] = std::array::from_fn(|_| {
+        let hashes: [_; SIDE_BY_SIDE] = std::array::from_fn(|_| {
             let path = ahead.slice().ok()?;
             ahead.slice().and_then(|_| ahead.take(AFTER_DATA)).ok()?;
-            path
+            Some(self.tree.index.hash(path?))
         });
-        for path in paths.into_iter().flatten() {
-            black_box(self.tree.candidate(path));
+        for hash in hashes.into_iter().flatten() {
+            self.tree.index.warm(hash);
         }
     }
 

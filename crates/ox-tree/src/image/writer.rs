@@ -66,8 +66,8 @@ impl ImageWriter {
         }
     }
 
-    /// Appends at most `max_nodes` znodes. After the last one it appends the end mark and returns
-    /// false.
+    /// Visits at most `max_nodes` znodes, and appends those that belong to the image. After the last
+    /// one it appends the end mark and returns false.
     pub fn chunk(&mut self, tree: &DataTree, max_nodes: usize, out: &mut Vec<u8>) -> bool {
         let full = out.len() + CHUNK_BYTES;
         for _ in 0..max_nodes {
@@ -78,7 +78,10 @@ impl ImageWriter {
                 path::ROOT.to_owned().encode(out);
                 return false;
             };
-            write_node(tree, id, out);
+            if tree.nodes[id].czxid <= self.newest_czxid || is_on(Mutant::I02) {
+                self.enter(tree, id);
+                write_node(tree, id, out);
+            }
         }
         true
     }
@@ -86,7 +89,6 @@ impl ImageWriter {
     fn next(&mut self, tree: &DataTree) -> Option<u32> {
         if !self.root_written {
             self.root_written = true;
-            self.enter(tree, ROOT);
             return Some(ROOT);
         }
         while let Some(frame) = self.walk.last_mut() {
@@ -97,16 +99,9 @@ impl ImageWriter {
             } else {
                 &[]
             };
-            let mut rest = children[..frame.left.min(children.len())]
-                .iter()
-                .copied()
-                .enumerate();
-            let newest_czxid = self.newest_czxid;
-            match rest.rfind(|(_, id)| tree.nodes[*id].czxid <= newest_czxid || is_on(Mutant::I02))
-            {
-                Some((place, id)) => {
-                    frame.left = place;
-                    self.enter(tree, id);
+            match children[..frame.left.min(children.len())].split_last() {
+                Some((&id, before)) => {
+                    frame.left = before.len();
                     return Some(id);
                 }
                 None => {

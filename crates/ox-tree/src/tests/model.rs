@@ -380,9 +380,9 @@ impl Model {
             .sum::<usize>();
         assert_eq!(tree.ephemeral_count(), count);
         let sorted = |paths: Vec<String>| paths.into_iter().collect::<BTreeSet<_>>();
-        let containers = sorted(tree.containers().collect());
+        let containers = sorted(tree.containers(0).map(|(_, node)| node.path()).collect());
         assert_eq!(containers, sorted(self.owned(|owner| owner == i64::MIN)));
-        let ttl_nodes = sorted(tree.ttl_nodes().collect());
+        let ttl_nodes = sorted(tree.ttl_nodes(0).map(|(_, node)| node.path()).collect());
         assert_eq!(
             ttl_nodes,
             sorted(self.owned(|owner| owner < 0 && owner != i64::MIN))

@@ -9,7 +9,7 @@ use crate::admin::Answered;
 use crate::shared::answer_count::AnswerCount;
 use crate::shared::clock::ms_from_micros;
 use crate::shared::slow::SLOW;
-use crate::tasks::core::zxid_of_reply;
+use crate::tasks::delivery::zxid_of_reply;
 
 /// How long a run of reads may keep the database from the core, in microseconds.
 const MAX_RUN: i64 = 5_000;

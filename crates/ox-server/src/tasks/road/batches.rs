@@ -33,32 +33,24 @@ impl Batch {
 pub(super) struct Batches(VecDeque<Batch>);
 
 impl Batches {
-    /// Adds a transaction. What comes again after a truncation takes the place of what was there.
+    /// Adds transactions. What comes again after a truncation takes the place of what was there.
     pub(super) fn push(
         &mut self,
-        zxid: Zxid,
+        [first, last]: [Zxid; 2],
         made_ms: i64,
         taken: i64,
-        proposed: impl FnOnce() -> i64,
+        proposed: i64,
     ) {
-        while self.0.pop_back_if(|batch| zxid <= batch.last).is_some() {}
-        if let Some(batch) = self.0.back_mut()
-            && batch.taken == taken
-            && batch.last.next() == Some(zxid)
-        {
-            batch.last = zxid;
-            batch.made_ms = made_ms;
-            return;
-        }
+        while self.0.pop_back_if(|batch| first <= batch.last).is_some() {}
         if self.0.len() == MOST {
             self.0.pop_front();
         }
         self.0.push_back(Batch {
-            first: zxid,
-            last: zxid,
+            first,
+            last,
             made_ms,
             taken,
-            proposed: proposed(),
+            proposed,
             synced: None,
         });
     }
@@ -117,8 +109,8 @@ mod tests {
     #[test]
     fn transactions_of_a_turn_are_one_batch_until_others_take_their_place() {
         let mut batches = Batches::default();
-        for (zxid, taken) in [(5, 10), (6, 10), (7, 10), (8, 20), (9, 20)] {
-            batches.push(Zxid(zxid), taken * 100, taken, || taken + 1);
+        for (zxids, taken) in [([5, 7], 10), ([8, 9], 20)] {
+            batches.push(zxids.map(Zxid), taken * 100, taken, taken + 1);
         }
         assert_eq!(told(&batches, 6, 8), [(1000, 2), (2000, 1)]);
         let mut durable = Vec::new();
@@ -130,7 +122,7 @@ mod tests {
         assert_eq!([4, 7, 9, 10].map(synced), expected);
         assert_eq!(batches.of_or_after(Zxid(1)).unwrap().taken, 10);
         // The end was cut, and another leader has gone on.
-        batches.push(Zxid(8), 5000, 50, || 51);
+        batches.push([Zxid(8); 2], 5000, 50, 51);
         assert_eq!(told(&batches, 1, 99), [(1000, 3), (5000, 1)]);
     }
 
@@ -138,7 +130,7 @@ mod tests {
     fn however_many_there_are_they_take_bounded_memory() {
         let mut batches = Batches::default();
         for zxid in 1..=10_000 {
-            batches.push(Zxid(zxid), 0, zxid, || 0);
+            batches.push([Zxid(zxid); 2], 0, zxid, 0);
         }
         assert_eq!(batches.0.len(), MOST);
     }

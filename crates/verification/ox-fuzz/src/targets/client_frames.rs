@@ -226,7 +226,7 @@ impl Server {
     fn perform(&mut self) {
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::Append { zxid, .. } => self.appended = Some(zxid),
+                Output::Append(batch) => self.appended = batch.last().map(|(zxid, _)| zxid),
                 Output::Send { .. } => self.answers += 1,
                 Output::Established { session, .. } => {
                     self.session = session;

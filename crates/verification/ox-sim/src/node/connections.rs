@@ -181,14 +181,12 @@ impl Connections {
         }
     }
 
-    pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], is_answer: bool) {
+    pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], answers: usize) {
         if let Some(connection) = self.get(client) {
             if !connection.is_closing {
                 connection.out.extend_from_slice(frames);
             }
-            if is_answer {
-                connection.in_core -= 1;
-            }
+            connection.in_core -= answers;
             self.woken.insert(client);
         }
     }

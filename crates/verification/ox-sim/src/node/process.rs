@@ -134,9 +134,11 @@ impl Process {
         let place = self.place;
         while let Some(output) = self.core.poll_output() {
             match output {
-                Output::Append { zxid, payload } => {
-                    env.invariants.appended(place, zxid, payload);
-                    self.work.append(zxid, payload);
+                Output::Append(batch) => {
+                    for (zxid, payload) in batch.iter() {
+                        env.invariants.appended(place, zxid, payload);
+                        self.work.append(zxid, payload);
+                    }
                 }
                 Output::Send {
                     client: OPERATOR, ..
@@ -155,7 +157,7 @@ impl Process {
                     client,
                     frames,
                     answers,
-                } => self.connections.send(client, frames, answers.is_some()),
+                } => self.connections.send(client, frames, answers.len()),
                 Output::Established {
                     client,
                     session,

@@ -365,8 +365,15 @@ impl World {
         let Process { core, database, .. } = process;
         let mut outs = Vec::new();
         while let Some(output) = core.poll_output() {
-            outs.push(match output {
-                Output::Append { zxid, payload } => Out::Append(zxid, payload.to_vec()),
+            let out = match output {
+                Output::Append(batch) => {
+                    outs.extend(
+                        batch
+                            .iter()
+                            .map(|(zxid, payload)| Out::Append(zxid, payload.to_vec())),
+                    );
+                    continue;
+                }
                 Output::Send { client, frames, .. } => {
                     Out::Tell(client, ToClient::Frames(frames.to_vec()))
                 }
@@ -389,7 +396,8 @@ impl World {
                     Out::State(link, begin, database.tree.last_zxid())
                 }
                 Output::Mode { mode, epoch } => Out::Mode(mode, epoch),
-            });
+            };
+            outs.push(out);
         }
         for out in outs {
             self.perform(place, out);
