@@ -114,7 +114,7 @@ fn connections_of_each(servers: usize) -> impl Iterator<Item = usize> {
 
 /// The part of zoo.cfg that all members share. `ports` are the quorum port and the election port of
 /// each.
-fn ensemble_lines(ports: &[u16]) -> String {
+pub(crate) fn ensemble_lines(ports: &[u16]) -> String {
     let mut lines = "initLimit=10\nsyncLimit=5\n".to_owned();
     for (place, ports) in ports.chunks_exact(2).enumerate() {
         // Writing to a string cannot fail.

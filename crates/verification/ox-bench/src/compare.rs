@@ -11,7 +11,7 @@ use crate::sample::{Figure, Sample};
 use crate::server::{Kind, Make};
 use crate::sessions::{self, FanOut};
 use crate::workload::{SMALL, Way, Workload, Znodes};
-use crate::{Error, Plan};
+use crate::{Error, Plan, plot};
 
 /// How many servers of a kind run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +163,7 @@ pub(crate) async fn run(
         rows.push((workload, row));
     }
     say("");
+    draw(setup, &rows, data)?;
     for (workload, row) in rows {
         judge(setup, workload, &row, report);
     }
@@ -212,6 +213,26 @@ fn print(workload: Workload, row: &Row<'_>) {
             line(workload.name(), "  ratio", ratio);
         }
     }
+}
+
+/// Leaves a plot of the ratios to Apache's figures in `data`, if there are any.
+fn draw(setup: Setup, rows: &[(Workload, Row<'_>)], data: &Path) -> Result<(), Error> {
+    let bar = |(workload, row): &(Workload, Row<'_>)| {
+        let (_, apache) = row.iter().find(|(kind, _)| kind.make == Make::Apache)?;
+        let ratio = |samples| Figure::PerCpuSecond.ratio(samples, apache);
+        let floors = row.iter().filter(|(kind, _)| kind.make == Make::Floor);
+        Some(plot::Bar {
+            name: workload.name(),
+            ours: ratio(&row[0].1),
+            floor: floors.map(|(_, samples)| ratio(samples)).reduce(f64::max),
+        })
+    };
+    let Some(bars) = rows.iter().map(bar).collect::<Option<Vec<_>>>() else {
+        return Ok(());
+    };
+    let path = data.join(setup.name().replace(' ', "-") + ".svg");
+    std::fs::write(&path, plot::svg(setup.name(), &bars))
+        .map_err(Error::io(path.display().to_string()))
 }
 
 fn judge(setup: Setup, workload: Workload, row: &Row<'_>, report: &mut Report) {

@@ -17,10 +17,10 @@ const BUDGETS: [(Workload, u64); 7] = [
     (Workload::Get, 2_850),
     (Workload::Exists, 2_800),
     (Workload::Children, 11_300),
-    (Workload::Set, 12_000),
-    (Workload::Multi, 60_000),
-    (Workload::Create, 17_000),
-    (Workload::Delete, 12_600),
+    (Workload::Set, 9_900),
+    (Workload::Multi, 52_000),
+    (Workload::Create, 15_000),
+    (Workload::Delete, 11_600),
 ];
 
 /// Requests of each workload, and how many of them are sent together. No snapshot falls among so few.

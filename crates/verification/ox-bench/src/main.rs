@@ -10,9 +10,11 @@ mod compare;
 mod files;
 mod floor;
 mod instructions;
+mod joining;
 mod load;
 mod machine;
 mod million;
+mod plot;
 mod report;
 mod sample;
 mod server;
@@ -41,9 +43,9 @@ struct Arguments {
     /// The oxkeeper binary.
     #[arg(long, default_value = "target/release/oxkeeper")]
     server: PathBuf,
-    /// Compare with another build of oxkeeper instead of Apache: no workload may take over 3 % more CPU.
+    /// Compare with other builds of oxkeeper instead of Apache: no workload may take over 3 % more CPU.
     #[arg(long, value_name = "SERVER")]
-    baseline: Option<PathBuf>,
+    baseline: Vec<PathBuf>,
     /// The folder with the jars of Apache ZooKeeper 3.9.5.
     #[arg(long, default_value = ".cache/jars-3.9.5")]
     jars: PathBuf,
@@ -54,10 +56,10 @@ struct Arguments {
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// Seconds of each workload in each round.
-    #[arg(long, default_value_t = 2)]
+    #[arg(long, default_value_t = 1)]
     seconds: u64,
     /// Seconds of each workload that a JVM gets before it is measured.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 4)]
     warm_up: u64,
     /// One short round, which shows that everything works, but not how fast.
     #[arg(long)]
@@ -167,7 +169,7 @@ fn run(arguments: &Arguments) -> Result<Report, Error> {
         true => Plan {
             workloads,
             rounds: 1,
-            measure: seconds(1),
+            measure: seconds(1) / 2,
             warm_up: seconds(1),
         },
         false => Plan {
@@ -230,8 +232,10 @@ fn run(arguments: &Arguments) -> Result<Report, Error> {
 /// Our server, and those that it is compared with as far as this machine can run them.
 fn kinds(arguments: &Arguments, report: &mut Report) -> Result<Vec<Kind>, Error> {
     let mut kinds = vec![Kind::oxkeeper(&arguments.server)?];
-    if let Some(binary) = &arguments.baseline {
+    for binary in &arguments.baseline {
         kinds.push(Kind::baseline(binary)?);
+    }
+    if kinds.len() > 1 {
         return Ok(kinds);
     }
     match Kind::apache(&arguments.jars) {

@@ -87,12 +87,9 @@ fn memory(server: &Server, empty: u64, when: &str, report: &mut Report) -> Resul
 /// newest one. Returns their number.
 async fn settle(server: &Server, files: &Path) -> Result<i64, Error> {
     const PATIENCE: Duration = Duration::from_secs(60);
-    const LOOK: Duration = Duration::from_millis(100);
     let begun = Instant::now();
     loop {
-        while is_being_written(files) {
-            tokio::time::sleep(LOOK).await;
-        }
+        end_of_snapshot(files).await?;
         let behind = server.last_zxid()? - newest_snapshot(files);
         if behind <= REPLAYED {
             return Ok(behind);
@@ -111,6 +108,18 @@ async fn settle(server: &Server, files: &Path) -> Result<i64, Error> {
         };
         tokio::join!(writer, timer).0?;
     }
+}
+
+/// Waits until no snapshot is being written.
+pub(crate) async fn end_of_snapshot(files: &Path) -> Result<(), Error> {
+    const PATIENCE: Duration = Duration::from_secs(600);
+    let wait = async {
+        while is_being_written(files) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let ended = tokio::time::timeout(PATIENCE, wait).await;
+    ended.map_err(|_| Error::Other(format!("a snapshot has not ended after {PATIENCE:?}")))
 }
 
 /// The zxid in the name of the newest snapshot; 0 if there is none.

@@ -36,6 +36,15 @@ impl Report {
         say(format!("{verdict}: {goal}: {got}"));
     }
 
+    /// The same of a figure with an upper limit.
+    pub(crate) fn at_most(&mut self, what: &str, most: f64, found: f64) {
+        self.check(
+            found <= most,
+            &format!("{what}: at most {most}"),
+            format!("{found:.2}"),
+        );
+    }
+
     /// Reports a goal that could not be checked.
     pub(crate) fn skip(&mut self, goal: &str, why: impl Display) {
         self.skipped += 1;

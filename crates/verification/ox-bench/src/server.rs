@@ -17,7 +17,7 @@ use crate::Error;
 use crate::floor::Calls;
 
 /// The time limit for starting and for ending a server.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(120);
 
 /// The flags of the JVM: the heap size of Apache's own start script, and defaults otherwise.
 const JVM_FLAGS: [&str; 1] = ["-Xmx1000m"];
@@ -50,10 +50,10 @@ impl Kind {
         })
     }
 
-    /// Another build, to compare with.
+    /// Another build, to compare with. It is called as its file is.
     pub(crate) fn baseline(binary: &Path) -> Result<Self, Error> {
         Ok(Self {
-            name: "the baseline",
+            name: String::leak(binary.file_name().unwrap_or_default().display().to_string()),
             ..Self::oxkeeper(binary)?
         })
     }
@@ -149,6 +149,12 @@ impl Home {
     /// The folder with snapshots and logs.
     pub(crate) fn files(&self) -> PathBuf {
         self.folder.path().join("data/version-2")
+    }
+
+    /// What the server has logged since its last start.
+    pub(crate) fn log(&self) -> Result<String, Error> {
+        fs::read_to_string(self.folder.path().join("server.log"))
+            .map_err(Error::io("the log of a server"))
     }
 
     /// Starts a single server. Returns it with the time from exec to the first `srvr` that shows a
@@ -321,6 +327,11 @@ impl Server {
     fn proc(&self, file: &str) -> Result<String, Error> {
         let path = format!("/proc/{}/{file}", self.child.id());
         fs::read_to_string(&path).map_err(Error::io(path))
+    }
+
+    /// Sends SIGKILL, and does not wait: the system takes a while to free much memory.
+    pub(crate) fn kill(&mut self) -> Result<(), Error> {
+        self.child.kill().map_err(Error::io("SIGKILL"))
     }
 
     /// Ends the server with SIGTERM and waits for it.

@@ -7,11 +7,11 @@ use ox_client::{ConnectOptions, Pipeline};
 use ox_proto::OpCode;
 
 use crate::load::{self, Shape, quantile, rate};
-use crate::million::{is_being_written, newest_snapshot};
-use crate::report::{Report, say};
+use crate::million::{end_of_snapshot, is_being_written, newest_snapshot};
+use crate::report::{Report, median, say};
 use crate::server::{Home, Kind, Server};
 use crate::template::{Numbers, Template};
-use crate::{Error, sessions};
+use crate::{Error, joining, sessions};
 
 /// A million znodes stand below each of ten parents.
 const PARENTS: u64 = 10;
@@ -20,7 +20,7 @@ const WIDTH: usize = 7;
 const SESSIONS: usize = 100_000;
 
 /// With this no snapshot is taken but the one after a start that has replayed something.
-const NO_SNAPSHOTS: &str = "zookeeper.snapCount=2000000000";
+pub(crate) const NO_SNAPSHOTS: &str = "zookeeper.snapCount=2000000000";
 
 fn prefix(parent: u64) -> String {
     format!("/{parent}/n")
@@ -30,13 +30,6 @@ pub(crate) async fn run(kind: &Kind, data: &Path, report: &mut Report) -> Result
     say(format!(
         "\n{PARENTS} x {CHILDREN} znodes with 100 bytes each"
     ));
-    let mut at_most = |what: &str, most: f64, found: f64| {
-        report.check(
-            found <= most,
-            &format!("{what}: at most {most}"),
-            format!("{found:.2}"),
-        );
-    };
     let home = Home::new(kind, data)?;
     let (server, _) = home.start(&[])?;
     let begun = Instant::now();
@@ -53,40 +46,48 @@ pub(crate) async fn run(kind: &Kind, data: &Path, report: &mut Report) -> Result
     drop(server);
 
     let (server, took) = home.start(&[NO_SNAPSHOTS])?;
-    at_most("seconds to start after kill -9", 6.0, took.as_secs_f64());
+    report.at_most("seconds to start after kill -9", 6.0, took.as_secs_f64());
     let during = p99_of_sets(&server).await?;
     if !is_being_written(&home.files()) {
         return Err(Error::Other(
             "no snapshot went on as long as the writes".into(),
         ));
     }
-    while is_being_written(&home.files()) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    server.stop()?;
-
-    let (server, took) = home.start(&[NO_SNAPSHOTS])?;
-    at_most("seconds to start", 4.0, took.as_secs_f64());
-    let each = rate(server.memory("RssAnon")?, rate(PARENTS * CHILDREN, 1.0));
-    at_most("bytes of RssAnon per znode", 200.0, each);
-    crowd(&server).await?;
-    while is_being_written(&home.files()) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let begun = Instant::now();
+    end_of_snapshot(&home.files()).await?;
+    say(format!(
+        "the rest of the snapshot, without writes: {:.1?}",
+        begun.elapsed()
+    ));
     let without = p99_of_sets(&server).await?;
     say(format!(
         "p99 of sets: {without:.0} us, during a snapshot {during:.0} us"
     ));
-    at_most(
+    report.at_most(
         "p99 of sets during a snapshot, times that without",
         1.2,
         during / without,
     );
-    server.stop()
+    let behind = server.last_zxid()? - newest_snapshot(&home.files());
+    server.stop()?;
+
+    let (server, took) = home.start(&[NO_SNAPSHOTS])?;
+    let what = format!("seconds to start, with {behind} transactions to replay");
+    report.at_most(&what, 4.0, took.as_secs_f64());
+    let each = rate(server.memory("RssAnon")?, rate(PARENTS * CHILDREN, 1.0));
+    report.at_most("bytes of RssAnon per znode", 200.0, each);
+    crowd(&server).await?;
+    server.stop()?;
+    joining::run(
+        [Home::new(kind, data)?, Home::new(kind, data)?, home],
+        report,
+    )
+    .await
 }
 
+/// The median of several turns, in microseconds.
 async fn p99_of_sets(server: &Server) -> Result<f64, Error> {
-    let sets = |seed| {
+    let sets = |seed: u64| {
         let mut template = Template::set(&prefix(seed % PARENTS), WIDTH, 100);
         let mut numbers = Numbers::new(seed);
         move |xid, out: &mut _| {
@@ -98,8 +99,13 @@ async fn p99_of_sets(server: &Server) -> Result<f64, Error> {
         outstanding: 1,
         ..Shape::BUSY
     };
-    let outcome = load::drive(&server.servers(), shape, Duration::from_secs(3), sets).await?;
-    Ok(quantile(&outcome.latencies, 0.99))
+    let mut turns = Vec::new();
+    for _ in 0..7 {
+        let outcome =
+            load::drive(&server.servers(), shape, Duration::from_millis(400), sets).await?;
+        turns.push(quantile(&outcome.latencies, 0.99));
+    }
+    Ok(median(turns))
 }
 
 /// Tells what many watches and sessions take, and a long list of children.

@@ -70,6 +70,8 @@ pub(crate) enum Workload {
     FanOut,
     WideFanOut,
     LargeSet,
+    /// Each is deleted by the next request, so that the memory lasts.
+    LargeCreate,
     Delete,
     Create,
 }
@@ -101,6 +103,7 @@ impl Workload {
             Self::FanOut => "fan-out to 500",
             Self::WideFanOut => "fan-out to 5,000",
             Self::LargeSet => "set of 10 KiB",
+            Self::LargeCreate => "create+del, 10 KiB",
             Self::Delete => "delete",
             Self::Create => "create",
         }
@@ -116,6 +119,7 @@ impl Workload {
             | Self::Set
             | Self::Multi
             | Self::LargeSet
+            | Self::LargeCreate
             | Self::Delete
             | Self::Create => Way::Requests(Shape::BUSY),
             Self::OneGet | Self::OneSet => Way::Requests(Shape::LONE),
@@ -132,6 +136,8 @@ pub(crate) struct Znodes {
     /// The numbers of the next znode to be created, and of the next to be deleted.
     created: Cell<u64>,
     deleted: Cell<u64>,
+    /// The number of the next large one.
+    large: Cell<u64>,
 }
 
 impl Znodes {
@@ -153,7 +159,7 @@ impl Znodes {
         seed: u64,
     ) -> impl FnMut(Xid, &mut BytesMut) -> bool + use<> {
         let folder = match workload {
-            Workload::LargeGet | Workload::LargeSet => LARGE,
+            Workload::LargeGet | Workload::LargeSet | Workload::LargeCreate => LARGE,
             Workload::Create | Workload::Delete => CREATED,
             _ => SMALL,
         };
@@ -167,7 +173,9 @@ impl Znodes {
             Workload::Children => Template::read(OpCode::GetChildren, LISTED.path, 0),
             Workload::Set | Workload::OneSet | Workload::LargeSet => set.clone(),
             Workload::Multi => Template::multi(&prefix, WIDTH, folder.length, PARTS),
-            Workload::Create => Template::create(&prefix, CREATED_WIDTH, folder.length),
+            Workload::Create | Workload::LargeCreate => {
+                Template::create(&prefix, CREATED_WIDTH, folder.length)
+            }
             Workload::Delete => Template::delete(&prefix, CREATED_WIDTH),
             Workload::Sessions | Workload::FanOut | Workload::WideFanOut => {
                 unreachable!("{workload:?} is not a row of requests")
@@ -175,8 +183,13 @@ impl Znodes {
         };
         let (znodes, mut numbers) = (Rc::clone(self), Numbers::new(seed));
         let next = |number: &Cell<u64>| number.replace(number.get() + 1);
+        let (mut delete, mut made) = (Template::delete(&prefix, CREATED_WIDTH), None);
         move |xid, out| {
             match workload {
+                Workload::LargeCreate => match made.take() {
+                    Some(number) => delete.write(xid, || number, out),
+                    None => template.write(xid, || *made.insert(next(&znodes.large)), out),
+                },
                 Workload::Create => template.write(xid, || next(&znodes.created), out),
                 Workload::Delete if znodes.deleted == znodes.created => return false,
                 Workload::Delete => template.write(xid, || next(&znodes.deleted), out),

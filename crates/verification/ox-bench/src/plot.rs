@@ -1,0 +1,50 @@
+//! Draws the rows of a comparison as bars.
+
+/// Operations per CPU second, as multiples of Apache's.
+pub(crate) struct Bar {
+    pub(crate) name: &'static str,
+    pub(crate) ours: f64,
+    pub(crate) floor: Option<f64>,
+}
+
+/// In pixels: where the bars begin, the longest one, and a row.
+const LEFT: f64 = 180.0;
+const LONGEST: f64 = 440.0;
+const ROW: usize = 22;
+
+pub(crate) fn svg(title: &str, bars: &[Bar]) -> String {
+    let values = bars.iter().flat_map(|bar| [Some(bar.ours), bar.floor]);
+    let scale = LONGEST / values.flatten().fold(1.0, f64::max);
+    let height = ROW * (bars.len() + 2);
+    let floors = match bars.iter().any(|bar| bar.floor.is_some()) {
+        true => "; the floor is grey",
+        false => "",
+    };
+    let mut lines = vec![
+        format!(
+            r#"<svg xmlns="http://www.w3.org/2000/svg" width="640" height="{height}" font-family="sans-serif" font-size="13">"#
+        ),
+        format!(r#"<rect width="640" height="{height}" fill="white"/>"#),
+        format!(
+            r#"<text x="8" y="18">Requests per CPU second on {title}, times Apache's{floors}</text>"#
+        ),
+    ];
+    for (row, Bar { name, ours, floor }) in (2..).zip(bars) {
+        let (line, top, right) = (row * ROW, row * ROW - 13, LEFT - 8.0);
+        lines.push(format!(r#"<text x="8" y="{line}">{name}</text>"#));
+        lines.push(format!(
+            r#"<text x="{right}" y="{line}" text-anchor="end">{ours:.1}</text>"#
+        ));
+        for (value, colour) in floor
+            .iter()
+            .map(|floor| (floor, "lightgrey"))
+            .chain([(ours, "steelblue")])
+        {
+            let width = value * scale;
+            lines.push(format!(
+                r#"<rect x="{LEFT}" y="{top}" width="{width:.0}" height="16" fill="{colour}"/>"#
+            ));
+        }
+    }
+    lines.join("\n") + "\n</svg>\n"
+}
