@@ -1,44 +1,46 @@
 //! Transactions that go to the log together.
 
+use std::ops::Range;
+
 use ox_proto::Zxid;
 
 /// Encoded transactions back to back, in the order of their zxids. A leader encodes them in this place.
 #[derive(Clone, Debug, Default)]
 pub struct Batch {
     bytes: Vec<u8>,
-    /// The zxid and the length of each.
-    records: Vec<(Zxid, usize)>,
+    /// The zxid of each, and where it is.
+    records: Vec<(Zxid, Range<usize>)>,
 }
 
 impl Batch {
     /// Each zxid with its payload.
-    pub fn iter(&self) -> impl ExactSizeIterator<Item = (Zxid, &[u8])> {
-        let mut rest = &self.bytes[..];
-        self.records.iter().map(move |&(zxid, length)| {
-            let payload;
-            (payload, rest) = rest.split_at(length);
-            (zxid, payload)
-        })
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (Zxid, &[u8])> + DoubleEndedIterator {
+        let records = self.records.iter().cloned();
+        records.map(|(zxid, place)| (zxid, &self.bytes[place]))
     }
 
     /// The transaction that was added last.
     pub fn last(&self) -> Option<(Zxid, &[u8])> {
-        let &(zxid, length) = self.records.last()?;
-        Some((zxid, &self.bytes[self.bytes.len() - length..]))
+        self.iter().next_back()
+    }
+
+    pub fn payload(&self, zxid: Zxid) -> Option<&[u8]> {
+        let at = self.records.binary_search_by_key(&zxid, |(zxid, _)| *zxid);
+        Some(&self.bytes[self.records[at.ok()?].1.clone()])
     }
 
     /// Adds the transaction that `encode` appends, and returns its payload.
     pub(crate) fn push(&mut self, zxid: Zxid, encode: impl FnOnce(&mut Vec<u8>)) -> &[u8] {
         let start = self.bytes.len();
         encode(&mut self.bytes);
-        self.records.push((zxid, self.bytes.len() - start));
+        self.records.push((zxid, start..self.bytes.len()));
         &self.bytes[start..]
     }
 
     /// Takes the last transaction back.
     pub(crate) fn pop(&mut self) {
-        if let Some((_, length)) = self.records.pop() {
-            self.bytes.truncate(self.bytes.len() - length);
+        if let Some((_, place)) = self.records.pop() {
+            self.bytes.truncate(place.start);
             self.bytes.shrink_to_fit();
         }
     }
@@ -75,6 +77,7 @@ mod tests {
         let expected = [(Zxid(1), &b"one"[..]), (Zxid(2), b"error")];
         assert_eq!(taken.iter().collect::<Vec<_>>(), expected);
         assert_eq!(taken.last(), Some(expected[1]));
+        assert_eq!(taken.payload(Zxid(1)), Some(expected[0].1));
         assert!(batch.take().is_none());
     }
 }

@@ -146,7 +146,13 @@ mod tests {
     use super::*;
 
     fn applier() -> Applier {
-        let tree = DataTree::new(1, TreeOptions::default());
+        let tree = DataTree::new(
+            1,
+            TreeOptions {
+                digest: true,
+                ..TreeOptions::default()
+            },
+        );
         Applier::new(
             State {
                 tree,

@@ -11,7 +11,7 @@ mod subjects;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ox_jute::{Decoder, Jute as _};
+use ox_jute::decode;
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, TxnHeader, Zxid};
 use ox_replica::{Answers, Batch, Core, Database, Input, Mode, Output};
 use ox_session::{ClientId, Fired};
@@ -294,9 +294,11 @@ impl Road {
             return peer.has_acknowledged(self.applied);
         }
         peer.has_acknowledged(zxid);
-        if let Some(batch) = self.batches.of_or_after(zxid) {
-            peer.ack_latency
-                .record_many(self.since(batch.made_ms), count);
+        let record = |made, count| peer.ack_latency.record_many(self.since(made), count);
+        let first = Zxid(zxid.0.saturating_sub_unsigned(count - 1));
+        let forgotten = count.saturating_sub(self.batches.for_each(first, zxid, record));
+        if let Some(oldest) = self.batches.of_or_after(first).filter(|_| forgotten > 0) {
+            record(oldest.made_ms, forgotten);
         }
     }
 
@@ -305,9 +307,7 @@ impl Road {
         let (Some((first, _)), Some((last, payload))) = (batch.iter().next(), batch.last()) else {
             return;
         };
-        let Ok(header) = TxnHeader::decode(&mut Decoder::new(payload)) else {
-            return;
-        };
+        let made = |payload| decode(payload).map_or(self.wall_ms, |header: TxnHeader| header.time);
         if self.mode.is_some() {
             self.subjects.push(last, batch);
         }
@@ -317,8 +317,12 @@ impl Road {
             Some(Mode::Leader) => metrics.proposal_count.add(count),
             Some(Mode::Follower | Mode::Observer) => {
                 metrics.learner_proposal_received_count.add(count);
-                let latency = self.since(header.time);
-                metrics.proposal_latency.record_many(latency, count);
+                let times: Vec<_> = batch.iter().map(|(_, payload)| made(payload)).collect();
+                for run in times.chunk_by(i64::eq) {
+                    metrics
+                        .proposal_latency
+                        .record_many(self.since(run[0]), run.len() as u64);
+                }
             }
             Some(Mode::Standalone | Mode::ReadOnly) | None => {}
         }
@@ -335,7 +339,7 @@ impl Road {
         let first = first.max(Zxid::new(last.epoch(), 1)).min(last);
         self.batches.push(
             [first, last],
-            header.time,
+            made(payload),
             self.now,
             self.shared.clock.micros(),
         );

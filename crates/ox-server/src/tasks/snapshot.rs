@@ -25,9 +25,10 @@ const CHUNK: usize = 200;
 const PAUSE: Duration = Duration::from_millis(2);
 
 /// A snapshot that lags behind by so many transactions rests for less: a start after a crash may
-/// have to replay them, and as many again. So does one beside which nobody writes.
+/// have to replay them, and as many again. So does one beside which nobody has written for [`QUIET`].
 const FAR_BEHIND: i64 = 1_000_000;
 const SHORT_PAUSE: Duration = Duration::from_micros(200);
+const QUIET: Duration = Duration::from_millis(100);
 
 /// Starts the thread; it takes one snapshot per message and ends with the channel. A snapshot that
 /// is not done when the server stops is given up: the log holds all that it would.
@@ -102,7 +103,7 @@ fn write(
     let compression = shared.store.compression;
     let mut image = SnapshotImage::begin(dirs, compression, &shared.database.read());
     tracing::info!("Snapshotting: {} to {}", image.zxid(), dirs.snap.display());
-    let mut before = image.zxid();
+    let (mut before, mut written) = (image.zxid(), Instant::now());
     loop {
         image.write()?;
         if give_up() {
@@ -112,7 +113,10 @@ fn write(
             let database = shared.database.read();
             (image.read(&database, CHUNK), database.tree.last_zxid())
         };
-        let is_quiet = std::mem::replace(&mut before, last) == last;
+        if before != last {
+            (before, written) = (last, Instant::now());
+        }
+        let is_quiet = QUIET <= written.elapsed();
         match progress {
             Progress::More if is_quiet || FAR_BEHIND <= last.0 - image.zxid().0 => {
                 sleep(SHORT_PAUSE)

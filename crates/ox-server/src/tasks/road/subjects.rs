@@ -29,8 +29,7 @@ impl Subjects {
         let (_, batch) = self
             .0
             .get(self.0.partition_point(|(last, _)| *last < zxid))?;
-        let (_, payload) = batch.iter().find(|(other, _)| *other == zxid)?;
-        let mut input = Decoder::new(payload);
+        let mut input = Decoder::new(batch.payload(zxid)?);
         TxnHeader::decode(&mut input).ok()?;
         path(input.remaining())
     }
