@@ -1,15 +1,19 @@
 import java.time.Duration;
 import java.util.HashMap;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.IntegerDeserializer;
 import org.apache.kafka.common.serialization.IntegerSerializer;
 
@@ -89,9 +93,30 @@ final class KafkaDriver extends Driver {
         return "broker-" + admin.describeCluster().controller().get().id();
     }
 
+    /** What the brokers hold now. */
+    private Set<Integer> readAgain() {
+        Set<Integer> held = new HashSet<>();
+        try (var consumer = new KafkaConsumer<>(withoutGroup(), new IntegerDeserializer(), new IntegerDeserializer())) {
+            consumer.assign(IntStream.range(0, PARTITIONS).mapToObj(n -> new TopicPartition(LOAD, n)).collect(Collectors.toList()));
+            consumer.endOffsets(consumer.assignment()).forEach((partition, end) -> {
+                while (consumer.position(partition) < end) {
+                    consumer.poll(Duration.ofSeconds(1)).forEach(record -> held.add(record.value()));
+                }
+            });
+        }
+        return held;
+    }
+
+    private Properties withoutGroup() {
+        var alone = (Properties) settings.clone();
+        alone.remove("group.id");
+        return alone;
+    }
+
     @Override
     String verify(List<Integer> works, List<String> changes) throws Exception {
         requireAll(works, consumed);
+        requireAll(works, readAgain());
         requireAll(changes, admin.listTopics().names().get());
         return "records";
     }

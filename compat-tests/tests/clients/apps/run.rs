@@ -141,11 +141,13 @@ impl Run {
         Ok(self.stall())
     }
 
-    /// Ends the load, and looks for all that the application has acknowledged.
+    /// Ends the load, and looks for all that the application has acknowledged and stores.
     pub(crate) fn verify(&mut self) {
         self.steps.work = self.until("verify");
-        self.steps
-            .done(&format!("nothing is lost of {}", self.steps.work));
+        self.steps.done(&format!(
+            "what it stores is there after {}",
+            self.steps.work
+        ));
     }
 
     pub(crate) fn compare_servers(&mut self) {

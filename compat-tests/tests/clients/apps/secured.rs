@@ -3,6 +3,7 @@
 use std::fs;
 
 use compat_tests::pki::{Authority, Form, PASSWORD, Validity};
+use compat_tests::server::Kind;
 use compat_tests::suite::Skip;
 use compat_tests::wire::{self, Fields, Record, op};
 
@@ -79,10 +80,13 @@ pub(crate) fn kafka(run: &mut Run) -> Result<(), Skip> {
     let mut servers = Vec::new();
     for sid in run.ensemble.sids() {
         let port = run.processes.port(&format!("server-{sid}")).to_string();
+        let is_apache = run.ensemble.kind(sid) != Kind::Oxkeeper;
         let mut set = |key: &str, value: &str| run.ensemble.set_line(sid, key, value);
         set("secureClientPort", &port);
         // Kafka offers only TLS 1.2 by default, and Apache 3.9.5 accepts only 1.3.
-        set("ssl.enabledProtocols", "TLSv1.2,TLSv1.3");
+        if is_apache {
+            set("ssl.enabledProtocols", "TLSv1.2,TLSv1.3");
+        }
         set(
             "serverCnxnFactory",
             "org.apache.zookeeper.server.NettyServerCnxnFactory",
