@@ -137,7 +137,7 @@ sim-seed: ## replays one of them: make sim-seed SEED=n, or a small one with SMAL
 	$(TARGET)/sim/ox-sim seed $(SEED) --trace $(SMALL:%=--small)
 
 .PHONY: bench
-bench: build fetch ## compares speed, memory and start with Apache ZooKeeper (about 40 minutes)
+bench: build fetch ## compares speed, memory and start with Apache ZooKeeper (about 20 minutes)
 	cargo build --release --locked -p ox-bench
 	$(TARGET)/release/ox-bench --server $(RELEASE)
 

@@ -17,6 +17,7 @@ use crate::load::{self, Shape, histogram, quantile, rate, record};
 use crate::report::{Report, median, say};
 use crate::server::{Home, Kind, Server};
 use crate::template::{Numbers, Template};
+use crate::tenfold::NO_SNAPSHOTS;
 use crate::{Error, Plan};
 
 const ZNODES: u64 = 1_000_000;
@@ -181,13 +182,14 @@ fn starts(home: &Home, behind: i64, report: &mut Report) -> Result<Server, Error
 
 /// Measures readers beside a writer while snapshots are taken.
 async fn snapshots(plan: &Plan, home: &Home, report: &mut Report) -> Result<(), Error> {
-    // With a snapshot every 20,000 to 40,000 sets, there is time with and without one.
-    let (server, _) = home.start(&["zookeeper.snapCount=40000"])?;
-    let servers = server.servers();
-    read_for(&servers, plan.warm_up.min(Duration::from_secs(3)), None).await?;
-    let watch = SnapshotWatch::new(home.files());
     let duration = plan.measure * 4;
-    let (idle, busy) = read_for(&servers, duration, Some(&watch)).await?;
+    let (server, _) = home.start(&[NO_SNAPSHOTS])?;
+    end_of_snapshot(&home.files()).await?;
+    let (idle, _) = read_for(&server.servers(), duration, None).await?;
+    server.stop()?;
+    let (server, _) = home.start(&["zookeeper.snapCount=40000"])?;
+    let watch = SnapshotWatch::new(home.files());
+    let (_, busy) = read_for(&server.servers(), duration, Some(&watch)).await?;
     let seen = watch.stop();
     server.stop()?;
     let goal = format!("a snapshot raises the readers' p99 by at most half or {SLOWER} us");
