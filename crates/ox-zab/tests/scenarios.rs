@@ -44,6 +44,7 @@ scenarios! {
     a_log_that_cannot_be_cut_is_replaced,
     a_server_that_connects_twice_is_synchronized_once,
     a_state_is_shown_when_all_that_is_in_it_has_come,
+    a_state_on_its_way_to_the_disk_counts_as_data,
     a_state_that_comes_too_late_ends_any_role,
     a_tail_of_an_older_epoch_is_cut,
     a_tail_of_this_leader_is_kept,

@@ -303,6 +303,8 @@ impl Peer {
             || !is_outvoted
             || !can
             || !self.is_void()
+            // The history does not know yet of a state that is on its way to the disk.
+            || self.half_replaced
             || self.belonging.lost.is_some()
             || self.belonging.gave_way >= MAX_GAVE_WAY
             || !self.configs.quorums().is_voter(from)
