@@ -45,6 +45,13 @@ impl Committed {
                 }
             }
         }
+        // An epoch is committed in order, so one log is enough for what precedes a committed transaction.
+        for (&zxid, txn) in logs.iter().flat_map(|log| &log.txns) {
+            let mut rest_of_epoch = self.0.range(zxid..=zxid | 0xffff_ffff);
+            if rest_of_epoch.next().is_some() {
+                self.0.entry(zxid).or_insert_with(|| txn.clone());
+            }
+        }
     }
 
     pub(super) fn has(&self, zxid: i64) -> bool {
@@ -53,5 +60,44 @@ impl Committed {
 
     pub(super) fn txns(&self) -> impl Iterator<Item = &Txn> {
         self.0.values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ox_check::Change;
+
+    use super::*;
+
+    fn logged(server: u64, covered: i64, zxids: &[i64]) -> Logged {
+        let mut logged = Logged::default();
+        (logged.log.server, logged.log.covered) = (server, covered);
+        logged.log.applied = i64::MAX;
+        for &zxid in zxids {
+            let txn = Txn {
+                zxid,
+                session: 1,
+                cxid: 0,
+                time: 0,
+                at: None,
+                fingerprint: 0,
+                change: Change::Error(-101),
+            };
+            logged.txns.insert(zxid, txn);
+        }
+        logged
+    }
+
+    #[test]
+    fn a_replaced_log_gives_its_beginning_and_not_its_uncommitted_end() {
+        let [first, second, dropped, next] =
+            [0x1_0000_0001, 0x1_0000_0002, 0x1_0000_0003, 0x2_0000_0001];
+        let mut committed = Committed::default();
+        committed.add_all(&[
+            logged(1, next, &[first, second, dropped]),
+            logged(2, first, &[second, next]),
+        ]);
+        let zxids: Vec<_> = committed.txns().map(|txn| txn.zxid).collect();
+        assert_eq!(zxids, [first, second, next]);
     }
 }
