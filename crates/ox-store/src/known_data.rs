@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 
 use ox_proto::{DataId, Zxid};
 use ox_txnlog::{
-    DataDirs, Doing as _, IoFailure, MissingLog, log_name, missing_log, parse_log_name,
+    DataDirs, Doing as _, IoFailure, LogSpan, MissingLog, log_name, missing_log, parse_log_name,
 };
 use ox_zab::KnownData;
 
@@ -21,6 +21,9 @@ pub(crate) const ENSEMBLE: &str = "oxkeeper.ensemble";
 
 /// Names the first log that is missing from the history.
 pub(crate) const INCOMPLETE: &str = "oxkeeper.incomplete";
+
+/// The second line of that note, once a leader has begun to send what is missing.
+const REFILLING: &str = "refilling";
 
 /// Writes down the ensemble of the data, and how they stand to it.
 pub(crate) fn note(dirs: &DataDirs, known: &KnownData) -> Result<(), IoFailure> {
@@ -63,7 +66,7 @@ pub(crate) fn survey(dirs: &DataDirs) -> Result<(KnownData, Option<MissingLog>),
     let mut known = find_name(dirs)?;
     let mut missing = missing_log(dirs)?;
     let noted = find(dirs, INCOMPLETE)?;
-    let noted = noted.and_then(|text| parse_log_name(text.trim_end().as_ref()));
+    let noted = noted.and_then(|text| parse_log_name(text.split_whitespace().next()?.as_ref()));
     let path = dirs.snap.join(INCOMPLETE);
     if let Some(log) = &mut missing {
         log.notes.push(path.clone());
@@ -84,6 +87,30 @@ pub(crate) fn note_lost(dirs: &DataDirs, first: Zxid) -> Result<(), IoFailure> {
     write(dirs.disk(), &path, text.as_bytes(), None).doing("write", &path)
 }
 
+/// Notes that a leader is about to send records. After a crash, the first of them must not pass
+/// for the missing log.
+pub(crate) fn note_refilling(dirs: &DataDirs) -> Result<(), IoFailure> {
+    let Some(text) = find(dirs, INCOMPLETE)?.filter(|text| !text.contains(REFILLING)) else {
+        return Ok(());
+    };
+    let path = dirs.snap.join(INCOMPLETE);
+    let text = format!("{}\n{REFILLING}\n", text.trim_end());
+    write(dirs.disk(), &path, text.as_bytes(), None).doing("write", &path)
+}
+
+/// Whether somebody has put back the log that held `lost`. A snapshot that includes `lost` does not
+/// show that, because the log went on after it.
+pub(crate) fn is_put_back(
+    dirs: &DataDirs,
+    lost: Zxid,
+    snapshot: Option<Zxid>,
+    last: Zxid,
+) -> Result<bool, IoFailure> {
+    let is_refilling = find(dirs, INCOMPLETE)?.is_some_and(|text| text.contains(REFILLING));
+    let has_log = LogSpan::of(dirs)?.is_some_and(|logs| lost <= logs.newest);
+    Ok(!is_refilling && lost <= last && (has_log || snapshot < Some(lost)))
+}
+
 /// Notes that the history is whole, or that a leader has replaced all of it.
 pub(crate) fn is_whole(dirs: &DataDirs) -> Result<(), IoFailure> {
     let path = dirs.snap.join(INCOMPLETE);
@@ -97,7 +124,7 @@ pub(crate) fn is_whole(dirs: &DataDirs) -> Result<(), IoFailure> {
     }
 }
 
-fn find_name(dirs: &DataDirs) -> Result<KnownData, IoFailure> {
+pub(crate) fn find_name(dirs: &DataDirs) -> Result<KnownData, IoFailure> {
     let Some(text) = find(dirs, ENSEMBLE)? else {
         return Ok(KnownData::default());
     };

@@ -133,7 +133,7 @@ fn start_member(
     };
     let is_told_to_begin = dirs.take_initialize_marker()?;
     let last = found.state.tree.last_zxid();
-    known.lost = still_lost(dirs, known.lost, last, &notes)?;
+    known.lost = still_lost(dirs, known.lost, &found, &notes)?;
     let is_empty = found.snapshot.is_none() && last == Zxid::ZERO && known.lost.is_none();
     if is_empty && !member.begins_empty && !is_told_to_begin {
         tracing::warn!(
@@ -156,18 +156,17 @@ fn start_member(
     Ok(Started::new(found, Some(epochs), true, known))
 }
 
-/// What is lost of a history that ends with `last` now. Says how to go on.
+/// What is lost of the history that was found. Says how to go on.
 fn still_lost(
     dirs: &DataDirs,
     lost: Option<Zxid>,
-    last: Zxid,
+    found: &Found,
     notes: &[PathBuf],
 ) -> Result<Option<Zxid>, DirError> {
     let Some(lost) = lost else {
         return Ok(None);
     };
-    if lost <= last {
-        // Somebody has put the missing log back.
+    if known_data::is_put_back(dirs, lost, found.snapshot, found.state.tree.last_zxid())? {
         known_data::is_whole(dirs)?;
         return Ok(None);
     }

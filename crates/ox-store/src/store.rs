@@ -169,6 +169,7 @@ impl Store {
                 DiskDone::EpochAccepted(epoch)
             }
             DiskRequest::AnnounceEpoch(epoch) => {
+                known_data::note_refilling(&self.dirs).map_err(DiskError::Epoch)?;
                 let announced = match is_on(Mutant::M07) {
                     true => self.epochs.store(EpochName::Current, epoch),
                     false => self.epochs.announce_current(epoch),

@@ -32,17 +32,21 @@ impl Server {
         settings.member = settings.member.filter(|_| is_member);
         let root = tempfile::tempdir().unwrap();
         let server = Self { root, settings };
-        let database = Database::new(server.start().unwrap().state, 1);
-        let dirs = server.dirs();
-        let mut image = ox_store::SnapshotImage::begin(&dirs, Compression::None, &database);
-        image.read(&database, usize::MAX);
-        image.finish().unwrap();
+        server.snapshot();
         server.perform(&[DiskRequest::AcceptEpoch(1), DiskRequest::EnterEpoch(1)]);
         let mut store = server.store();
         store.append(FIRST, record).unwrap();
         store.sync().unwrap();
         store.close().unwrap();
         server
+    }
+
+    fn snapshot(&self) {
+        let database = Database::new(self.start().unwrap().state, 1);
+        let dirs = self.dirs();
+        let mut image = ox_store::SnapshotImage::begin(&dirs, Compression::None, &database);
+        image.read(&database, usize::MAX);
+        image.finish().unwrap();
     }
 
     fn dirs(&self) -> DataDirs {
@@ -114,6 +118,36 @@ fn a_member_without_its_newest_log_says_so_until_a_leader_has_sent_the_rest() {
     server.perform(&[DiskRequest::EnterEpoch(1)]);
     fs::remove_file(server.dirs().log.join("oxkeeper.synced")).ok();
     fs::remove_file(server.dirs().snap.join("oxkeeper.synced")).ok();
+    assert_eq!(server.start().unwrap().data.lost, None);
+}
+
+/// A snapshot begins a moment after the new log, so its zxid is often one of that log.
+#[test]
+fn a_snapshot_does_not_stand_in_for_the_newest_log() {
+    let server = Server::new(true);
+    server.snapshot();
+    let log = server.dirs().log.join("log.100000001");
+    let kept = server.root.path().join("kept");
+    fs::rename(&log, &kept).unwrap();
+    for _ in 0..2 {
+        assert_eq!(server.start().unwrap().data.lost, Some(FIRST));
+    }
+    fs::rename(&kept, &log).unwrap();
+    assert_eq!(server.start().unwrap().data.lost, None);
+}
+
+#[test]
+fn a_part_of_what_a_leader_sends_does_not_stand_in_for_the_newest_log() {
+    let server = Server::new(true);
+    fs::remove_file(server.dirs().log.join("log.100000001")).unwrap();
+    server.perform(&[DiskRequest::AnnounceEpoch(1)]);
+    let mut store = server.store();
+    store.append(FIRST, &record(1)).unwrap();
+    store.close().unwrap();
+    for _ in 0..2 {
+        assert_eq!(server.start().unwrap().data.lost, Some(FIRST));
+    }
+    server.perform(&[DiskRequest::EnterEpoch(1)]);
     assert_eq!(server.start().unwrap().data.lost, None);
 }
 

@@ -103,7 +103,7 @@ fn notes(dir: &Path, report: &mut Report) {
     if let Some(log) = read("oxkeeper.incomplete") {
         let what = format!(
             "what this member has acknowledged from {} on is missing until a leader has sent it",
-            log.trim_end()
+            log.lines().next().unwrap_or_default()
         );
         add(Id::Log5, "oxkeeper.incomplete", what);
     }
