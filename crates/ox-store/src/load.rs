@@ -11,12 +11,13 @@ use ox_replica::{DigestLog, State};
 use ox_tree::DataTree;
 use ox_tree::image::ImageLoader;
 use ox_txnlog::{
-    DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotError, SnapshotFile,
-    SnapshotTail, load_newest, load_snapshot, parse_snapshot_name, replay,
+    Before, DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotError,
+    SnapshotFile, SnapshotTail, load_newest, load_snapshot, parse_snapshot_name, replay,
 };
 use ox_zab::History;
 
 use crate::applier::Applier;
+use crate::known_data;
 use crate::settings::StoreSettings;
 
 /// Why the database cannot be loaded.
@@ -88,6 +89,7 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
     let keep = settings.member.map(|member| member.commit_log_count);
     let mut history = History::new(after, keep.unwrap_or(0));
     let replay_options = settings.replay_options();
+    let known = known_data::find_name(dirs).map_err(ReplayError::from)?;
     let replayed = replay(
         dirs,
         after,
@@ -96,6 +98,11 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
             if keep.is_some() {
                 history.recovered(record.header.zxid, payload);
             }
+            let before = match before {
+                // The digests of that epoch are of another tree, and prove nothing about our logs.
+                Before::Doubtful if known.has_left(record.header.zxid.epoch()) => Before::Whole,
+                before => before,
+            };
             Ok(applier.push(record, payload.len(), before)?)
         },
     );

@@ -314,6 +314,7 @@ impl Peer {
                 from,
                 ref notification,
             } => {
+                self.leave_if_exchanged(now, from, notification);
                 self.give_way_to_data(now, from, notification);
                 self.election.handle(now, from, notification);
                 self.after_election(now);

@@ -19,8 +19,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ox_proto::{
-    EnsembleConfig, ErrorTxn, LearnerInfo, Member, MemberRole, Notification, OpCode, PacketType,
-    PeerState, QuorumPacket, ServerId, SessionId, Txn, TxnHeader, TxnRecord, Zxid,
+    EnsembleConfig, ErrorTxn, HeldData, LearnerInfo, Member, MemberRole, Notification, OpCode,
+    PacketType, PeerState, QuorumPacket, ServerId, SessionId, Txn, TxnHeader, TxnRecord, Zxid,
 };
 use ox_zab::{
     DiskDone, DiskRequest, ElectionTiming, Epochs, History, Input, LinkId, LogSearch, Membership,
@@ -39,6 +39,7 @@ scenarios! {
     a_late_follower_gets_what_it_lacks,
     a_leader_makes_way_for_who_has_promised_more,
     a_leader_of_an_impossible_epoch_is_left,
+    a_leader_that_comes_back_with_other_data_is_left,
     a_learner_is_not_late_for_what_it_could_not_do,
     a_learner_leaves_a_leader_that_breaks_the_rules,
     a_log_that_cannot_be_cut_is_replaced,
@@ -151,6 +152,17 @@ fn show_zxid(zxid: Zxid) -> String {
         ..0 => zxid.0.to_string(),
         0.. => format!("{}:{}", zxid.epoch(), zxid.counter()),
     }
+}
+
+/// What may follow a vote: `data 7` names the ensemble.
+fn parse_data(words: &[&str]) -> Option<HeldData> {
+    let mut data = HeldData::default();
+    data.id.ensemble = match *words {
+        [] => return None,
+        ["data", name] => number(name),
+        ref other => panic!("what is {other:?}?"),
+    };
+    Some(data)
 }
 
 fn link(text: &str) -> LinkId {
@@ -310,7 +322,7 @@ impl Stage {
                 link: link(at),
                 packet: parse_packet(packet),
             },
-            [from, state, leader, last, round, epoch] if from.ends_with(':') => {
+            [from, state, leader, last, round, epoch, ref data @ ..] if from.ends_with(':') => {
                 Input::Notification {
                     from: ServerId(number(&from[..from.len() - 1])),
                     notification: Notification {
@@ -321,7 +333,7 @@ impl Stage {
                         peer_epoch: number(&epoch[1..]),
                         version: 2,
                         config: None,
-                        data: None,
+                        data: parse_data(data),
                     },
                 }
             }

@@ -5,7 +5,7 @@
 //! here
 //!
 //! - the leader names the data once all voters are there, and a server that holds another
-//!   ensemble's is left out   of elections until it is told to take this one's;
+//!   ensemble's is left out of elections until it is told to take this one's;
 //! - a server whose tree came to differ from its leader's serves it no longer. It elects with those
 //!   that have the same tree; if they are too few, it sets its own aside and takes the leader's;
 //! - servers that have never taken a write make way for one that has;
@@ -56,6 +56,18 @@ pub struct KnownData {
     /// The operator wants a leader's data in the place of those that do not fit
     /// (`--repair-from-peers`).
     pub repairs: bool,
+}
+
+impl KnownData {
+    /// Whether these data are the branch of servers that left this epoch's leader because its tree
+    /// differed. Their logs hold that leader's digests.
+    pub fn has_left(&self, epoch: u32) -> bool {
+        self.id.branch == branch(epoch.into())
+    }
+}
+
+fn branch(cause: u64) -> u64 {
+    Random::new(cause).any_but_zero()
 }
 
 /// What a member knows of its data.
@@ -168,7 +180,7 @@ impl Peer {
     /// their trees differ, too, they notice when one of them leads.
     fn diverge(&mut self, now: i64, cause: u64) {
         let id = DataId {
-            branch: Random::new(cause).any_but_zero(),
+            branch: branch(cause),
             ..self.belonging.id
         };
         self.belonging.has_diverged = true;
@@ -220,6 +232,38 @@ impl Peer {
         }
         if let State::Learning(learner) = &self.state {
             self.take_name(now, learner.leader());
+        }
+    }
+
+    /// A leader can fail without closing its connections, and be back with other data before they
+    /// time out. A learner that stayed would take the name of those data for its own.
+    pub(super) fn leave_if_exchanged(
+        &mut self,
+        now: i64,
+        from: ServerId,
+        notification: &Notification,
+    ) {
+        if !matches!(&self.state, State::Learning(learner) if learner.leader() == from) {
+            return;
+        }
+        let told = notification.data.unwrap_or_default().id;
+        let is_exchanged = match self.election.data_of(from) {
+            // A leader never changes the name that it has told.
+            Some(before) if before.is_named() => before != told,
+            // Only a leader gives the first one.
+            Some(_) => told.is_named() && notification.state != Some(PeerState::Leading),
+            // It was elected on the word of others.
+            None => {
+                let own = self.belonging.id;
+                own.is_named() && told.is_named() && own.ensemble != told.ensemble
+            }
+        };
+        if is_exchanged {
+            tracing::warn!(
+                sid = from.0,
+                "leaving the leader: it holds other data now ({told})"
+            );
+            self.look_again(now);
         }
     }
 
