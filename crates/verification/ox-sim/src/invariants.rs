@@ -168,7 +168,7 @@ impl Invariants {
         match self.proposals.get(&zxid) {
             None => {
                 self.proposals.insert(zxid, payload.to_vec());
-                if is_reconfig(payload) {
+                if is_op(payload, OpCode::Reconfig) {
                     self.reconfigs.insert(zxid);
                 }
             }
@@ -227,7 +227,11 @@ impl Invariants {
             return;
         }
         view.log.retain(|zxid| *zxid <= last);
-        if last.counter() != 0 && !view.log.contains(&last) {
+        let is_new = match last.counter() {
+            0 => before.1 < last.epoch(),
+            _ => !view.log.contains(&last),
+        };
+        if is_new {
             // The leader's state was complete on the disk when the power was cut.
             self.installed(place, last);
         }
@@ -415,10 +419,18 @@ impl Invariants {
         }
         let digest = database.tree.digest();
         let is_leader = core.peer().leader() == Some(server_of(place));
-        // What shows that a tree is another one is the next transaction.
+        // The next transaction shows that a tree is another one, unless it failed: those have no digest.
+        let has_digest_since = |since| {
+            let applied = self.views[place].log.range(..=last).rev();
+            applied
+                .take_while(|&&zxid| since < zxid)
+                .any(|zxid| !is_op(&self.proposals[zxid], OpCode::Error))
+        };
         let (known, other) = match self.views[place].edited {
             None => *self.digests.entry(last).or_insert((digest, place)),
-            Some(since) if is_leader || last <= since || last.counter() == 0 => (digest, place),
+            Some(since) if is_leader || !has_digest_since(since) || last.counter() == 0 => {
+                (digest, place)
+            }
             Some(_) => self.digests.get(&last).copied().unwrap_or((digest, place)),
         };
         if known != digest {
@@ -490,8 +502,8 @@ impl Invariants {
     }
 }
 
-/// Whether a transaction changes the members. The type is the last field of its header.
-fn is_reconfig(payload: &[u8]) -> bool {
+/// The type of a transaction is the last field of its header.
+fn is_op(payload: &[u8], wanted: OpCode) -> bool {
     let op = payload.get(28..).and_then(<[u8]>::first_chunk::<4>);
-    op.is_some_and(|op| i32::from_be_bytes(*op) == OpCode::Reconfig.code())
+    op.is_some_and(|op| i32::from_be_bytes(*op) == wanted.code())
 }

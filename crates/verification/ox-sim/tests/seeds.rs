@@ -20,6 +20,15 @@ const REGRESSIONS: &[(u64, &str)] = &[
         "zeros at the end of a log passed for its end, in front of a new epoch",
     ),
     (4121, "the same, as a disk lied about a sync"),
+    (7710, "a snapshot hid that the newest log was gone"),
+    (
+        17161,
+        "followers took the name of other data that their leader came back with",
+    ),
+    (
+        17479,
+        "the digest of a leader with another tree passed for lost records at a start",
+    ),
 ];
 
 fn check(plan: &Plan) {

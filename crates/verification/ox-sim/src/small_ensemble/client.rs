@@ -139,7 +139,15 @@ impl World {
             format!("{place} gives client {client} session {session:#x}, asked for at {asked}")
         });
         if leads {
-            self.history.heard(session, asked);
+            self.hears(place, session, asked);
+        }
+    }
+
+    /// A leader hears from a session. That does not count once another one has begun a later epoch.
+    pub(super) fn hears(&mut self, place: Place, session: i64, at: i64) {
+        let epoch = self.servers[place].entered;
+        if self.servers.iter().all(|server| server.entered <= epoch) {
+            self.history.heard(session, at);
         }
     }
 
@@ -187,7 +195,7 @@ impl World {
                     tracked.values().flatten().any(|open| open.0 == session)
                 });
                 if leads && is_open {
-                    self.history.heard(session, now);
+                    self.hears(place, session, now);
                 }
                 let client = ClientId(connection);
                 Input::Requests { client, requests }

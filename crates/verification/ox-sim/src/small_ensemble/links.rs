@@ -320,7 +320,7 @@ impl World {
         for pair in pairs {
             let session = pair.first_chunk().copied().map_or(0, i64::from_be_bytes);
             if open.iter().any(|one| one.0 == session) {
-                self.history.heard(session, self.now);
+                self.hears(place, session, self.now);
             }
         }
     }
