@@ -29,6 +29,11 @@ impl DataId {
     pub fn is_named(self) -> bool {
         self.ensemble != 0
     }
+
+    /// Whether both have a name, and belong to different ensembles.
+    pub fn is_foreign_to(self, other: Self) -> bool {
+        self.is_named() && other.is_named() && self.ensemble != other.ensemble
+    }
 }
 
 /// What a server reports about the data it holds.

@@ -114,6 +114,19 @@ impl Election {
         if !self.electorate.is_voter(vote.leader) || is_impossible {
             return;
         }
+        // These follow a process that has ended: the one in its place holds another ensemble's data.
+        let is_outdated = |follower, ballot: &Ballot| match ballot.vote.leader {
+            leader if leader == self.server => self.kin.relation(follower) == Relation::Foreign,
+            leader => self.kin.are_foreign(follower, leader),
+        };
+        round
+            .settled
+            .retain(|&follower, ballot| !is_outdated(follower, ballot));
+        if is_outdated(from, &ballot) {
+            round.received.remove(&from);
+            round.settled.remove(&from);
+            return;
+        }
         if relation != Relation::Same {
             round.received.remove(&from);
             if relation == Relation::Branch && self.kin.may_have_our_tree(from) {

@@ -111,13 +111,19 @@ impl Kin {
         };
         if is_void || is_on(Mutant::D01) {
             Relation::Same
-        } else if own.is_named() && other.is_named() && own.ensemble != other.ensemble {
+        } else if own.is_foreign_to(other) {
             Relation::Foreign
         } else if own.branch != other.branch {
             Relation::Branch
         } else {
             Relation::Same
         }
+    }
+
+    /// Whether two other servers hold the data of different ensembles.
+    pub(super) fn are_foreign(&self, one: ServerId, other: ServerId) -> bool {
+        let both = self.told(one).zip(self.told(other));
+        both.is_some_and(|(one, other)| one.is_foreign_to(other))
     }
 
     /// What a server has told of its data; `None` if it is none that does.

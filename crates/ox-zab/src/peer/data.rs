@@ -253,10 +253,7 @@ impl Peer {
             // Only a leader gives the first one.
             Some(_) => told.is_named() && notification.state != Some(PeerState::Leading),
             // It was elected on the word of others.
-            None => {
-                let own = self.belonging.id;
-                own.is_named() && told.is_named() && own.ensemble != told.ensemble
-            }
+            None => self.belonging.id.is_foreign_to(told),
         };
         if is_exchanged {
             tracing::warn!(
