@@ -11,8 +11,8 @@ use ox_replica::{DigestLog, State};
 use ox_tree::DataTree;
 use ox_tree::image::ImageLoader;
 use ox_txnlog::{
-    Before, DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotError,
-    SnapshotFile, SnapshotTail, load_newest, load_snapshot, parse_snapshot_name, replay,
+    DataDirs, Doing, ImageSink, LoadOptions, LogSpan, ReplayError, SnapshotError, SnapshotFile,
+    SnapshotTail, load_newest, load_snapshot, parse_snapshot_name, replay,
 };
 use ox_zab::History;
 
@@ -98,12 +98,12 @@ pub fn load(dirs: &DataDirs, settings: &StoreSettings) -> Result<Found, LoadErro
             if keep.is_some() {
                 history.recovered(record.header.zxid, payload);
             }
-            let before = match before {
+            let epoch = record.header.zxid.epoch();
+            match applier.push(record, payload.len(), before) {
                 // The digests of that epoch are of another tree, and prove nothing about our logs.
-                Before::Doubtful if known.has_left(record.header.zxid.epoch()) => Before::Whole,
-                before => before,
-            };
-            Ok(applier.push(record, payload.len(), before)?)
+                Err(_) if known.has_left(epoch) => Ok(()),
+                pushed => Ok(pushed?),
+            }
         },
     );
     let State {

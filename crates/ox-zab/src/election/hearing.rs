@@ -74,6 +74,17 @@ impl Election {
         self.conclude(now_ms);
     }
 
+    /// Withdraws our vote for a server that turns out to hold other data. A vote never falls within
+    /// a round, so this begins the next one.
+    pub(super) fn withdraw_from(&mut self, now_ms: i64, server: ServerId) {
+        if let Some(round) = &self.round
+            && round.proposal.leader == server
+            && self.relation(server) != Relation::Same
+        {
+            self.look(now_ms, round.initial.zxid, round.initial.peer_epoch);
+        }
+    }
+
     /// A server that has lost some of its history supports the best of those that have at least as
     /// much as it had, once every voter has spoken.
     fn remember(&mut self, now_ms: i64) {
@@ -129,11 +140,13 @@ impl Election {
         }
         if relation != Relation::Same {
             round.received.remove(&from);
-            if relation == Relation::Branch && self.kin.may_have_our_tree(from) {
-                round.settled.remove(&from);
-                return;
-            }
             round.settled.insert(from, ballot);
+            if relation == Relation::Branch {
+                // Some were heard before the leader's tree was known.
+                round.settled.retain(|&server, ballot| {
+                    ballot.vote.leader != leader || !self.kin.may_have_our_tree(server)
+                });
+            }
             let clock = self.logical_clock;
             if self.electorate.follow(&round.settled, &ballot)
                 && round.leader_confirms(&round.settled, &vote, self.server, clock)

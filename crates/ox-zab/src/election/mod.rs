@@ -309,6 +309,7 @@ impl Election {
         let vote = Vote::of(notification);
         let proposed = (state == PeerState::Looking).then_some(vote);
         self.kin.hear(from, proposed);
+        self.withdraw_from(now_ms, from);
         match (self.state, state) {
             // This server is about to begin its round, once its disk is done. What it is told
             // until then is not told again soon, as nobody knows that it does not listen yet.

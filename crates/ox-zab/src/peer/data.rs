@@ -168,7 +168,8 @@ impl Peer {
              served; the servers that have the same tree go on"
         );
         self.belonging.diverged_at = Some((zxid, digest));
-        self.diverge(now, epoch.into());
+        // Another server may get this transaction in a later epoch, and must join our branch.
+        self.diverge(now, zxid.epoch().into());
         match &self.state {
             State::Leading(_) => self.step_down(now, &StepDown::Diverged),
             _ => self.look_again(now),

@@ -29,6 +29,18 @@ const REGRESSIONS: &[(u64, &str)] = &[
         17479,
         "the digest of a leader with another tree passed for lost records at a start",
     ),
+    (
+        54405,
+        "servers that left one leader in different epochs never elected together",
+    ),
+    (
+        122_030,
+        "a vote for a server that came back with other data was never withdrawn",
+    ),
+    (
+        449_626,
+        "a follower with our own tree counted for a leader with another one",
+    ),
 ];
 
 fn check(plan: &Plan) {
