@@ -143,7 +143,8 @@ impl Kin {
         let (last, digest) = self.own.tree;
         self.told.get(&server).is_some_and(|told| {
             let is_known = told.digest != 0 && digest != 0;
-            told.last < last || told.last == last && is_known && told.digest == digest
+            // Writes that have failed move it ahead of us, and show it nothing.
+            told.last < last || is_known && told.digest == digest
         })
     }
 

@@ -41,6 +41,7 @@ const REGRESSIONS: &[(u64, &str)] = &[
         449_626,
         "a follower with our own tree counted for a leader with another one",
     ),
+    (83061, "the same, after writes that failed"),
 ];
 
 fn check(plan: &Plan) {
