@@ -343,7 +343,9 @@ fn with_equal_zxids(alone_after: Option<u32>) -> World {
     let epoch = world.servers[&ServerId(2)].role.unwrap().1;
     world.propose(9, 1);
     world.run(1000);
-    world.server(2).peer.has_applied(5);
+    for id in [1, 2] {
+        world.server(id).peer.has_applied(5);
+    }
     let found = Found::new(3, epoch, 1);
     let found = match alone_after {
         Some(counter) => found.alone_after(counter),
