@@ -113,7 +113,12 @@ impl Reconfigs {
         let config = config.filter(|config| config.voters().count() > 0);
         let config =
             config.ok_or_else(|| unexpected(packet, "with a configuration of no sense"))?;
-        cx.see(config.clone());
+        // What this very leader has proposed stays in our log, and so it goes on counting.
+        let seen = Zxid(cx.configs.last_seen().version);
+        let is_kept = seen.epoch() == packet.zxid.epoch() && seen <= cx.history.last();
+        if !is_kept || seen.0 <= config.version {
+            cx.see(config.clone());
+        }
         self.new_config = Some(Arc::new(config));
         Ok(())
     }
