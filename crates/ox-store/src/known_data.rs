@@ -1,6 +1,6 @@
 //! What a server knows about its data: to which ensemble they belong, and whether their end is
 //! missing. Each fact is a small file in the folder of the snapshots, so it is copied with the
-//! data. Java ignores both files.
+//! data. Java ignores these files.
 //!
 //! Invariant: after a gap, a note says where the history ended. It is written before the first
 //! record after the gap, and deleted when a leader has made the history whole. Data without a file
@@ -24,6 +24,9 @@ pub(crate) const INCOMPLETE: &str = "oxkeeper.incomplete";
 
 /// The second line of that note, once a leader has begun to send what is missing.
 const REFILLING: &str = "refilling";
+
+/// Holds the last zxid of a member from its orderly stop until it goes on with a whole history.
+pub(crate) const STOPPED: &str = "oxkeeper.stopped";
 
 /// Writes down the ensemble of the data, and how they stand to it.
 pub(crate) fn note(dirs: &DataDirs, known: &KnownData) -> Result<(), IoFailure> {
@@ -77,7 +80,27 @@ pub(crate) fn survey(dirs: &DataDirs) -> Result<(KnownData, Option<MissingLog>),
         note_lost(dirs, log.first)?;
     }
     known.lost = noted.max(missing.as_ref().map(|log| log.first));
+    let stopped = find(dirs, STOPPED)?.and_then(|text| i64::from_str_radix(text.trim(), 16).ok());
+    // A lower one is from before a Java server went on here.
+    known.lost_until = stopped
+        .map(Zxid)
+        .filter(|&last| known.lost.is_some_and(|lost| lost <= last));
     Ok((known, missing))
+}
+
+/// Notes where the history ends, in case the logs are gone at the next start.
+pub(crate) fn note_stop(dirs: &DataDirs, Zxid(last): Zxid) -> Result<(), IoFailure> {
+    if find(dirs, INCOMPLETE)?.is_some() {
+        return Ok(());
+    }
+    let path = dirs.snap.join(STOPPED);
+    write(
+        dirs.disk(),
+        &path,
+        format!("{last:016x}\n").as_bytes(),
+        None,
+    )
+    .doing("write", &path)
 }
 
 /// Notes that the history lacks what was acknowledged in the log that begins with `first`.
@@ -111,8 +134,13 @@ pub(crate) fn is_put_back(
     Ok(!is_refilling && lost <= last && (has_log || snapshot < Some(lost)))
 }
 
-/// Notes that the history is whole, or that a leader has replaced all of it.
+/// Notes that the history is whole, or that a leader has replaced all of it, and may grow again.
 pub(crate) fn is_whole(dirs: &DataDirs) -> Result<(), IoFailure> {
+    if find(dirs, STOPPED)?.is_some() {
+        let path = dirs.snap.join(STOPPED);
+        dirs.disk().remove(&path).doing("delete", &path)?;
+        dirs.disk().sync_dir(&dirs.snap).doing("sync", &dirs.snap)?;
+    }
     let path = dirs.snap.join(INCOMPLETE);
     match dirs.disk().remove(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),

@@ -17,7 +17,7 @@ use std::path::Path;
 
 use ox_txnlog::{DataDirs, Doing as _, IoFailure, Open};
 
-use crate::known_data::{ENSEMBLE, INCOMPLETE};
+use crate::known_data::{ENSEMBLE, INCOMPLETE, STOPPED};
 
 /// The note that the history is not whole. Java ignores a file of this name.
 const NOTE: &str = "oxkeeper.repairing";
@@ -99,7 +99,7 @@ fn is_history(name: &str) -> bool {
         || begins("snapshot.")
         || begins("oxkeeper.received.")
         || ["currentEpoch", "currentEpoch.tmp", SYNCED].contains(&name)
-        || [ENSEMBLE, INCOMPLETE].contains(&name)
+        || [ENSEMBLE, INCOMPLETE, STOPPED].contains(&name)
 }
 
 /// The number for what is set aside now.

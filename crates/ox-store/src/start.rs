@@ -77,6 +77,19 @@ pub fn start(dirs: &DataDirs, settings: &StoreSettings) -> Result<Started, Start
         let found =
             load(dirs, settings).inspect_err(|error| advise_without_snapshot(dirs, error))?;
         let last = found.state.tree.last_zxid();
+        if let Some(first) = known.lost.take() {
+            if !known_data::is_put_back(dirs, first, found.snapshot, last)
+                .map_err(DirError::from)?
+            {
+                return Err(StartError::LogMissing(MissingLog {
+                    path: dirs.log.join(log_name(first)),
+                    first,
+                    notes: vec![dirs.snap.join(known_data::INCOMPLETE)],
+                    instead: Instead::Nothing,
+                }));
+            }
+            known_data::is_whole(dirs).map_err(DirError::from)?;
+        }
         known_data::go_on_alone(dirs, &mut known, last).map_err(DirError::from)?;
         dirs.take_initialize_marker()?;
         return Ok(Started::new(found, None, true, known));
@@ -174,7 +187,8 @@ fn still_lost(
         "the log {} is missing, and so is all that this server has acknowledged from zxid {lost} on: it \
          cannot be elected, nor is it served, until a leader has sent it the rest. If its volume is \
          not mounted, or dataLogDir not correct, stop this server and mend that. Where no server has \
-         the rest, delete {} to go on with what is left",
+         the rest, go on with what is left: stop all servers, delete {} on each one that says this, and \
+         start them again",
         dirs.log.join(log_name(lost)).display(),
         listed(notes),
     );

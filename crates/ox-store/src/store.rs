@@ -136,7 +136,12 @@ impl Store {
 
     /// Ends the log.
     pub fn close(self) -> Result<(), DiskError> {
-        Ok(self.log.close()?)
+        let last = self.log.last().filter(|_| self.settings.member.is_some());
+        self.log.close()?;
+        if let Some(Err(error)) = last.map(|last| known_data::note_stop(&self.dirs, last)) {
+            tracing::warn!("the end of the history is not noted, as after a crash: {error}");
+        }
+        Ok(())
     }
 
     /// Whether nobody else may use the folders during this request.
@@ -215,6 +220,10 @@ impl Store {
                     ..KnownData::default()
                 };
                 known_data::note(&self.dirs, &known).map_err(DiskError::Name)?;
+                if id.branch != 0 {
+                    // The log may hold digests of another tree, which a start should not replay.
+                    self.trigger.make_due();
+                }
                 DiskDone::DataNamed
             }
             DiskRequest::BeginAgain => {

@@ -75,11 +75,15 @@ impl Server {
 }
 
 fn record(cxid: i32) -> Vec<u8> {
+    record_at(FIRST, cxid)
+}
+
+fn record_at(zxid: Zxid, cxid: i32) -> Vec<u8> {
     let record = ox_proto::TxnRecord {
         header: ox_proto::TxnHeader {
             client_id: ox_proto::SessionId(1),
             cxid,
-            zxid: FIRST,
+            zxid,
             time: 1,
             op: ox_proto::OpCode::Error,
         },
@@ -149,6 +153,46 @@ fn a_part_of_what_a_leader_sends_does_not_stand_in_for_the_newest_log() {
     }
     server.perform(&[DiskRequest::EnterEpoch(1)]);
     assert_eq!(server.start().unwrap().data.lost, None);
+}
+
+#[test]
+fn an_older_copy_does_not_stand_in_for_the_newest_log() {
+    let server = Server::new(true);
+    let log = server.dirs().log.join("log.100000002");
+    let mut store = server.store();
+    let [older, _] = [2, 3].map(|counter| {
+        let zxid = Zxid::new(1, counter);
+        store.append(zxid, &record_at(zxid, 1)).unwrap();
+        store.sync().unwrap();
+        fs::read(&log).unwrap()
+    });
+    store.close().unwrap();
+    fs::remove_file(&log).unwrap();
+    assert_eq!(server.start().unwrap().data.lost, Some(Zxid::new(1, 2)));
+    fs::write(&log, older).unwrap();
+    assert!(matches!(server.start(), Err(StartError::Load(_))));
+}
+
+#[test]
+fn the_end_of_lost_logs_is_known_from_a_stop_until_the_next_leader() {
+    for (since, until) in [
+        (&[][..], Some(FIRST)),
+        (&[DiskRequest::EnterEpoch(1)], None),
+    ] {
+        let server = Server::new(true);
+        server.perform(since);
+        fs::remove_dir_all(server.dirs().log).unwrap();
+        assert_eq!(server.start().unwrap().data.lost_until, until);
+    }
+}
+
+#[test]
+fn a_member_that_lacks_a_log_does_not_go_on_alone() {
+    let mut server = with_other_logs(true);
+    server.start().unwrap();
+    fs::remove_file(server.dirs().snap.join("oxkeeper.synced")).unwrap();
+    server.settings.member = None;
+    assert!(matches!(server.start(), Err(StartError::LogMissing(_))));
 }
 
 #[test]

@@ -23,6 +23,7 @@ use crate::bound::SyncedBound;
 use crate::disk::{Disk, Open};
 use crate::error::Doing;
 use crate::format::{HEADER_LENGTH, MAX_BATCH, logs, parse_log_name};
+use crate::missing::missing_log;
 use crate::reader::{Damage, LogReader};
 use crate::scan::{find_last_record, find_nonzero};
 use crate::step::Step;
@@ -99,6 +100,10 @@ fn note(dirs: &DataDirs, logs: &[SurveyedLog]) -> Result<(), ReplayError> {
     let Some(newest) = logs.last().and_then(|log| log.bound(log.end)) else {
         return Ok(());
     };
+    // The notes are all that is known of a missing log, and tell it from an older copy of it.
+    if missing_log(dirs)?.is_some() {
+        return Ok(());
+    }
     if dirs.are_split() {
         let (disk, dir) = (&*dirs.disk, &dirs.snap);
         let named =

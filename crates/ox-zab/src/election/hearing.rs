@@ -3,11 +3,12 @@
 //! Source: `FastLeaderElection.java` (`lookForLeader`); quorum.md 3.
 
 use ox_mutant::{Mutant, is_on};
-use ox_proto::ServerId;
+use ox_proto::{PeerState, ServerId};
 
 use super::kin::Relation;
 use super::vote::{Ballot, Vote};
 use super::{Election, ElectionOutput, Presence};
+use crate::contains_quorum;
 
 impl Election {
     /// A vote of a server that elects.
@@ -20,7 +21,7 @@ impl Election {
         let Some(round) = &mut self.round else {
             return;
         };
-        round.spoken.insert(from);
+        round.unusable.insert(from);
         let unknown = [vote.zxid, round.initial.zxid].contains(&Vote::NO_DATABASE);
         if unknown {
             return self.remember(now_ms);
@@ -47,6 +48,7 @@ impl Election {
             }
             return self.remember(now_ms);
         }
+        round.unusable.remove(&from);
         if vote.election_epoch < self.logical_clock {
             return;
         }
@@ -91,7 +93,13 @@ impl Election {
         let Some(round) = &self.round else {
             return;
         };
-        let has_spoken = |server| server == self.server || round.spoken.contains(&server);
+        // The vote of a server that follows or leads does not tell what it has logged since.
+        let is_fresh = |ballot: &Ballot| ballot.state == PeerState::Looking;
+        let has_spoken = |server| {
+            server == self.server
+                || round.unusable.contains(&server)
+                || round.received.get(&server).is_some_and(is_fresh)
+        };
         if !self.has_forgotten || !self.electorate.electable().all(has_spoken) {
             return;
         }
@@ -100,6 +108,20 @@ impl Election {
         let others = votes.filter(|vote| vote.leader != self.server);
         let best = others.max_by_key(Vote::rank);
         if let Some(best) = best.filter(|best| self.electorate.better(best, &round.proposal)) {
+            let mut forgetful = round.unusable.clone();
+            forgetful.insert(self.server);
+            // A quorum may have acknowledged what nobody else has.
+            if best.zxid < self.lost_until
+                && contains_quorum(&self.electorate.committed, &forgetful)
+            {
+                return tracing::error!(
+                    "a quorum of the servers lacks some of its history, and server {0}, which has the \
+                     most, may lack acknowledged writes: it is not elected. Give the servers their logs \
+                     back. If those are gone for good, stop all servers and give each a copy of server \
+                     {0}'s version-2 folders",
+                    best.leader.0,
+                );
+            }
             tracing::warn!(
                 sid = best.leader.0,
                 "this server has lost some of its history; every voter is here, and server {} has the \
@@ -144,7 +166,7 @@ impl Election {
             if relation == Relation::Branch {
                 // Some were heard before the leader's tree was known.
                 round.settled.retain(|&server, ballot| {
-                    ballot.vote.leader != leader || !self.kin.may_have_our_tree(server)
+                    ballot.vote.leader != leader || !self.kin.may_have_our_tree(server, leader)
                 });
             }
             let clock = self.logical_clock;

@@ -139,13 +139,18 @@ impl Kin {
 
     /// Whether a server that follows a leader with another tree than ours may have ours all the
     /// same, and not have noticed yet.
-    pub(super) fn may_have_our_tree(&self, server: ServerId) -> bool {
+    pub(super) fn may_have_our_tree(&self, server: ServerId, leader: ServerId) -> bool {
         let (last, digest) = self.own.tree;
-        self.told.get(&server).is_some_and(|told| {
-            let is_known = told.digest != 0 && digest != 0;
-            // Writes that have failed move it ahead of us, and show it nothing.
-            told.last < last || is_known && told.digest == digest
-        })
+        // Writes that have failed move it ahead of us, and show it nothing.
+        let has_our_digest = |server| {
+            digest != 0
+                && self
+                    .told
+                    .get(&server)
+                    .is_some_and(|told| told.digest == digest)
+        };
+        let is_behind = self.told.get(&server).is_some_and(|told| told.last < last);
+        is_behind || has_our_digest(server) && !has_our_digest(leader)
     }
 
     /// The epoch and the last zxid with which a voter has proposed itself last.

@@ -178,6 +178,8 @@ pub struct Election {
     /// This server has lost some of its history: it cannot be elected, and supports another only
     /// when every voter has spoken, as nobody can know more then.
     has_forgotten: bool,
+    /// What it has lost went no further than this.
+    lost_until: Zxid,
     outputs: VecDeque<ElectionOutput>,
 }
 
@@ -201,14 +203,16 @@ impl Election {
             presence: BTreeMap::new(),
             kin: Kin::default(),
             has_forgotten: false,
+            lost_until: Zxid::ZERO,
             outputs: VecDeque::new(),
         }
     }
 
     /// Says what this server's data are, from now on.
-    pub fn set_data(&mut self, own: OwnData, has_forgotten: bool) {
+    pub fn set_data(&mut self, own: OwnData, has_forgotten: bool, lost_until: Zxid) {
         self.kin.own = own;
         self.has_forgotten = has_forgotten;
+        self.lost_until = lost_until;
     }
 
     /// How the data of a server stand to ours.

@@ -22,8 +22,8 @@ pub(super) struct Round {
     pub(super) received: Ballots,
     /// What servers that follow or lead have told, of any round.
     pub(super) settled: Ballots,
-    /// The servers that have told anything while they elect.
-    pub(super) spoken: BTreeSet<ServerId>,
+    /// The servers whose last vote was of no use: for nobody, without data, or for other data.
+    pub(super) unusable: BTreeSet<ServerId>,
     /// Until the proposal is told again.
     pub(super) interval_ms: i64,
     /// When it is told again.
@@ -39,7 +39,7 @@ impl Round {
             proposal: initial,
             received: Ballots::new(),
             settled: Ballots::new(),
-            spoken: BTreeSet::new(),
+            unusable: BTreeSet::new(),
             interval_ms,
             tell_at: i64::MAX,
             settles_at: None,

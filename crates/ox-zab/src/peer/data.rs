@@ -53,6 +53,8 @@ pub struct KnownData {
     /// The end of the history is missing: it went up to here at least. Such a server is never
     /// elected.
     pub lost: Option<Zxid>,
+    /// Where that history ended. It is known only if the server was stopped in order.
+    pub lost_until: Option<Zxid>,
     /// The operator wants a leader's data in the place of those that do not fit
     /// (`--repair-from-peers`).
     pub repairs: bool,
@@ -77,6 +79,7 @@ pub(super) struct Belonging {
     has_diverged: bool,
     is_refused: bool,
     pub(super) lost: Option<Zxid>,
+    lost_until: Option<Zxid>,
     repairs: bool,
     /// The tree, when the core has told of it last.
     tree: (Zxid, i64),
@@ -113,6 +116,7 @@ impl Peer {
             is_refused,
             alone_after,
             lost,
+            lost_until,
             repairs,
         } = known;
         self.history.set_alone_after(alone_after);
@@ -121,6 +125,7 @@ impl Peer {
             has_diverged,
             is_refused,
             lost,
+            lost_until,
             repairs,
             ..Belonging::default()
         };
@@ -213,7 +218,11 @@ impl Peer {
             tree: self.belonging.diverged_at.unwrap_or(self.belonging.tree),
         };
         let is_electable = self.belonging.lost.is_none() && !self.belonging.is_refused;
-        self.election.set_data(own, !is_electable);
+        let lost_until = match self.belonging.lost {
+            Some(_) => self.belonging.lost_until.unwrap_or(Zxid(i64::MAX)),
+            None => Zxid::ZERO,
+        };
+        self.election.set_data(own, !is_electable, lost_until);
     }
 
     /// Whether there is nothing that anybody could miss.

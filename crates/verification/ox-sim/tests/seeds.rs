@@ -42,6 +42,7 @@ const REGRESSIONS: &[(u64, &str)] = &[
         "a follower with our own tree counted for a leader with another one",
     ),
     (83061, "the same, after writes that failed"),
+    (24508, "a leader's old vote passed for all that it has"),
     (
         32912,
         "a follower that came back to its leader forgot a proposed configuration",

@@ -49,7 +49,8 @@ impl Found {
     }
 
     fn without_its_log(mut self) -> Self {
-        self.known.lost = Some(Zxid::new(self.epoch, self.entries.max(1)));
+        self.known.lost = Some(Zxid::new(self.epoch, 1));
+        self.known.lost_until = Some(Zxid::new(self.epoch, self.entries));
         self.entries = 0;
         self
     }
@@ -259,6 +260,20 @@ fn who_has_lost_its_log_is_never_elected_and_helps_when_all_are_there() {
     // One that has been brought to the leader's history is like any other.
     world.kill(3);
     world.run_until(20_000, |world| world.leader().is_some());
+}
+
+#[test]
+fn a_quorum_without_its_logs_elects_nobody_who_may_have_less() {
+    for (was_stopped, entries) in [(true, 49), (false, 50)] {
+        let mut forgetful = [1, 2].map(|id| Found::new(id, 4, 50).without_its_log());
+        for found in &mut forgetful {
+            found.known.lost_until.take_if(|_| !was_stopped);
+        }
+        let mut world = start(&forgetful);
+        join(&mut world, &Found::new(3, 4, entries));
+        world.run(60_000);
+        assert_eq!(world.leader(), None, "{entries}");
+    }
 }
 
 /// Two members have lost everything and begun again, and the epochs are the same by chance.
