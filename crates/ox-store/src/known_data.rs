@@ -81,10 +81,7 @@ pub(crate) fn survey(dirs: &DataDirs) -> Result<(KnownData, Option<MissingLog>),
     }
     known.lost = noted.max(missing.as_ref().map(|log| log.first));
     let stopped = find(dirs, STOPPED)?.and_then(|text| i64::from_str_radix(text.trim(), 16).ok());
-    // A lower one is from before a Java server went on here.
-    known.lost_until = stopped
-        .map(Zxid)
-        .filter(|&last| known.lost.is_some_and(|lost| lost <= last));
+    known.lost_until = stopped.map(Zxid);
     Ok((known, missing))
 }
 

@@ -147,6 +147,10 @@ fn start_member(
     let is_told_to_begin = dirs.take_initialize_marker()?;
     let last = found.state.tree.last_zxid();
     known.lost = still_lost(dirs, known.lost, &found, &notes)?;
+    // A lower one is from before a Java server went on here.
+    known.lost_until = known
+        .lost_until
+        .filter(|&until| known.lost.is_some_and(|lost| lost <= until));
     let is_empty = found.snapshot.is_none() && last == Zxid::ZERO && known.lost.is_none();
     if is_empty && !member.begins_empty && !is_told_to_begin {
         tracing::warn!(

@@ -188,6 +188,7 @@ fn what_is_damaged_is_set_aside_and_there_is_no_vote_until_the_history_is_whole(
             "currentEpoch",
             "oxkeeper.damaged.1.currentEpoch",
             "oxkeeper.damaged.1.log.100000001",
+            "oxkeeper.damaged.1.oxkeeper.stopped",
             "oxkeeper.damaged.1.oxkeeper.synced",
             "oxkeeper.damaged.1.snapshot.0",
             "oxkeeper.repairing",
