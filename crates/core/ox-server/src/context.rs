@@ -9,6 +9,7 @@ use ox_proto::SessionId;
 use crate::clients::ClientRegistry;
 use crate::clock::ServerClock;
 use crate::diagnostics::RequestDiagnostics;
+use crate::quorum::member_channel::MemberChannel;
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
@@ -24,6 +25,7 @@ pub struct ServerContext {
     pub storage: Arc<ServerStorage>,
     pub security: SecurityContext,
     pub clients: ClientRegistry,
+    pub members: Arc<MemberChannel>,
     pub(crate) throttles: ServerThrottles,
     pub status: Arc<StatusCell>,
     pub metrics: Arc<Metrics>,

@@ -164,6 +164,7 @@ impl LoadedState {
                 config.limits.jute_max_buffer,
             ),
             throttles: ServerThrottles::new(config.throttles.clone()),
+            members: Arc::default(),
             status: Arc::default(),
             metrics,
             diagnostics: Arc::default(),
@@ -308,14 +309,7 @@ async fn bind_ports(
     back_up_config(config, &context.storage.dirs)?;
     let quorum = match &config.ensemble {
         None => None,
-        Some(ensemble) => {
-            let storage = Arc::clone(&context.storage);
-            let addresses = Arc::clone(&context.clients.addresses);
-            let credentials = &context.security.quorum;
-            let opened =
-                QuorumTransport::open(ensemble, config.families, credentials, storage, addresses);
-            Some(opened.await?)
-        }
+        Some(ensemble) => Some(QuorumTransport::open(ensemble, context).await?),
     };
     Ok(BoundPorts { clients, quorum })
 }

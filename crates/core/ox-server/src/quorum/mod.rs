@@ -5,6 +5,7 @@
 //! `QuorumPeer.java`; quorum.md 2, 4 and 7.
 
 mod log_source;
+pub(crate) mod member_channel;
 mod snapshot;
 pub(crate) mod traffic;
 
@@ -13,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ox_config::EnsembleSettings;
-use ox_net::AddressFamilies;
 use ox_proto::{
     Endpoint, EnsembleConfig, EnsembleMember, Notification, PeerAddress, ServerId, Zxid,
 };
@@ -28,8 +28,9 @@ use ox_zab_net::{
 use tokio::sync::mpsc;
 
 use crate::clients::ports::ClientAddresses;
+use crate::context::ServerContext;
 use crate::error::PortError;
-use crate::security::{QuorumCredentials, member_hosts};
+use crate::security::member_hosts;
 use crate::settings;
 use crate::storage::ServerStorage;
 use log_source::LogSource;
@@ -122,11 +123,11 @@ impl QuorumTransport {
     /// Binds the election port and the quorum port.
     pub(crate) async fn open(
         ensemble: &EnsembleSettings,
-        families: AddressFamilies,
-        credentials: &QuorumCredentials,
-        storage: Arc<ServerStorage>,
-        client_addresses: Arc<ClientAddresses>,
+        context: &ServerContext,
     ) -> Result<(Self, PeerReceivers), PortError> {
+        let (families, credentials) = (context.config.families, &context.security.quorum);
+        let storage = Arc::clone(&context.storage);
+        let client_addresses = Arc::clone(&context.clients.addresses);
         let config = Arc::new(ensemble.members.clone());
         let own = &config.members[&ensemble.id];
         let on_all = ensemble.settings.listen_on_all_addresses;

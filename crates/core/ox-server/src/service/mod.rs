@@ -23,6 +23,7 @@ pub use crate::clock::{ServerClock, wall_ms};
 pub use crate::context::ServerContext;
 pub use crate::diagnostics::RequestDiagnostics;
 pub use crate::listen::{ACCEPT_RETRY_DELAY, accept_from_any, bind_listeners};
+pub use crate::quorum::member_channel::*;
 pub use crate::quorum::traffic::{LinkTrafficStats, ObserverReport};
 pub use crate::security::SecurityContext;
 pub use crate::security::tls_acceptor::TlsAcceptor;
