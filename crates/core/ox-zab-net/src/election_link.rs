@@ -6,9 +6,12 @@
 
 mod accept;
 mod connection;
+mod control;
 mod dial;
 mod inbox;
+mod member_channel;
 pub(crate) mod peers;
+mod support;
 #[cfg(test)]
 mod tests;
 
@@ -30,8 +33,10 @@ use crate::socket;
 use crate::socket::BoundPort;
 use inbox::ElectionInbox;
 use peers::{CandidateAddresses, PeerTable};
+use support::ControlSupport;
 
 pub use inbox::{ElectionEvent, ElectionReceiver};
+pub use member_channel::{MemberCallError, MemberChannel};
 pub use peers::MemberConfigs;
 
 /// The settings of an [`ElectionTransport`].
@@ -72,11 +77,20 @@ struct SharedElectionState {
     settings: ElectionSettings,
     peers: Mutex<PeerTable>,
     inbox: Arc<ElectionInbox>,
+    channel: Arc<MemberChannel>,
+    support: ControlSupport,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 impl SharedElectionState {
+    /// Spawns a task that is aborted when the transport stops.
+    fn spawn_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        self.tasks
+            .spawn(async move { stop.run_until_cancelled(task).await });
+    }
+
     /// Spawns a task that connects to a server's election port, if there are addresses to try.
     fn spawn_dial(self: &Arc<Self>, server: ServerId, candidates: Option<CandidateAddresses>) {
         if let Some(candidates) = candidates {
@@ -135,7 +149,7 @@ pub struct ElectionTransport {
 impl ElectionTransport {
     /// Binds the election port on each endpoint in `listen_endpoints`, and spawns the tasks that serve it. An
     /// endpoint that cannot be bound is retried in the background if its host name does not resolve
-    /// or if another endpoint was bound.
+    /// or if another endpoint was bound. `channel` uses this transport until it stops.
     ///
     /// # Errors
     /// Returns an error if the last bind attempt failed.
@@ -143,6 +157,7 @@ impl ElectionTransport {
         settings: ElectionSettings,
         listen_endpoints: &[Endpoint],
         members: MemberConfigs,
+        channel: Arc<MemberChannel>,
     ) -> io::Result<(Self, ElectionReceiver)> {
         let opened =
             socket::open(listen_endpoints, settings.families, settings.bind_attempts).await?;
@@ -154,9 +169,12 @@ impl ElectionTransport {
             peers: Mutex::new(PeerTable::new(settings.server, members)),
             settings,
             inbox: Arc::clone(&inbox),
+            channel,
+            support: ControlSupport::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         });
+        mesh.channel.attach(&mesh);
         let port = mesh.stop.child_token();
         // A server that is not listening could be elected over its outgoing connections, but could
         // not be followed. It therefore makes no connections until the port is bound.
@@ -230,5 +248,6 @@ impl ElectionTransport {
 impl Drop for ElectionTransport {
     fn drop(&mut self) {
         self.mesh.stop.cancel();
+        self.mesh.channel.clear_handler();
     }
 }

@@ -16,7 +16,8 @@ mod socket;
 mod tls;
 
 pub use election_link::{
-    ElectionEvent, ElectionReceiver, ElectionSettings, ElectionTransport, MemberConfigs,
+    ElectionEvent, ElectionReceiver, ElectionSettings, ElectionTransport, MemberCallError,
+    MemberChannel, MemberConfigs,
 };
 pub use learner_link::{
     BoxError, CloseReason, LearnerListener, LearnerPortKind, LearnerTransport, LinkEvent, LinkId,

@@ -92,8 +92,24 @@ pub(crate) async fn authenticate_incoming(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     time_limit: Duration,
 ) -> io::Result<Vec<u8>> {
+    let (early, user) = identify_incoming(auth, stream, time_limit).await?;
+    if let Some(user) = user {
+        tracing::info!("quorum peer authenticated as {user}");
+    }
+    Ok(early)
+}
+
+/// Works like [`authenticate_incoming`], but returns the authenticated user instead of logging it.
+///
+/// # Errors
+/// Returns an error if the peer is rejected.
+pub(crate) async fn identify_incoming(
+    auth: Option<&QuorumAuth>,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    time_limit: Duration,
+) -> io::Result<(Vec<u8>, Option<String>)> {
     let Some(auth) = auth else {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), None));
     };
     let deadline = Instant::now() + time_limit;
     let mut first = Vec::with_capacity(SASL_PACKET_MAGIC.len());
@@ -106,21 +122,21 @@ pub(crate) async fn authenticate_incoming(
         }
     }
     if first == SASL_PACKET_MAGIC {
-        timeout_at(deadline, run_server_exchange(auth, stream)).await??;
-        return Ok(Vec::new());
+        let user = timeout_at(deadline, run_server_exchange(auth, stream)).await??;
+        return Ok((Vec::new(), Some(user)));
     }
     match auth.required {
         true => Err(AuthError::Missing.into()),
-        false => Ok(first),
+        false => Ok((first, None)),
     }
 }
 
-/// Runs the server side of the SASL exchange. The caller has already read the magic number of the
-/// first packet.
+/// Runs the server side of the SASL exchange and returns the user. The caller has already read the
+/// magic number of the first packet.
 async fn run_server_exchange(
     auth: &QuorumAuth,
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-) -> io::Result<()> {
+) -> io::Result<String> {
     let mut exchange = ServerExchange::default();
     let mut is_first = true;
     let limit = auth.acceptor.max_token_len();
@@ -146,11 +162,10 @@ async fn run_server_exchange(
         }
     };
     AuthPacket::write(stream, STATUS_SUCCESS, &token).await?;
-    tracing::info!("quorum peer authenticated as {user}");
-    Ok(())
+    Ok(user)
 }
 
-async fn reject_peer(stream: &mut (impl AsyncWrite + Unpin), error: AuthError) -> io::Result<()> {
+async fn reject_peer<T>(stream: &mut (impl AsyncWrite + Unpin), error: AuthError) -> io::Result<T> {
     // The peer may have disconnected already.
     let _ = AuthPacket::write(stream, STATUS_ERROR, b"").await;
     Err(error.into())
@@ -166,9 +181,24 @@ pub(crate) async fn authenticate_outgoing(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     hosts: &[String],
 ) -> io::Result<()> {
+    if run_client_exchange(auth, stream, hosts).await? {
+        tracing::info!("mutual authentication with quorum peer completed");
+    }
+    Ok(())
+}
+
+/// Works like [`authenticate_outgoing`], but returns whether it authenticated instead of logging it.
+///
+/// # Errors
+/// Returns an error if either side fails to authenticate.
+pub(crate) async fn run_client_exchange(
+    auth: Option<&QuorumAuth>,
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    hosts: &[String],
+) -> io::Result<bool> {
     let Some((auth, initiator)) = auth.and_then(|auth| Some((auth, auth.initiator.as_ref()?)))
     else {
-        return Ok(());
+        return Ok(false);
     };
     let host = hosts.last().map_or("", String::as_str);
     let begun = initiator.start_attempt(host, SystemTime::now).await;
@@ -192,8 +222,7 @@ pub(crate) async fn authenticate_outgoing(
             .evaluate_token(&answer.token, auth.nonce)
             .map_err(AuthError::MutualAuthFailed)?;
     }
-    tracing::info!("mutual authentication with quorum peer completed");
-    Ok(())
+    Ok(true)
 }
 
 /// Apache ZooKeeper's `QuorumAuthPacket`.

@@ -144,6 +144,7 @@ impl QuorumTransport {
                 committed: Arc::clone(&config),
                 last_seen: None,
             },
+            Arc::clone(&context.members),
         )
         .await
         .map_err(PortError::Election)?;

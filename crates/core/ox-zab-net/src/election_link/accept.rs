@@ -2,19 +2,20 @@
 //!
 //! Source: `QuorumCnxManager.Listener`, `handleConnection`; quorum.md 2.1.
 
-use std::io;
+use std::io::{self, Cursor};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ox_net::{ConnectionKind, DescriptorGuard, LogRateLimiter};
 use ox_proto::InitialMessage;
 use ox_tls::MaybeTlsStream;
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::peers::AcceptDecision;
-use super::{SharedElectionState, connection};
+use super::{SharedElectionState, connection, control};
 use crate::handshakes::PendingHandshakes;
 use crate::{quorum_auth, socket, tls};
 
@@ -24,9 +25,15 @@ const MAX_HANDSHAKES: usize = 256;
 /// An accepted connection that has completed its handshake.
 struct AcceptedConnection {
     stream: MaybeTlsStream,
-    message: InitialMessage,
+    greeting: Greeting,
     /// Bytes that were read past the end of the handshake.
     early: Vec<u8>,
+}
+
+/// The first message on an accepted connection, which determines its kind.
+enum Greeting {
+    Election(InitialMessage),
+    Control(control::Header),
 }
 
 /// Accepts connections until `shutdown_token` is cancelled.
@@ -73,17 +80,30 @@ async fn accept_handshake(
     let time_limit = mesh.settings.handshake_timeout;
     let introduced = async {
         let mut stream = tls::accept_tls(mesh.settings.tls.as_deref(), stream).await?;
-        let message = connection::read_initial_message(&mut stream).await?;
-        Ok::<_, io::Error>((stream, message))
+        let mut first = [0; control::MAGIC.len()];
+        stream.read_exact(&mut first).await?;
+        let greeting = if first == control::MAGIC {
+            Greeting::Control(control::accept(&mesh, &mut stream).await?)
+        } else {
+            let mut whole = Cursor::new(first).chain(&mut stream);
+            Greeting::Election(connection::read_initial_message(&mut whole).await?)
+        };
+        Ok::<_, io::Error>((stream, greeting))
     };
     let authenticated = async {
-        let (mut stream, message) = timeout(time_limit, introduced).await??;
-        // A server that only asked to be dialed back has disconnected by now.
-        let sasl = mesh.settings.sasl.as_deref();
-        let early = quorum_auth::authenticate_incoming(sasl, &mut stream, time_limit).await?;
+        let (mut stream, greeting) = timeout(time_limit, introduced).await??;
+        let early = match greeting {
+            // A server that only asked to be dialed back has disconnected by now.
+            Greeting::Election(_) => {
+                let sasl = mesh.settings.sasl.as_deref();
+                quorum_auth::authenticate_incoming(sasl, &mut stream, time_limit).await?
+            }
+            // SASL precedes the header of a control connection.
+            Greeting::Control(_) => Vec::new(),
+        };
         Ok::<_, io::Error>(AcceptedConnection {
             stream,
-            message,
+            greeting,
             early,
         })
     };
@@ -98,9 +118,15 @@ async fn accept_handshake(
 fn on_accepted(mesh: &Arc<SharedElectionState>, incoming: AcceptedConnection) {
     let AcceptedConnection {
         stream,
-        message,
+        greeting,
         early,
     } = incoming;
+    let message = match greeting {
+        Greeting::Election(message) => message,
+        Greeting::Control(header) => {
+            return mesh.spawn_until_stopped(control::serve(Arc::clone(mesh), stream, header));
+        }
+    };
     let verdict = mesh.peers.lock().on_accepted(message);
     match verdict {
         AcceptDecision::Keep(server) => {

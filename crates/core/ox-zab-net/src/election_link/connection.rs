@@ -14,6 +14,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::SharedElectionState;
 use super::peers::ConnectionHandle;
+use super::support::Implementation;
 use crate::socket;
 
 /// Serves a connection until it fails or is replaced, or until the election transport stops.
@@ -26,6 +27,7 @@ pub(super) async fn run_election_connection(
     connection: ConnectionHandle,
 ) {
     let (server, number) = (connection.server, connection.number);
+    mesh.support.forget(server);
     let (reader, writer) = stream.into_split();
     let reader = Cursor::new(buffered_bytes).chain(reader);
     let ended = tokio::select! {
@@ -34,6 +36,9 @@ pub(super) async fn run_election_connection(
         ended = receive_messages(&mesh, server, reader) => Some(ended),
         ended = send_queued_messages(&mesh, &connection, writer) => Some(ended),
     };
+    if ended.is_some() {
+        mesh.support.forget(server);
+    }
     let mut is_lost = false;
     let by_peer = match ended {
         None => false,
@@ -68,9 +73,22 @@ async fn receive_messages(
     mut reader: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
     while let Some(message) = read_message(&mut reader).await? {
+        record_implementation(mesh, server, &message);
         mesh.inbox.push_message(server, message);
     }
     Ok(())
+}
+
+/// Records which implementation a member runs. Only Oxkeeper appends a data status to its votes.
+fn record_implementation(mesh: &SharedElectionState, server: ServerId, message: &[u8]) {
+    let is_member = mesh.peers.lock().is_member(server);
+    if is_member && let Some(vote) = Notification::parse(message) {
+        let implementation = match vote.data {
+            Some(_) => Implementation::Oxkeeper,
+            None => Implementation::Apache,
+        };
+        mesh.support.on_vote(server, implementation);
+    }
 }
 
 async fn send_queued_messages(

@@ -179,11 +179,16 @@ impl PeerTable {
         self.members.contains(server)
     }
 
+    /// Returns a member's election addresses in the active and the last proposed configuration.
+    pub(super) fn configured_addresses(&self, server: ServerId) -> Vec<Endpoint> {
+        self.members.candidate_addresses(server).concat()
+    }
+
     /// Returns the host names against which a server is authenticated. They are taken from the
     /// ensemble configurations, because an address that the peer advertises cannot be trusted. For
     /// a non-member, the `dialed` hosts are used.
     pub fn hosts_for_authentication(&self, server: ServerId, dialed: &[Endpoint]) -> Vec<String> {
-        let configured = self.members.candidate_addresses(server).concat();
+        let configured = self.configured_addresses(server);
         let endpoints = match configured.is_empty() {
             true => dialed,
             false => &configured,

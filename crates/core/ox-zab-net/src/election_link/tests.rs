@@ -1,4 +1,5 @@
 mod accepting;
+mod calling;
 mod closing;
 mod dialing;
 mod golden;
@@ -57,10 +58,14 @@ fn build_member_configs(ports: &[(ServerId, u16)]) -> MemberConfigs {
 /// port.
 async fn start_transport(settings: ElectionSettings) -> (ElectionTransport, ElectionReceiver, u16) {
     let own = settings.server;
-    let (mesh, votes) =
-        ElectionTransport::bind(settings, &[loopback_endpoint(0)], build_member_configs(&[]))
-            .await
-            .unwrap();
+    let (mesh, votes) = ElectionTransport::bind(
+        settings,
+        &[loopback_endpoint(0)],
+        build_member_configs(&[]),
+        Arc::default(),
+    )
+    .await
+    .unwrap();
     let port = mesh.local_addresses()[0].port();
     mesh.set_members(build_member_configs(&[(own, port)]));
     (mesh, votes, port)

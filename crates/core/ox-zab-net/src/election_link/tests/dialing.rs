@@ -129,6 +129,7 @@ async fn bind_error_names_the_address() {
         test_election_settings(OWN_ID),
         &[loopback_endpoint(taken.port)],
         build_member_configs(&[]),
+        Arc::default(),
     )
     .await;
     let Err(error) = bound else {
