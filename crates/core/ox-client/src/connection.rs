@@ -22,8 +22,13 @@ use crate::Error;
 use crate::error::check_response_code;
 use crate::tracker::{RequestEffect, SessionStateTracker};
 
-/// Maximum response size, large enough for a list of a few million children.
-pub(crate) const MAX_RESPONSE_SIZE: usize = 64 << 20;
+/// The largest response that the protocol can express. Child lists are not paginated, so a lower
+/// limit would make some znodes impossible to list or delete. Memory is allocated only as bytes
+/// arrive, never from a length prefix.
+pub(crate) const MAX_RESPONSE_SIZE: usize = i32::MAX as usize;
+
+/// The response size, in bytes, above which the input buffer is released instead of reused.
+const MAX_REUSED_INPUT_BUFFER: usize = 16 << 20;
 
 /// Maximum number of requests batched into a single socket write.
 const MAX_BATCH_SIZE: usize = 256;
@@ -274,6 +279,9 @@ fn next_frame(input: &mut BytesMut) -> Result<Option<Bytes>, ox_jute::FrameError
         return Ok(None);
     };
     let frame = input.split_to(4 + length).freeze();
+    if length > MAX_REUSED_INPUT_BUFFER {
+        *input = BytesMut::from(&input[..]);
+    }
     Ok(Some(frame.slice(4..)))
 }
 

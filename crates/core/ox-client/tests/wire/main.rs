@@ -126,6 +126,28 @@ async fn connect_to_mock_server() -> (Client, Events, MockServer) {
 }
 
 #[tokio::test]
+async fn response_larger_than_64_mib_is_accepted() {
+    let (client, _events, mut peer) = connect_to_mock_server().await;
+    let response = ox_proto::GetDataResponse {
+        data: Some(vec![7; 65 << 20].into()),
+        stat: Stat::default(),
+    };
+    let frames = [
+        encode_reply(1, 7, 0, &response),
+        encode_reply(2, 7, 0, &stat_response(3)),
+    ];
+    let server = async {
+        peer.read_request().await;
+        peer.read_request().await;
+        peer.send(&frames).await;
+    };
+    let (large, small, ()) =
+        tokio::join!(client.data("/a", false), client.exists("/b", false), server);
+    assert_eq!(large.unwrap().data.unwrap().len(), 65 << 20);
+    assert_eq!(small.unwrap().unwrap().version, 3);
+}
+
+#[tokio::test]
 async fn pipelined_requests_receive_matching_responses() {
     let (client, _events, mut peer) = connect_to_mock_server().await;
     let server = async {
