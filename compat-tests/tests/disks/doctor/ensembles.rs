@@ -197,6 +197,10 @@ fn detects_client_overload(kind: ServerKind) -> Result<(), SkipReason> {
     let seen = findings_by_id(&[&name]);
     assert!(seen["CONN-1"][0].contains("127.0.0.1 has 7"), "{seen:?}");
     assert!(seen["JUTE-1"][0].contains("a response was 900"), "{seen:?}");
+    assert!(
+        seen["JUTE-1"][0].contains("/large (900000 bytes of data)"),
+        "{seen:?}"
+    );
     crowd.into_iter().for_each(Client::close);
     // These sessions stay idle until they expire.
     let silent = clients(4_000);

@@ -2,13 +2,15 @@
 //!
 //! Invariant: the checks add little load. They use one connection per member at a time, each
 //! command times out within seconds, and none iterates over watches or sessions. Commands that the
-//! whitelist blocks are reported as skipped checks.
+//! whitelist blocks are reported as skipped checks. Znodes are read only after an oversized packet
+//! has been detected, in one bounded search.
 
 mod consistency;
 mod discovery;
 mod load;
 mod member;
 mod network;
+mod packet_size;
 mod quorum;
 mod state;
 
@@ -20,6 +22,7 @@ use ox_tls::CertificateInfo;
 
 use crate::report::DiagnosticReport;
 use discovery::DiscoveredEnsemble;
+pub use packet_size::LargeZnode;
 pub use state::ReportedState;
 
 /// The network operations that the checks use. Each call opens at most one connection and times out
@@ -36,6 +39,13 @@ pub trait Network: Sync {
     /// # Errors
     /// Fails if no session can be established.
     fn fetch_config(&self, server: &Endpoint) -> io::Result<String>;
+
+    /// Opens a session and searches a bounded part of the tree for znodes with large data or many
+    /// children.
+    ///
+    /// # Errors
+    /// Fails if no session can be established.
+    fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>>;
 
     /// Opens a TCP connection without sending any data.
     ///
@@ -74,6 +84,7 @@ pub fn check_ensemble(
     for member in &ensemble.members {
         load::check_member_load(member, report);
     }
+    packet_size::check_packet_sizes(&ensemble.members, network, report);
 }
 
 #[cfg(test)]

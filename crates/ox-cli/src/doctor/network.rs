@@ -2,6 +2,8 @@
 //!
 //! Invariant: every call has a timeout of a few seconds, and responses are bounded in size.
 
+mod large_znodes;
+
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
@@ -10,7 +12,7 @@ use std::time::Duration;
 
 use ox_client::{ConnectOptions, Servers};
 use ox_config::{ClientConfig, ClientSources, ConfigErrors, ConnectionPurpose};
-use ox_doctor::ensemble::Network;
+use ox_doctor::ensemble::{LargeZnode, Network};
 use ox_net::AddressFamilies;
 use ox_proto::Endpoint;
 use ox_tls::CertificateInfo;
@@ -46,10 +48,17 @@ impl TcpNetwork {
 }
 
 fn run<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    run_with_timeout(REQUEST_TIMEOUT, future)
+}
+
+fn run_with_timeout<T>(
+    limit: Duration,
+    future: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
     let runtime = runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let done = runtime.block_on(async { timeout(REQUEST_TIMEOUT, future).await });
+    let done = runtime.block_on(async { timeout(limit, future).await });
     let late = |_| io::Error::new(ErrorKind::TimedOut, "timed out waiting for the server");
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
@@ -97,6 +106,18 @@ impl Network for TcpNetwork {
             let _ = client.close().await;
             let data = config.map_err(io::Error::other)?.data.unwrap_or_default();
             Ok(String::from_utf8_lossy(&data).into_owned())
+        })
+    }
+
+    fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>> {
+        let Ok(servers) = server.to_string().parse::<Servers>();
+        run_with_timeout(REQUEST_TIMEOUT + large_znodes::TIME_LIMIT, async {
+            let options = ConnectOptions::default();
+            let session = self.access.connect(&servers, &options).await;
+            let (client, _, _) = session.map_err(io::Error::other)?;
+            let found = large_znodes::search(&client).await;
+            let _ = client.close().await;
+            Ok(found)
         })
     }
 

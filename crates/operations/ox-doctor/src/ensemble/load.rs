@@ -10,9 +10,6 @@ use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 
-/// The default of `jute.maxbuffer`.
-const DEFAULT_MAX_BUFFER: f64 = 1_048_575.0;
-
 /// The fraction of a limit at which a warning is reported.
 const WARNING_RATIO: f64 = 0.8;
 
@@ -25,7 +22,6 @@ pub(super) fn check_member_load(member: &QueriedMember, report: &mut DiagnosticR
         check_snapshot_transfers(member),
         check_rejected_connections(member),
         check_descriptor_usage(member),
-        check_packet_sizes(member),
         check_wildcard_whitelist(member),
     ];
     let findings = findings.into_iter().flatten();
@@ -162,20 +158,6 @@ fn check_descriptor_usage(member: &QueriedMember) -> Option<Finding> {
         let text = format!("{open} of {limit} file descriptors are in use");
         Finding::new_problem(Id::Fd1, text)
     })
-}
-
-fn check_packet_sizes(member: &QueriedMember) -> Option<Finding> {
-    let sizes = [
-        ("a write", member.metric("max_proposal_size")),
-        ("a response", member.metric("max_client_response_size")),
-    ];
-    let mut sizes = sizes
-        .into_iter()
-        .filter_map(|(what, size)| Some((what, size?)));
-    let (what, size) = sizes.find(|(_, size)| *size >= DEFAULT_MAX_BUFFER * WARNING_RATIO)?;
-    let text =
-        format!("{what} was {size} bytes long; the default jute.maxbuffer is {DEFAULT_MAX_BUFFER}");
-    Some(Finding::new_warning(Id::Jute1, text))
 }
 
 fn check_wildcard_whitelist(member: &QueriedMember) -> Option<Finding> {

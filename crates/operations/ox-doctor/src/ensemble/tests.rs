@@ -116,6 +116,19 @@ impl Network for FakeNetwork {
         Ok(SERVER_LINES.into())
     }
 
+    fn find_large_znodes(&self, _: &Endpoint) -> io::Result<Vec<LargeZnode>> {
+        let znode = |path: &str, data_bytes, children, child_list_bytes| LargeZnode {
+            path: path.into(),
+            data_bytes,
+            children,
+            child_list_bytes,
+        };
+        Ok(vec![
+            znode("/blob", 900_000, 0, Some(0)),
+            znode("/queue", 0, 2_000_000, None),
+        ])
+    }
+
     fn connect(&self, to: &Endpoint) -> io::Result<()> {
         match self.closed.contains(&to.port) {
             true => Err(ErrorKind::ConnectionRefused.into()),
@@ -299,6 +312,7 @@ fn responses_map_to_fault_ids() {
         (network().replace_in_response(11, "conf", "Cnxns=60", "Cnxns=1"), Id::Conn1, "127.0.0.1 has 1 connections"),
         (network().append_to_response(11, "mntr", "zk_open_file_descriptor_count\t90\nzk_max_file_descriptor_count\t100\n"), Id::Fd1, "90 of 100"),
         (network().append_to_response(12, "mntr", "zk_max_proposal_size\t1000000\n"), Id::Jute1, "a write was 1000000"),
+        (network().append_to_response(12, "mntr", "zk_max_client_response_size\t75000000\n"), Id::Jute1, "/queue (2000000 children), /blob (900000 bytes of data)"),
         (network().append_to_response(11, "mntr", "zk_app_quota_count_limit_per_namespace\t5\nzk_app_quota_count_usage_per_namespace\t7\n"), Id::Quota1, "/app has 7 znodes"),
         (network().replace_in_response(11, "gtmk", "gtmk is not executed because it is not in the whitelist.\n", "306"), Id::Expose1, "every four-letter command"),
         (network().replace_in_response(11, "conf", "clientPort", "secureClientPort=14\nclientPort"), Id::Tls1, "TLS handshake failed"),

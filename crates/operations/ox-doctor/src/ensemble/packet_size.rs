@@ -1,0 +1,101 @@
+//! Reports writes and responses that approach the default `jute.maxbuffer`, with the znodes that
+//! may have caused them. The metrics record only the sizes.
+
+use std::cmp::Reverse;
+
+use super::Network;
+use super::member::QueriedMember;
+use crate::finding::Finding;
+use crate::id::Id;
+use crate::report::DiagnosticReport;
+
+/// The default of `jute.maxbuffer`.
+const DEFAULT_MAX_BUFFER: usize = 1_048_575;
+
+/// The packet size at which a warning is reported, in bytes.
+const WARNING_BYTES: usize = DEFAULT_MAX_BUFFER / 5 * 4;
+
+/// The maximum number of znodes named per finding.
+const MAX_LISTED_ZNODES: usize = 3;
+
+/// A znode whose data or child list may exceed a client's `jute.maxbuffer`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LargeZnode {
+    pub path: String,
+    pub data_bytes: usize,
+    pub children: usize,
+    /// The serialized size of the child list, or `None` if it has too many entries to be read.
+    pub child_list_bytes: Option<usize>,
+}
+
+impl LargeZnode {
+    /// Returns `true` if the znode is worth reporting.
+    pub fn is_large(&self) -> bool {
+        self.data_bytes >= WARNING_BYTES / 2
+            || self
+                .child_list_bytes
+                .is_none_or(|bytes| bytes >= WARNING_BYTES / 2)
+    }
+
+    fn estimated_response_bytes(&self) -> usize {
+        /// The serialized size of a typical sequential name.
+        const BYTES_PER_CHILD: usize = 24;
+        let estimate = self.children.saturating_mul(BYTES_PER_CHILD);
+        self.child_list_bytes
+            .unwrap_or(estimate)
+            .max(self.data_bytes)
+    }
+
+    fn describe(&self) -> String {
+        match self.estimated_response_bytes() == self.data_bytes {
+            true => format!("{} ({} bytes of data)", self.path, self.data_bytes),
+            false => format!("{} ({} children)", self.path, self.children),
+        }
+    }
+}
+
+pub(super) fn check_packet_sizes(
+    members: &[QueriedMember],
+    network: &dyn Network,
+    report: &mut DiagnosticReport,
+) {
+    // All members have the same tree, so one search is enough.
+    let mut suspects = None;
+    for member in members {
+        for (what, metric) in [
+            ("a write", "max_proposal_size"),
+            ("a response", "max_client_response_size"),
+        ] {
+            let Some(size @ WARNING_BYTES..) = member.integer_metric(metric) else {
+                continue;
+            };
+            let suspects = suspects.get_or_insert_with(|| describe_suspects(member, network));
+            let text = format!(
+                "{what} was {size} bytes long; the default jute.maxbuffer is \
+                 {DEFAULT_MAX_BUFFER}. {suspects}"
+            );
+            let finding = Finding::new_warning(Id::Jute1, text);
+            report
+                .findings
+                .push(finding.with_server(member.at.to_string()));
+        }
+    }
+}
+
+fn describe_suspects(member: &QueriedMember, network: &dyn Network) -> String {
+    const HINT: &str = "search the whole tree with the shell's `find / -minchildren 10000` and \
+                        `find / -minsize 500000`";
+    match network.find_large_znodes(&member.at) {
+        Err(error) => format!("The znodes could not be read ({error}); {HINT}"),
+        Ok(znodes) if znodes.is_empty() => format!("A quick search found no large znode; {HINT}"),
+        Ok(mut znodes) => {
+            znodes.sort_by_key(|znode| Reverse(znode.estimated_response_bytes()));
+            let largest = znodes.iter().take(MAX_LISTED_ZNODES);
+            let largest: Vec<_> = largest.map(LargeZnode::describe).collect();
+            format!(
+                "Largest znodes found in a quick search: {}",
+                largest.join(", ")
+            )
+        }
+    }
+}
