@@ -9,6 +9,8 @@
 //! compared. Dates, zxids, addresses and the version are masked. The connection event is omitted,
 //! because it depends on thread timing.
 
+mod shell_extensions;
+
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -28,6 +30,43 @@ fn main() -> ExitCode {
             (
                 "session_survives_a_server_crash",
                 session_survives_server_crash,
+            ),
+            (
+                "quiet_mode_prints_only_values",
+                shell_extensions::quiet_mode_prints_only_values,
+            ),
+            (
+                "json_mode_prints_only_json",
+                shell_extensions::json_mode_prints_only_json,
+            ),
+            (
+                "walks_report_unreadable_subtrees",
+                shell_extensions::walks_report_unreadable_subtrees,
+            ),
+            (
+                "walks_handle_interruptions",
+                shell_extensions::walks_handle_interruptions,
+            ),
+            (
+                "deep_tree_is_copied_and_deleted",
+                shell_extensions::deep_tree_is_copied_and_deleted,
+            ),
+            (
+                "deleteall_handles_long_names_and_concurrent_deletes",
+                shell_extensions::deleteall_handles_long_names_and_concurrent_deletes,
+            ),
+            (
+                "cp_copies_data_and_refuses_unsafe_targets",
+                shell_extensions::cp_copies_data_and_refuses_unsafe_targets,
+            ),
+            ("cp_preserves_acls", shell_extensions::cp_preserves_acls),
+            (
+                "history_is_kept_without_credentials",
+                shell_extensions::history_is_kept_without_credentials,
+            ),
+            (
+                "control_characters_are_escaped_on_a_terminal",
+                shell_extensions::control_characters_are_escaped_on_a_terminal,
             ),
         ],
     )

@@ -2,7 +2,7 @@
 //!
 //! Source: `org.apache.zookeeper.cli.CliWrapperException`, `KeeperException.Code`.
 
-use std::fmt;
+use std::{fmt, io};
 
 use ox_client::Error;
 use ox_commons_cli::OptionError;
@@ -23,6 +23,8 @@ pub(crate) enum CommandError {
     /// The shell has no session. As in zkCli, the error is printed to stdout and the exit code is
     /// 0.
     NotConnected,
+    /// Writing to stdout failed. A closed pipe ends the command without an error.
+    Output(io::Error),
     /// A request failed.
     Request { error: Error, path: Option<String> },
 }
@@ -51,6 +53,7 @@ impl fmt::Display for CommandError {
             Self::Options(error) => write!(f, "{}: {error}", error.exception_class()),
             Self::Message(text) => f.write_str(text),
             Self::NotConnected => f.write_str("Not connected"),
+            Self::Output(error) => write!(f, "Cannot write to standard output: {error}"),
             Self::Request { error, path } => {
                 let subject = path.as_deref().unwrap_or("null");
                 match error.code().map(error_message_prefix) {

@@ -2,7 +2,6 @@
 
 use std::fmt::Write;
 
-use ox_client::Event;
 use ox_proto::{Acl, Stat};
 
 use jiff::Timestamp;
@@ -117,27 +116,13 @@ pub(crate) fn hex_dump(data: &[u8]) -> String {
     out + TABLE_BORDER
 }
 
-/// Formats a watch event.
-pub(crate) fn format_watch_event(event: &Event) -> String {
-    format_watcher_message(
-        "SyncConnected",
-        &format!("{:?}", event.kind),
-        &event.path,
-        event.zxid.0,
-    )
-}
-
 /// Formats a session state change.
 pub(crate) fn format_state_change(state: &str) -> String {
     format_watcher_message(state, "None", "null", -1)
 }
 
-/// Formats a watch removal event.
-pub(crate) fn format_watch_removed_event(kind: &str, path: &str) -> String {
-    format_watcher_message("SyncConnected", kind, path, -1)
-}
-
-fn format_watcher_message(state: &str, kind: &str, path: &str, zxid: i64) -> String {
+/// Formats an event as zkCli's watcher prints it.
+pub(crate) fn format_watcher_message(state: &str, kind: &str, path: &str, zxid: i64) -> String {
     format!("\nWATCHER::\n\nWatchedEvent state:{state} type:{kind} path:{path} zxid: {zxid}")
 }
 

@@ -12,13 +12,14 @@ use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
-use rustyline::{Context, Editor, Helper};
+use rustyline::{Config, Context, Editor, Helper};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::commands;
-use super::console::Console;
+use super::console::{Console, OutputMode};
+use super::history_file::{self, HistoryFile};
 use super::line::split_words;
 use super::shell::Shell;
 
@@ -26,14 +27,16 @@ use super::shell::Shell;
 /// the prompt displays the connection state.
 const INITIAL_CONNECT_WAIT: Duration = Duration::from_secs(1);
 
-/// Runs commands until end of input or `quit`, and returns the exit code.
+/// Runs commands until end of input or `quit`, and returns the exit code. In the scripting
+/// modes, a script stops at the first failed command.
 pub(crate) async fn run(mut shell: Shell) -> u8 {
-    shell.console.print_line("Welcome to ZooKeeper!");
-    shell.console.print_line("JLine support is enabled");
+    shell.console.print_banner("Welcome to ZooKeeper!");
+    shell.console.print_banner("JLine support is enabled");
     // Ignore failures: each command waits for the connection itself.
     let _ = timeout(INITIAL_CONNECT_WAIT, shell.connected_client()).await;
-    let (requests, mut lines) = spawn_input_thread();
-    while !shell.quit_requested {
+    let (requests, mut lines) = spawn_input_thread(shell.console.mode);
+    let stop_on_failure = shell.console.is_scripting() && !io::stdin().is_terminal();
+    while !(shell.quit_requested || stop_on_failure && shell.exit_code != 0) {
         let client = shell
             .require_session()
             .ok()
@@ -85,7 +88,9 @@ async fn next_line(
 }
 
 /// Spawns the input thread, which reads one line per request and exits at end of input.
-fn spawn_input_thread() -> (
+fn spawn_input_thread(
+    mode: OutputMode,
+) -> (
     mpsc::UnboundedSender<ReadRequest>,
     mpsc::UnboundedReceiver<String>,
 ) {
@@ -93,7 +98,7 @@ fn spawn_input_thread() -> (
     let (sender, lines) = mpsc::unbounded_channel();
     let runtime = Handle::current();
     thread::spawn(move || {
-        let mut read = line_reader(runtime);
+        let mut read = line_reader(runtime, mode);
         while let Some(request) = request_receiver.blocking_recv() {
             let Some(line) = read(request) else { return };
             if sender.send(line).is_err() {
@@ -106,21 +111,28 @@ fn spawn_input_thread() -> (
 
 type LineReader = Box<dyn FnMut(ReadRequest) -> Option<String>>;
 
-fn line_reader(runtime: Handle) -> LineReader {
+fn line_reader(runtime: Handle, mode: OutputMode) -> LineReader {
     if io::stdin().is_terminal()
-        && let Ok(mut editor) = Editor::<TabCompleter, DefaultHistory>::new()
+        && let Ok(config) = Config::builder().max_history_size(history_file::MAX_ENTRIES)
+        && let Ok(mut editor) = Editor::<TabCompleter, DefaultHistory>::with_config(config.build())
     {
+        let (mut history_file, entries) = HistoryFile::open_default().unzip();
+        // Failing to record a history entry is harmless.
+        for entry in entries.into_iter().flatten() {
+            let _ = editor.add_history_entry(entry);
+        }
         return Box::new(move |request| {
             let client = request.client;
             let runtime = runtime.clone();
             editor.set_helper(Some(TabCompleter { client, runtime }));
             let line = editor.readline(&request.prompt).ok()?;
-            // Failing to record the history entry is harmless.
-            let _ = editor.add_history_entry(&line);
+            if let (Ok(true), Some(file)) = (editor.add_history_entry(&line), &mut history_file) {
+                file.append(&line);
+            }
             Some(line)
         });
     }
-    let console = Console::new();
+    let console = Console::new(mode);
     Box::new(move |request| {
         console.print_prompt(&request.prompt);
         let mut line = String::new();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 
 use crate::access::{self, ClientSecurity};
+use crate::console::OutputMode;
 
 /// The parsed command line.
 #[derive(Debug, PartialEq, Eq)]
@@ -14,6 +15,7 @@ pub(crate) struct ShellInvocation {
     pub(crate) servers: String,
     pub(crate) timeout: Duration,
     pub(crate) help: bool,
+    pub(crate) output_mode: OutputMode,
     pub(crate) read_only: bool,
     pub(crate) wait_for_connection: bool,
     /// The Java system properties given with `-D`.
@@ -40,6 +42,7 @@ impl ShellInvocation {
             servers: "localhost:2181".into(),
             timeout: Duration::from_secs(30),
             help: false,
+            output_mode: OutputMode::ZkCli,
             read_only: false,
             wait_for_connection: false,
             properties: Vec::new(),
@@ -63,6 +66,10 @@ impl ShellInvocation {
                         help: true,
                         ..invocation
                     });
+                }
+                "--json" => invocation.output_mode = OutputMode::Json,
+                "-q" | "--quiet" if invocation.output_mode != OutputMode::Json => {
+                    invocation.output_mode = OutputMode::Quiet;
                 }
                 "-r" => invocation.read_only = true,
                 "-waitforconnection" => invocation.wait_for_connection = true,
@@ -140,6 +147,7 @@ mod tests {
                 servers: "a:1,b:2/x".into(),
                 timeout: Duration::from_secs(5),
                 help: false,
+                output_mode: OutputMode::ZkCli,
                 read_only: true,
                 wait_for_connection: true,
                 properties: Vec::new(),

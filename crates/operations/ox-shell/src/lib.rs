@@ -1,10 +1,13 @@
 //! `oxkeeper shell`, a replacement for zkCli with the same commands, output and exit codes.
 //!
 //! Results go to stdout. `Created ..` lines, errors, usage and warnings go to stderr, and scripts
-//! rely on this. There are two intentional differences. Where zkCli exits with a stack trace, for
+//! rely on this. There are few intentional differences. Where zkCli exits with a stack trace, for
 //! example on a malformed version, this shell prints a one-line error with the same exit code, and
 //! an interactive session continues. TLS and authentication failures are printed to stderr instead
-//! of a log.
+//! of a log. Control characters are escaped on a terminal.
+//!
+//! The `--quiet` and `--json` modes and the commands `cp`, `du`, `find` and `tree` are extensions.
+//! They report every failure on stderr and in the exit code, even where zkCli does not.
 //!
 //! Source: `org.apache.zookeeper.ZooKeeperMain`; operations.md 10.
 
@@ -13,18 +16,21 @@ mod commands;
 mod console;
 mod error;
 mod format;
+mod history_file;
 mod interactive;
 mod invocation;
+mod json;
 mod line;
 mod paths;
 mod shell;
+mod walk;
 
 use std::process::ExitCode;
 
 use tokio::runtime;
 
 use access::ClientSecurity;
-use console::Console;
+use console::{Console, OutputMode};
 use invocation::ShellInvocation;
 use shell::Shell;
 
@@ -38,6 +44,8 @@ Options:
   -waitforconnection            Wait up to the session timeout for a connection
   -client-configuration <FILE>  Read client properties, such as TLS settings, from a file
   -D<NAME>=<VALUE>              Set a client property, as in CLIENT_JVMFLAGS
+  -q, --quiet                   Print only results, without banners or prompts
+      --json                    Print results and errors as JSON, one object per line
   -h, --help                    Print help";
 
 /// The arguments of `oxkeeper shell`. zkCli's long options start with a single dash, so clap passes
@@ -57,14 +65,15 @@ pub struct ShellArgs {
 fn format_help() -> String {
     format!(
         "Run a zkCli command, or start an interactive shell if none is given\n\n\
-         Usage: {USAGE}\n\n{OPTIONS_HELP}\n\nCommands:{}",
-        commands::format_synopses("  ")
+         Usage: {USAGE}\n\n{OPTIONS_HELP}\n\nCommands:{}\n\n{}",
+        commands::format_synopses("  "),
+        commands::format_extension_help()
     )
 }
 
 /// Runs the shell and returns its exit code.
 pub fn run(arguments: ShellArgs) -> ExitCode {
-    let console = Console::new();
+    let mut console = Console::new(OutputMode::ZkCli);
     let invocation = match ShellInvocation::parse(arguments.words) {
         Ok(invocation) => invocation,
         Err(error) => {
@@ -76,16 +85,17 @@ pub fn run(arguments: ShellArgs) -> ExitCode {
         console.print_line(&format_help());
         return ExitCode::SUCCESS;
     }
+    console.mode = invocation.output_mode;
     let access = match invocation.load_client_security() {
         Ok((access, warnings)) => {
             for warning in warnings {
-                console.print_error(&warning);
+                console.print_warning(&warning);
             }
             access
         }
         Err(error) => {
             // zkCli prints this line before it loads the configuration.
-            console.print_line(&format!("Connecting to {}", invocation.servers));
+            console.print_banner(&format!("Connecting to {}", invocation.servers));
             console.print_error(&error.text);
             return ExitCode::from(error.exit_code);
         }
@@ -104,7 +114,7 @@ async fn run_session(invocation: ShellInvocation, security: ClientSecurity) -> u
     if invocation.wait_for_connection
         && let Err(error) = shell.wait_for_connection(invocation.timeout).await
     {
-        shell.console.print_error(&error.to_string());
+        shell.console.print_command_error(&error);
         return 1;
     }
     match invocation.command {

@@ -9,10 +9,11 @@ use ox_client::{
     Client, Error, ErrorCode, ManagedSession, SessionEvent, SessionEvents, SessionOptions,
     SessionState, Stat,
 };
+use serde_json::json;
 use tokio::time::timeout;
 
 use crate::access::ClientSecurity;
-use crate::console::Console;
+use crate::console::{Console, OutputMode};
 use crate::error::CommandError;
 use crate::invocation::ShellInvocation;
 use crate::{commands, format};
@@ -30,7 +31,6 @@ enum ShellSessionState {
     AuthFailed,
 }
 
-#[derive(Debug)]
 pub(crate) struct Shell {
     pub(crate) console: Console,
     zone: TimeZone,
@@ -59,7 +59,7 @@ impl Shell {
         options.connect.read_only = invocation.read_only;
         options.event_capacity = EVENT_CAPACITY;
         let mut shell = Self {
-            console: Console::new(),
+            console: Console::new(invocation.output_mode),
             zone: format::system_time_zone(),
             servers: invocation.servers.clone(),
             options,
@@ -73,7 +73,7 @@ impl Shell {
         };
         shell
             .console
-            .print_line(&format!("Connecting to {}", shell.servers));
+            .print_banner(&format!("Connecting to {}", shell.servers));
         shell.start_session();
         shell
     }
@@ -199,7 +199,7 @@ impl Shell {
             SessionEvent::Disconnected => self.print_state("Disconnected"),
             SessionEvent::SaslAuthenticated => self.print_state("SaslAuthenticated"),
             SessionEvent::SaslSkipped(reason) => {
-                self.console.print_error(&format!("SASL: {reason}"));
+                self.console.print_warning(&format!("SASL: {reason}"));
                 self.print_state("AuthFailed");
             }
             SessionEvent::SaslFailed(reason) => {
@@ -214,9 +214,12 @@ impl Shell {
                 self.print_state("Expired");
                 return Some(Error::SessionExpired);
             }
-            SessionEvent::Watch(event) => self.print_event(&format::format_watch_event(&event)),
+            SessionEvent::Watch(event) => {
+                let kind = format!("{:?}", event.kind);
+                self.print_watch_event(&kind, &event.path, Some(event.zxid.0));
+            }
             SessionEvent::Overflow { dropped } => {
-                self.console.print_error(&format!(
+                self.console.print_warning(&format!(
                     "The event queue overflowed; {dropped} events were dropped"
                 ));
             }
@@ -255,20 +258,41 @@ impl Shell {
         }
     }
 
+    /// Prints a stat as text. JSON mode omits it, because its results always include the stat.
     pub(crate) fn print_stat(&self, stat: &Stat) {
-        self.console
-            .print_line(&format::format_stat(stat, &self.zone));
-    }
-
-    /// Prints a formatted event, unless `printwatches` is off.
-    pub(crate) fn print_event(&self, event: &str) {
-        if self.print_watches {
-            self.console.print_line(event);
+        if self.console.mode != OutputMode::Json {
+            self.console
+                .print_line(&format::format_stat(stat, &self.zone));
         }
     }
 
+    /// Prints a watch event, unless `printwatches` is off.
+    pub(crate) fn print_watch_event(&self, kind: &str, path: &str, zxid: Option<i64>) {
+        if !self.print_watches {
+            return;
+        }
+        let text = match self.console.mode {
+            OutputMode::Quiet => format!("{kind} {path}"),
+            _ => format::format_watcher_message("SyncConnected", kind, path, zxid.unwrap_or(-1)),
+        };
+        let zxid = zxid.filter(|zxid| *zxid >= 0);
+        let zxid = zxid.map(|zxid| format!("{zxid:#x}"));
+        self.console.print_result(
+            &text,
+            || json!({ "event": kind, "path": path, "zxid": zxid }),
+        );
+    }
+
+    /// Prints a session state change. The scripting modes print only failures, to stderr.
     fn print_state(&self, state: &str) {
-        self.print_event(&format::format_state_change(state));
+        if self.console.is_scripting() {
+            if matches!(state, "Disconnected" | "Expired" | "AuthFailed") {
+                self.console
+                    .print_warning(&format!("Session state: {state}"));
+            }
+        } else if self.print_watches {
+            self.console.print_line(&format::format_state_change(state));
+        }
     }
 
     /// Runs a command, records its exit code, and prints the events that arrived in the meantime.

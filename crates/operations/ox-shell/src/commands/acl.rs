@@ -2,9 +2,11 @@
 
 use ox_client::Error;
 use ox_proto::{Acl, ErrorCode, Id, path};
+use ox_toolkit::json::acl_to_json;
+use serde_json::json;
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell, parse_version_option};
-use crate::{format, paths};
+use crate::{format, json, paths};
 
 pub(super) async fn run_get_acl(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
@@ -14,7 +16,10 @@ pub(super) async fn run_get_acl(shell: &mut Shell, parsed: &ParsedCommandLine) -
         .acl(path)
         .await
         .map_err(CommandError::for_path(path))?;
-    shell.console.print_line(&format::format_acl(&found.acl));
+    shell.console.print_result(
+        &format::format_acl(&found.acl),
+        || json!({ "path": path, "acl": acl_to_json(&found.acl), "stat": json::stat(&found.stat) }),
+    );
     if parsed.has_option("s") {
         shell.print_stat(&found.stat);
     }
@@ -25,7 +30,7 @@ pub(super) async fn run_set_acl(shell: &mut Shell, parsed: &ParsedCommandLine) -
     let [path, text, ..] = &parsed.args[..] else {
         return Err(CommandError::Usage);
     };
-    let acl = parse_acl(shell, text);
+    let acl = parse_acl(shell, text)?;
     let version = parse_version_option(parsed)?;
     paths::validate_path(path)?;
     if acl.is_empty() {
@@ -41,6 +46,7 @@ pub(super) async fn run_set_acl(shell: &mut Shell, parsed: &ParsedCommandLine) -
             .set_acl(&next, acl.clone(), version)
             .await
             .map_err(CommandError::for_path(path))?;
+        shell.console.print_json(|| json::znode(&next, &stat));
         if !parsed.has_option("R") {
             if parsed.has_option("s") {
                 shell.print_stat(&stat);
@@ -58,8 +64,11 @@ pub(super) async fn run_set_acl(shell: &mut Shell, parsed: &ParsedCommandLine) -
 }
 
 /// Parses a comma-separated list of `scheme:id:perms` entries. Malformed entries and unknown
-/// permission letters are reported and skipped.
-pub(super) fn parse_acl(shell: &Shell, text: &str) -> Vec<Acl> {
+/// permission letters are reported and skipped, except in the scripting modes, where they are errors.
+pub(super) fn parse_acl(shell: &Shell, text: &str) -> Result<Vec<Acl>, CommandError> {
+    if shell.console.is_scripting() {
+        return parse_acl_strictly(text);
+    }
     // Trailing commas are ignored, and an empty string counts as one malformed entry.
     let mut entries = Vec::new();
     for entry in text.trim_end_matches(',').split(',') {
@@ -77,7 +86,18 @@ pub(super) fn parse_acl(shell: &Shell, text: &str) -> Vec<Acl> {
                 .print_error(&format!("{entry} does not have the form scheme:id:perm")),
         }
     }
-    entries
+    Ok(entries)
+}
+
+/// Parses an ACL, and fails on a malformed entry or an unknown permission letter.
+pub(super) fn parse_acl_strictly(text: &str) -> Result<Vec<Acl>, CommandError> {
+    let parse = |entry| match parse_entry(entry) {
+        Some((acl, unknown)) if unknown.is_empty() => Ok(acl),
+        _ => Err(CommandError::Message(format!(
+            "Invalid ACL entry \"{entry}\": expected scheme:id:perms, with perms from cdrwa"
+        ))),
+    };
+    text.trim_end_matches(',').split(',').map(parse).collect()
 }
 
 /// Parses a `scheme:id:perms` ACL entry, and also returns any unknown permission letters. The ID

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ox_client::{Error, ErrorCode};
+use serde_json::json;
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell};
 
@@ -17,10 +18,16 @@ pub(super) async fn run_add_auth(shell: &mut Shell, parsed: &ParsedCommandLine) 
     let client = shell.connected_client().await?;
     // As in zkCli, a rejection is reported as a state change and not as a command failure. After a
     // connection loss, the session sends the credentials again.
-    if let Err(Error::Server(ErrorCode::AuthFailed)) = client.add_auth(scheme, auth).await {
+    let result = client.add_auth(scheme, auth).await;
+    if let Err(Error::Server(ErrorCode::AuthFailed)) = result {
         shell.on_auth_failed();
     }
-    Ok(())
+    match result {
+        Err(error) if shell.console.is_scripting() => {
+            Err(CommandError::Request { error, path: None })
+        }
+        _ => Ok(()),
+    }
 }
 
 pub(super) async fn run_connect(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
@@ -46,11 +53,14 @@ pub(super) async fn run_quit(shell: &mut Shell) -> CommandResult {
 pub(super) fn run_history(shell: &Shell) -> CommandResult {
     const MAX_ENTRIES: usize = 11;
     if shell.history.is_empty() {
-        shell.console.print_line("0 - null");
+        shell.console.print_banner("0 - null");
     }
     let first = shell.history.len().saturating_sub(MAX_ENTRIES);
     for (index, line) in shell.history.iter().enumerate().skip(first) {
-        shell.console.print_line(&format!("{index} - {line}"));
+        let value = || json!({ "index": index, "command": line });
+        shell
+            .console
+            .print_result(&format!("{index} - {line}"), value);
     }
     Ok(())
 }
@@ -90,9 +100,10 @@ pub(super) fn run_print_watches(shell: &mut Shell, parsed: &ParsedCommandLine) -
         Some(word) => shell.print_watches = word == "on",
         None => {
             let state = if shell.print_watches { "on" } else { "off" };
+            let value = || json!({ "printwatches": shell.print_watches });
             shell
                 .console
-                .print_line(&format!("printwatches is {state}"));
+                .print_result(&format!("printwatches is {state}"), value);
         }
     }
     Ok(())
@@ -100,9 +111,10 @@ pub(super) fn run_print_watches(shell: &mut Shell, parsed: &ParsedCommandLine) -
 
 pub(super) fn run_version(shell: &Shell) -> CommandResult {
     shell.require_session()?;
+    let text = format!("ZooKeeper CLI version: {CLI_VERSION}");
     shell
         .console
-        .print_line(&format!("ZooKeeper CLI version: {}", CLI_VERSION));
+        .print_result(&text, || json!({ "version": CLI_VERSION }));
     Ok(())
 }
 
@@ -112,11 +124,13 @@ pub(super) async fn run_whoami(shell: &mut Shell) -> CommandResult {
         .who_am_i()
         .await
         .map_err(|error| CommandError::Request { error, path: None })?;
-    shell.console.print_line("Auth scheme: User");
+    shell.console.print_banner("Auth scheme: User");
     for id in ids {
-        shell
-            .console
-            .print_line(&format!("{}: {}", id.auth_scheme, id.user));
+        let text = format!("{}: {}", id.auth_scheme, id.user);
+        shell.console.print_result(
+            &text,
+            || json!({ "scheme": id.auth_scheme, "user": id.user }),
+        );
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ use ox_client::NodeData;
 use ox_proto::{ReconfigRequest, path};
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell};
+use crate::json;
 
 pub(super) async fn run_config(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let client = shell.connected_client().await?;
@@ -16,14 +17,20 @@ pub(super) async fn run_config(shell: &mut Shell, parsed: &ParsedCommandLine) ->
         .await
         .map_err(CommandError::for_path(path::CONFIG_PATH))?;
     let text = node_data_to_string(&node);
-    shell.console.print_line(&match parsed.has_option("c") {
+    let text = match parsed.has_option("c") {
         true => format_client_config(&text),
         false => text,
-    });
+    };
+    print_config(shell, &text, &node);
     if parsed.has_option("s") {
         shell.print_stat(&node.stat);
     }
     Ok(())
+}
+
+fn print_config(shell: &Shell, text: &str, node: &NodeData) {
+    let value = || json::znode_with_data(path::CONFIG_PATH, &node.stat, Some(text.as_bytes()));
+    shell.console.print_result(text, value);
 }
 
 fn node_data_to_string(node: &NodeData) -> String {
@@ -52,10 +59,8 @@ pub(super) async fn run_reconfig(shell: &mut Shell, parsed: &ParsedCommandLine) 
         .reconfig(&request)
         .await
         .map_err(|error| CommandError::Request { error, path: None })?;
-    shell.console.print_line(&format!(
-        "Committed new configuration:\n{}",
-        node_data_to_string(&node)
-    ));
+    shell.console.print_banner("Committed new configuration:");
+    print_config(shell, &node_data_to_string(&node), &node);
     if parsed.has_option("s") {
         shell.print_stat(&node.stat);
     }

@@ -5,11 +5,16 @@
 
 mod acl;
 mod builtin;
+mod copy;
+mod delete_all;
 mod ensemble;
+mod explore;
 mod quota;
 mod read;
 mod watch;
 mod write;
+
+use std::io::{self, ErrorKind, IsTerminal};
 
 use ox_commons_cli::{OptionSet, ParsedCommandLine, flag_option, value_option};
 
@@ -39,10 +44,13 @@ enum CommandKind {
     Close,
     Config,
     Connect,
+    Cp,
     Create,
     Delete,
     DeleteAll,
     DelQuota,
+    Du,
+    Find,
     Get,
     GetAcl,
     GetAllChildrenNumber,
@@ -60,6 +68,7 @@ enum CommandKind {
     SetQuota,
     Stat,
     Sync,
+    Tree,
     Version,
     WhoAmI,
 }
@@ -95,7 +104,7 @@ const QUOTA_OPTIONS: OptionSet = OptionSet {
     ),
 };
 
-/// All commands, sorted bytewise by name as in zkCli's help.
+/// zkCli's commands, sorted bytewise by name as in its help.
 const COMMANDS: &[CommandSpec] = &[
     define_command(
         CommandKind::AddWatch,
@@ -301,12 +310,76 @@ const COMMANDS: &[CommandSpec] = &[
     define_command(CommandKind::WhoAmI, "whoami", "", OptionSet::NONE, 0),
 ];
 
+/// The commands that zkCli does not have.
+const EXTENSION_COMMANDS: &[CommandSpec] = &[
+    CommandSpec {
+        details: " Copy a znode with its data and ACL. Ephemeral znodes are not copied\n \
+                  -r       Copy the descendants too\n \
+                  -f       Overwrite the data of existing znodes\n \
+                  -a acl   Give new znodes this ACL instead of the source's",
+        max_args: 2,
+        ..define_command(
+            CommandKind::Cp,
+            "cp",
+            "[-r] [-f] [-a acl] source destination",
+            OptionSet::new(&[flag_option("r"), flag_option("f"), value_option("a")]),
+            2,
+        )
+    },
+    CommandSpec {
+        details: " Print the data size and znode count of each subtree\n \
+                  -d depth   Print subtrees down to this depth [default: 1]",
+        max_args: 1,
+        ..define_command(
+            CommandKind::Du,
+            "du",
+            "[-d depth] path",
+            OptionSet::new(&[value_option("d")]),
+            1,
+        )
+    },
+    CommandSpec {
+        details: " Print the paths of the znodes that meet all conditions\n \
+                  -name pattern    The name matches; * is any text and ? any character\n \
+                  -maxdepth n      At most n levels below path\n \
+                  -minsize bytes   At least this much data\n \
+                  -minchildren n   At least n children\n \
+                  -ephemeral       Only ephemeral znodes",
+        max_args: 1,
+        ..define_command(
+            CommandKind::Find,
+            "find",
+            "path [-name pattern] [-maxdepth n] [-minsize bytes] [-minchildren n] [-ephemeral]",
+            OptionSet::new(&[
+                value_option("name"),
+                value_option("maxdepth"),
+                value_option("minsize"),
+                value_option("minchildren"),
+                flag_option("ephemeral"),
+            ]),
+            1,
+        )
+    },
+    CommandSpec {
+        details: " Draw a subtree\n -d depth   Descend at most this many levels",
+        max_args: 1,
+        ..define_command(
+            CommandKind::Tree,
+            "tree",
+            "[-d depth] path",
+            OptionSet::new(&[value_option("d")]),
+            1,
+        )
+    },
+];
+
 /// zkCli's exit code for an unknown command.
 const EXIT_COMMAND_NOT_FOUND: u8 = 127;
 
 /// Returns the names of all commands.
 pub(crate) fn command_names() -> impl Iterator<Item = &'static str> {
-    COMMANDS.iter().map(|command| command.name)
+    let commands = COMMANDS.iter().chain(EXTENSION_COMMANDS);
+    commands.map(|command| command.name)
 }
 
 /// Runs the command named by the first word, and returns its exit code.
@@ -314,19 +387,27 @@ pub(crate) async fn run(shell: &mut Shell, words: &[String]) -> u8 {
     let [name, words @ ..] = words else {
         return 0;
     };
-    let Some(command) = COMMANDS.iter().find(|command| command.name == name) else {
-        shell.console.print_error(&format_help());
-        shell
-            .console
-            .print_error(&format!("Command not found: Command not found {name}"));
+    let find = |table: &'static [CommandSpec]| table.iter().find(|command| command.name == name);
+    let extension = find(EXTENSION_COMMANDS);
+    let Some(command) = find(COMMANDS).or(extension) else {
+        report_unknown_command(shell, name);
         return EXIT_COMMAND_NOT_FOUND;
     };
-    match dispatch_command(shell, command, words).await {
+    let imitates_zkcli = extension.is_none() && !shell.console.is_scripting();
+    let result = dispatch_command(shell, command, words).await;
+    let result = match (result, shell.console.take_write_error()) {
+        (Ok(()), Some(error)) => Err(CommandError::Output(error)),
+        (result, _) => result,
+    };
+    match result {
         Ok(()) => 0,
-        Err(CommandError::NotConnected) => {
-            shell
-                .console
-                .print_line(&CommandError::NotConnected.to_string());
+        Err(CommandError::Output(error))
+            if imitates_zkcli || error.kind() == ErrorKind::BrokenPipe =>
+        {
+            0
+        }
+        Err(error @ CommandError::NotConnected) if imitates_zkcli => {
+            shell.console.print_line(&error.to_string());
             0
         }
         Err(CommandError::Usage) => {
@@ -335,10 +416,23 @@ pub(crate) async fn run(shell: &mut Shell, words: &[String]) -> u8 {
         }
         Err(CommandError::Silent) => shell.exit_code,
         Err(error) => {
-            shell.console.print_error(&error.to_string());
+            shell.console.print_command_error(&error);
             1
         }
     }
+}
+
+fn report_unknown_command(shell: &Shell, name: &str) {
+    let console = &shell.console;
+    if console.is_scripting() {
+        return console.print_error(&format!("Command not found: {name}; see --help"));
+    }
+    console.print_error(&format_help());
+    // Scripts may compare the output with zkCli's.
+    if io::stderr().is_terminal() {
+        console.print_error(&format_extension_help());
+    }
+    console.print_error(&format!("Command not found: Command not found {name}"));
 }
 
 async fn dispatch_command(
@@ -381,7 +475,7 @@ async fn dispatch_command(
         CommandKind::Sync => read::run_sync(shell, &parsed).await,
         CommandKind::Create => write::run_create(shell, &parsed).await,
         CommandKind::Delete => write::run_delete(shell, &parsed).await,
-        CommandKind::DeleteAll => write::run_delete_all(shell, &parsed).await,
+        CommandKind::DeleteAll => delete_all::run_delete_all(shell, &parsed).await,
         CommandKind::Set => write::run_set(shell, &parsed).await,
         CommandKind::GetAcl => acl::run_get_acl(shell, &parsed).await,
         CommandKind::SetAcl => acl::run_set_acl(shell, &parsed).await,
@@ -390,6 +484,10 @@ async fn dispatch_command(
         CommandKind::SetQuota => quota::run_set_quota(shell, &parsed).await,
         CommandKind::AddWatch => watch::run_add_watch(shell, &parsed).await,
         CommandKind::RemoveWatches => watch::run_remove_watches(shell, &parsed).await,
+        CommandKind::Cp => copy::run_cp(shell, &parsed).await,
+        CommandKind::Du => explore::run_du(shell, &parsed).await,
+        CommandKind::Find => explore::run_find(shell, &parsed).await,
+        CommandKind::Tree => explore::run_tree(shell, &parsed).await,
         CommandKind::Config => ensemble::run_config(shell, &parsed).await,
         CommandKind::Reconfig => ensemble::run_reconfig(shell, &parsed).await,
     }
@@ -404,10 +502,17 @@ fn format_usage(command: &CommandSpec) -> String {
     }
 }
 
-/// Returns the synopsis of every command, each preceded by a newline and `indent`.
+/// Returns the synopsis of every zkCli command, each preceded by a newline and `indent`.
 pub(crate) fn format_synopses(indent: &str) -> String {
     let synopsis = |command: &CommandSpec| format!("\n{indent}{} {}", command.name, command.usage);
     COMMANDS.iter().map(synopsis).collect()
+}
+
+/// Returns the usage of the commands that zkCli does not have.
+pub(crate) fn format_extension_help() -> String {
+    let usage = |command| format!("\n  {}", format_usage(command).replace('\n', "\n     "));
+    let usages: String = EXTENSION_COMMANDS.iter().map(usage).collect();
+    format!("Additional commands:{usages}")
 }
 
 /// Returns the help that zkCli prints for an unknown command.
@@ -418,9 +523,18 @@ fn format_help() -> String {
     )
 }
 
+/// Reports a failure after which zkCli exits with 0. Only the scripting modes treat it as an error.
+fn report_tolerated_failure(shell: &Shell, message: &str) -> CommandResult {
+    if shell.console.is_scripting() {
+        return Err(CommandError::Message(message.to_owned()));
+    }
+    shell.console.print_error(message);
+    Ok(())
+}
+
 /// Prints a warning about deprecated command syntax.
 fn warn_deprecated(shell: &Shell, form: &str, replacement: &str) {
-    shell.console.print_error(&format!(
+    shell.console.print_warning(&format!(
         "'{form}' has been deprecated. Please use '{replacement}' instead."
     ));
 }
@@ -452,8 +566,8 @@ mod tests {
 
     #[test]
     fn commands_are_sorted_by_name() {
-        assert!(command_names().is_sorted());
-        assert_eq!(command_names().count(), 29);
+        assert!(COMMANDS.is_sorted_by_key(|command| command.name));
+        assert_eq!(COMMANDS.len(), 29);
     }
 
     #[test]

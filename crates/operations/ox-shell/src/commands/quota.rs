@@ -8,8 +8,9 @@ use std::fmt;
 use bytes::Bytes;
 use ox_client::{Client, Creation, Error};
 use ox_proto::{ErrorCode, path};
+use serde_json::{Value, json};
 
-use super::{CommandError, CommandResult, ParsedCommandLine, Shell};
+use super::{CommandError, CommandResult, ParsedCommandLine, Shell, report_tolerated_failure};
 use crate::paths;
 
 const LIMITS_NODE: &str = "zookeeper_limits";
@@ -54,6 +55,17 @@ impl QuotaValues {
         }
     }
 
+    /// Returns the values as JSON, with null for those that are unset.
+    fn to_json(self) -> Value {
+        let if_set = |value: i64| (value != UNSET_QUOTA_VALUE).then_some(value);
+        json!({
+            "count": if_set(self.count),
+            "bytes": if_set(self.bytes),
+            "countHardLimit": if_set(self.hard_count),
+            "byteHardLimit": if_set(self.hard_bytes),
+        })
+    }
+
     fn limit_for_option_mut(&mut self, option: &str) -> Option<&mut i64> {
         match option {
             "n" => Some(&mut self.count),
@@ -86,8 +98,7 @@ pub(super) async fn run_set_quota(shell: &mut Shell, parsed: &ParsedCommandLine)
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
     if path.starts_with(path::QUOTA_PATH) {
         let text = format!("cannot set a quota under the path: {}", path::QUOTA_PATH);
-        shell.console.print_error(&text);
-        return Ok(());
+        return report_tolerated_failure(shell, &text);
     }
     let mut requested = QuotaValues::UNLIMITED;
     for (option, text) in LIMIT_OPTIONS
@@ -101,10 +112,7 @@ pub(super) async fn run_set_quota(shell: &mut Shell, parsed: &ParsedCommandLine)
                     *limit = value;
                 }
             }
-            Err(error) => {
-                shell.console.print_error(error);
-                return Ok(());
-            }
+            Err(error) => return report_tolerated_failure(shell, error),
         }
     }
     create_or_update_quota(shell, path, requested).await
@@ -248,42 +256,58 @@ async fn warn_if_exceeded(
             .any(|&limit| limit != UNSET_QUOTA_VALUE && limit < used)
     };
     if exceeds(used.count, limits.count, limits.hard_count) {
-        shell.console.print_line(&format!(
-            "[Warning]: the count quota you create is less than the existing count:{}",
-            used.count
-        ));
+        print_quota_warning(
+            shell,
+            &format!(
+                "[Warning]: the count quota you create is less than the existing count:{}",
+                used.count
+            ),
+        );
     }
     if exceeds(used.bytes, limits.bytes, limits.hard_bytes) {
-        shell.console.print_line(&format!(
-            "[Warning]: the bytes quota you create is less than the existing bytes:{}",
-            used.bytes
-        ));
+        print_quota_warning(
+            shell,
+            &format!(
+                "[Warning]: the bytes quota you create is less than the existing bytes:{}",
+                used.bytes
+            ),
+        );
     }
     Ok(())
+}
+
+/// Prints a warning that zkCli prints to stdout. The scripting modes print it to stderr.
+fn print_quota_warning(shell: &Shell, text: &str) {
+    match shell.console.is_scripting() {
+        true => shell.console.print_warning(text),
+        false => shell.console.print_line(text),
+    }
 }
 
 pub(super) async fn run_list_quota(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
     let limits = format!("{}{path}/{LIMITS_NODE}", path::QUOTA_PATH);
-    shell
-        .console
-        .print_error(&format!("absolute path is {limits}"));
+    if !shell.console.is_scripting() {
+        shell
+            .console
+            .print_error(&format!("absolute path is {limits}"));
+    }
     paths::validate_path(&limits)?;
     let client = shell.connected_client_for_path(path).await?;
     let Some(text) = read_text(&client, &limits).await? else {
-        shell
-            .console
-            .print_error(&format!("quota for {path} does not exist."));
-        return Ok(());
+        return report_tolerated_failure(shell, &format!("quota for {path} does not exist."));
     };
+    let value = || json!({ "path": path, "limits": QuotaValues::parse(&text).to_json() });
     shell
         .console
-        .print_line(&format!("Output quota for {path} {text}"));
+        .print_result(&format!("Output quota for {path} {text}"), value);
     let usage = format!("{}{path}/{STATS_NODE}", path::QUOTA_PATH);
     if let Some(text) = read_text(&client, &usage).await? {
+        let QuotaValues { count, bytes, .. } = QuotaValues::parse(&text);
+        let value = || json!({ "path": path, "usage": { "count": count, "bytes": bytes } });
         shell
             .console
-            .print_line(&format!("Output stat for {path} {text}"));
+            .print_result(&format!("Output stat for {path} {text}"), value);
     }
     Ok(())
 }
@@ -298,9 +322,7 @@ pub(super) async fn run_delete_quota(
     paths::validate_path(&limits)?;
     let client = shell.connected_client_for_path(path).await?;
     let Some(text) = read_text(&client, &limits).await? else {
-        shell
-            .console
-            .print_line(&format!("Quota does not exist for {path}"));
+        print_quota_warning(shell, &format!("Quota does not exist for {path}"));
         return Ok(());
     };
     let mut values = QuotaValues::parse(&text);

@@ -4,10 +4,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ox_client::{Client, Error};
 use ox_proto::{ErrorCode, path};
+use serde_json::json;
 use tokio::time::{Duration, timeout};
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell, warn_deprecated};
-use crate::{format, paths};
+use crate::console::OutputMode;
+use crate::{format, json, paths};
 
 pub(super) async fn run_get(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let (path, legacy_watch) = parse_path_and_legacy_watch_flag(parsed)?;
@@ -21,16 +23,30 @@ pub(super) async fn run_get(shell: &mut Shell, parsed: &ParsedCommandLine) -> Co
         .data(path, watch)
         .await
         .map_err(CommandError::for_path(path))?;
-    // zkCli prints null data as the string "null" in every output format.
-    let data = node.data.as_deref().unwrap_or(b"null");
-    let text = if parsed.has_option("b") {
-        STANDARD.encode(data)
-    } else if parsed.has_option("x") {
-        format::hex_dump(data)
-    } else {
-        String::from_utf8_lossy(data).into_owned()
+    let console = &shell.console;
+    let data = match console.mode {
+        // zkCli prints null data as the string "null" in every output format.
+        OutputMode::ZkCli => node.data.as_deref().unwrap_or(b"null"),
+        OutputMode::Quiet | OutputMode::Json => node.data.as_deref().unwrap_or_default(),
     };
-    shell.console.print_line(&text);
+    match console.mode {
+        OutputMode::Json if parsed.has_option("b") => console.print_json(|| {
+            let mut value = json::znode(path, &node.stat);
+            value["dataBase64"] = node.data.as_ref().map(|data| STANDARD.encode(data)).into();
+            value
+        }),
+        OutputMode::Json => {
+            console.print_json(|| json::znode_with_data(path, &node.stat, node.data.as_deref()));
+        }
+        _ if parsed.has_option("b") => console.print_line(&STANDARD.encode(data)),
+        _ if parsed.has_option("x") => console.print_line(&format::hex_dump(data)),
+        OutputMode::Quiet => {
+            // Only a single command has no history.
+            let more_may_follow = parsed.has_option("s") || !shell.history.is_empty();
+            console.print_data(data, more_may_follow);
+        }
+        OutputMode::ZkCli => console.print_line(&String::from_utf8_lossy(data)),
+    }
     if parsed.has_option("s") {
         shell.print_stat(&node.stat);
     }
@@ -52,6 +68,7 @@ pub(super) async fn run_stat(shell: &mut Shell, parsed: &ParsedCommandLine) -> C
     match stat {
         Some(stat) => {
             shell.print_stat(&stat);
+            shell.console.print_json(|| json::znode(path, &stat));
             Ok(())
         }
         None => Err(CommandError::for_path(path)(Error::Server(
@@ -76,8 +93,12 @@ pub(super) async fn run_ls(shell: &mut Shell, parsed: &ParsedCommandLine) -> Com
         .await
         .map_err(CommandError::for_path(path))?;
     let mut children = listing.children;
-    children.sort();
-    shell.console.print_line(&format::format_list(&children));
+    children.sort_unstable();
+    shell.console.print_list(children, |children| {
+        let mut value = json::znode(path, &listing.stat);
+        value["children"] = children;
+        value
+    });
     if parsed.has_option("s") {
         shell.print_stat(&listing.stat);
     }
@@ -87,6 +108,7 @@ pub(super) async fn run_ls(shell: &mut Shell, parsed: &ParsedCommandLine) -> Com
 /// Prints the paths in a subtree, one per line. The children of a znode are listed first, followed
 /// by the descendants of each child.
 async fn list_subtree(shell: &Shell, client: &Client, root: &str, watch: bool) -> CommandResult {
+    let mut out = shell.console.stream_results();
     let mut pending = vec![root.to_owned()];
     while let Some(parent) = pending.pop() {
         let listing = match client.children(&parent, watch).await {
@@ -96,7 +118,7 @@ async fn list_subtree(shell: &Shell, client: &Client, root: &str, watch: bool) -
             Err(error) => return Err(CommandError::for_path(root)(error)),
         };
         if parent == root {
-            shell.console.print_line(root);
+            out.print(root, || json!({ "path": root })).await?;
         }
         let mut children: Vec<_> = listing
             .children
@@ -105,7 +127,7 @@ async fn list_subtree(shell: &Shell, client: &Client, root: &str, watch: bool) -
             .collect();
         children.sort();
         for child in &children {
-            shell.console.print_line(child);
+            out.print(child, || json!({ "path": child })).await?;
         }
         pending.extend(children.into_iter().rev());
     }
@@ -118,7 +140,10 @@ pub(super) async fn run_sync(shell: &mut Shell, parsed: &ParsedCommandLine) -> C
     paths::validate_path(path)?;
     let client = shell.connected_client_for_path(path).await?;
     match timeout(SYNC_TIMEOUT, client.sync(path)).await {
-        Ok(Ok(())) => shell.console.print_line("Sync is OK"),
+        Ok(Ok(())) => shell.console.print_banner("Sync is OK"),
+        Ok(Err(error)) if shell.console.is_scripting() => {
+            return Err(CommandError::for_path(path)(error));
+        }
         Ok(Err(error)) => {
             let code = error.code().unwrap_or(ErrorCode::SystemError).code();
             shell
@@ -146,7 +171,9 @@ pub(super) async fn run_get_ephemerals(
         .ephemerals(path)
         .await
         .map_err(CommandError::for_path(path))?;
-    shell.console.print_line(&format::format_list(&found));
+    shell
+        .console
+        .print_list(found, |found| json!({ "ephemerals": found }));
     Ok(())
 }
 
@@ -161,7 +188,8 @@ pub(super) async fn run_get_all_children_number(
         .all_children_number(path)
         .await
         .map_err(CommandError::for_path(path))?;
-    shell.console.print_line(&number.to_string());
+    let value = || json!({ "path": path, "descendants": number });
+    shell.console.print_result(&number.to_string(), value);
     Ok(())
 }
 

@@ -4,7 +4,7 @@ use ox_client::Error;
 use ox_proto::{AddWatchMode, ErrorCode, WatcherType};
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell};
-use crate::{format, paths};
+use crate::paths;
 
 pub(super) async fn run_add_watch(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
@@ -51,7 +51,7 @@ pub(super) async fn run_remove_watches(
         Err(error) => return Err(CommandError::for_path(path)(error)),
     }
     for event in events {
-        shell.print_event(&format::format_watch_removed_event(event, path));
+        shell.print_watch_event(event, path, None);
     }
     Ok(())
 }

@@ -3,16 +3,17 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ox_client::{Client, Creation, Error, OpResult};
-use ox_proto::{Acl, CreateMode, DeleteRequest, ErrorCode, MultiOp, path};
+use ox_client::{Creation, Error};
+use ox_proto::{Acl, CreateMode, ErrorCode};
 
 use super::acl::parse_acl;
 use super::{
     CommandError, CommandResult, ParsedCommandLine, Shell, parse_numeric_option,
     parse_version_option, warn_deprecated,
 };
+use crate::console::OutputMode;
 use crate::error::format_keeper_exception;
-use crate::paths;
+use crate::{json, paths};
 
 /// Maximum TTL of a znode, in milliseconds.
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
@@ -21,7 +22,7 @@ pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) ->
     let (mode, ttl_ms) = parse_create_mode(parsed)?;
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
     let acl = match parsed.arg(2) {
-        Some(text) => parse_acl(shell, text),
+        Some(text) => parse_acl(shell, text)?,
         None => vec![Acl::world(Acl::ALL)],
     };
     // The server appends a sequence number, so the path may end with a slash.
@@ -41,8 +42,12 @@ pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) ->
     };
     let client = shell.connected_client_for_path(path).await?;
     match client.create(creation).await {
-        Ok((created, _)) => {
-            shell.console.print_error(&format!("Created {created}"));
+        Ok((created, stat)) => {
+            let console = &shell.console;
+            match console.mode {
+                OutputMode::ZkCli => console.print_error(&format!("Created {created}")),
+                _ => console.print_result(&created, || json::znode(&created, &stat)),
+            }
             Ok(())
         }
         Err(Error::Server(ErrorCode::InvalidAcl)) => Err(report_invalid_acl(shell, Some(path))),
@@ -54,9 +59,11 @@ pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) ->
 /// error.
 fn report_invalid_acl(shell: &Shell, path: Option<&str>) -> CommandError {
     let error = Error::Server(ErrorCode::InvalidAcl);
-    shell
-        .console
-        .print_error(&format_keeper_exception(&error, path));
+    if !shell.console.is_scripting() {
+        shell
+            .console
+            .print_error(&format_keeper_exception(&error, path));
+    }
     CommandError::Request {
         error,
         path: path.map(str::to_owned),
@@ -118,6 +125,7 @@ pub(super) async fn run_set(shell: &mut Shell, parsed: &ParsedCommandLine) -> Co
         .set_data(path, Some(data.into()), version)
         .await
         .map_err(CommandError::for_path(path))?;
+    shell.console.print_json(|| json::znode(path, &stat));
     if parsed.has_option("s") {
         shell.print_stat(&stat);
     }
@@ -139,65 +147,4 @@ pub(super) async fn run_delete(shell: &mut Shell, parsed: &ParsedCommandLine) ->
         .delete(path, version)
         .await
         .map_err(CommandError::for_path(path))
-}
-
-pub(super) async fn run_delete_all(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
-    const DEFAULT_BATCH_SIZE: usize = 1000;
-    let path = parsed.arg(0).ok_or(CommandError::Usage)?;
-    let batch = match parse_numeric_option::<i32>(parsed, "b", "an int")? {
-        // A size of zero or less means a single batch.
-        Some(size) => usize::try_from(size)
-            .ok()
-            .filter(|&size| 0 < size)
-            .unwrap_or(usize::MAX),
-        None => DEFAULT_BATCH_SIZE,
-    };
-    paths::validate_path(path)?;
-    let client = shell.connected_client_for_path(path).await?;
-    let mut znodes = list_subtree_paths(&client, path).await?;
-    // Delete children before their parents.
-    znodes.reverse();
-    for paths in znodes.chunks(batch) {
-        let ops: Vec<_> = paths
-            .iter()
-            .map(|path| {
-                MultiOp::Delete(DeleteRequest {
-                    path: client.absolute(path),
-                    version: -1,
-                })
-            })
-            .collect();
-        let results = client
-            .multi(&ops)
-            .await
-            .map_err(CommandError::for_path(path))?;
-        if results
-            .iter()
-            .any(|result| matches!(result, OpResult::Error(_)))
-        {
-            return Err(CommandError::Message(
-                "Failed to delete some node(s) in the subtree!".into(),
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Returns `root` and all of its descendants in breadth-first order.
-async fn list_subtree_paths(client: &Client, root: &str) -> Result<Vec<String>, CommandError> {
-    let mut found = vec![root.to_owned()];
-    let mut next = 0;
-    while let Some(parent) = found.get(next).cloned() {
-        next += 1;
-        match client.children(&parent, false).await {
-            Ok(listing) => {
-                let children = listing.children.iter();
-                found.extend(children.map(|name| path::join_child(&parent, name)));
-            }
-            // The znode was deleted concurrently.
-            Err(Error::Server(ErrorCode::NoNode)) if parent != root => {}
-            Err(error) => return Err(CommandError::for_path(&parent)(error)),
-        }
-    }
-    Ok(found)
 }

@@ -1,0 +1,87 @@
+//! The JSON representation of results and errors.
+//!
+//! As in the offline tools, zxids and session IDs are hexadecimal strings, because many JSON parsers
+//! lose precision on large integers.
+
+use ox_proto::Stat;
+use ox_toolkit::json::JsonZnodeData;
+use ox_toolkit::text::is_unsafe_to_display;
+use serde_json::{Value, json};
+
+use crate::error::CommandError;
+
+/// Serializes a value as one line. Unlike `serde_json`, this escapes every character that is unsafe
+/// on a terminal.
+pub(crate) fn format_line(value: &Value) -> String {
+    let text = value.to_string();
+    if !text.chars().any(is_unsafe_to_display) {
+        return text;
+    }
+    let mut escaped = String::with_capacity(text.len());
+    for character in text.chars() {
+        if is_unsafe_to_display(character) {
+            for unit in character.encode_utf16(&mut [0; 2]) {
+                escaped += &format!("\\u{unit:04x}");
+            }
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// Returns a stat with the field names of ZooKeeper's `Stat` record.
+pub(crate) fn stat(stat: &Stat) -> Value {
+    json!({
+        "czxid": format!("{:#x}", stat.czxid),
+        "mzxid": format!("{:#x}", stat.mzxid),
+        "pzxid": format!("{:#x}", stat.pzxid),
+        "ctime": stat.ctime,
+        "mtime": stat.mtime,
+        "version": stat.version,
+        "cversion": stat.cversion,
+        "aversion": stat.aversion,
+        "ephemeralOwner": format!("{:#x}", stat.ephemeral_owner),
+        "dataLength": stat.data_length,
+        "numChildren": stat.num_children,
+    })
+}
+
+/// Returns the path and stat of a znode.
+pub(crate) fn znode(path: &str, znode_stat: &Stat) -> Value {
+    json!({ "path": path, "stat": stat(znode_stat) })
+}
+
+/// Returns the path, stat and data of a znode. Data that is not UTF-8 is in `dataBase64`.
+pub(crate) fn znode_with_data(path: &str, znode_stat: &Stat, data: Option<&[u8]>) -> Value {
+    let mut value = json!(JsonZnodeData::new(data));
+    value["path"] = path.into();
+    value["stat"] = stat(znode_stat);
+    value
+}
+
+pub(crate) fn error(error: &CommandError) -> Value {
+    let mut value = json!({ "error": error.to_string() });
+    if let CommandError::Request { error, path } = error {
+        if let Some(code) = error.code() {
+            value["code"] = code.code().into();
+        }
+        if let Some(path) = path {
+            value["path"] = path.as_str().into();
+        }
+    }
+    value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unsafe_characters_are_escaped_and_round_trip() {
+        let value = json!("ä\u{1b}\u{7f}\u{9b}\u{202e}\u{e0041}");
+        let line = format_line(&value);
+        assert_eq!(line, r#""ä\u001b\u007f\u009b\u202e\udb40\udc41""#);
+        assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), value);
+    }
+}
