@@ -8,6 +8,7 @@ use ox_proto::SessionId;
 
 use crate::clients::ClientRegistry;
 use crate::clock::ServerClock;
+use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::quorum::member_channel::MemberChannel;
 use crate::security::SecurityContext;
@@ -26,6 +27,7 @@ pub struct ServerContext {
     pub security: SecurityContext,
     pub clients: ClientRegistry,
     pub members: Arc<MemberChannel>,
+    pub control: ControlEndpoint,
     pub(crate) throttles: ServerThrottles,
     pub status: Arc<StatusCell>,
     pub metrics: Arc<Metrics>,

@@ -26,6 +26,7 @@ mod clients;
 mod clock;
 mod connection;
 mod context;
+mod control;
 mod diagnostics;
 mod error;
 pub mod four_letter;

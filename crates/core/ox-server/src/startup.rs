@@ -25,6 +25,7 @@ use crate::clients::ports::ClientPortKind;
 use crate::clock::ServerClock;
 use crate::connection::listener;
 use crate::context::ServerContext;
+use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
@@ -165,6 +166,7 @@ impl LoadedState {
             ),
             throttles: ServerThrottles::new(config.throttles.clone()),
             members: Arc::default(),
+            control: ControlEndpoint::default(),
             status: Arc::default(),
             metrics,
             diagnostics: Arc::default(),

@@ -7,6 +7,7 @@
 //! `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
 
 mod authentication;
+mod control;
 mod first_packet;
 mod four_letter_words;
 mod identities;
@@ -204,7 +205,10 @@ impl ClientConnection {
         };
         match request? {
             Some(request) => self.request_session(request).await?,
-            None => return self.close_gracefully().await,
+            None => {
+                self.serve_control_request().await?;
+                return self.close_gracefully().await;
+            }
         }
         // Early requests are buffered until the session exists. Keep reading while there is space,
         // to detect a disconnect: a client that has left must not create a session or take its
