@@ -51,13 +51,13 @@ lay_out_system() { # root, its folder of units
     install -D -t "$home/bin" bin/zk*.sh "$here/service/zkPackageEnv.sh"
     chmod 644 "$home"/bin/*Env.sh
     ln -s ../../../bin/oxkeeper "$home/bin/oxkeeper"
-    for script in zkServer.sh zkCli.sh zkCleanup.sh; do
+    for script in zkServer.sh zkCli.sh zkCleanup.sh zkBackup.sh; do
         ln -s "../share/zookeeper/bin/$script" "$1/usr/bin/$script"
     done
     install -D -t "$1/usr/share/oxkeeper" "$here/service/set-up.sh"
     install -Dm644 -t "$1/usr/share/oxkeeper/conf" "$here/service/environment"
     sed '1s/ Copy this file.*//' conf/zoo_sample.cfg >"$1/usr/share/oxkeeper/conf/zoo.cfg"
-    install -Dm644 -t "$1/$2" "$here/service/zookeeper.service"
+    install -Dm644 -t "$1/$2" "$here"/service/*.{service,timer}
     install -Dm644 "$here/service/logrotate" "$1/etc/logrotate.d/oxkeeper"
     lay_out_documents "$1/usr/share/doc/oxkeeper"
     lay_out_manuals "$1/usr/share"

@@ -13,6 +13,8 @@ install -Dm644 -t "$top/conf" conf/zoo_sample.cfg
 mkdir "$top/lib"
 lay_out_documents "$top"
 lay_out_manuals "$top/share"
+install -Dm644 -t "$top/share/systemd" "$here"/service/zookeeper-backup.*
+sed -Ei 's,/usr/share/(zookeeper|doc/oxkeeper),/opt/zookeeper,' "$top"/share/systemd/*
 cp "$top/LICENSE" "$top/LICENSE.txt"
 
 tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -c "$name" |

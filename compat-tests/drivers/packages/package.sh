@@ -37,6 +37,18 @@ grep -q '^CapBnd:.0*$' "/proc/$pid/status"
 grep -q ' /usr ro,' "/proc/$pid/mountinfo"
 eventually grep -q /kept /var/log/zookeeper/zookeeper_audit.log
 
+echo "== a reload keeps the process"
+systemctl reload zookeeper
+is_kept
+[ "$(unit MainPID)" = "$pid" ]
+
+echo "== the backup timer is disabled, and its service writes a backup"
+[ -z "$(systemd-analyze verify zookeeper-backup.timer 2>&1 || echo refused)" ]
+fails systemctl is-enabled zookeeper-backup.timer
+systemctl enable --now zookeeper-backup.timer
+systemctl start zookeeper-backup.service
+says "can be restored" oxkeeper backup verify /var/lib/zookeeper-backup/*.tar
+
 echo "== the script does not start a second one"
 says "FAILED TO START" zkServer.sh start
 is_kept

@@ -3,6 +3,11 @@
 //! Clients write throughout. The tree in the backup must have the digest that the source logged for
 //! that transaction, and three new servers must start from it.
 
+#[path = "backup/scheduled.rs"]
+mod scheduled;
+#[path = "backup/streams.rs"]
+mod streams;
+
 use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
@@ -59,6 +64,15 @@ fn main() -> ExitCode {
             (
                 "restores_from_different_and_repeated_backups",
                 check_repeated_restores,
+            ),
+            ("backups_stream_through_pipes", streams::backups_round_trip),
+            (
+                "broken_streams_are_errors",
+                streams::broken_streams_are_errors,
+            ),
+            (
+                "systemd_unit_keeps_verified_backups",
+                scheduled::unit_command_rotates_backups,
             ),
             ("usage_errors_are_explained", usage_errors_are_reported),
         ],

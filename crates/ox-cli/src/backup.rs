@@ -2,23 +2,27 @@
 
 mod observer;
 mod server;
+pub(crate) mod streams;
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
 use ox_doctor::target::CheckTarget;
 use ox_toolkit::backup::{
-    BackupArchiveWriter, BackupChainVerifier, BackupManifest, BackupOutcome, BackupSource,
-    verify_checksums,
+    BackupArchiveWriter, BackupChainVerifier, BackupDestination, BackupManifest, BackupOutcome,
+    BackupSeries, BackupSource, RetentionEvent, SeriesError, SpoolFile, verify_checksums,
 };
 use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
 use ox_toolkit::text::escape_message;
 
 use crate::access::format_config_errors;
+use crate::output::ignore_broken_pipe;
 use crate::progress::ProgressIndicator;
 use server::SourceEnsemble;
+use streams::{BackupInputs, BackupOutput, is_standard_stream};
 
 #[derive(clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -29,12 +33,17 @@ pub(crate) struct BackupArgs {
     /// quorum TLS or SASL), or a dataDir. Write a directory named verify as ./verify
     #[arg(value_name = "HOST:PORT|ZOO.CFG|DATADIR", required = true)]
     source: Option<PathBuf>,
-    /// The backup file to create, a plain tar archive
+    /// The backup file to create, a plain tar archive, or - for standard output
     #[arg(value_name = "FILE", required = true)]
     file: Option<PathBuf>,
-    /// Make an incremental backup of the transactions since this earlier backup
+    /// Make an incremental backup of the transactions since this earlier backup, or - to read that
+    /// backup from standard input
     #[arg(long, value_name = "BACKUP")]
     since: Option<PathBuf>,
+    /// Add the time to the file name, verify the backup, and then keep only the newest COUNT backups
+    /// made with that name. Exits with 1 if old backups cannot be deleted
+    #[arg(long, value_name = "COUNT", conflicts_with = "since")]
+    keep: Option<NonZeroUsize>,
     /// The dataLogDir, if zoo.cfg sets one
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
@@ -44,7 +53,8 @@ pub(crate) struct BackupArgs {
 enum BackupCommand {
     /// Verify backups and list the states that they can restore
     Verify {
-        /// A full backup and any incremental backups that follow it
+        /// A full backup and any incremental backups that follow it. Each can be a file, a pipe, or - for
+        /// standard input
         #[arg(value_name = "FILE", required = true)]
         files: Vec<PathBuf>,
     },
@@ -53,102 +63,210 @@ enum BackupCommand {
 pub(crate) fn run(arguments: &BackupArgs) -> ExitCode {
     output::run(
         |out| match (&arguments.command, &arguments.source, &arguments.file) {
-            (Some(BackupCommand::Verify { files }), ..) => verify_backups(files, out),
-            (None, Some(source), Some(file)) => run_backup(arguments, source, file, out),
+            (Some(BackupCommand::Verify { files }), ..) => {
+                let inputs = BackupInputs::receive(files)?;
+                verify_backups(&inputs, out).map_err(|error| inputs.name_streams_in_error(error))
+            }
+            (None, Some(source), Some(file)) => {
+                let request = BackupRequest {
+                    arguments,
+                    source,
+                    file,
+                    now_ms: Timestamp::now().as_millisecond(),
+                };
+                match (is_standard_stream(file), arguments.keep) {
+                    (false, None) => request.write_to_file(out),
+                    (false, Some(keep)) => request.add_to_series(keep, out),
+                    (true, None) => request.write_to_stdout(),
+                    (true, Some(_)) => Err("--keep requires a file name instead of -".into()),
+                }
+            }
             (None, ..) => unreachable!("clap requires a source and a file"),
         },
     )
 }
 
-fn run_backup(
-    arguments: &BackupArgs,
-    source: &Path,
-    file: &Path,
-    out: &mut BufferedStdout,
-) -> Result<ToolOutcome, ToolError> {
-    let since = arguments
-        .since
-        .as_deref()
-        .map(BackupManifest::read)
-        .transpose()?;
-    let progress = ProgressIndicator::show("backing up");
-    let now = Timestamp::now().as_millisecond();
-    let of_files = |data_dir: &Path, data_log_dir: Option<&Path>| {
-        let source = BackupSource {
-            data_dir: data_dir.to_path_buf(),
-            data_log_dir: data_log_dir.map(Path::to_path_buf),
-        };
-        source.write_backup(file, since.as_ref(), now)
-    };
-    let taken = match source.to_str() {
-        Some(server) if !source.exists() && server.contains(':') => {
-            // Validate the destination before the expensive work starts.
-            let backup = BackupArchiveWriter::create(file, now)?;
-            let ensemble = SourceEnsemble::from_server(server, file)?;
-            server::back_up_ensemble(ensemble, backup, since.as_ref(), now)?
-        }
-        _ if source.is_file() => {
-            let config = match CheckTarget::from_argument(&source.to_string_lossy(), None)? {
-                CheckTarget::Config(_, config) => config,
-                CheckTarget::InvalidConfig(_, errors) => {
-                    return Err(format_config_errors(&errors).into());
-                }
-                _ => return Err(format!("{} is not a zoo.cfg file", source.display()).into()),
-            };
-            match SourceEnsemble::from_config(source, &config)? {
-                Some(ensemble) => {
-                    let backup = BackupArchiveWriter::create(file, now)?;
-                    server::back_up_ensemble(ensemble, backup, since.as_ref(), now)?
-                }
-                None => of_files(&config.data_dir, Some(&config.data_log_dir))?,
-            }
-        }
-        _ => of_files(source, arguments.data_log_dir.as_deref())?,
-    };
-    drop(progress);
-    print_backup_outcome(&taken, file, out)
+/// A backup to take.
+struct BackupRequest<'a> {
+    arguments: &'a BackupArgs,
+    source: &'a Path,
+    /// The destination as specified on the command line.
+    file: &'a Path,
+    /// The start time, in milliseconds since the Unix epoch.
+    now_ms: i64,
 }
 
-fn print_backup_outcome(
-    outcome: &BackupOutcome,
-    file: &Path,
-    out: &mut BufferedStdout,
-) -> Result<ToolOutcome, ToolError> {
-    if let Some(why) = &outcome.instead {
-        writeln!(out, "This is a full backup, because {why}.")?;
+impl BackupRequest<'_> {
+    fn write_to_file(&self, out: &mut BufferedStdout) -> Result<ToolOutcome, ToolError> {
+        let outcome = self.take(BackupDestination::File(self.file))?;
+        print_lines(&describe_backup(&outcome, self.file), out)?;
+        Ok(report_warnings(&outcome.warnings))
     }
-    writeln!(out, "{} contains {}.", file.display(), outcome.manifest)?;
-    out.flush()?;
-    for warning in &outcome.warnings {
+
+    /// Writes nothing until the backup is complete and its source is known to be intact, because the
+    /// reader of a pipe does not see the exit code.
+    fn write_to_stdout(&self) -> Result<ToolOutcome, ToolError> {
+        let (output, spool) = (BackupOutput::open()?, SpoolFile::create()?);
+        let outcome = self.take(BackupDestination::Spool(&spool))?;
+        if report_warnings(&outcome.warnings) == ToolOutcome::Bad {
+            eprintln!(
+                "Nothing was written. To keep a backup despite the warnings, write it to a file."
+            );
+            return Ok(ToolOutcome::Bad);
+        }
+        output.send(&spool)?;
+        let lines = describe_backup(&outcome, Path::new("The backup"));
+        print_lines(&lines, &mut io::stderr())?;
+        Ok(ToolOutcome::Good)
+    }
+
+    fn add_to_series(
+        &self,
+        keep: NonZeroUsize,
+        out: &mut BufferedStdout,
+    ) -> Result<ToolOutcome, ToolError> {
+        let series = BackupSeries::new(self.file)?;
+        let outcome = self.take(BackupDestination::File(
+            &series.unverified_path(self.now_ms),
+        ))?;
+        let progress = ProgressIndicator::show("verifying");
+        let added = series.add(outcome);
+        drop(progress);
+        let newest = match added {
+            Err(error @ SeriesError::Unverified(_)) => {
+                eprintln!("{}", escape_message(&error.to_string()));
+                return Ok(ToolOutcome::Bad);
+            }
+            added => added?,
+        };
+        let (path, manifest) = (newest.backup.path.display(), &newest.backup.manifest);
+        let mut lines = vec![format!("{path} is verified and contains {manifest}.")];
+        let mut warnings = Vec::new();
+        let deleted = newest.delete_expired(keep, &mut |event| match event {
+            RetentionEvent::Deleted(path) => lines.push(format!("Deleted {}.", path.display())),
+            RetentionEvent::KeptAsBase { path, incremental } => lines.push(format!(
+                "Kept {}, because {} continues from it.",
+                path.display(),
+                incremental.display()
+            )),
+            RetentionEvent::KeptAsAhead(path) => warnings.push(format!(
+                "kept {}, because its zxid is later than the new backup's; delete it if the source was reset \
+                 or restored on purpose",
+                path.display()
+            )),
+            RetentionEvent::Corrupt(error) => {
+                warnings.push(format!("{error}; it does not count for --keep"));
+            }
+        });
+        print_lines(&lines, out)?;
+        // These warnings are about older backups, so they do not affect the exit code.
+        report_warnings(&warnings);
+        deleted?;
+        Ok(ToolOutcome::Good)
+    }
+
+    fn take(&self, destination: BackupDestination<'_>) -> Result<BackupOutcome, ToolError> {
+        let Self {
+            arguments,
+            source,
+            file,
+            now_ms,
+        } = *self;
+        let since = arguments
+            .since
+            .as_ref()
+            .map(read_base_manifest)
+            .transpose()?;
+        let _progress = ProgressIndicator::show("backing up");
+        let of_files = |data_dir: &Path, data_log_dir: Option<&Path>| {
+            let source = BackupSource {
+                data_dir: data_dir.to_path_buf(),
+                data_log_dir: data_log_dir.map(Path::to_path_buf),
+            };
+            Ok(source.write_backup(destination, since.as_ref(), now_ms)?)
+        };
+        let of_ensemble =
+            |ensemble| server::back_up_ensemble(ensemble, destination, since.as_ref(), now_ms);
+        match source.to_str() {
+            Some(server) if !source.exists() && server.contains(':') => {
+                // Validate the destination before connecting.
+                BackupArchiveWriter::create(destination, now_ms)?;
+                of_ensemble(SourceEnsemble::from_server(server, file)?)
+            }
+            _ if source.is_file() => {
+                let config = match CheckTarget::from_argument(&source.to_string_lossy(), None)? {
+                    CheckTarget::Config(_, config) => config,
+                    CheckTarget::InvalidConfig(_, errors) => {
+                        return Err(format_config_errors(&errors).into());
+                    }
+                    _ => return Err(format!("{} is not a zoo.cfg file", source.display()).into()),
+                };
+                match SourceEnsemble::from_config(source, &config)? {
+                    Some(ensemble) => of_ensemble(ensemble),
+                    None => of_files(&config.data_dir, Some(&config.data_log_dir)),
+                }
+            }
+            _ => of_files(source, arguments.data_log_dir.as_deref()),
+        }
+    }
+}
+
+/// Reads the manifest of the backup that an incremental one continues from.
+fn read_base_manifest(base: &PathBuf) -> Result<BackupManifest, ToolError> {
+    let inputs = BackupInputs::receive(std::slice::from_ref(base))?;
+    let manifest = inputs
+        .verify_streams()
+        .and_then(|()| BackupManifest::read(&inputs.paths[0]));
+    manifest.map_err(|error| inputs.name_streams_in_error(error.into()))
+}
+
+fn describe_backup(outcome: &BackupOutcome, name: &Path) -> Vec<String> {
+    let instead = outcome.instead.iter();
+    instead
+        .map(|why| format!("This is a full backup, because {why}."))
+        .chain([format!("{} contains {}.", name.display(), outcome.manifest)])
+        .collect()
+}
+
+/// Prints lines for people. A closed pipe is ignored, so that it cannot hide the exit code.
+fn print_lines(lines: &[String], out: &mut impl Write) -> io::Result<()> {
+    let printed = lines
+        .iter()
+        .try_for_each(|line| writeln!(out, "{}", escape_message(line)));
+    ignore_broken_pipe(printed.and_then(|()| out.flush()))
+}
+
+fn report_warnings(warnings: &[String]) -> ToolOutcome {
+    for warning in warnings {
         eprintln!("warning: {}", escape_message(warning));
     }
-    Ok(match outcome.warnings.is_empty() {
+    match warnings.is_empty() {
         true => ToolOutcome::Good,
         false => ToolOutcome::Bad,
-    })
+    }
 }
 
-fn verify_backups(files: &[PathBuf], out: &mut BufferedStdout) -> Result<ToolOutcome, ToolError> {
+fn verify_backups(
+    inputs: &BackupInputs,
+    out: &mut BufferedStdout,
+) -> Result<ToolOutcome, ToolError> {
     let progress = ProgressIndicator::show("reading");
     let (mut lines, mut wrong) = (Vec::new(), Vec::new());
-    let intact = verify_checksums(files, &mut |error| wrong.push(error.to_string()));
+    let intact = verify_checksums(&inputs.paths, &mut |error| wrong.push(error.to_string()));
     let mut chain = BackupChainVerifier::default();
     for backup in &intact {
         let path = backup.path.display();
         let found = chain.replay_backup(backup)?;
         if found.is_empty() {
-            lines.push(format!("{path} contains {}.", backup.manifest));
+            lines.push(inputs.name_streams(&format!("{path} contains {}.", backup.manifest)));
         }
         wrong.extend(found.iter().map(|text| format!("{path}: {text}")));
     }
     lines.extend(chain.spans.iter().map(ToString::to_string));
     drop(progress);
-    for line in lines {
-        writeln!(out, "{line}")?;
-    }
-    out.flush()?;
+    print_lines(&lines, out)?;
     for text in &wrong {
-        eprintln!("{}", escape_message(text));
+        eprintln!("{}", escape_message(&inputs.name_streams(text)));
     }
     Ok(match wrong.is_empty() {
         true => ToolOutcome::Good,

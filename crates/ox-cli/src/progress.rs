@@ -17,7 +17,7 @@ impl ProgressIndicator {
     pub(crate) fn show(message: &'static str) -> Self {
         let style = ProgressStyle::with_template("{spinner} {msg}: {io_bytes}, {elapsed}");
         let style = style.expect("the template is valid").with_key(
-            "traffic",
+            "io_bytes",
             |_: &ProgressState, out: &mut dyn std::fmt::Write| {
                 let (read, written) = io_bytes();
                 // Progress output is best-effort.

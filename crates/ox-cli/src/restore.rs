@@ -17,6 +17,7 @@ use ox_toolkit::text::escape_message;
 use ox_toolkit::time::{format_local_time, format_utc_time};
 use ox_txnlog::CallerError;
 
+use crate::backup::streams::BackupInputs;
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{self, DigestAuth};
@@ -24,8 +25,8 @@ use crate::remote_tree::{self, DigestAuth};
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("target").required(true)))]
 pub(crate) struct RestoreArgs {
-    /// A server's dataDir, or a full backup and its incremental backups. Sources are not modified,
-    /// and the server may be running
+    /// A server's dataDir, or a full backup and its incremental backups. Each backup can be a file, a
+    /// pipe, or - for standard input. Sources are not modified, and the server may be running
     #[arg(value_name = "DATADIR|BACKUP", required = true)]
     sources: Vec<PathBuf>,
     /// The restore point: the last zxid to include, such as 0x200000011, or a time, such as
@@ -64,19 +65,29 @@ pub(crate) fn parse_znode_path(text: &str) -> Result<String, String> {
 }
 
 pub(crate) fn run(arguments: &RestoreArgs) -> ExitCode {
-    output::run(|out| run_restore(arguments, out))
+    output::run(|out| {
+        let inputs = BackupInputs::receive(&arguments.sources)?;
+        run_restore(arguments, &inputs, out).map_err(|error| inputs.name_streams_in_error(error))
+    })
 }
 
-fn run_restore(arguments: &RestoreArgs, out: &mut BufferedStdout) -> Result<ExitCode, CallerError> {
-    let sources = arguments.sources.iter().chain(&arguments.data_log_dir);
+fn run_restore(
+    arguments: &RestoreArgs,
+    inputs: &BackupInputs,
+    out: &mut BufferedStdout,
+) -> Result<ExitCode, CallerError> {
+    inputs
+        .verify_streams()
+        .map_err(|error| format!("{error}. Nothing was restored."))?;
+    let sources = inputs.paths.iter().chain(&arguments.data_log_dir);
     let source = DataDirListing::open_all(sources.map(PathBuf::as_path))?;
     let target = arguments.to.as_deref();
     let target = target
         .map(|dir| RestoreTarget::validate_dir(dir, &source))
         .transpose()?;
-    let are_backups = arguments.sources.iter().all(|path| path.is_file());
+    let are_backups = inputs.paths.iter().all(|path| path.is_file());
     let end = match are_backups {
-        true => check_chain(arguments.sources.iter().map(PathBuf::as_path))?,
+        true => check_chain(inputs.paths.iter().map(PathBuf::as_path))?,
         false => Zxid::ZERO,
     };
     let progress = ProgressIndicator::show("reading");
@@ -121,7 +132,7 @@ fn run_restore(arguments: &RestoreArgs, out: &mut BufferedStdout) -> Result<Exit
         .into());
     }
     for warning in &past.warnings {
-        eprintln!("warning: {}", escape_message(warning));
+        eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
     }
     let top = arguments.path.as_deref().unwrap_or(path::ROOT_PATH);
     retain_only_subtree(&mut past.tree, top)?;

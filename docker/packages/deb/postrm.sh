@@ -6,5 +6,5 @@ if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
 fi
 if [ "$1" = purge ]; then
-    echo "oxkeeper: /var/lib/zookeeper, /var/log/zookeeper, /etc/zookeeper and the user zookeeper are kept"
+    echo "oxkeeper: /var/lib/zookeeper, /var/log/zookeeper, /etc/zookeeper, any backups and the user zookeeper are kept"
 fi

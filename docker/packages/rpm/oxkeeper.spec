@@ -38,9 +38,9 @@ fi
 
 %preun
 if [ "$1" = 0 ]; then
-    systemctl --no-reload disable zookeeper.service >/dev/null 2>&1 || :
+    systemctl --no-reload disable zookeeper-backup.timer zookeeper.service >/dev/null 2>&1 || :
     if [ -d /run/systemd/system ]; then
-        systemctl stop zookeeper.service || :
+        systemctl stop zookeeper-backup.timer zookeeper-backup.service zookeeper.service || :
     fi
 fi
 
@@ -57,6 +57,8 @@ fi
 %config(noreplace) /etc/logrotate.d/oxkeeper
 /usr/bin/*
 /usr/lib/systemd/system/zookeeper.service
+/usr/lib/systemd/system/zookeeper-backup.service
+/usr/lib/systemd/system/zookeeper-backup.timer
 /usr/share/oxkeeper
 /usr/share/zookeeper
 /usr/share/bash-completion/completions/oxkeeper

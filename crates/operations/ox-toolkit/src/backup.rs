@@ -10,14 +10,22 @@
 
 mod archive;
 mod chain;
+mod destination;
 mod directory;
 mod manifest;
+mod series;
+mod spool;
 #[cfg(test)]
 mod tests;
 mod verify;
 
 pub use archive::{BackupArchiveWriter, IncrementalBackupWriter};
 pub use chain::{BrokenChain, check_chain};
+pub use destination::BackupDestination;
 pub use directory::{BackupError, BackupOutcome, BackupSource};
 pub use manifest::{BackupManifest, InvalidBackup, TxnIdentity};
-pub use verify::{BackupChainVerifier, RestorableRange, VerifiedBackup, verify_checksums};
+pub use series::{BackupSeries, NewestBackup, RetentionEvent, SeriesError};
+pub use spool::SpoolFile;
+pub use verify::{
+    BackupChainVerifier, RestorableRange, VerifiedBackup, check_backup, verify_checksums,
+};

@@ -17,6 +17,7 @@ use ox_txnlog::{Disk, DiskFile, FileReader, OpenMode, RealDisk, SnapshotCompress
 use tar::{Archive, EntryType};
 
 use crate::file_type::FileKind;
+use crate::new_file::PROC_FD_DIR;
 
 /// Bytes read and written by this process, for progress reporting.
 static IO_BYTES: [AtomicU64; 2] = [AtomicU64::new(0), AtomicU64::new(0)];
@@ -58,6 +59,7 @@ pub fn list_archive_members(backup: &Path) -> io::Result<Vec<ArchiveMember>> {
             Ok(FileKind::Snapshot(SnapshotCompression::Gz)) => {
                 "the file is compressed; decompress it with gunzip"
             }
+            Ok(FileKind::Empty) => "it is empty",
             _ => "the file is not a backup, or its header is corrupt",
         };
         return Err(io::Error::new(ErrorKind::InvalidData, text));
@@ -127,6 +129,10 @@ impl ArchiveAwareFs {
     /// Like [`Path::canonicalize`], but also accepts paths inside a backup.
     pub fn canonicalize(self, path: &Path) -> io::Result<PathBuf> {
         match split_archive_path(path) {
+            // A spool file has no other path.
+            Some((backup, _)) if backup.parent() == Some(Path::new(PROC_FD_DIR)) => {
+                Ok(path.to_path_buf())
+            }
             Some((backup, name)) => Ok(backup.canonicalize()?.join(name)),
             None => path.canonicalize(),
         }

@@ -168,9 +168,12 @@ fn create_anonymous_file(dir: &Path) -> Option<File> {
     proc_fd_path(&file).exists().then_some(file)
 }
 
+/// The directory in which a process finds its open files.
+pub(crate) const PROC_FD_DIR: &str = "/proc/self/fd";
+
 /// Returns the `/proc/self/fd` path of an open file.
-fn proc_fd_path(file: &File) -> PathBuf {
-    PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd()))
+pub(crate) fn proc_fd_path(file: &File) -> PathBuf {
+    PathBuf::from(format!("{PROC_FD_DIR}/{}", file.as_raw_fd()))
 }
 
 /// Delegates to [`AtomicFileWriter::write`], so errors include the file name.

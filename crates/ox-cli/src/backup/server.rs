@@ -7,7 +7,8 @@ use ox_config::{ClientConfig, ClientSources, Config, ConnectionPurpose};
 use ox_proto::{Endpoint, EnsembleConfig, TxnHeader, TxnRecord, Zxid, path};
 use ox_server::QuorumCredentials;
 use ox_toolkit::backup::{
-    BackupArchiveWriter, BackupError, BackupManifest, BackupOutcome, IncrementalBackupWriter,
+    BackupArchiveWriter, BackupDestination, BackupError, BackupManifest, BackupOutcome,
+    IncrementalBackupWriter,
 };
 use ox_txnlog::{CallerError, shell_quote};
 
@@ -70,7 +71,7 @@ impl SourceEnsemble {
 /// leader still has all transactions after that backup.
 pub(super) fn back_up_ensemble(
     ensemble: SourceEnsemble,
-    mut backup: BackupArchiveWriter,
+    destination: BackupDestination<'_>,
     base_manifest: Option<&BackupManifest>,
     now_ms: i64,
 ) -> Result<BackupOutcome, CallerError> {
@@ -79,7 +80,7 @@ pub(super) fn back_up_ensemble(
         config,
         voters,
     } = ensemble;
-    let file = backup.path().to_path_buf();
+    let mut backup = BackupArchiveWriter::create(destination, now_ms)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
@@ -105,7 +106,7 @@ pub(super) fn back_up_ensemble(
             }
             let before = before.last_zxid();
             let instead = format!("the leader no longer has all transactions after {before}");
-            backup = BackupArchiveWriter::create(&file, now_ms)?;
+            backup = BackupArchiveWriter::create(destination, now_ms)?;
             (received, Some(instead))
         }
     };

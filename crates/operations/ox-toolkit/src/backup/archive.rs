@@ -4,8 +4,6 @@
 //! the header is rewritten when the member is complete. Memory use is one snapshot chunk or one
 //! record.
 
-use std::path::Path;
-
 use ox_jute::Jute;
 use ox_proto::{FileHeader, TxnRecord};
 use ox_txnlog::{
@@ -14,9 +12,9 @@ use ox_txnlog::{
 use sha2::{Digest, Sha256};
 use tar::Header;
 
+use super::destination::{ArchiveFile, BackupDestination};
 use super::manifest::{self, BackupManifest};
 use crate::logs::VERSION_DIR_NAME;
-use crate::new_file::AtomicFileWriter;
 use crate::restore::{RebuiltState, build_metadata_files};
 
 /// The name of the archive member that lists the checksums of all other members, in `sha256sum`
@@ -29,7 +27,7 @@ const TAR_BLOCK_BYTES: usize = 512;
 /// A backup archive that is being written. If it is dropped before it is finished, the partial file
 /// is removed.
 pub struct BackupArchiveWriter {
-    file: AtomicFileWriter,
+    file: ArchiveFile,
     /// Bytes written so far.
     length: u64,
     sums: String,
@@ -46,20 +44,14 @@ struct PendingArchiveMember {
 }
 
 impl BackupArchiveWriter {
-    /// Creates a backup at `path`, which must not exist. `now_ms` is in milliseconds since the Unix
-    /// epoch.
-    pub fn create(path: &Path, now_ms: i64) -> Result<Self, IoFailure> {
+    /// Starts a backup. `now_ms` is in milliseconds since the Unix epoch.
+    pub fn create(destination: BackupDestination<'_>, now_ms: i64) -> Result<Self, IoFailure> {
         Ok(Self {
-            file: AtomicFileWriter::create(path)?,
+            file: ArchiveFile::create(destination)?,
             length: 0,
             sums: String::new(),
             made: now_ms,
         })
-    }
-
-    /// Returns the final path of the backup.
-    pub fn path(&self) -> &Path {
-        self.file.path()
     }
 
     /// Writes a full backup. `source` is the data directory or server address as given by the user,
@@ -151,8 +143,9 @@ impl BackupArchiveWriter {
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), IoFailure> {
+        self.file.append(bytes, self.length)?;
         self.length += bytes.len() as u64;
-        self.file.write(bytes)
+        Ok(())
     }
 
     fn add_text_file(&mut self, name: String, text: &str) -> Result<(), IoFailure> {

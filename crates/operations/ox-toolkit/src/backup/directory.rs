@@ -4,12 +4,13 @@
 //! error occurs twice. Invariant: a backup contains every transaction that was on disk when it
 //! started, with no gaps.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use ox_proto::Zxid;
 use ox_txnlog::{IoContext, IoFailure};
 
 use super::archive::BackupArchiveWriter;
+use super::destination::BackupDestination;
 use super::manifest::BackupManifest;
 use crate::directory::{DataDirListing, DirectoryError};
 use crate::records::{LogContinuity, RecordCursor};
@@ -65,19 +66,20 @@ pub enum BackupError {
 }
 
 impl BackupSource {
-    /// Writes a backup to a new file. If `base_manifest` is given, the backup is incremental, provided that
+    /// Writes a backup. If `base_manifest` is given, the backup is incremental, provided that
     /// the logs still contain all transactions after that backup. `now_ms` is in milliseconds since
     /// the Unix epoch.
     pub fn write_backup(
         &self,
-        file: &Path,
+        destination: BackupDestination<'_>,
         base_manifest: Option<&BackupManifest>,
         now_ms: i64,
     ) -> Result<BackupOutcome, BackupError> {
         let mut instead = None;
         if let Some(before) = base_manifest {
-            match retry_until_error_repeats(|| self.write_incremental_backup(file, before, now_ms))
-            {
+            match retry_until_error_repeats(|| {
+                self.write_incremental_backup(destination, before, now_ms)
+            }) {
                 Ok(manifest) => {
                     return Ok(BackupOutcome {
                         manifest,
@@ -90,10 +92,10 @@ impl BackupSource {
             }
         }
         // Validate the destination before the expensive work starts.
-        self.open(file)?;
-        let backup = BackupArchiveWriter::create(file, now_ms)?;
+        self.open(destination)?;
+        let backup = BackupArchiveWriter::create(destination, now_ms)?;
         let (past, epoch) = retry_until_error_repeats(|| {
-            let directory = self.open(file)?;
+            let directory = self.open(destination)?;
             let past = RebuiltState::load_latest(&directory)?;
             Ok::<_, BackupError>((past, highest_epoch(&directory)))
         })?;
@@ -114,11 +116,12 @@ impl BackupSource {
         self.data_dir.display().to_string()
     }
 
-    fn open(&self, file: &Path) -> Result<DataDirListing, BackupError> {
+    fn open(&self, destination: BackupDestination<'_>) -> Result<DataDirListing, BackupError> {
         let directory = DataDirListing::open(&self.data_dir, self.data_log_dir.as_deref())?;
-        if let Some(dir) = directory
-            .enclosing_data_dir(file)
-            .io_context("find", file)?
+        if let BackupDestination::File(file) = destination
+            && let Some(dir) = directory
+                .enclosing_data_dir(file)
+                .io_context("find", file)?
         {
             let file = file.to_path_buf();
             return Err(BackupError::Within { file, dir });
@@ -132,18 +135,18 @@ impl BackupSource {
 
     fn write_incremental_backup(
         &self,
-        file: &Path,
+        destination: BackupDestination<'_>,
         base_manifest: &BackupManifest,
         now_ms: i64,
     ) -> Result<BackupManifest, BackupError> {
-        let directory = self.open(file)?;
+        let directory = self.open(destination)?;
         let recorded = DurableLogPositions::read(&directory)?;
         let known = base_manifest.last_zxid();
         // An epoch starts at counter 0, which belongs to no transaction.
         let has_record = known.counter() > 0;
         let after = Zxid(known.0 - i64::from(has_record));
         let mut records = RecordCursor::starting_after(&directory, Some(after));
-        let mut log = BackupArchiveWriter::create(file, now_ms)?
+        let mut log = BackupArchiveWriter::create(destination, now_ms)?
             .start_incremental_backup(base_manifest, self.name());
         let mut is_known = !has_record;
         while let Some(entry) = records.next_entry()? {

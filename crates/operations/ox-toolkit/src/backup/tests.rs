@@ -1,5 +1,8 @@
 //! Tests backups of realistic data directories.
 
+mod retention;
+mod streams;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -41,7 +44,7 @@ fn create_backup(dir: &Path) -> (TempDir, PathBuf) {
     let temp = tempfile::tempdir().unwrap();
     let file = temp.path().join("monday.tar");
     let taken = make_backup_source(dir)
-        .write_backup(&file, None, NOW_MS)
+        .write_backup(BackupDestination::File(&file), None, NOW_MS)
         .unwrap();
     assert_eq!((taken.instead, taken.warnings.len()), (None, 0));
     (temp, file)
@@ -157,7 +160,7 @@ fn incremental_backups_allow_point_in_time_restore() {
         let file = temp.path().join(name);
         let since = BackupManifest::read(before).unwrap();
         let taken = make_backup_source(root.path())
-            .write_backup(&file, Some(&since), NOW_MS)
+            .write_backup(BackupDestination::File(&file), Some(&since), NOW_MS)
             .unwrap();
         assert_eq!(taken.instead, None);
         (file, taken.manifest.count)
@@ -202,7 +205,11 @@ fn log_gap_forces_full_backup_and_foreign_data_is_rejected() {
     let (temp, monday) = create_backup(root.path());
     let since = BackupManifest::read(&monday).unwrap();
     let back_up = |dir: &Path, name: &str| {
-        make_backup_source(dir).write_backup(&temp.path().join(name), Some(&since), NOW_MS)
+        make_backup_source(dir).write_backup(
+            BackupDestination::File(&temp.path().join(name)),
+            Some(&since),
+            NOW_MS,
+        )
     };
     let fewer = create_data_dir(&["/a"]);
     let error_for = back_up(fewer.path(), "1").unwrap_err().to_string();
@@ -219,7 +226,7 @@ fn log_gap_forces_full_backup_and_foreign_data_is_rejected() {
     let later = create_data_dir(&["/a", "/b", "/c", "/d"]);
     let file = temp.path().join("later.tar");
     make_backup_source(later.path())
-        .write_backup(&file, None, NOW_MS)
+        .write_backup(BackupDestination::File(&file), None, NOW_MS)
         .unwrap();
     let purged = tempfile::tempdir().unwrap();
     tar::Archive::new(fs::File::open(&file).unwrap())
@@ -239,7 +246,11 @@ fn invalid_destination_is_rejected() {
     let root = create_data_dir(&["/a"]);
     let (_temp, monday) = create_backup(root.path());
     let error_for = |file: &Path| {
-        let error_for = make_backup_source(root.path()).write_backup(file, None, NOW_MS);
+        let error_for = make_backup_source(root.path()).write_backup(
+            BackupDestination::File(file),
+            None,
+            NOW_MS,
+        );
         error_for.unwrap_err().to_string()
     };
     assert!(error_for(&monday).contains("with that name exists"));

@@ -78,8 +78,9 @@ pub fn verify_checksums(
     found
 }
 
-fn check_backup(backup: &Path) -> Result<BackupManifest, InvalidBackup> {
-    verify_archive_bytes(backup).io_context("trust", backup)?;
+/// Verifies the checksums of one backup, and returns its manifest.
+pub fn check_backup(backup: &Path) -> Result<BackupManifest, InvalidBackup> {
+    verify_archive_bytes(backup).io_context("verify", backup)?;
     BackupManifest::read(backup)
 }
 
@@ -127,7 +128,13 @@ fn verify_archive_bytes(backup: &Path) -> io::Result<()> {
     if length < end + 2 * TAR_BLOCK_BYTES {
         return Err(invalid_data("the archive is truncated".into()));
     }
-    check_padding(&file, end, length)
+    check_padding(&file, end, length).map_err(|error| match error.kind() {
+        ErrorKind::InvalidData => invalid_data(format!(
+            "unexpected data after the end of the archive at offset {end}; pass each backup as a \
+             separate argument"
+        )),
+        _ => error,
+    })
 }
 
 fn invalid_data(text: String) -> io::Error {
