@@ -146,7 +146,7 @@ service:
     # Replaces the "headless" suffix of the Service name.
     servicenameOverride: ""
 
-# Restricts the server-to-server ports to ensemble members.
+# Restricts the server-to-server ports to ensemble members and the backup job.
 networkPolicy:
   enabled: true
   # If false, clients need the label <full name>-client: "true".
@@ -173,6 +173,25 @@ metrics:
     namespace: ""
     additionalLabels: {}
     rules: []
+
+# Oxkeeper only: a CronJob that writes a verified backup to a volume, and then deletes expired ones.
+backup:
+  enabled: false
+  schedule: "0 2 * * *"
+  # The number of backups to keep.
+  keep: 7
+  # The claim is kept when the release is uninstalled.
+  persistence:
+    size: 8Gi
+    storageClass: ""
+    accessModes: [ReadWriteOnce]
+    existingClaim: ""
+  # A container that runs after each successful backup and finds the volume at /backups.
+  uploadContainer: {}
+  # The job needs about as much memory as a server.
+  resources: {}
+  podLabels: {}
+  podAnnotations: {}
 
 # Allows one unavailable pod, unless minAvailable or maxUnavailable is set.
 pdb:

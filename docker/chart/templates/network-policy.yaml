@@ -22,6 +22,13 @@ spec:
         - podSelector:
             matchLabels: { {{- include "oxkeeper.fullname" . }}-client: "true"}
       {{- end }}
+    {{- if (include "oxkeeper.backup" . | fromJson).enabled }}
+    - from:
+        - podSelector:
+            matchLabels: {{ include "oxkeeper.backupSelector" . }}
+      ports:
+        - port: {{ .Values.containerPorts.follower }}
+    {{- end }}
     {{- range .Values.networkPolicy.extraIngress }}
     - {{ include "oxkeeper.render" (list $ .) }}
     {{- end }}

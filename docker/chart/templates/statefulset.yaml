@@ -5,23 +5,7 @@
 {{- if and .Values.dataLogDir $persistence.dataLogDir.name }}
   {{- $disks = append $disks (merge (dict "path" .Values.dataLogDir) $persistence.dataLogDir) }}
 {{- end }}
-{{- $certificates := dict }}
-{{- range $side, $tls := pick .Values.tls "client" "quorum" }}
-  {{- if $tls.enabled }}
-    {{- $_ := set $certificates $side (tpl $tls.existingSecret $ | default (print $name "-" $side "-crt")) }}
-  {{- end }}
-{{- end }}
-{{- /* OpenShift assigns the user and group IDs itself. */}}
-{{- $chosen := list "enabled" }}
-{{- if .Capabilities.APIVersions.Has "security.openshift.io/v1" }}
-  {{- $chosen = list "enabled" "fsGroup" "runAsUser" "runAsGroup" }}
-{{- end }}
-{{- $podContext := deepCopy .Values.podSecurityContext }}
-{{- $context := deepCopy .Values.containerSecurityContext }}
-{{- range $chosen }}
-  {{- $_ := unset $podContext . }}
-  {{- $_ := unset $context . }}
-{{- end }}
+{{- $certificates := include "oxkeeper.certificates" . | fromJson }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{ include "oxkeeper.metadata" (dict "root" $ "suffix" "-replicas") }}
@@ -48,14 +32,11 @@ spec:
       serviceAccountName: {{ include "oxkeeper.serviceAccount" . }}
       automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
       enableServiceLinks: false
-      {{- with concat (.Values.global.imagePullSecrets | default list) .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - {{ kindIs "map" . | ternary . (dict "name" .) | toJson }}
-        {{- end }}
-      {{- end }}
+      # Leaves time for a leader to hand over and for the server to shut down.
+      terminationGracePeriodSeconds: 30
+      {{- include "oxkeeper.imagePullSecrets" . | nindent 6 }}
       {{- if .Values.podSecurityContext.enabled }}
-      securityContext: {{ toJson $podContext }}
+      securityContext: {{ include "oxkeeper.securityContext" (list $ .Values.podSecurityContext) }}
       {{- end }}
       {{- range $key := list "affinity" "nodeSelector" "tolerations" "topologySpreadConstraints" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" "initContainers" }}
       {{- with index $.Values $key }}
@@ -88,15 +69,7 @@ spec:
             - {{ print "--data-dir=" ($persistence.dataDir | default ".") | quote }}
           env:
             {{- include "oxkeeper.environment" . | nindent 12 }}
-          {{- if or .Values.extraEnvVarsCM .Values.extraEnvVarsSecret }}
-          envFrom:
-            {{- with .Values.extraEnvVarsCM }}
-            - configMapRef: {name: {{ tpl . $ | quote }}}
-            {{- end }}
-            {{- with .Values.extraEnvVarsSecret }}
-            - secretRef: {name: {{ tpl . $ | quote }}}
-            {{- end }}
-          {{- end }}
+          {{- include "oxkeeper.envFrom" . | nindent 10 }}
           ports:
             {{- range $key, $port := include "oxkeeper.clientPorts" . | fromYaml }}
             - {name: {{ $port }}, containerPort: {{ get $ports $key }}}
@@ -122,7 +95,7 @@ spec:
           {{- end }}
           resources: {{ toJson .Values.resources }}
           {{- if .Values.containerSecurityContext.enabled }}
-          securityContext: {{ toJson $context }}
+          securityContext: {{ include "oxkeeper.securityContext" (list $ .Values.containerSecurityContext) }}
           {{- end }}
           volumeMounts:
             - {name: replicas, mountPath: /chart, readOnly: true}

@@ -1,6 +1,7 @@
 //! Tests the Helm chart: its rendered manifests, and its pods run as containers.
 
 mod api_server;
+mod backup_job;
 mod helm;
 mod pods;
 mod rendered_manifests;
@@ -32,6 +33,18 @@ fn main() -> ExitCode {
             (
                 "migration_keeps_the_replica_count",
                 rendered_manifests::check_migration_validation,
+            ),
+            (
+                "backup_job_is_optional_and_restricted",
+                backup_job::check_rendered_job,
+            ),
+            (
+                "backup_job_reaches_the_leader_with_tls_and_sasl",
+                backup_job::job_backs_up_ensemble,
+            ),
+            (
+                "backup_job_reads_the_volumes_of_a_single_replica",
+                backup_job::job_backs_up_standalone_server,
             ),
             (
                 "pods_find_each_other_at_new_addresses",

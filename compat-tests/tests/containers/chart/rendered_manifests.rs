@@ -143,6 +143,14 @@ pub(crate) fn invalid_values_are_rejected() -> Result<(), SkipReason> {
             json!({"configuration": "a=b"}),
             "configuration is not a value",
         ),
+        (
+            json!({"backup": {"enabled": true, "keep": 0}}),
+            "backup.keep",
+        ),
+        (
+            json!({"backup": {"enabled": true}, "persistence": {"enabled": false}}),
+            "requires persistence.enabled",
+        ),
         (json!({"metrics": {"enabled": "false"}}), "without quotes"),
         (
             json!({"image": {"repository": "bitnamilegacy/zookeeper"}}),

@@ -25,6 +25,8 @@ pub enum ContainerCommand {
     DropIn(drop_in::DropInArgs),
     /// Run the server of a Helm chart pod and coordinate scaling
     Pod(pod::PodArgs),
+    /// Back up the ensemble of a Helm release
+    Backup(pod::backup::BackupJobArgs),
     /// Liveness probe: fail if a server configured by Bitnami's variables does not respond
     Alive,
     /// Wait for a new server, then restrict its top-level znodes to ZOO_SERVER_USERS
@@ -37,6 +39,7 @@ pub fn run(command: &ContainerCommand) -> ExitCode {
     failure::into_exit_code(match command {
         ContainerCommand::DropIn(arguments) => drop_in::run(arguments, &environment),
         ContainerCommand::Pod(arguments) => pod::run(arguments, environment),
+        ContainerCommand::Backup(arguments) => pod::backup::run(arguments, environment),
         ContainerCommand::Alive => bitnami::run_liveness_probe(&environment),
         ContainerCommand::ProtectRoot { data_dir } => {
             bitnami::root_acl::restrict_top_level_znodes(&environment, data_dir)

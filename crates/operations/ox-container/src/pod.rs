@@ -4,6 +4,7 @@
 //! Invariant: a pod persists a new membership version (a [`VersionedMembership`]), and stops the server that used
 //! the previous one, before it reports the new version or serves with it.
 
+pub(super) mod backup;
 mod key_store;
 mod peers;
 mod scaling;

@@ -30,24 +30,13 @@ impl ServerProcess {
              with replicaCount";
             return Err(StartupError::Invalid(reason.to_owned()));
         }
-        bitnami::write_config_files(environment, paths)?;
-        let mut variables = EnvironmentVariables::default()
-            .with_variable("JVMFLAGS", &environment.get_string("JVMFLAGS", "")?);
-        let read = variables.read(&paths.conf.join("java.env"));
-        read.map_err(|problem| StartupError::Invalid(problem.to_string()))?;
-        let (program, config) = (current_executable()?, paths.config_file());
+        let mut command = configured_command("serve", environment, paths)?;
         let port = bitnami::client_port(environment)?;
-        let child = Command::new(&program)
-            .arg("serve")
-            .arg(&config)
-            .envs(bitnami::exported_variables(environment, paths)?)
-            .envs(variables.overrides())
-            .spawn()
-            .map_err(io_error_context("run", &program))?;
+        let child = command.spawn();
         Ok(Self {
-            child,
+            child: child.map_err(io_error_context("run", command.get_program().as_ref()))?,
             port,
-            config,
+            config: paths.config_file(),
         })
     }
 
@@ -68,6 +57,27 @@ impl ServerProcess {
         let code = status.code().and_then(|code| u8::try_from(code).ok());
         Some(code.map_or(ExitCode::FAILURE, ExitCode::from))
     }
+}
+
+/// Writes the configuration files, and returns the command `oxkeeper <subcommand> zoo.cfg` with the
+/// server's environment.
+pub(super) fn configured_command(
+    subcommand: &str,
+    environment: &Environment,
+    paths: &ServerPaths,
+) -> Result<Command, StartupError> {
+    bitnami::write_config_files(environment, paths)?;
+    let mut variables = EnvironmentVariables::default()
+        .with_variable("JVMFLAGS", &environment.get_string("JVMFLAGS", "")?);
+    let read = variables.read(&paths.conf.join("java.env"));
+    read.map_err(|problem| StartupError::Invalid(problem.to_string()))?;
+    let mut command = Command::new(current_executable()?);
+    command
+        .arg(subcommand)
+        .arg(paths.config_file())
+        .envs(bitnami::exported_variables(environment, paths)?)
+        .envs(variables.overrides());
+    Ok(command)
 }
 
 impl Drop for ServerProcess {
