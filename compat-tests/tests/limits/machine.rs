@@ -1,7 +1,10 @@
 //! Tests common host conditions: open file limits, host names with several addresses or none yet,
-//! network outages, and signals that a JVM handles.
+//! stale DNS records, network outages, and signals that a JVM handles.
 //!
 //! Source: HotSpot's `MaxFDLimit`, `InetAddress`, `QuorumCnxManager`, `Leader.createServerSocket`.
+
+#[path = "machine/moved_members.rs"]
+mod moved_members;
 
 use std::net::{Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
@@ -42,6 +45,14 @@ fn main() -> ExitCode {
             (
                 "elections_survive_the_loss_of_one_network",
                 survives_network_outage,
+            ),
+            (
+                "moved_members_rejoin_despite_stale_dns",
+                moved_members::rejoin_in_plaintext,
+            ),
+            (
+                "moved_members_rejoin_with_host_verification",
+                moved_members::rejoin_with_tls,
             ),
             (
                 "sigquit_dumps_threads_and_keeps_running",

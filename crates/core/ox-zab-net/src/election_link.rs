@@ -5,37 +5,45 @@
 //! `QuorumCnxManager.java`; quorum.md 2.
 
 mod accept;
+mod address_book;
 mod connection;
 mod control;
 mod dial;
 mod inbox;
+mod locator;
 mod member_channel;
 pub(crate) mod peers;
+mod silence;
 mod support;
 #[cfg(test)]
 mod tests;
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use ox_net::AddressFamilies;
 use ox_proto::{Endpoint, ServerId};
 use ox_tls::QuorumTls;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::quorum_auth::QuorumAuth;
 use crate::socket;
 use crate::socket::BoundPort;
+use address_book::AddressBook;
 use inbox::ElectionInbox;
 use peers::{CandidateAddresses, PeerTable};
 use support::ControlSupport;
 
+pub use address_book::MemberSightings;
 pub use inbox::{ElectionEvent, ElectionReceiver};
+pub use locator::MemberRoute;
 pub use member_channel::{MemberCallError, MemberChannel};
 pub use peers::MemberConfigs;
 
@@ -79,11 +87,20 @@ struct SharedElectionState {
     inbox: Arc<ElectionInbox>,
     channel: Arc<MemberChannel>,
     support: ControlSupport,
+    addresses: AddressBook,
     tasks: TaskTracker,
     stop: CancellationToken,
 }
 
 impl SharedElectionState {
+    /// Records where a server was seen, if it is a member that is configured with a host name.
+    fn record_sighting(&self, server: ServerId, ip: IpAddr) {
+        let is_named = self.peers.lock().named_endpoint(server).is_some();
+        if is_named && server != self.settings.server {
+            self.addresses.on_sighting(server, ip.to_canonical());
+        }
+    }
+
     /// Spawns a task that is aborted when the transport stops.
     fn spawn_until_stopped(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop = self.stop.clone();
@@ -171,6 +188,7 @@ impl ElectionTransport {
             inbox: Arc::clone(&inbox),
             channel,
             support: ControlSupport::default(),
+            addresses: AddressBook::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
         });
@@ -201,14 +219,38 @@ impl ElectionTransport {
 
     /// Queues a message for a server, replacing any unsent message, and connects if necessary. A
     /// message addressed to this server is delivered locally. A message addressed to a disconnected
-    /// non-member is dropped.
+    /// non-member is dropped. The connection is replaced if repeated votes go unanswered.
     pub fn send(&self, to: ServerId, message: Vec<u8>) {
         if to == self.mesh.settings.server {
             self.mesh.inbox.push_message(to, message);
             return;
         }
-        let candidates = self.mesh.peers.lock().queue_message(to, message.into());
-        self.mesh.spawn_dial(to, candidates);
+        let message = Bytes::from(message);
+        let mut peers = self.mesh.peers.lock();
+        let replacement = peers.replace_if_silent(to, &message, Instant::now());
+        let candidates = peers.queue_message(to, message);
+        drop(peers);
+        self.mesh.spawn_dial(to, candidates.or(replacement));
+    }
+
+    /// Returns a route to a member's other ports that uses the addresses known to this transport.
+    pub fn route_to(&self, server: ServerId) -> MemberRoute {
+        let mesh = Arc::clone(&self.mesh);
+        MemberRoute { mesh, server }
+    }
+
+    /// Adds the addresses at which an earlier run saw the members. They are verified before use.
+    pub fn restore_sightings(&self, sightings: MemberSightings) {
+        for (server, ip) in sightings {
+            if self.mesh.addresses.sighting(server).is_none() {
+                self.mesh.record_sighting(server, ip);
+            }
+        }
+    }
+
+    /// Returns a receiver that gets all sightings whenever a member's address has changed.
+    pub fn watch_moves(&self) -> watch::Receiver<MemberSightings> {
+        self.mesh.addresses.moves.subscribe()
     }
 
     /// Connects to every disconnected server for which a message was ever queued.

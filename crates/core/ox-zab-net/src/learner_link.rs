@@ -31,6 +31,7 @@ pub use event::{BoxError, CloseReason, LearnerPortKind, LinkEvent, SnapshotSink}
 pub use link::{LinkId, QuorumLink};
 pub use outbound::Source;
 
+use crate::election_link::MemberRoute;
 use crate::quorum_auth::QuorumAuth;
 use crate::socket::BoundPort;
 
@@ -147,6 +148,25 @@ impl<E: From<LinkEvent> + Send + 'static> LearnerTransport<E> {
         leader_endpoints: Vec<Endpoint>,
         sink: Box<dyn SnapshotSink>,
     ) -> QuorumLink {
+        self.spawn_connection(leader_endpoints, None, sink)
+    }
+
+    /// Works like [`Self::connect_to_leader`], but follows `route` if the member has moved.
+    pub fn connect_to_member(
+        &self,
+        endpoints: Vec<Endpoint>,
+        route: MemberRoute,
+        sink: Box<dyn SnapshotSink>,
+    ) -> QuorumLink {
+        self.spawn_connection(endpoints, Some(route), sink)
+    }
+
+    fn spawn_connection(
+        &self,
+        leader_endpoints: Vec<Endpoint>,
+        route: Option<MemberRoute>,
+        sink: Box<dyn SnapshotSink>,
+    ) -> QuorumLink {
         let shared = SharedLinkState::new(
             self.mesh.stop.child_token(),
             self.mesh.settings.read_timeout,
@@ -156,6 +176,7 @@ impl<E: From<LinkEvent> + Send + 'static> LearnerTransport<E> {
             mesh,
             Arc::clone(&shared),
             leader_endpoints,
+            route,
             sink,
         ));
         QuorumLink::new(shared)

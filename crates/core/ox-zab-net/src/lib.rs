@@ -17,7 +17,7 @@ mod tls;
 
 pub use election_link::{
     ElectionEvent, ElectionReceiver, ElectionSettings, ElectionTransport, MemberCallError,
-    MemberChannel, MemberConfigs,
+    MemberChannel, MemberConfigs, MemberRoute, MemberSightings,
 };
 pub use learner_link::{
     BoxError, CloseReason, LearnerListener, LearnerPortKind, LearnerTransport, LinkEvent, LinkId,

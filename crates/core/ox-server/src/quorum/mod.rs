@@ -4,6 +4,7 @@
 //! executes core outputs without blocking. Invariant: it makes no protocol decisions. Source:
 //! `QuorumPeer.java`; quorum.md 2, 4 and 7.
 
+mod address_file;
 mod log_source;
 pub(crate) mod member_channel;
 mod snapshot;
@@ -33,6 +34,7 @@ use crate::error::PortError;
 use crate::security::member_hosts;
 use crate::settings;
 use crate::storage::ServerStorage;
+use address_file::AddressFileWriter;
 use log_source::LogSource;
 use snapshot::{SnapshotReceiver, SnapshotSender};
 use traffic::{LinkTrafficStats, ObserverReport};
@@ -101,6 +103,7 @@ pub(crate) struct QuorumTransport {
     config: Arc<EnsembleConfig>,
     last_seen: Arc<EnsembleConfig>,
     election: ElectionTransport,
+    address_file: AddressFileWriter,
     learner: LearnerTransport<PeerEvent>,
     events: mpsc::Sender<PeerEvent>,
     links: BTreeMap<LinkId, (QuorumLink, LinkTrafficStats)>,
@@ -148,6 +151,9 @@ impl QuorumTransport {
         )
         .await
         .map_err(PortError::Election)?;
+        let data_dir = &context.config.data_dir;
+        let moves = election.watch_moves();
+        election.restore_sightings(address_file::load(data_dir).await);
         let (events, arrived) = mpsc::channel(EVENT_CHANNEL_CAPACITY);
         let links = settings::link_settings(ensemble, families, credentials, &storage.settings);
         let learner = LearnerTransport::new(links, events.clone());
@@ -167,6 +173,7 @@ impl QuorumTransport {
             last_seen: Arc::clone(&config),
             config,
             election,
+            address_file: AddressFileWriter::spawn(data_dir, moves),
             learner,
             events,
             links: BTreeMap::new(),
@@ -447,7 +454,10 @@ impl QuorumTransport {
         };
         let endpoints = member.addresses.iter().map(endpoint).collect();
         let sink = SnapshotReceiver::new(&self.storage.settings);
-        let link = self.learner.connect_to_leader(endpoints, Box::new(sink));
+        let route = self.election.route_to(server);
+        let link = self
+            .learner
+            .connect_to_member(endpoints, route, Box::new(sink));
         let id = LinkId(link.id().0);
         self.links.insert(id, (link, LinkTrafficStats::new(None)));
         self.dialing.insert(id, server);
@@ -481,6 +491,7 @@ impl QuorumTransport {
         drop(self.links);
         self.learner.shutdown().await;
         self.election.shutdown().await;
+        self.address_file.shutdown().await;
     }
 }
 

@@ -25,6 +25,7 @@ const MAX_HANDSHAKES: usize = 256;
 /// An accepted connection that has completed its handshake.
 struct AcceptedConnection {
     stream: MaybeTlsStream,
+    from: SocketAddr,
     greeting: Greeting,
     /// Bytes that were read past the end of the handshake.
     early: Vec<u8>,
@@ -103,6 +104,7 @@ async fn accept_handshake(
         };
         Ok::<_, io::Error>(AcceptedConnection {
             stream,
+            from,
             greeting,
             early,
         })
@@ -118,6 +120,7 @@ async fn accept_handshake(
 fn on_accepted(mesh: &Arc<SharedElectionState>, incoming: AcceptedConnection) {
     let AcceptedConnection {
         stream,
+        from,
         greeting,
         early,
     } = incoming;
@@ -127,6 +130,7 @@ fn on_accepted(mesh: &Arc<SharedElectionState>, incoming: AcceptedConnection) {
             return mesh.spawn_until_stopped(control::serve(Arc::clone(mesh), stream, header));
         }
     };
+    mesh.record_sighting(message.server, from.ip());
     let verdict = mesh.peers.lock().on_accepted(message);
     match verdict {
         AcceptDecision::Keep(server) => {

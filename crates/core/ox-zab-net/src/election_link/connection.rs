@@ -5,12 +5,14 @@
 
 use std::io::{self, Cursor};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use bytes::Bytes;
 use ox_proto::{InitialMessage, InitialMessageParseResult, Notification, ServerId};
 use ox_tls::MaybeTlsStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
 
 use super::SharedElectionState;
 use super::peers::ConnectionHandle;
@@ -28,16 +30,23 @@ pub(super) async fn run_election_connection(
 ) {
     let (server, number) = (connection.server, connection.number);
     mesh.support.forget(server);
-    let (reader, writer) = stream.into_split();
-    let reader = Cursor::new(buffered_bytes).chain(reader);
+    let (reader, mut writer) = stream.into_split();
+    let mut reader = Cursor::new(buffered_bytes).chain(reader);
     let ended = tokio::select! {
         () = mesh.stop.cancelled() => None,
         () = connection.replaced.cancelled() => None,
-        ended = receive_messages(&mesh, server, reader) => Some(ended),
-        ended = send_queued_messages(&mesh, &connection, writer) => Some(ended),
+        ended = receive_messages(&mesh, server, &mut reader) => Some(ended),
+        ended = send_queued_messages(&mesh, &connection, &mut writer) => Some(ended),
     };
     if ended.is_some() {
         mesh.support.forget(server);
+    } else if connection.is_being_replaced.load(Ordering::Relaxed) {
+        // The peer closes this connection once it has accepted the new one. If it were closed
+        // earlier, a peer that was merely slow would conclude that this server is down.
+        let mut sink = tokio::io::sink();
+        let drain = tokio::io::copy(&mut reader, &mut sink);
+        let drain = timeout(mesh.settings.handshake_timeout, drain);
+        mesh.stop.run_until_cancelled(drain).await;
     }
     let mut is_lost = false;
     let by_peer = match ended {
@@ -73,6 +82,7 @@ async fn receive_messages(
     mut reader: impl AsyncRead + Unpin,
 ) -> io::Result<()> {
     while let Some(message) = read_message(&mut reader).await? {
+        mesh.peers.lock().on_received(server);
         record_implementation(mesh, server, &message);
         mesh.inbox.push_message(server, message);
     }
@@ -87,7 +97,10 @@ fn record_implementation(mesh: &SharedElectionState, server: ServerId, message: 
             Some(_) => Implementation::Oxkeeper,
             None => Implementation::Apache,
         };
-        mesh.support.on_vote(server, implementation);
+        if mesh.support.on_vote(server, implementation) {
+            // A running search can now ask this member.
+            mesh.addresses.changes.send_replace(());
+        }
     }
 }
 

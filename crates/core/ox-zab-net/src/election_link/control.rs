@@ -14,8 +14,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::SharedElectionState;
 use super::member_channel::{self, MemberCallError};
+use super::{SharedElectionState, locator};
 use crate::{quorum_auth, socket, tls};
 
 /// The first bytes of a control connection. As a 64-bit integer they are negative, so Apache
@@ -35,11 +35,15 @@ pub(super) enum Operation {
     Announce = 1,
     /// Fetches the request that was announced with the nonce in the argument.
     Fetch = 2,
+    /// Asks whether the acceptor is the expected member. The argument lists members' host names.
+    Identify = 3,
+    /// Asks at which IP address the member with the ID in the argument was last seen.
+    Locate = 4,
 }
 
 impl Operation {
     fn from_code(code: u8) -> Option<Self> {
-        let all = [Self::Announce, Self::Fetch];
+        let all = [Self::Announce, Self::Fetch, Self::Identify, Self::Locate];
         all.into_iter().find(|&operation| operation as u8 == code)
     }
 }
@@ -166,6 +170,7 @@ pub(super) async fn serve(
 ) {
     let (own, from) = (mesh.settings.server, header.from);
     let is_member = mesh.peers.lock().is_member(from);
+    mesh.support.on_accepted(from);
     let reply = match header.operation {
         _ if header.to != own => Err(format!("its address belongs to server {}", own.0)),
         _ if !is_member => Err(format!("server {} is not in its configuration", from.0)),
@@ -173,6 +178,8 @@ pub(super) async fn serve(
             return member_channel::on_announced(&mesh, stream, header).await;
         }
         Operation::Fetch => return mesh.channel.on_fetch(stream, &header),
+        Operation::Identify => locator::on_identify(&mesh, &header.argument),
+        Operation::Locate => locator::on_locate(&mesh, &header.argument),
     };
     send_reply(&mesh, &mut stream, reply).await;
 }

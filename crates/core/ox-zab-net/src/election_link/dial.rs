@@ -6,14 +6,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use ox_proto::{InitialMessage, ServerId};
+use ox_proto::{Endpoint, InitialMessage, ServerId};
 use ox_tls::MaybeTlsStream;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::peers::CandidateAddresses;
-use super::{SharedElectionState, connection};
+use super::{MemberRoute, SharedElectionState, connection};
 use crate::quorum_auth::{self, QuorumAuth};
 use crate::{socket, tls};
 
@@ -29,6 +29,9 @@ pub(super) async fn run_dialer(
             () = mesh.stop.cancelled() => return,
             attempt = connect_to_peer(&mesh, server, &candidates) => attempt,
         };
+        if let Ok(Ok(address)) = attempt.as_ref().map(MaybeTlsStream::peer_addr) {
+            mesh.record_sighting(server, address.ip());
+        }
         match attempt {
             Ok(stream) if server < mesh.settings.server => {
                 let registered = mesh.peers.lock().register_connection(server, true);
@@ -58,7 +61,8 @@ pub(super) async fn run_dialer(
                 );
                 // A refused connection means that the server is down. Hold the lock for both steps,
                 // so that a new connection's first message cannot precede the close event.
-                let peers = mesh.peers.lock();
+                let mut peers = mesh.peers.lock();
+                peers.cancel_replacement(server);
                 if error.kind() == io::ErrorKind::ConnectionRefused
                     && peers.is_disconnected_member(server)
                 {
@@ -75,13 +79,13 @@ pub(super) async fn run_dialer(
 }
 
 async fn connect_to_peer(
-    mesh: &SharedElectionState,
+    mesh: &Arc<SharedElectionState>,
     server: ServerId,
     candidates: &CandidateAddresses,
 ) -> io::Result<MaybeTlsStream> {
     let mut failure = io::Error::from(io::ErrorKind::NotFound);
     for addresses in candidates {
-        let connect = socket::connect_any(addresses);
+        let connect = connect_to_addresses(mesh, server, addresses);
         match timeout(mesh.settings.connect_timeout, connect).await {
             Ok(Ok(stream)) => {
                 let (hosts, is_member) = {
@@ -102,6 +106,23 @@ async fn connect_to_peer(
         tracing::debug!(sid = server.0, ?addresses, error = %failure, "election connection attempt failed");
     }
     Err(failure)
+}
+
+async fn connect_to_addresses(
+    mesh: &Arc<SharedElectionState>,
+    server: ServerId,
+    addresses: &[Endpoint],
+) -> io::Result<TcpStream> {
+    let connect = socket::connect_any(addresses);
+    // A failure at an address that a peer advertised says nothing about the configured one.
+    let named = mesh.peers.lock().named_endpoint(server);
+    let Some(named) = named.filter(|named| addresses.contains(named)) else {
+        return connect.await;
+    };
+    let mesh = Arc::clone(mesh);
+    MemberRoute { mesh, server }
+        .connect(&[named], connect)
+        .await
 }
 
 /// Performs the TLS handshake, sends the initial message, and then performs SASL authentication.

@@ -5,14 +5,18 @@
 //! kept was initiated by the higher ID. The number of non-members is bounded. This module does no
 //! I/O; the caller connects and closes. Source: `QuorumCnxManager.java`; quorum.md 2.1, 2.3.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ox_proto::{Endpoint, EnsembleConfig, InitialMessage, ServerId};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
+
+use super::silence::SilenceDetector;
 
 /// The maximum number of non-member servers to track, such as servers that are about to join the
 /// ensemble.
@@ -102,6 +106,7 @@ struct PeerEntry {
     /// The addresses for the next connection attempt. This is set if the remote server asked this
     /// server to connect back while another attempt was in progress.
     dial_next: Option<CandidateAddresses>,
+    silence: SilenceDetector,
 }
 
 #[derive(Debug)]
@@ -112,6 +117,8 @@ struct PeerConnection {
     wake: Arc<Notify>,
     /// Cancelled when another connection replaces this one.
     replaced: CancellationToken,
+    /// Set once this server has started to replace the connection because it is silent.
+    is_being_replaced: Arc<AtomicBool>,
 }
 
 /// A connection task's handle to its entry in [`PeerTable`].
@@ -125,6 +132,8 @@ pub struct ConnectionHandle {
     pub wake: Arc<Notify>,
     /// Cancelled when another connection replaces this one.
     pub replaced: CancellationToken,
+    /// Set once this server has started to replace the connection because it is silent.
+    pub(super) is_being_replaced: Arc<AtomicBool>,
     /// The previously sent message, which must be resent before any other message.
     pub resend: Option<Bytes>,
 }
@@ -184,6 +193,20 @@ impl PeerTable {
         self.members.candidate_addresses(server).concat()
     }
 
+    /// Returns a member's first election address that has a host name instead of an IP address.
+    pub(super) fn named_endpoint(&self, server: ServerId) -> Option<Endpoint> {
+        let is_named = |it: &Endpoint| !it.host.contains(':') && it.host.parse::<IpAddr>().is_err();
+        self.configured_addresses(server).into_iter().find(is_named)
+    }
+
+    /// Returns the members of the active and the last proposed configuration.
+    pub(super) fn member_ids(&self) -> BTreeSet<ServerId> {
+        let configs = [&self.members.committed].into_iter();
+        let configs = configs.chain(&self.members.last_seen);
+        let ids = configs.flat_map(|config| config.members.keys());
+        ids.copied().collect()
+    }
+
     /// Returns the host names against which a server is authenticated. They are taken from the
     /// ensemble configurations, because an address that the peer advertises cannot be trusted. For
     /// a non-member, the `dialed` hosts are used.
@@ -226,6 +249,44 @@ impl PeerTable {
             connection.wake.notify_one();
         }
         self.begin_dial(to, None)
+    }
+
+    /// Records that `message` is about to be sent. Returns the addresses to dial if the connection
+    /// has been silent for too long. It stays in use until a new one replaces it.
+    pub(super) fn replace_if_silent(
+        &mut self,
+        server: ServerId,
+        message: &Bytes,
+        now: Instant,
+    ) -> Option<CandidateAddresses> {
+        let may_dial = self.is_reachable && self.members.contains(server);
+        let peer = self.peers.get_mut(&server)?;
+        let connection = peer.connection.as_ref();
+        let connection = connection.filter(|_| may_dial && !peer.dialing)?;
+        let silence = peer.silence.on_send(message, now)?;
+        tracing::info!(
+            sid = server.0,
+            "no response to votes for {} ms; replacing the election connection",
+            silence.as_millis()
+        );
+        connection.is_being_replaced.store(true, Ordering::Relaxed);
+        peer.dialing = true;
+        Some(self.members.candidate_addresses(server))
+    }
+
+    /// Records that a connection attempt failed, so that any existing connection is kept.
+    pub(super) fn cancel_replacement(&mut self, server: ServerId) {
+        let peer = self.peers.get(&server);
+        if let Some(connection) = peer.and_then(|peer| peer.connection.as_ref()) {
+            connection.is_being_replaced.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Records that a message was received from `server`.
+    pub(super) fn on_received(&mut self, server: ServerId) {
+        if let Some(peer) = self.peers.get_mut(&server) {
+            peer.silence.on_activity();
+        }
     }
 
     /// Returns the servers to dial and their addresses, and marks each connection attempt as
@@ -344,13 +405,16 @@ impl PeerTable {
             number: self.next_number,
             wake: Arc::new(Notify::new()),
             replaced: CancellationToken::new(),
+            is_being_replaced: Arc::default(),
         };
+        peer.silence.on_activity();
         self.next_number += 1;
         let registered = ConnectionHandle {
             server,
             number: connection.number,
             wake: Arc::clone(&connection.wake),
             replaced: connection.replaced.clone(),
+            is_being_replaced: Arc::clone(&connection.is_being_replaced),
             resend: peer.last.clone().filter(|_| peer.waiting.is_none()),
         };
         if let Some(other) = peer.connection.replace(connection) {
@@ -380,7 +444,8 @@ impl PeerTable {
         let told = |at| now.saturating_duration_since(at) < DIAL_BACK_TIMEOUT;
         let expects_other = peer.dialing || peer.dial_back_requested_at.is_some_and(told);
         self.forget_idle_non_member(server);
-        ended.is_some() && !expects_other && self.members.contains(server)
+        let is_unexpected = |it: PeerConnection| !it.is_being_replaced.load(Ordering::Relaxed);
+        ended.is_some_and(is_unexpected) && !expects_other && self.members.contains(server)
     }
 
     /// Takes the next message to send. Returns `None` if the connection has been replaced.

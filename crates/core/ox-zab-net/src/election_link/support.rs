@@ -44,6 +44,19 @@ impl ControlSupport {
         members.get(&server).is_none_or(MemberSupport::may_attempt)
     }
 
+    pub(super) fn implementation(&self, server: ServerId) -> Option<Implementation> {
+        self.0.lock().get(&server)?.implementation
+    }
+
+    /// Returns the connected members that run Oxkeeper and have not rejected a recent attempt.
+    pub(super) fn connected_oxkeeper_members(&self) -> Vec<ServerId> {
+        let members = self.0.lock();
+        let usable = members.iter().filter(|(_, member)| {
+            member.implementation == Some(Implementation::Oxkeeper) && member.may_attempt()
+        });
+        usable.map(|(&server, _)| server).collect()
+    }
+
     /// Records the implementation that sent a vote. Returns whether it was not known before.
     pub(super) fn on_vote(&self, server: ServerId, implementation: Implementation) -> bool {
         let mut members = self.0.lock();
@@ -59,6 +72,13 @@ impl ControlSupport {
         if member.may_attempt() {
             let doubled = member.backoff.map_or(MIN_BACKOFF, |(_, delay)| 2 * delay);
             member.backoff = Some((Instant::now(), doubled.min(MAX_BACKOFF)));
+        }
+    }
+
+    /// Ends the backoff for a member that has opened a control connection itself.
+    pub(super) fn on_accepted(&self, server: ServerId) {
+        if let Some(member) = self.0.lock().get_mut(&server) {
+            member.backoff = None;
         }
     }
 
@@ -83,5 +103,8 @@ mod tests {
             tokio::time::advance(Duration::from_secs(1)).await;
             assert!(support.may_attempt(server), "{seconds}");
         }
+        support.on_rejected(server);
+        support.on_accepted(server);
+        assert!(support.may_attempt(server));
     }
 }

@@ -3,6 +3,8 @@ mod calling;
 mod closing;
 mod dialing;
 mod golden;
+mod moving;
+mod replacing;
 
 use std::collections::VecDeque;
 

@@ -3,7 +3,8 @@
 //! A learner may finish the election before its leader does: an Apache ZooKeeper leader opens its
 //! port only after a finalize wait of at least 200 ms. Early refusals are therefore expected, and
 //! attempts start out frequent and outlast that wait. Apache's five attempts in 400 ms suffice only
-//! because all its servers wait.
+//! because all its servers wait. Behind a proxy, a refusal appears as a connection that is accepted
+//! and closed immediately.
 //!
 //! Source: `Learner.connectToLeader`, `LeaderConnector`; quorum.md 7.
 
@@ -19,6 +20,7 @@ use super::event::{CloseReason, LinkEvent, SnapshotSink};
 use super::inbound::InboundDecoder;
 use super::link::SharedLinkState;
 use super::{LinkSettings, SharedTransportState, run};
+use crate::election_link::MemberRoute;
 use crate::{quorum_auth, socket, tls};
 
 /// The minimum number of connection attempts per address, unless the overall connect timeout
@@ -33,11 +35,15 @@ const MIN_RETRY_TIME: Duration = Duration::from_secs(1);
 /// maximum.
 const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(10);
 
+/// How long a new connection to an Apache ZooKeeper leader is watched for being closed by a proxy.
+const PROXY_REFUSAL_WAIT: Duration = Duration::from_millis(50);
+
 /// Connects to the leader and serves the connection until it closes.
 pub(super) async fn run_leader_connection<E>(
     mesh: Arc<SharedTransportState<E>>,
     shared: Arc<SharedLinkState>,
     leader_endpoints: Vec<Endpoint>,
+    route: Option<MemberRoute>,
     sink: Box<dyn SnapshotSink>,
 ) where
     E: From<LinkEvent> + Send + 'static,
@@ -47,7 +53,14 @@ pub(super) async fn run_leader_connection<E>(
             .iter()
             .map(|address| address.host.clone())
             .collect();
-        let stream = match connect(&mesh.settings, leader_endpoints).await {
+        let is_apache = route.as_ref().is_some_and(MemberRoute::is_apache);
+        let refusal_wait = is_apache.then_some(PROXY_REFUSAL_WAIT);
+        let configured = connect(&mesh.settings, leader_endpoints.clone(), refusal_wait);
+        let connected = match route {
+            Some(route) => route.connect(&leader_endpoints, configured).await,
+            None => configured.await,
+        };
+        let stream = match connected {
             Ok(stream) => stream,
             Err(error) => return CloseReason::Unreachable(error),
         };
@@ -81,12 +94,13 @@ pub(super) async fn run_leader_connection<E>(
 async fn connect(
     settings: &LinkSettings,
     leader_endpoints: Vec<Endpoint>,
+    refusal_wait: Option<Duration>,
 ) -> io::Result<TcpStream> {
     let deadline = Instant::now() + settings.connect_budget;
     let pause = settings.connect_pause;
     let attempts = leader_endpoints.into_iter();
     socket::connect_first_available(
-        attempts.map(|endpoint| connect_with_retries(endpoint, pause, deadline)),
+        attempts.map(|endpoint| connect_with_retries(endpoint, pause, deadline, refusal_wait)),
     )
     .await
 }
@@ -96,12 +110,13 @@ async fn connect_with_retries(
     endpoint: Endpoint,
     max_retry_delay: Duration,
     deadline: Instant,
+    refusal_wait: Option<Duration>,
 ) -> io::Result<TcpStream> {
     let retry_until = Instant::now() + MIN_RETRY_TIME;
     let mut pause = INITIAL_RETRY_DELAY;
     let mut attempt = 1;
     loop {
-        let error = match timeout_at(deadline, socket::connect(endpoint.clone())).await {
+        let error = match timeout_at(deadline, connect_once(endpoint.clone(), refusal_wait)).await {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => error,
             Err(late) => late.into(),
@@ -117,6 +132,18 @@ async fn connect_with_retries(
         pause = (2 * pause).min(max_retry_delay.max(INITIAL_RETRY_DELAY));
         attempt += 1;
     }
+}
+
+/// Connects to an address. A connection that is closed within `refusal_wait` counts as refused.
+async fn connect_once(endpoint: Endpoint, refusal_wait: Option<Duration>) -> io::Result<TcpStream> {
+    let stream = socket::connect(endpoint).await?;
+    if let Some(wait) = refusal_wait
+        && let Ok(Ok(0) | Err(_)) = timeout(wait, stream.peek(&mut [0])).await
+    {
+        let reason = "the connection was closed immediately";
+        return Err(io::Error::new(io::ErrorKind::ConnectionRefused, reason));
+    }
+    Ok(stream)
 }
 
 #[cfg(test)]
@@ -139,7 +166,7 @@ mod tests {
     async fn time_until_failure(max_retry_delay: Duration, budget: Duration) -> Duration {
         let (_dialed, _accepted, endpoint) = reserve_closed_port().await;
         let begun = Instant::now();
-        let tried = connect_with_retries(endpoint, max_retry_delay, begun + budget).await;
+        let tried = connect_with_retries(endpoint, max_retry_delay, begun + budget, None).await;
         assert_eq!(tried.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
         begun.elapsed()
     }
@@ -159,6 +186,25 @@ mod tests {
         assert!((ms(150)..=ms(300)).contains(&after), "{after:?}");
     }
 
+    #[tokio::test]
+    async fn connection_closed_by_a_proxy_is_retried() {
+        let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let endpoint = Endpoint::new("127.0.0.1", proxy.local_addr().unwrap().port());
+        let long = Duration::from_secs(30);
+        let deadline = Instant::now() + long;
+        let refuse_twice = async {
+            for _ in 0..2 {
+                drop(proxy.accept().await.unwrap());
+            }
+        };
+        tokio::select! {
+            outcome = connect_with_retries(endpoint, Duration::ZERO, deadline, Some(long)) => {
+                panic!("not retried: {outcome:?}");
+            }
+            () = refuse_twice => {}
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn late_listener_is_reached_promptly() {
         let (_dialed, _accepted, endpoint) = reserve_closed_port().await;
@@ -173,6 +219,7 @@ mod tests {
             endpoint.clone(),
             Duration::from_millis(100),
             begun + Duration::from_secs(100),
+            None,
         );
         let (found, _listener) = tokio::join!(dialing, listen);
         found.unwrap();
