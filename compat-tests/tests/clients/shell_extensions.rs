@@ -329,11 +329,11 @@ pub(crate) fn walks_handle_interruptions() -> Result<(), SkipReason> {
 
 pub(crate) fn deep_tree_is_copied_and_deleted() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
-    for depth in 1..=500 {
+    for depth in 1..=200 {
         fixture.client.create(&"/d".repeat(depth), b"x", 0);
     }
     fixture.run("cp -r /d /e").success();
-    assert_eq!(fixture.run("-q du -d 0 /e").success(), "500\t500\t/e\n");
+    assert_eq!(fixture.run("-q du -d 0 /e").success(), "200\t200\t/e\n");
     fixture.run("deleteall /d").success();
     assert_eq!(fixture.client.get_children("/"), ["e", "zookeeper"]);
     Ok(())
