@@ -110,3 +110,30 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.path }} has {{ $value }} sequence numbers left"
+      - alert: ZooKeeperMemoryLimitReached
+        expr: zk_ext_memory_alarm{job="zookeeper"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The tree on {{ $labels.instance }} has reached the memory limit: see oxkeeper doctor explain ENV-1"
+      - alert: ZooKeeperMemoryLow
+        expr: zk_ext_tree_memory_bytes{job="zookeeper"} / zk_ext_tree_memory_limit_bytes{job="zookeeper"} > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The tree on {{ $labels.instance }} uses {{ $value | humanizePercentage }} of the memory limit"
+      - alert: ZooKeeperDiskSpaceLow
+        expr: zk_ext_disk_alarm{job="zookeeper"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space: see oxkeeper doctor explain DISK-1"
+      - alert: ZooKeeperSessionLimitReached
+        expr: increase(zk_ext_limit_rejections_total{job="zookeeper",limit!="memory"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is rejecting requests of a session that has too many {{ $labels.limit }}"
+      - alert: ZooKeeperLogLinesDropped
+        expr: increase(zk_ext_log_lines_dropped_total{job="zookeeper"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is dropping log lines because its log output is blocked or failing"

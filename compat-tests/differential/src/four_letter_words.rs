@@ -36,6 +36,7 @@ const EXACT_MATCH_MNTR_KEYS: &[&str] = &[
 const RELEASE_SPECIFIC_KEYS: &[&str] = &[
     "zk_cluster_id",
     "zk_data_state",
+    "zk_ext_",
     "zk_fsync_threshold_exceed_count",
     "zk_op_count_",
     "zk_ttl_node_",

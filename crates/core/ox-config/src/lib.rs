@@ -26,7 +26,9 @@ mod inline;
 mod java_env;
 mod keys;
 mod lint;
+mod logging;
 mod metrics;
+mod overload;
 mod problem;
 mod providers;
 mod rates;
@@ -51,7 +53,9 @@ pub use ensemble::{
 };
 pub use flags::SystemProperty;
 pub use java_env::EnvironmentVariables;
+pub use logging::{LogFormat, LogLevel, LoggingSettings};
 pub use metrics::{MetricsPort, MetricsSettings};
+pub use overload::OverloadSettings;
 pub use ox_replica::DigestAlgorithm;
 pub use problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
 pub use sections::{
@@ -117,6 +121,8 @@ pub struct Config {
     pub containers: ContainerSettings,
     /// Limits on connections and request sizes.
     pub limits: LimitSettings,
+    /// The memory limit, the disk alarm and the per-session limits.
+    pub overload: OverloadSettings,
     /// Connection and request throttling.
     pub throttles: ThrottleSettings,
     /// `reconfigEnabled`: whether dynamic reconfiguration is enabled. A standalone server always
@@ -128,6 +134,8 @@ pub struct Config {
     pub admin_server: Option<AdminServerSettings>,
     /// The Prometheus endpoint, if enabled.
     pub metrics: Option<MetricsSettings>,
+    /// The server log. Only `oxkeeper serve` applies these settings.
+    pub logging: LoggingSettings,
     /// The audit log, if enabled.
     pub audit: Option<AuditSettings>,
     /// The settings with secrets redacted, as the AdminServer reports them.
@@ -164,13 +172,23 @@ pub struct ConfigSources {
 impl ConfigSources {
     /// Creates the sources from the given command line and this process's environment variables.
     pub fn from_process(flags: Vec<SystemProperty>, arguments: Vec<String>) -> Self {
-        Self {
+        let mut sources = Self {
             log_dir: env_var_or_empty("ZOO_LOG_DIR"),
             server_jvm_flags: env_var_or_empty("SERVER_JVMFLAGS"),
             jvm_flags: env_var_or_empty("JVMFLAGS"),
             flags,
             arguments,
+        };
+        let (name, variable) = (logging::ROOT_LOGGER_PROPERTY, "ZOO_LOG4J_PROP");
+        let value = env_var_or_empty(variable);
+        if !value.is_empty() && sources.system_property(name).is_none() {
+            sources.flags.push(SystemProperty {
+                name: name.to_owned(),
+                value,
+                origin: SettingOrigin::Variable(variable),
+            });
         }
+        sources
     }
 
     /// Returns the value of the system property `name`. The last definition wins.
@@ -293,16 +311,15 @@ impl Config {
             quotas: QuotaSettings::read(reader),
             containers: ContainerSettings::read(reader),
             limits,
+            overload: OverloadSettings::read(reader),
             throttles: ThrottleSettings::read(reader),
             reconfig_enabled: reader.read_bool("reconfigEnabled"),
             four_letter_words: FourLetterWords::read(reader),
             admin_server: AdminServerSettings::read(reader),
             metrics: MetricsSettings::read(reader),
+            logging: LoggingSettings::read(reader),
             audit: AuditSettings::read(reader),
-            redacted: RedactedSettings {
-                file: reader.redacted_file.take(),
-                properties: RedactedSettings::redact_properties(reader.system_properties()),
-            },
+            redacted: RedactedSettings::read(reader),
             repair_from_peers: false,
             path: None,
             warnings: Vec::new(),

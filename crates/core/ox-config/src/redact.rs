@@ -2,11 +2,12 @@
 //!
 //! Invariant: no secret is included, regardless of how its line is written.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ox_proto::properties::PropertyEntry;
+use ox_secret::Secret;
 
-use super::reader::RawSetting;
+use super::reader::{ConfigReader, RawSetting};
 
 /// The placeholder for a redacted value.
 const REDACTED_PLACEHOLDER: &str = "***";
@@ -18,12 +19,38 @@ pub struct RedactedSettings {
     pub file: Option<String>,
     /// The system properties from the command line and the environment.
     pub properties: BTreeMap<String, String>,
+    /// The values in the configuration file, kept only to detect changes.
+    values: BTreeMap<String, Secret>,
 }
 
 impl RedactedSettings {
-    pub(crate) fn redact_properties(
-        flags: &BTreeMap<String, RawSetting>,
-    ) -> BTreeMap<String, String> {
+    pub(crate) fn read(reader: &mut ConfigReader) -> Self {
+        let values = reader.file_settings().iter();
+        let values = values.map(|(key, setting)| (key.clone(), Secret::new(&*setting.value)));
+        Self {
+            values: values.collect(),
+            properties: Self::redact_properties(reader.system_properties()),
+            file: reader.redacted_file.take(),
+        }
+    }
+
+    /// Returns the keys whose values in the configuration file differ from those in `other`.
+    pub fn changed_keys<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a str> {
+        let keys = self.values.keys().chain(other.values.keys());
+        let changed = keys.filter(|key| self.values.get(*key) != other.values.get(*key));
+        changed.map(String::as_str).collect()
+    }
+
+    /// Returns the value of `key` in the configuration file, redacted if it is a secret.
+    pub fn file_value(&self, key: &str) -> Option<&str> {
+        let value = self.values.get(key)?;
+        Some(match is_secret(key) {
+            true => REDACTED_PLACEHOLDER,
+            false => value.reveal(),
+        })
+    }
+
+    fn redact_properties(flags: &BTreeMap<String, RawSetting>) -> BTreeMap<String, String> {
         let shown = |(name, setting): (&String, &RawSetting)| {
             let value = if is_secret(name) {
                 REDACTED_PLACEHOLDER

@@ -73,18 +73,13 @@ impl ExpositionWriter {
     ) {
         let recent = histogram.recent_distribution();
         for (quantile, per_mille) in EXPORTED_QUANTILES {
-            let value = recent.percentile(per_mille);
-            let value = value.map_or(f64::NAN, |value| value as f64 / divisor);
+            let value = recent.exact_percentile(per_mille);
+            let value = value.map_or(f64::NAN, |value| value / divisor);
             let labels = [labels, &[("quantile", quantile)]].concat();
             self.write_sample(name, &labels, value);
         }
         let summary = histogram.summary();
-        self.write_count_and_sum(
-            name,
-            labels,
-            summary.count(),
-            summary.sum() as f64 / divisor,
-        );
+        self.write_count_and_sum(name, labels, summary.count(), summary.exact_sum() / divisor);
     }
 
     /// Writes one sample line.

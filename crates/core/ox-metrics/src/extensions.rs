@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 use ox_proto::{ServerId, Zxid};
 
 use crate::exposition::ExpositionWriter;
+use crate::process::DROPPED_LOG_LINES;
 use crate::registry::Metrics;
 use crate::report::ServerReport;
 use crate::stages::WriteStage;
@@ -72,7 +73,12 @@ pub(crate) fn write_extension_metrics(
     let name = "zk_ext_slow_requests_total";
     out.write_header(name, "counter", "Requests that took one second or longer.");
     out.write_sample(name, &[], metrics.slow_requests.value() as f64);
+    let name = "zk_ext_log_lines_dropped_total";
+    let help = "Lines of the server log that were dropped because its output blocked or failed.";
+    out.write_header(name, "counter", help);
+    out.write_sample(name, &[], DROPPED_LOG_LINES.value() as f64);
     if let Some(report) = report {
+        report.resources.write_metrics(out);
         write_learner_lag_metrics(out, metrics, report.zxid, &extensions.learners);
     }
     write_hot_path_metrics(out, &extensions.hot_paths);
@@ -93,7 +99,7 @@ pub(crate) fn write_extension_metrics(
 
 fn write_hot_path_metrics(out: &mut ExpositionWriter, hot_paths: &[(String, f64)]) {
     let name = "zk_ext_hot_path_share";
-    let help = "Estimated share of recent requests for each of the ten most requested paths.";
+    let help = "Share of recent requests for each of the ten most requested paths, from a sample of one in 256.";
     out.write_header(name, "gauge", help);
     for (path, share) in hot_paths {
         out.write_sample(name, &[("path", path)], *share);
@@ -103,17 +109,15 @@ fn write_hot_path_metrics(out: &mut ExpositionWriter, hot_paths: &[(String, f64)
 fn write_subtree_metrics(out: &mut ExpositionWriter, subtrees: &BTreeMap<String, SubtreeEstimate>) {
     type FieldGetter = fn(&SubtreeEstimate) -> f64;
     let parts: [(&str, &str, FieldGetter); 3] = [
-        ("znodes", "Estimated znodes in a top-level subtree.", |it| {
-            it.znodes
-        }),
+        ("znodes", "Znodes in a top-level subtree.", |it| it.znodes),
         (
             "bytes",
-            "Estimated size of the names and values in a top-level subtree, in bytes.",
+            "Size of the names and values in a top-level subtree, in bytes.",
             |it| it.bytes,
         ),
         (
             "watches",
-            "Estimated data watches in a top-level subtree.",
+            "Data and child watches in a top-level subtree. Estimated if there are more than 16,384.",
             |it| it.watches,
         ),
     ];

@@ -24,6 +24,8 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(120);
 #[derive(Debug)]
 pub struct Histogram {
     summary: Summary,
+    /// The bucket values per unit of the recorded values: 1, or 1000 to keep thousandths.
+    scale: u64,
     buckets: [AtomicU64; Self::BUCKET_COUNT],
     /// Copies of the bucket counts, oldest first, from which the distribution within the sliding
     /// window is computed. A copy is saved only when the histogram is read.
@@ -40,12 +42,18 @@ struct BucketCheckpoint {
 /// The bucket counts for the last ten minutes. They cover a longer period if the histogram was not
 /// read during that time.
 #[derive(Clone, Debug)]
-pub struct RecentHistogram(Vec<u64>);
+pub struct RecentHistogram {
+    counts: Vec<u64>,
+    scale: u64,
+    /// The largest value ever recorded.
+    max: f64,
+}
 
 impl Default for Histogram {
     fn default() -> Self {
         Self {
             summary: Summary::default(),
+            scale: 1,
             buckets: array::from_fn(|_| AtomicU64::new(0)),
             checkpoints: Mutex::default(),
         }
@@ -56,10 +64,36 @@ impl Histogram {
     /// The number of buckets: one for each value below 64, then 32 per power of two, up to 2^32.
     const BUCKET_COUNT: usize = 64 + 26 * 32;
 
+    /// Creates a histogram of milliseconds whose percentiles keep their microseconds.
+    pub(crate) fn fractional() -> Self {
+        Self {
+            scale: 1000,
+            ..Self::default()
+        }
+    }
+
+    /// Records a duration of `micros` microseconds `times` times, in a histogram of milliseconds.
+    #[inline]
+    pub fn record_fractional_ms(&self, micros: u64, times: u64) {
+        self.summary.record_thousandths(micros, times);
+        let value = if self.scale == 1 {
+            micros / 1000
+        } else {
+            micros
+        };
+        self.buckets[Self::bucket_index(value)].fetch_add(times, Relaxed);
+    }
+
+    /// Records a duration in a histogram of milliseconds.
+    pub fn record_duration(&self, duration: Duration) {
+        self.record_fractional_ms(u64::try_from(duration.as_micros()).unwrap_or(u64::MAX), 1);
+    }
+
     /// Records the same value `times` times.
     #[inline]
     pub fn record_many(&self, value: u64, times: u64) {
         self.summary.record_many(value, times);
+        let value = value.saturating_mul(self.scale);
         self.buckets[Self::bucket_index(value)].fetch_add(times, Relaxed);
     }
 
@@ -82,7 +116,7 @@ impl Histogram {
     /// Returns the quantile `per_mille / 1000` of all values, or 0 if there are none.
     pub fn percentile(&self, per_mille: u64) -> u64 {
         let value = compute_percentile(&self.bucket_counts(), per_mille).unwrap_or(0);
-        value.min(self.summary.max())
+        (value / self.scale).min(self.summary.max())
     }
 
     /// Returns the distribution over the last ten minutes.
@@ -110,7 +144,11 @@ impl Histogram {
         {
             checkpoints.push_back(BucketCheckpoint { at: now, counts });
         }
-        RecentHistogram(recent)
+        RecentHistogram {
+            counts: recent,
+            scale: self.scale,
+            max: self.summary.exact_max(),
+        }
     }
 
     fn bucket_counts(&self) -> Vec<u64> {
@@ -151,7 +189,13 @@ impl Histogram {
 impl RecentHistogram {
     /// Returns the quantile `per_mille / 1000`, or `None` if the window is empty.
     pub fn percentile(&self, per_mille: u64) -> Option<u64> {
-        compute_percentile(&self.0, per_mille)
+        compute_percentile(&self.counts, per_mille).map(|value| value / self.scale)
+    }
+
+    /// Like [`Self::percentile`], but not rounded down.
+    pub fn exact_percentile(&self, per_mille: u64) -> Option<f64> {
+        let value = compute_percentile(&self.counts, per_mille)?;
+        Some((value as f64 / self.scale as f64).min(self.max))
     }
 }
 

@@ -10,6 +10,10 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 pub struct Counter(AtomicU64);
 
 impl Counter {
+    pub const fn new() -> Self {
+        Self(AtomicU64::new(0))
+    }
+
     /// Increments the counter by `n`.
     #[inline]
     pub fn add(&self, n: u64) {
@@ -27,6 +31,8 @@ impl Counter {
 }
 
 /// The count, sum, minimum and maximum of recorded values.
+///
+/// Values are stored in thousandths, so that durations in milliseconds keep their microseconds.
 #[derive(Debug)]
 pub struct Summary {
     count: AtomicU64,
@@ -57,6 +63,12 @@ impl Summary {
     /// Records the same value `times` times.
     #[inline]
     pub fn record_many(&self, value: u64, times: u64) {
+        self.record_thousandths(value.saturating_mul(1000), times);
+    }
+
+    /// Records `value / 1000`, `times` times.
+    #[inline]
+    pub(crate) fn record_thousandths(&self, value: u64, times: u64) {
         if times == 0 {
             return;
         }
@@ -78,9 +90,9 @@ impl Summary {
             return;
         }
         self.count.fetch_add(count, Relaxed);
-        self.sum.fetch_add(sum, Relaxed);
-        self.min.fetch_min(min, Relaxed);
-        self.max.fetch_max(max, Relaxed);
+        self.sum.fetch_add(sum.saturating_mul(1000), Relaxed);
+        self.min.fetch_min(min.saturating_mul(1000), Relaxed);
+        self.max.fetch_max(max.saturating_mul(1000), Relaxed);
     }
 
     /// Returns the number of recorded values.
@@ -88,27 +100,36 @@ impl Summary {
         self.count.load(Relaxed)
     }
 
-    /// Returns the sum of the recorded values.
+    /// Returns the sum of the recorded values, rounded down.
     pub fn sum(&self) -> u64 {
-        self.sum.load(Relaxed)
+        self.sum.load(Relaxed) / 1000
+    }
+
+    /// Returns the sum of the recorded values.
+    pub fn exact_sum(&self) -> f64 {
+        self.sum.load(Relaxed) as f64 / 1000.0
+    }
+
+    pub(crate) fn exact_max(&self) -> f64 {
+        self.max.load(Relaxed) as f64 / 1000.0
     }
 
     /// Returns the mean, formatted as in Apache ZooKeeper.
     pub fn average_text(&self) -> String {
-        crate::java_text::format_average(self.sum(), self.count())
+        crate::java_text::format_average(self.sum.load(Relaxed), self.count().saturating_mul(1000))
     }
 
-    /// Returns the minimum, or 0 if no value was recorded.
+    /// Returns the minimum rounded down, or 0 if no value was recorded.
     pub fn min(&self) -> u64 {
         match self.min.load(Relaxed) {
             u64::MAX => 0,
-            min => min,
+            min => min / 1000,
         }
     }
 
-    /// Returns the maximum, or 0 if no value was recorded.
+    /// Returns the maximum rounded up, or 0 if no value was recorded.
     pub fn max(&self) -> u64 {
-        self.max.load(Relaxed)
+        self.max.load(Relaxed).div_ceil(1000)
     }
 
     pub(crate) fn reset(&self) {

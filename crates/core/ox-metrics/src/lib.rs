@@ -23,6 +23,7 @@ pub mod prometheus;
 mod reference_page;
 mod registry;
 mod report;
+pub mod resources;
 pub mod stages;
 pub mod subtrees;
 

@@ -61,6 +61,12 @@ pub fn collect_monitor_entries(report: &ServerReport, metrics: &Metrics) -> Vec<
             }
         }
     }
+    for (name, _, value) in report.resources.gauges() {
+        monitor.push((
+            name.to_owned(),
+            value.map_or("-1".to_owned(), |it| it.to_string()),
+        ));
+    }
     monitor
 }
 
@@ -125,6 +131,16 @@ pub(crate) fn collect_gauges<'a>(
     );
     let chance = format_double(report.connection_drop_probability);
     gauges.add_gauge("connection_drop_probability", chance);
+    gauges.add_gauge("outstanding_tls_handshake", report.tls_handshakes);
+    // These only increase, but Apache ZooKeeper declares them as gauges.
+    gauges.add_gauge(
+        "non_mtls_local_conn_count",
+        metrics.non_mtls_local_conn_count.value(),
+    );
+    gauges.add_gauge(
+        "non_mtls_remote_conn_count",
+        metrics.non_mtls_remote_conn_count.value(),
+    );
     gauges.0
 }
 
@@ -196,6 +212,14 @@ pub(crate) fn cumulative_metrics(metrics: &Metrics) -> Vec<(String, MetricValue<
             "unrecoverable_error_count",
             &metrics.unrecoverable_error_count,
         ),
+        (
+            "prep_processor_request_queued",
+            &metrics.prep_processor_request_queued,
+        ),
+        (
+            "sync_processor_request_queued",
+            &metrics.sync_processor_request_queued,
+        ),
         ("ttl_node_created_count", &metrics.ttl_node_created_count),
         ("ttl_node_deleted_count", &metrics.ttl_node_deleted_count),
     ];
@@ -208,14 +232,30 @@ pub(crate) fn cumulative_metrics(metrics: &Metrics) -> Vec<(String, MetricValue<
         ("fsynctime", &metrics.fsynctime),
         ("snapshottime", &metrics.snapshottime),
         ("dbinittime", &metrics.dbinittime),
+        ("startup_snap_load_time", &metrics.startup_snap_load_time),
+        ("startup_txns_load_time", &metrics.startup_txns_load_time),
+        ("startup_txns_loaded", &metrics.startup_txns_loaded),
+        ("restore_time", &metrics.restore_time),
+        ("sync_process_time", &metrics.sync_process_time),
         ("unavailable_time", &metrics.unavailable_time),
         ("leader_unavailable_time", &metrics.leader_unavailable_time),
         ("follower_sync_time", &metrics.follower_sync_time),
         ("observer_sync_time", &metrics.observer_sync_time),
     ];
     cumulative.extend(times.map(|(name, value)| (name.to_owned(), MetricValue::Basic(value))));
-    let deficit = MetricValue::Summary(&metrics.connection_token_deficit);
-    cumulative.push(("connection_token_deficit".to_owned(), deficit));
+    let sizes = [
+        (
+            "connection_token_deficit",
+            &metrics.connection_token_deficit,
+        ),
+        ("inflight_snap_count", &metrics.inflight_snap_count),
+        ("inflight_diff_count", &metrics.inflight_diff_count),
+        (
+            "sync_processor_batch_size",
+            &metrics.sync_processor_batch_size,
+        ),
+    ];
+    cumulative.extend(sizes.map(|(name, value)| (name.to_owned(), MetricValue::Summary(value))));
     let watches = [
         ("created", &metrics.node_created_watch_count),
         ("deleted", &metrics.node_deleted_watch_count),
@@ -234,6 +274,22 @@ pub(crate) fn cumulative_metrics(metrics: &Metrics) -> Vec<(String, MetricValue<
         (
             "proposal_ack_creation_latency",
             &metrics.proposal_ack_creation_latency,
+        ),
+        (
+            "prep_processor_queue_time_ms",
+            &metrics.prep_processor_queue_time_ms,
+        ),
+        (
+            "sync_processor_queue_flush_time_ms",
+            &metrics.sync_processor_queue_flush_time_ms,
+        ),
+        (
+            "sync_processor_queue_and_flush_time_ms",
+            &metrics.sync_processor_queue_and_flush_time_ms,
+        ),
+        (
+            "request_throttle_queue_time_ms",
+            &metrics.request_throttle_queue_time_ms,
         ),
         ("quorum_ack_latency", &metrics.quorum_ack_latency),
         (

@@ -1,14 +1,59 @@
-//! Quota limits and usage per namespace, which is the first component of a path.
+//! Quotas and traffic per namespace, which is the first component of a path.
 //!
 //! Source: `QuotaMetricsUtils`; operations.md 5.2.
 
 use std::collections::BTreeMap;
 
-use ox_tree::SubtreeQuota;
+use ox_replica::{NamespaceCounts, NamespaceTraffic};
+use ox_tree::{DataTree, SubtreeQuota};
+use parking_lot::Mutex;
 
 /// The maximum number of namespaces (top-level znodes) for which quota metrics are reported. If
 /// there are more, those with the most data are reported.
 const MAX_NAMESPACES: usize = 100;
+
+/// The maximum number of namespaces whose reads and writes are counted.
+const MAX_TRAFFIC_NAMESPACES: usize = 256;
+
+/// The reads and writes of the first namespaces that were used.
+#[derive(Debug, Default)]
+pub struct NamespaceTable(Mutex<BTreeMap<String, NamespaceCounts>>);
+
+impl NamespaceTable {
+    /// Moves the counts of `traffic` into the table.
+    pub fn add(&self, traffic: &mut NamespaceTraffic) {
+        if traffic.is_empty() {
+            return;
+        }
+        let mut table = self.0.lock();
+        traffic.drain(|name, counts| {
+            if let Some(total) = table.get_mut(name) {
+                total.reads += counts.reads;
+                total.read_bytes += counts.read_bytes;
+                total.writes += counts.writes;
+                total.write_bytes += counts.write_bytes;
+                total.quota_errors += counts.quota_errors;
+            } else if table.len() < MAX_TRAFFIC_NAMESPACES {
+                table.insert(name.to_owned(), counts);
+            }
+        });
+    }
+
+    /// Removes the namespaces that no longer exist, to make room for new ones.
+    pub fn remove_deleted(&self, tree: &DataTree) {
+        let mut table = self.0.lock();
+        table.retain(|name, _| tree.get_node(&format!("/{name}")).is_some());
+    }
+
+    /// Returns the counts by namespace. The caller must omit the names that ACLs hide.
+    pub fn snapshot(&self) -> BTreeMap<String, NamespaceCounts> {
+        self.0.lock().clone()
+    }
+
+    pub(crate) fn reset(&self) {
+        self.0.lock().clear();
+    }
+}
 
 /// The summed limits and usage of all quotas in a namespace (a top-level znode). An unset limit is
 /// counted as -1, as in Apache ZooKeeper.
@@ -99,6 +144,20 @@ mod tests {
         assert_eq!(found["a"], expected);
         assert_eq!(found["b"].count_limit, 3);
         assert_eq!(found.len(), 2);
+    }
+
+    #[test]
+    fn traffic_table_is_bounded_and_forgets_deleted_namespaces() {
+        let (table, mut traffic) = (NamespaceTable::default(), NamespaceTraffic::default());
+        for n in 0..1000 {
+            traffic.record_read("/zookeeper/quota", 1);
+            traffic.record_read(&format!("/n{n}"), 1);
+        }
+        table.add(&mut traffic);
+        assert_eq!(table.snapshot().len(), MAX_TRAFFIC_NAMESPACES);
+        table.remove_deleted(&DataTree::new(1, ox_tree::TreeOptions::default()));
+        let left = table.snapshot();
+        assert_eq!((left.len(), left["zookeeper"].reads), (1, 1000));
     }
 
     #[test]

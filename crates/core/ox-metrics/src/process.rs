@@ -7,6 +7,11 @@ use procfs::ProcessCGroup;
 use procfs::process::{MountInfo, Process};
 use rustix::process::{Resource, getrlimit, getuid};
 
+use crate::instruments::Counter;
+
+/// The number of log lines that this process could not write.
+pub static DROPPED_LOG_LINES: Counter = Counter::new();
+
 /// A snapshot of the process's resource usage. Memory is in bytes.
 #[derive(Clone, Debug)]
 pub struct ProcessUsage {

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use ox_replica::NamespaceCounts;
+
 use crate::descriptions::describe_metric;
 use crate::exposition::ExpositionWriter;
 use crate::extensions::{ExtensionMetrics, write_extension_metrics};
@@ -51,7 +53,7 @@ pub fn render_scrape_response(scrape: &ScrapeData, metrics: &Metrics) -> String 
             MetricValue::Counter(number) => out.write_counter(&name, number as f64),
             MetricValue::Summary(summary) => {
                 out.write_header(&name, "summary", describe_metric(&name));
-                out.write_count_and_sum(&name, &[], summary.count(), summary.sum() as f64);
+                out.write_count_and_sum(&name, &[], summary.count(), summary.exact_sum());
             }
             MetricValue::Basic(histogram) | MetricValue::Histogram(histogram) => {
                 out.write_header(&name, "summary", describe_metric(&name));
@@ -71,6 +73,31 @@ pub fn render_scrape_response(scrape: &ScrapeData, metrics: &Metrics) -> String 
     }
     write_extension_metrics(&mut out, &scrape.extensions, report, metrics);
     crate::data_state::write_data_state_metrics(&mut out, &scrape.data, scrape.quarantined);
+    out.into_text()
+}
+
+/// Returns the series of the reads, writes and quota errors in `namespaces`, to be appended to a
+/// scrape response.
+pub fn render_namespace_traffic(namespaces: &BTreeMap<String, NamespaceCounts>) -> String {
+    type FieldGetter = fn(&NamespaceCounts) -> (u64, u64);
+    let mut out = ExpositionWriter::default();
+    let parts: [(&str, FieldGetter); 2] = [
+        ("read_per_namespace", |it| (it.reads, it.read_bytes)),
+        ("write_per_namespace", |it| (it.writes, it.write_bytes)),
+    ];
+    for (name, part) in parts {
+        out.write_header(name, "summary", describe_metric(name));
+        for (key, (count, bytes)) in namespaces.iter().map(|(key, it)| (key, part(it))) {
+            out.write_count_and_sum(name, &[("key", key)], count, bytes as f64);
+        }
+    }
+    let errors = "quota_exceeded_error_per_namespace";
+    for name in [errors, &format!("{errors}_total")] {
+        out.write_header(name, "counter", describe_metric(errors));
+        for (key, counts) in namespaces {
+            out.write_sample(name, &[("key", key)], counts.quota_errors as f64);
+        }
+    }
     out.into_text()
 }
 
@@ -95,8 +122,10 @@ fn write_namespace_metrics(
 
 /// Writes process metrics under the JVM exporter's names, so that existing dashboards keep working.
 fn write_process_metrics(out: &mut ExpositionWriter, usage: &ProcessUsage) {
+    if let Some(seconds) = usage.cpu_seconds {
+        out.write_counter("process_cpu_seconds_total", seconds);
+    }
     for (name, value) in [
-        ("process_cpu_seconds_total", usage.cpu_seconds),
         ("process_start_time_seconds", usage.start_seconds),
         ("process_open_fds", usage.open_files),
         ("process_max_fds", usage.max_open_files),
@@ -123,6 +152,16 @@ fn write_process_metrics(out: &mut ExpositionWriter, usage: &ProcessUsage) {
             ("area", "heap"),
             usage.resident_memory,
         ),
+        (
+            "jvm_memory_pool_bytes_used",
+            ("pool", "pages"),
+            usage.resident_memory,
+        ),
+        (
+            "jvm_memory_pool_used_bytes",
+            ("pool", "pages"),
+            usage.resident_memory,
+        ),
         ("jvm_memory_bytes_max", ("area", "heap"), limit),
         ("jvm_memory_max_bytes", ("area", "heap"), limit),
         (
@@ -132,7 +171,12 @@ fn write_process_metrics(out: &mut ExpositionWriter, usage: &ProcessUsage) {
         ),
     ] {
         if let Some(value) = value {
-            out.write_header(name, "gauge", describe_metric(name));
+            let kind = if name.ends_with("_total") {
+                "counter"
+            } else {
+                "gauge"
+            };
+            out.write_header(name, kind, describe_metric(name));
             out.write_sample(name, &[label], value);
         }
     }
@@ -176,11 +220,12 @@ mod tests {
             "\n# TYPE op_count_total counter\nop_count_total 0.0\n",
         ];
         assert_output_contains(&ScrapeData::default(), &metrics, &expected);
-        metrics.record_reads(2, 10);
+        metrics.record_reads(250, 10);
         let peer = metrics.peers.get(ServerId(3)).unwrap();
         peer.ack_latency.record_many(4, 1);
         let expected = [
-            "\nreadlatency{quantile=\"0.99\"} 2.0\n",
+            "\nreadlatency{quantile=\"0.99\"} 0.25\n",
+            "\nreadlatency_count 10.0\nreadlatency_sum 2.5\n",
             "\nack_latency{key=\"3\",quantile=\"0.5\"} 4.0\n",
             "\nack_latency_count{key=\"3\"} 1.0\n",
         ];

@@ -12,7 +12,7 @@ use crate::descriptions::describe_metric;
 use crate::extensions::{CertificateExpiry, ExtensionMetrics};
 use crate::monitor::{MetricValue, collect_gauges, cumulative_metrics};
 use crate::process::ProcessUsage;
-use crate::prometheus::{ScrapeData, render_scrape_response};
+use crate::prometheus::{ScrapeData, render_namespace_traffic, render_scrape_response};
 use crate::{LeaderReport, Metrics, PeerReport, ServerReport};
 
 const PAGE_INTRODUCTION: &str = "\
@@ -30,12 +30,13 @@ const PAGE_INTRODUCTION: &str = "\
 - The gauges that `mntr` reports are present only while the server is serving. Some depend on its role.
 - `mntr` and `monitor` also report the labels of `zk_ext_data_state`, as `data_state`, `data_state_reason`
   and `cluster_id`.
+- They also report the alarms and the `zk_ext_tree_memory_*` and `zk_ext_disk_free_bytes` gauges.
 - `srst` resets the counters and summaries.
 ";
 
 const SECTION_HEADERS: [&str; 4] = [
     "## ZooKeeper metrics\n\nAvailable from `mntr`, `monitor` and Prometheus. Text values are not exported to Prometheus.",
-    "## Per-server and per-namespace metrics\n\nPrometheus only. The label `key` is a server ID or the name of a top-level znode.",
+    "## Per-server and per-namespace metrics\n\nPrometheus only. The label `key` is a server ID or the name of a top-level znode. Reads, writes and quota\nerrors are counted for up to 256 top-level znodes, and are visible only to a scraper that\n[could find that znode](../SECURITY.md#console-and-metrics).",
     "## Process metrics\n\nPrometheus only, unless `metricsProvider.exportJvmInfo=false`. The `jvm_` names keep existing dashboards working.",
     "## Oxkeeper extensions\n\nPrometheus only. A series with a `path` label is visible only to a scraper that\n[could find that znode](../SECURITY.md#console-and-metrics).",
 ];
@@ -70,6 +71,8 @@ fn fully_populated_report() -> ServerReport {
         open_files: None,
         max_open_files: None,
         connection_drop_probability: 0.0,
+        tls_handshakes: 0,
+        resources: Default::default(),
     }
 }
 
@@ -118,7 +121,8 @@ fn render_reference_page() -> String {
             rows[0].insert(name, format!("text | {}", describe_metric(name)));
         }
     }
-    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics);
+    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics)
+        + &render_namespace_traffic(&[(String::new(), Default::default())].into());
     for family in text.split("# HELP ").skip(1) {
         let mut lines = family.lines();
         let (name, help) = lines.next().unwrap().split_once(' ').unwrap();

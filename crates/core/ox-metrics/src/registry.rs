@@ -6,16 +6,25 @@
 use crate::histogram::Histogram;
 use crate::hot_paths::HotPaths;
 use crate::instruments::{BufferSizeStats, Counter, Summary};
+use crate::namespaces::NamespaceTable;
 use crate::operations::OperationCounters;
 use crate::peers::PeerStatsTable;
 use crate::stages::StageLatencies;
 
 macro_rules! metrics {
-    ($(#[doc = $doc:literal] $name:ident: $kind:ident,)*) => {
+    (@new $kind:ident) => { $kind::default() };
+    (@new $kind:ident $constructor:ident) => { $kind::$constructor() };
+    ($(#[doc = $doc:literal] $name:ident: $kind:ident $(= $constructor:ident)?,)*) => {
         /// Everything that a server records. Each field's comment is also its Prometheus `HELP` text.
-        #[derive(Debug, Default)]
+        #[derive(Debug)]
         pub struct Metrics {
             $(#[doc = $doc] pub $name: $kind,)*
+        }
+
+        impl Default for Metrics {
+            fn default() -> Self {
+                Self { $($name: metrics!(@new $kind $($constructor)?),)* }
+            }
         }
 
         impl Metrics {
@@ -38,9 +47,9 @@ metrics! {
     /// Request latency, in milliseconds.
     latency: Summary,
     /// Read latency, in milliseconds.
-    readlatency: Histogram,
-    /// Write latency, in milliseconds.
-    updatelatency: Histogram,
+    readlatency: Histogram = fractional,
+    /// Latency of writes and session creations, in milliseconds.
+    updatelatency: Histogram = fractional,
     /// Time from a transaction's creation until it is applied on this server, in milliseconds.
     propagation_latency: Histogram,
     /// Time from a transaction's creation until this learner receives its proposal, in milliseconds.
@@ -57,6 +66,8 @@ metrics! {
     stages: StageLatencies,
     /// The most requested paths.
     hot_paths: HotPaths,
+    /// Reads, writes and quota errors by namespace.
+    namespaces: NamespaceTable,
     /// Requests that reached the threshold of the slow request log.
     slow_requests: Counter,
     /// Response sizes, in bytes.
@@ -79,6 +90,10 @@ metrics! {
     diff_count: Counter,
     /// Learners that this server synchronized with a snapshot (SNAP).
     snap_count: Counter,
+    /// Snapshot synchronizations in progress, sampled when one starts.
+    inflight_snap_count: Summary,
+    /// DIFF and TRUNC synchronizations in progress, sampled when one starts.
+    inflight_diff_count: Summary,
     /// Transactions that this server proposed as the leader.
     proposal_count: Counter,
     /// Transactions that this server committed as the leader.
@@ -93,9 +108,9 @@ metrics! {
     unrecoverable_error_count: Counter,
     /// Bytes of requests received from clients.
     bytes_received_count: Counter,
-    /// Bytes of responses sent to clients.
+    /// Bytes of responses sent to clients, without their length prefixes.
     response_bytes: Counter,
-    /// Bytes of watch events sent to clients.
+    /// Bytes of watch events sent to clients, without their length prefixes.
     watch_bytes: Counter,
     /// Connect requests.
     connection_request_count: Counter,
@@ -129,20 +144,46 @@ metrics! {
     unsuccessful_handshake: Counter,
     /// Connections that were closed because too many TLS handshakes were in progress.
     tls_handshake_exceeded: Counter,
-    /// Client connections that were closed, for any reason.
+    /// Connections that their client closed or lost without closing its session.
     connection_drop_count: Counter,
+    /// Plaintext client connections accepted from loopback addresses.
+    non_mtls_local_conn_count: Counter,
+    /// Plaintext client connections accepted from other addresses.
+    non_mtls_remote_conn_count: Counter,
     /// Connections that timed out before requesting a session.
     sessionless_connections_expired: Counter,
     /// Sessions that expired.
     stale_sessions_expired: Counter,
     /// Time to sync the transaction log, in milliseconds.
-    fsynctime: Histogram,
+    fsynctime: Histogram = fractional,
     /// Time to sync the transaction log, in microseconds.
     log_sync: Histogram,
     /// Log syncs that took longer than fsync.warningthresholdms.
     fsync_threshold_exceed_count: Counter,
     /// Time to load the database at startup, in milliseconds.
     dbinittime: Histogram,
+    /// Time to load the snapshot at startup, in milliseconds.
+    startup_snap_load_time: Histogram,
+    /// Time to replay the transaction log at startup, in milliseconds.
+    startup_txns_load_time: Histogram,
+    /// Transactions replayed at startup.
+    startup_txns_loaded: Histogram,
+    /// Requests that this leader or standalone server received from its clients for the write path.
+    prep_processor_request_queued: Counter,
+    /// Time that those requests waited before they were validated, in milliseconds.
+    prep_processor_queue_time_ms: Histogram = fractional,
+    /// Transactions queued for the transaction log.
+    sync_processor_request_queued: Counter,
+    /// Transactions per sync of the transaction log.
+    sync_processor_batch_size: Summary,
+    /// Time to append a batch to the transaction log, without syncing it, in milliseconds.
+    sync_process_time: Histogram = fractional,
+    /// Time to flush and sync a batch of the transaction log, in milliseconds.
+    sync_processor_queue_flush_time_ms: Histogram = fractional,
+    /// Time from queueing a transaction for the log until it is durable, in milliseconds.
+    sync_processor_queue_and_flush_time_ms: Histogram = fractional,
+    /// Time that requests waited for request_throttle_max_requests, in milliseconds.
+    request_throttle_queue_time_ms: Histogram = fractional,
     /// Watches triggered per znode creation.
     node_created_watch_count: Summary,
     /// Watches triggered per znode deletion.
@@ -157,6 +198,8 @@ metrics! {
     snapshot_error_count: Counter,
     /// AdminServer snapshot commands that were rate limited.
     snapshot_rate_limited_count: Counter,
+    /// Time to store the snapshot of an AdminServer restore command, in milliseconds.
+    restore_time: Histogram,
     /// AdminServer restore commands that failed.
     restore_error_count: Counter,
     /// AdminServer restore commands that were rate limited.
@@ -172,16 +215,17 @@ metrics! {
 impl Metrics {
     /// Records `times` completed reads with the same latency.
     #[inline]
-    pub fn record_reads(&self, latency_ms: u64, times: u64) {
-        self.latency.record_many(latency_ms, times);
-        self.readlatency.record_many(latency_ms, times);
+    pub fn record_reads(&self, latency_micros: u64, times: u64) {
+        self.latency.record_thousandths(latency_micros, times);
+        self.readlatency.record_fractional_ms(latency_micros, times);
     }
 
     /// Records `times` completed writes with the same latency.
     #[inline]
-    pub fn record_writes(&self, latency_ms: u64, times: u64) {
-        self.latency.record_many(latency_ms, times);
-        self.updatelatency.record_many(latency_ms, times);
+    pub fn record_writes(&self, latency_micros: u64, times: u64) {
+        self.latency.record_thousandths(latency_micros, times);
+        self.updatelatency
+            .record_fractional_ms(latency_micros, times);
     }
 }
 
@@ -194,8 +238,8 @@ mod tests {
     fn reset_clears_recorded_values() {
         let metrics = Metrics::default();
         metrics.packets_sent.add(3);
-        metrics.record_reads(2, 5);
-        metrics.record_writes(8, 1);
+        metrics.record_reads(2000, 5);
+        metrics.record_writes(8000, 1);
         metrics.client_response_size.record(3);
         assert_eq!(summary_values(&metrics.latency), [6, 18, 2, 8]);
         metrics.reset();

@@ -5,6 +5,8 @@ use std::time::Duration;
 use ox_proto::{PeerState, ServerId, Zxid};
 use ox_replica::ServerMode;
 
+use crate::resources::ResourceStatus;
+
 /// The version string that `srvr`, `stat`, `envi` and `mntr` report. It starts with the version of
 /// the compatible Apache ZooKeeper release, because clients parse that part. The Oxkeeper version
 /// and release date follow.
@@ -47,6 +49,10 @@ pub struct ServerReport {
     pub max_open_files: Option<u64>,
     /// The probability that the connection throttle rejects a client, from 0 to 1.
     pub connection_drop_probability: f64,
+    /// The number of client TLS handshakes in progress.
+    pub tls_handshakes: usize,
+    /// Memory and disk usage.
+    pub resources: ResourceStatus,
 }
 
 /// The state of an ensemble member.

@@ -118,6 +118,9 @@ impl ServerRole {
             matches!(self, Self::Leader(_)),
         );
         sequence_warning::on_txn_applied(&record.txn);
+        if let Some(traffic) = &mut context.database.traffic {
+            traffic.record_txn(&record.txn);
+        }
         outcome
     }
 }

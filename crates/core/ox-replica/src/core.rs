@@ -176,6 +176,12 @@ impl Core {
         std::mem::take(&mut self.effects.audited)
     }
 
+    /// Sets the minimum and maximum timeout of future connect requests, in milliseconds.
+    pub fn set_session_timeout_bounds(&mut self, (min, max): (i32, i32)) {
+        self.settings.min_session_timeout_ms = min;
+        self.settings.max_session_timeout_ms = max;
+    }
+
     /// Returns the metric counters accumulated since the last call, and resets them.
     pub fn take_counters(&mut self) -> CoreCounters {
         std::mem::take(&mut self.counters)

@@ -131,7 +131,11 @@ impl EventContext<'_> {
         let database = &mut *self.database;
         self.effects
             .push_response(client, request.response_info(), |out| {
+                let start = out.len();
                 reader.respond_and_watch(database, request, out);
+                if let Some(traffic) = &mut database.traffic {
+                    request.record_traffic(&out[start..], traffic);
+                }
             });
         if closes_connection(request) {
             self.close_connection(client);

@@ -108,6 +108,7 @@ impl TxnRequest<'_> {
     ) -> PrepareContext<'a> {
         PrepareContext {
             tree: &context.database.tree,
+            limits: &context.database.limits,
             members: ReconfigPlanner::new(context.settings, context.peer, context.now),
             zxid,
             time: context.now.wall_ms,
@@ -402,6 +403,9 @@ impl LeaderRole {
         self.prep.begin_txn();
         let txn = prepare_txn(&mut self.prep, txn_request.prepare_context(context, zxid))
             .unwrap_or_else(error_txn);
+        if let Some(rejection) = self.prep.take_rejection() {
+            rejection.record(context.database, txn_request.session);
+        }
         let zxid = match is_enabled(Mutant::M29) && txn == error_txn(ErrorCode::MarshallingError) {
             true => context.peer.last_proposed(),
             false => zxid,

@@ -20,6 +20,7 @@ mod input;
 mod leaderless;
 mod leading;
 mod learning;
+mod limits;
 mod local_requests;
 mod local_sessions;
 mod mode;
@@ -53,7 +54,10 @@ pub use core::{Core, TrackedSessions};
 pub use events::{CoreOutput, ResponseInfo};
 pub use input::{CoreCounters, CoreInput, CurrentTime};
 pub use mode::ServerMode;
-pub use ox_state::{Database, DatabaseState, DigestLog};
+pub use ox_state::{
+    Database, DatabaseState, DigestLog, Limit, LimitRejections, NamespaceCounts, NamespaceTraffic,
+    ResourceLimits,
+};
 pub use providers::{EnsembleNameCheck, EnsembleNames, KEY_PATH};
 pub use read::ReadContext;
 pub use request::{ClientRequest, RequestPayload, RequestRejection};

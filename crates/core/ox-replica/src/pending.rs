@@ -79,6 +79,8 @@ struct PendingChangeRecord {
     replaces: Option<usize>,
     /// The owning session, if this record creates an ephemeral znode.
     ephemeral_index: Option<SessionId>,
+    /// The `ephemeralOwner` of the znode that this record deletes, or 0.
+    deleted_owner: i64,
 }
 
 /// A queue of pending change records, oldest first. Each record keeps its sequence number when
@@ -205,6 +207,9 @@ impl PendingView {
     /// Records that proposal `zxid` deletes a znode obtained from [`lookup_node`](Self::lookup_node).
     pub(crate) fn record_delete(&mut self, zxid: Zxid, path: &str, node: &PendingNode) {
         self.push_change_record(zxid, path, None, node.digest, 0);
+        if let Some(record) = self.records.queue.back_mut() {
+            record.deleted_owner = node.stat.ephemeral_owner;
+        }
     }
 
     fn push_change_record(
@@ -239,6 +244,7 @@ impl PendingView {
             node,
             replaces,
             ephemeral_index: None,
+            deleted_owner: 0,
         });
     }
 
@@ -381,6 +387,16 @@ impl PendingView {
                 .sum::<usize>(),
             ephemeral_index
         );
+    }
+
+    /// Returns whether `session` will own at least `count` ephemeral znodes after all pending
+    /// changes.
+    pub(crate) fn owns_at_least(&self, tree: &DataTree, session: SessionId, count: usize) -> bool {
+        let created = self.ephemeral_index.get(&session).map_or(0, VecDeque::len);
+        let owned = tree.session_ephemeral_count(session) + created;
+        let records = self.records.queue.iter();
+        let deletes = records.filter(|record| record.deleted_owner == session.0);
+        owned >= count && owned >= count + deletes.count()
     }
 
     /// Returns the sorted paths of the ephemeral znodes that `session` will own after all pending

@@ -16,6 +16,7 @@ use ox_proto::{
     SetAclTxn, SetDataRequest, SetDataTxn, StatPersisted, Txn, TxnDigest, WriteOperation, Zxid,
     path,
 };
+use ox_state::{Limit, ResourceLimits};
 use ox_tree::{
     CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
     is_unknown_extended_type, next_cversion, owner_kind,
@@ -23,6 +24,7 @@ use ox_tree::{
 
 use crate::acl::{self, AclPermissionCache};
 use crate::auth::AuthSettings;
+use crate::limits::{WriteRejection, is_acl_growth};
 use crate::pending::{PendingNode, PendingView, ZnodeDigests};
 use crate::quota::{PendingQuotas, UsageDelta, ZnodeChange};
 use crate::reaper::is_collectable;
@@ -47,6 +49,8 @@ pub(crate) struct TxnPreparer {
     /// The cached results of the ACL checks for the current transaction. The entries stay valid
     /// because an ACL that the transaction replaces is not freed until the cache is cleared.
     acl_cache: AclPermissionCache,
+    /// The limit or quota that has rejected the current transaction.
+    rejection: Option<WriteRejection>,
 }
 
 /// The context in which a request is prepared.
@@ -54,6 +58,7 @@ pub(crate) struct TxnPreparer {
 pub(crate) struct PrepareContext<'a> {
     /// The committed tree. Use [`TxnPreparer::existing_node`] to include pending changes.
     pub(crate) tree: &'a DataTree,
+    pub(crate) limits: &'a ResourceLimits,
     pub(crate) members: ReconfigPlanner<'a>,
     /// The zxid that the transaction will have.
     pub(crate) zxid: Zxid,
@@ -89,6 +94,7 @@ impl TxnPreparer {
             reaper: settings.reaper,
             open: [Acl::world(Acl::ALL)].into(),
             acl_cache: AclPermissionCache::default(),
+            rejection: None,
         }
     }
 
@@ -103,6 +109,11 @@ impl TxnPreparer {
     pub(crate) fn roll_back(&mut self) {
         self.pending.roll_back();
         self.quotas.roll_back();
+    }
+
+    /// Takes the limit or quota that has rejected the transaction that was just prepared.
+    pub(crate) fn take_rejection(&mut self) -> Option<WriteRejection> {
+        self.rejection.take()
     }
 
     /// Returns the digest for the transaction that was just prepared.
@@ -195,6 +206,13 @@ impl TxnPreparer {
         };
         if is_unknown_extended_type(owner, &self.options) {
             return Err(ErrorCode::BadArguments);
+        }
+        self.check_memory(cx)?;
+        if ephemeral
+            && let Some(limit) = cx.limits.ephemerals_per_session
+            && self.pending.owns_at_least(cx.tree, cx.session, limit)
+        {
+            return Err(self.reject(WriteRejection::Limit(Limit::Ephemerals)));
         }
         let mut node = PendingNode::new(new_node_stat(cx, owner), self.shared_acl(&acl));
         node.set_data(cx.tree, &path, data.as_deref());
@@ -338,6 +356,9 @@ impl TxnPreparer {
         self.check_quota(cx, &path, growth)?;
         let version =
             check_version(version, node.stat.version)? - i32::from(is_enabled(Mutant::T06));
+        if length > node.length {
+            self.check_memory(cx)?;
+        }
         node.stat.version = version;
         node.stat.mzxid = cx.zxid.0;
         node.stat.mtime = cx.time;
@@ -363,6 +384,9 @@ impl TxnPreparer {
         let acl = self.resolve_acl(cx, acl)?;
         let mut node = self.node_if_permitted(cx, &path, Acl::ADMIN)?;
         let version = check_version(version, node.stat.aversion)?;
+        if is_acl_growth(&node.acl, &acl) {
+            self.check_memory(cx)?;
+        }
         node.stat.aversion = version;
         node.acl = self.shared_acl(&acl);
         self.pending.record_update(cx.tree, cx.zxid, &path, node);
@@ -409,6 +433,8 @@ impl TxnPreparer {
         }
         if !failed && let Some(index) = self.quotas.first_deferred_breach(cx.tree) {
             let error = |error: ErrorCode| Txn::Error(ErrorTxn { err: error.code() });
+            let path = txns[index].path().map(str::to_owned);
+            self.rejection = path.map(WriteRejection::Quota);
             txns[index..].fill(error(ErrorCode::RuntimeInconsistency));
             txns[index] = error(ErrorCode::QuotaExceeded);
             failed = true;
@@ -550,10 +576,28 @@ impl TxnPreparer {
         path: &str,
         growth: UsageDelta,
     ) -> Result<(), ErrorCode> {
-        match self.enforce_quota {
-            true => self.quotas.check_hard_limits(cx.tree, path, growth),
+        if !self.enforce_quota {
+            return Ok(());
+        }
+        match self.quotas.check_hard_limits(cx.tree, path, growth) {
+            Err(ErrorCode::QuotaExceeded) => Err(self.reject(WriteRejection::Quota(path.into()))),
+            other => other,
+        }
+    }
+
+    /// Rejects a write that grows the tree if the memory limit is reached. Outstanding proposals are
+    /// not counted, because backpressure bounds their size.
+    fn check_memory(&mut self, cx: PrepareContext<'_>) -> Result<(), ErrorCode> {
+        match cx.limits.is_memory_exhausted(cx.tree) {
+            true => Err(self.reject(WriteRejection::Limit(Limit::Memory))),
             false => Ok(()),
         }
+    }
+
+    #[cold]
+    fn reject(&mut self, rejection: WriteRejection) -> ErrorCode {
+        self.rejection = Some(rejection);
+        ErrorCode::QuotaExceeded
     }
 
     #[inline]

@@ -14,11 +14,12 @@ use ox_proto::{
     WatchesRequest, Xid, Zxid,
 };
 use ox_session::{ClientId, WatchKind};
-use ox_state::Database;
+use ox_state::{Database, NamespaceTraffic};
 use ox_tree::NodeRef;
 
 use crate::acl::AclPermissionCache;
 use crate::auth::AuthSettings;
+use crate::limits::try_add_watch;
 use crate::reply;
 use crate::request::{ClientRequest, RequestPayload};
 
@@ -112,11 +113,14 @@ impl ReadContext<'_> {
             {
                 let start = out.len();
                 reply::write_response_frame(out, xid, zxid, |out| {
+                    let (body, owner) = (out.len(), (self.client, self.session));
                     let answer = execute_read(database, self, &request.ids, read, out);
                     if let Some(kind) = answer.watch
                         && out.len() - start <= self.max_response_size
+                        && let Err(error) = try_add_watch(database, owner, path, kind)
                     {
-                        database.watches.add_watch(self.client, path, kind);
+                        out.truncate(body);
+                        return error;
                     }
                     answer.error
                 });
@@ -126,6 +130,26 @@ impl ReadContext<'_> {
             | RequestPayload::Refused(_) => {
                 self.write_response(database, request, out);
             }
+        }
+    }
+}
+
+impl ClientRequest {
+    /// Adds this request to `traffic` if it has read a znode. `frame` is its encoded response.
+    #[inline]
+    pub fn record_traffic(&self, frame: &[u8], traffic: &mut NamespaceTraffic) {
+        if let RequestPayload::Request(Request::Read(read)) = &self.work
+            && let Some(([.., 0, 0, 0, 0], body)) = frame.split_first_chunk::<20>()
+        {
+            let path = match read {
+                ReadOperation::Exists(read)
+                | ReadOperation::GetData(read)
+                | ReadOperation::GetChildren(read)
+                | ReadOperation::GetChildren2(read) => &read.path,
+                ReadOperation::GetAcl(read) => &read.path,
+                _ => return,
+            };
+            traffic.record_read(path, body.len());
         }
     }
 }
@@ -158,8 +182,11 @@ fn change_watches(
                 None => return ErrorCode::MarshallingError,
             };
             // Apache ZooKeeper registers a watch on a null path, which never fires.
-            if let Some(path) = &addition.path {
-                database.watches.add_watch(client, path, kind);
+            let owner = (client, read_context.session);
+            if let Some(path) = &addition.path
+                && let Err(error) = try_add_watch(database, owner, path, kind)
+            {
+                return error;
             }
             ErrorResponse { err: 0 }.encode(out);
             ErrorCode::Ok
@@ -367,7 +394,8 @@ fn execute_multi_read(
 }
 
 /// Restores a reconnecting client's watches. Watches that missed an event fire immediately if the
-/// znode's ACL permits it, and the others are registered again.
+/// znode's ACL permits it, and the others are registered again. The limit on watches does not apply,
+/// because a client would not notice that a watch was lost.
 fn execute_set_watches(
     database: &mut Database,
     read_context: ReadContext<'_>,

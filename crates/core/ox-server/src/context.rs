@@ -11,6 +11,8 @@ use crate::clock::ServerClock;
 use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::quorum::member_channel::MemberChannel;
+use crate::reload::CurrentConfig;
+use crate::resources::DiskSpace;
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
@@ -21,7 +23,10 @@ use crate::throttle::ServerThrottles;
 /// Code that serves requests holds the whole context. Storage threads, the quorum transport and the
 /// latency tracker hold only the parts that they use.
 pub struct ServerContext {
+    /// The configuration at startup. [`Self::current_config`] has the reloaded settings.
     pub config: Config,
+    pub(crate) current: CurrentConfig,
+    pub(crate) disk_space: DiskSpace,
     pub clock: ServerClock,
     pub storage: Arc<ServerStorage>,
     pub security: SecurityContext,

@@ -12,6 +12,7 @@ use tokio::task::spawn_blocking;
 use crate::clients::ports::ClientPortKind;
 use crate::context::ServerContext;
 use crate::error::{FatalError, ServeError, ServerStopped};
+use crate::reload::ReloadReport;
 use crate::service::Service;
 use crate::startup::LoadedServer;
 use crate::supervisor::LifecycleSignals;
@@ -134,6 +135,14 @@ impl Server {
     /// Requests a reload of all key stores and trust stores. The outcome is logged.
     pub fn reload_tls(&self) {
         self.lifecycle.reload_tls.notify_one();
+    }
+
+    /// Applies the limits, the session timeout bounds, the four-letter word whitelist and the client
+    /// passwords of `config`. Existing connections and sessions are kept.
+    ///
+    /// The report also lists a changed `logLevel`, which the owner of the log subscriber must apply.
+    pub fn reload(&self, config: Config) -> ReloadReport {
+        self.context.reload(config)
     }
 
     /// Returns a one-line description of the server's state for logging. The format is not stable.

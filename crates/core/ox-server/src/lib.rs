@@ -34,7 +34,10 @@ mod handle;
 mod listen;
 mod pipeline;
 mod quorum;
+mod reload;
 mod reports;
+mod resources;
+mod rolling_file;
 mod security;
 pub mod service;
 mod settings;
@@ -49,6 +52,11 @@ pub use error::{FatalError, PortError, ServeError, ServerStopped};
 pub use handle::Server;
 pub use ox_config as config;
 pub use ox_config::Config;
+#[doc(hidden)]
+pub use ox_metrics::process::DROPPED_LOG_LINES;
 pub use ox_replica::ServerMode;
+pub use reload::ReloadReport;
+#[doc(hidden)]
+pub use rolling_file::RollingFile;
 pub use security::QuorumCredentials;
 pub use startup::LoadedServer;

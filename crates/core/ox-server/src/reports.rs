@@ -32,6 +32,8 @@ pub fn server_report(
     mode: ServerMode,
 ) -> ServerReport {
     let clients = context.clients.table.open_connections();
+    let resources = context.resource_status();
+    let tls = context.security.client_tls.as_ref();
     let database = context.storage.database.read();
     let tree = &database.tree;
     ServerReport {
@@ -57,8 +59,11 @@ pub fn server_report(
         connection_drop_probability: context
             .throttles
             .connections
+            .read()
             .as_ref()
             .map_or(0.0, ConnectionThrottle::drop_probability),
+        tls_handshakes: tls.map_or(0, |tls| tls.handshakes_in_progress()),
+        resources,
     }
 }
 
@@ -128,7 +133,8 @@ pub fn config_report(
     status: &ServerStatus,
     mode: ServerMode,
 ) -> ConfReport {
-    let config = &context.config;
+    let config = &*context.current_config();
+    let absolute = |dir: &Path| std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned());
     let member = |own| {
         let (members, role) = status.members.as_ref()?;
         Some(member_report(own, members, *role, mode))
@@ -137,8 +143,8 @@ pub fn config_report(
     ConfReport {
         client_port: listen.map(|listen| listen.port),
         secure_client_port: secure_port(config),
-        data_dir: context.storage.dirs.snap.clone(),
-        data_log_dir: context.storage.dirs.log.clone(),
+        data_dir: absolute(&context.storage.dirs.snap),
+        data_log_dir: absolute(&context.storage.dirs.log),
         sizes: data_directory_sizes(context),
         tick: config.sessions.tick,
         max_client_connections: usize::try_from(config.limits.max_client_connections).unwrap_or(0),

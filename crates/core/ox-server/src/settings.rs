@@ -112,7 +112,7 @@ pub(crate) fn processor_settings(config: &Config, store: &StoreSettings) -> Proc
     }
 }
 
-fn session_timeout_ms(timeout: Duration) -> i32 {
+pub(crate) fn session_timeout_ms(timeout: Duration) -> i32 {
     i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX)
 }
 

@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use ox_config::{Config, ListenConfig};
 use ox_metrics::Metrics;
-use ox_replica::{Core, Database};
+use ox_replica::{Core, Database, NamespaceTraffic};
 use ox_txnlog::{DataDirs, DirError, DirLock};
 use ox_zab::Peer;
 use tokio::net::TcpListener;
@@ -29,6 +29,8 @@ use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
+use crate::reload::CurrentConfig;
+use crate::resources::{self, DiskSpace};
 use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::storage::log::{LogQueue, LogWriter};
@@ -132,13 +134,23 @@ impl LoadedState {
         let hash_seed = RandomState::new().hash_one("hash seed");
         let store = settings::store_settings(&config, hash_seed);
         let started = Instant::now();
-        let found = ox_store::start_store(&dirs, &store)?;
+        let (found, load) = ox_store::start_store_with_stats(&dirs, &store)?;
         let metrics = Arc::<Metrics>::default();
         let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         metrics.dbinittime.record(took);
+        metrics
+            .startup_snap_load_time
+            .record_duration(load.snapshot_time);
+        metrics
+            .startup_txns_load_time
+            .record_duration(load.replay_time);
+        metrics.startup_txns_loaded.record(load.replayed_txns);
         let last = found.state.tree.last_zxid();
         let security = SecurityContext::load(&config, settings::auth_settings(&config), audit)?;
-        let storage = ServerStorage::new(Database::new(found.state, hash_seed), dirs, store);
+        let mut database = Database::new(found.state, hash_seed);
+        database.limits = resources::resolve_limits(&config.overload);
+        database.traffic = config.metrics.is_some().then(NamespaceTraffic::default);
+        let storage = ServerStorage::new(database, dirs, store);
         // The first snapshot must exist before the first log record. A member that may not start
         // empty receives its snapshot from the leader, and must look empty until then.
         if found.wants_snapshot {
@@ -158,6 +170,8 @@ impl LoadedState {
         peer.set_startup_state(found.data);
         let context = Arc::new(ServerContext {
             clock: ServerClock::start(),
+            current: CurrentConfig::new(&config),
+            disk_space: DiskSpace::new(&storage.dirs),
             storage: Arc::new(storage),
             security,
             clients: ClientRegistry::new(
@@ -266,6 +280,7 @@ impl LoadedState {
             reload,
             stop.clone(),
         ));
+        tasks.spawn(resources::run_monitor(Arc::clone(&context), stop.clone()));
         let snapshots = context.config.snapshots.clone();
         tasks.spawn(purge::run_autopurge(
             Arc::clone(storage),

@@ -10,7 +10,9 @@ use ox_session::{ClientId, WatchManager};
 use ox_tree::DataTree;
 
 use crate::digest_log::DigestLog;
+use crate::limits::{LimitRejections, ResourceLimits};
 use crate::state::DatabaseState;
+use crate::traffic::NamespaceTraffic;
 
 /// The in-memory server state. Reads are served from it, and committed transactions are applied to
 /// it.
@@ -28,6 +30,11 @@ pub struct Database {
     pub generation: u64,
     /// Each connection's identities, used for ACL checks on watch events.
     pub identities: HashMap<ClientId, Arc<[Id]>, FixedState>,
+    /// The limits on what clients may store. They may change while the server runs.
+    pub limits: ResourceLimits,
+    pub rejections: LimitRejections,
+    /// The requests that the request processor has handled, if per-namespace metrics are enabled.
+    pub traffic: Option<NamespaceTraffic>,
 }
 
 impl Database {
@@ -40,6 +47,9 @@ impl Database {
             digests: state.digests,
             generation: 0,
             identities: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
+            limits: ResourceLimits::default(),
+            rejections: LimitRejections::default(),
+            traffic: None,
         }
     }
 

@@ -5,8 +5,12 @@
 
 mod database;
 mod digest_log;
+mod limits;
 mod state;
+mod traffic;
 
 pub use database::Database;
 pub use digest_log::DigestLog;
+pub use limits::{Limit, LimitRejections, ResourceLimits};
 pub use state::DatabaseState;
+pub use traffic::{NamespaceCounts, NamespaceTraffic};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ox_proto::{DataState, FenceReason, SessionId, Zxid};
 use ox_state::{DatabaseState, DigestLog};
@@ -42,7 +42,16 @@ pub enum LoadError {
     TtlNodes(String),
 }
 
+/// The work that loading a database took.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LoadStats {
+    pub snapshot_time: Duration,
+    pub replay_time: Duration,
+    pub replayed_txns: u64,
+}
+
 pub struct LoadedDatabase {
+    pub stats: LoadStats,
     pub state: DatabaseState,
     /// The newest log entries, which a leader sends to lagging learners. Empty on a standalone
     /// server.
@@ -97,6 +106,7 @@ pub fn load_database(
             (tree, sessions, Some(loaded.file.zxid))
         }
     };
+    let snapshot_time = started.elapsed();
     let after = tree.last_zxid();
     let state = DatabaseState {
         tree,
@@ -157,6 +167,11 @@ pub fn load_database(
         sessions.len(),
     );
     Ok(LoadedDatabase {
+        stats: LoadStats {
+            snapshot_time,
+            replay_time: started.elapsed().saturating_sub(snapshot_time),
+            replayed_txns: replayed.records,
+        },
         state: DatabaseState {
             tree,
             sessions,

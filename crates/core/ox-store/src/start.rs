@@ -22,7 +22,7 @@ use ox_zab::{LogHistory, StartupState};
 use crate::advice;
 use crate::fallback_configs::{list_corrupt_files, quarantine_corrupt_files};
 use crate::image::write_snapshot;
-use crate::load::{LoadedDatabase, load_database};
+use crate::load::{LoadStats, LoadedDatabase, load_database};
 use crate::settings::{MemberSettings, StoreSettings};
 use crate::start_error::StartError;
 
@@ -127,6 +127,14 @@ impl DataDirInspection {
 
 /// Loads the database from the data directories. The caller must hold the directory lock.
 pub fn start_store(dirs: &DataDirs, settings: &StoreSettings) -> Result<StartedStore, StartError> {
+    start_store_with_stats(dirs, settings).map(|(started, _)| started)
+}
+
+/// Like [`start_store`], and also returns the work that loading took.
+pub fn start_store_with_stats(
+    dirs: &DataDirs,
+    settings: &StoreSettings,
+) -> Result<(StartedStore, LoadStats), StartError> {
     let survey = DataDirInspection::inspect(dirs)?;
     if let Some(corruption) = &survey.stored.corruption {
         tracing::error!("corrupt metadata: {corruption} (oxkeeper doctor explain ID-1)");
@@ -160,7 +168,7 @@ fn start_standalone(
     dirs: &DataDirs,
     settings: &StoreSettings,
     survey: &DataDirInspection,
-) -> Result<StartedStore, StartError> {
+) -> Result<(StartedStore, LoadStats), StartError> {
     let refusal = |state| match &survey.missing {
         Some(missing) => StartError::LogMissing(missing.clone()),
         None => StartError::Incomplete(state),
@@ -196,7 +204,7 @@ fn start_standalone(
     persist_startup_state(dirs, &facts, metadata)?;
     dirs.take_initialize_marker()?;
     let data = build_startup_state(dirs, settings, metadata, None);
-    Ok(StartedStore::new(found, None, true, data))
+    Ok(StartedStore::from_loaded(found, None, true, data))
 }
 
 fn start_member(
@@ -204,7 +212,7 @@ fn start_member(
     settings: &StoreSettings,
     member: MemberSettings,
     mut survey: DataDirInspection,
-) -> Result<StartedStore, StartError> {
+) -> Result<(StartedStore, LoadStats), StartError> {
     if let Some(missing) = survey.detect_foreign_logs() {
         if member.repairs {
             return Err(StartError::LogMissing(missing.clone()));
@@ -258,7 +266,12 @@ fn start_member(
     persist_startup_state(dirs, &facts, metadata)?;
     let data = build_startup_state(dirs, settings, metadata, facts.last_acked_zxid());
     advice::log_unhealthy_data_state(&data, survey.missing.as_ref());
-    Ok(StartedStore::new(found, Some(epochs), may_begin, data))
+    Ok(StartedStore::from_loaded(
+        found,
+        Some(epochs),
+        may_begin,
+        data,
+    ))
 }
 
 /// Writes the recovery state that was determined at startup to the metadata file.
@@ -392,7 +405,7 @@ fn start_in_repair_mode(
     dirs: &DataDirs,
     settings: &StoreSettings,
     survey: &DataDirInspection,
-) -> Result<StartedStore, StartError> {
+) -> Result<(StartedStore, LoadStats), StartError> {
     let metadata = next_metadata(survey.stored.record.metadata, RecoveryEvent::Quarantined);
     let entry = match survey.is_repairing() {
         true => resume_repair(dirs, metadata)?,
@@ -409,7 +422,7 @@ fn start_in_repair_mode(
     };
     let data = build_startup_state(dirs, settings, metadata, None);
     advice::log_unhealthy_data_state(&data, None);
-    Ok(StartedStore::new(found, Some(epochs), false, data))
+    Ok(StartedStore::from_loaded(found, Some(epochs), false, data))
 }
 
 /// Stores `metadata`, which marks the repair as started, and moves the snapshots and logs into a
@@ -486,19 +499,20 @@ fn build_startup_state(
 }
 
 impl StartedStore {
-    fn new(
+    fn from_loaded(
         found: LoadedDatabase,
         epochs: Option<StoredEpochs>,
         may_begin: bool,
         data: StartupState,
-    ) -> Self {
-        Self {
+    ) -> (Self, LoadStats) {
+        let started = Self {
             state: found.state,
             history: found.history,
             epochs,
             snapshot: found.snapshot,
             data,
             wants_snapshot: found.snapshot.is_none() && may_begin,
-        }
+        };
+        (started, found.stats)
     }
 }

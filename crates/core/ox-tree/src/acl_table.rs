@@ -31,6 +31,8 @@ pub(crate) struct AclTable {
     numbers: HashTable<u32>,
     seed: SharedSeed,
     last: u32,
+    /// The estimated memory of the entries.
+    bytes: usize,
 }
 
 impl AclTable {
@@ -41,7 +43,12 @@ impl AclTable {
             numbers: HashTable::new(),
             seed: SharedSeed::from_u64(hash_seed),
             last: OPEN_ACL_NUMBER,
+            bytes: 0,
         }
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn get_acl(&self, number: u32) -> &Arc<[Acl]> {
@@ -88,6 +95,7 @@ impl AclTable {
             return *number;
         }
         let number = self.next_free_number();
+        self.bytes += acl_memory_bytes(list);
         self.entries.insert(
             number,
             InternedAcl {
@@ -117,6 +125,7 @@ impl AclTable {
         entry.uses -= 1;
         if entry.uses == 0 {
             let hash = entry.hash;
+            self.bytes -= acl_memory_bytes(&entry.list);
             self.entries.remove(&number);
             let found = self.numbers.find_entry(hash, |other| *other == number);
             found.expect("both maps hold the same numbers").remove();
@@ -135,6 +144,15 @@ impl AclTable {
             }
         }
     }
+}
+
+/// Returns an estimate of the memory that the tree needs for a distinct ACL.
+pub fn acl_memory_bytes(list: &[Acl]) -> usize {
+    const TABLE_ENTRY_BYTES: usize = 80;
+    const STRING_PADDING_BYTES: usize = 16;
+    let entry_bytes =
+        |acl: &Acl| size_of::<Acl>() + acl.id.scheme.len() + acl.id.id.len() + STRING_PADDING_BYTES;
+    TABLE_ENTRY_BYTES + list.iter().map(entry_bytes).sum::<usize>()
 }
 
 fn hash_acl(seed: &SharedSeed, list: &[Acl]) -> u64 {

@@ -42,6 +42,7 @@ impl DataTree {
             "the tree digest is the sum of all znode digests"
         );
         assert_eq!(self.owned_node_count(), owned, "owned znodes");
+        self.assert_heap_bytes();
         assert_eq!(self.acls.reference_counts(), uses, "ACL reference counts");
     }
 
@@ -66,6 +67,9 @@ impl DataTree {
                 below.sum(),
                 "descendant count of {path}"
             );
+            let children = directory.children.iter();
+            let bytes = children.map(|&child| self.subtree_size(child).bytes);
+            assert_eq!(directory.descendant_bytes, bytes.sum(), "size of {path}");
         }
         assert_eq!(id == ROOT_ID, self.nodes[id].parent == NO_ID, "one root");
     }

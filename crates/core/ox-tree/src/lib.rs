@@ -23,6 +23,7 @@ mod slab;
 mod tree;
 mod znode;
 
+pub use acl_table::acl_memory_bytes;
 pub use apply::{ChangeKind, TxnOutcome, ZnodeChange};
 pub use owner::{
     CONTAINER_OWNER, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
@@ -33,7 +34,7 @@ pub use quota::{
     QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack, SubtreeQuota, accepts_quota_data,
 };
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
-pub use tree::{DataTree, NodeRef};
+pub use tree::{DataTree, NodeRef, SubtreeSize};
 
 #[cfg(test)]
 mod tests;

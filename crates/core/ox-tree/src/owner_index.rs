@@ -82,6 +82,10 @@ impl OwnerIndex {
         self.ephemerals.get(&session).into_iter().flatten().copied()
     }
 
+    pub(crate) fn session_ephemeral_count(&self, session: SessionId) -> usize {
+        self.ephemerals.get(&session).map_or(0, BTreeSet::len)
+    }
+
     pub(crate) fn ephemeral_count(&self) -> usize {
         self.owners.len() - self.containers.len() - self.ttl_nodes.len()
     }

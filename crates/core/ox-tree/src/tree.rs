@@ -24,8 +24,11 @@ use crate::slab::{ChunkedSlab, NO_ID, ROOT_ID};
 use crate::znode::{AclAndFlags, Directory, Znode};
 
 mod node;
+mod sizes;
 
 pub use node::NodeRef;
+pub use sizes::SubtreeSize;
+use sizes::allocation_size;
 
 /// The root's contribution to the approximate data size. Apache ZooKeeper stores the root under
 /// both the empty path and `/`, and counts one byte for the path `/`.
@@ -52,6 +55,8 @@ pub struct DataTree {
     digest: i64,
     /// The total size of all paths and data, excluding size changes of `zookeeper_stats` znodes.
     data_size: isize,
+    /// The memory allocated for names, data and the paths of parent znodes.
+    heap_bytes: usize,
     /// The largest data size of any znode so far.
     longest_data: usize,
     /// TTL node changes since the last [`Self::take_ttl_node_counters`].
@@ -118,6 +123,7 @@ impl DataTree {
             newest_czxid: 0,
             digest: 0,
             data_size: ROOT_DATA_SIZE,
+            heap_bytes: allocation_size(0),
             longest_data: 0,
             ttl_changes: TtlNodeCounters::default(),
         };
@@ -194,6 +200,11 @@ impl DataTree {
         self.owned.ephemeral_count()
     }
 
+    /// Returns the number of ephemeral znodes that a session owns.
+    pub fn session_ephemeral_count(&self, session: SessionId) -> usize {
+        self.owned.session_ephemeral_count(session)
+    }
+
     /// Returns the paths of a session's ephemeral znodes in sorted order.
     pub fn ephemeral_paths(&self, session: SessionId) -> impl Iterator<Item = String> + use<> {
         let ids = self.owned.ephemeral_ids(session);
@@ -238,20 +249,6 @@ impl DataTree {
         let session =
             sessions.find(|session| is_ttl_owner(session.0) && !is_live_session(*session))?;
         self.ephemeral_paths(session).next()
-    }
-
-    /// Samples approximately one in every `stride` znodes, excluding the root. For each sampled
-    /// znode, yields the top-level component of its path and the size of its name and data.
-    pub fn sample_node_sizes(&self, stride: usize) -> impl Iterator<Item = (&str, usize)> {
-        let last = u32::try_from(self.nodes.id_upper_bound()).unwrap_or(NO_ID);
-        // A vacant slot also has no parent.
-        let sampled = (0..last).step_by(stride.max(1));
-        let sampled = sampled.filter(|&id| self.nodes[id].parent != NO_ID);
-        sampled.map(|id| {
-            let name = self.name(id);
-            let above = self.parent_path(id).split('/').nth(1);
-            (above.unwrap_or(name), name.len() + self.data_len(id))
-        })
     }
 
     /// Returns the number of descendants of a path. As in Apache ZooKeeper, the count for the empty
@@ -485,9 +482,10 @@ impl DataTree {
             ..Znode::default()
         });
         self.directories[parent].children.push(id);
-        self.adjust_descendant_counts(parent, 1);
-        self.index.insert(hash, id);
         let length = new_node.data.map_or(0, <[u8]>::len);
+        self.adjust_ancestors(parent, 1, (name.len() + length).cast_signed());
+        self.heap_bytes += allocation_size(name.len() + length);
+        self.index.insert(hash, id);
         self.data_size += (path_size(path) + length).cast_signed();
         self.longest_data = self.longest_data.max(length);
         self.set_stat(id, &new_node.stat, new_node.acl);
@@ -514,10 +512,12 @@ impl DataTree {
         self.remove_from_side_tables(id);
         let node = self.nodes.remove(id);
         if node.directory != NO_ID {
-            self.directories.remove(node.directory);
+            self.heap_bytes -= self.directories.remove(node.directory).path.len();
         }
         self.index.remove(self.hash_path(path), id);
-        self.adjust_descendant_counts(node.parent, -1);
+        let size = node.blob.name_and_data().len();
+        self.adjust_ancestors(node.parent, -1, -size.cast_signed());
+        self.heap_bytes -= allocation_size(size);
         let siblings = &mut self.directories[node.parent].children;
         siblings.swap_remove(node.position as usize);
         if let Some(moved) = siblings.get(node.position as usize) {
@@ -528,14 +528,13 @@ impl DataTree {
         }
     }
 
-    /// Adjusts the descendant count of a parent znode and of all its ancestors.
-    fn adjust_descendant_counts(&mut self, mut directory: u32, delta: i32) {
+    /// Adjusts the descendant count and size of a parent znode and of all its ancestors.
+    fn adjust_ancestors(&mut self, mut directory: u32, znodes: i32, bytes: isize) {
         while directory != NO_ID {
-            let Directory {
-                descendants, node, ..
-            } = &mut self.directories[directory];
-            *descendants = descendants.wrapping_add_signed(delta);
-            directory = self.nodes[*node].parent;
+            let ancestor = &mut self.directories[directory];
+            ancestor.descendants = ancestor.descendants.wrapping_add_signed(znodes);
+            ancestor.descendant_bytes = ancestor.descendant_bytes.wrapping_add_signed(bytes);
+            directory = self.nodes[ancestor.node].parent;
         }
     }
 
@@ -609,8 +608,15 @@ impl DataTree {
 
     fn set_blob(&mut self, id: u32, data: Option<&[u8]>) {
         let length = data.map_or(0, <[u8]>::len);
-        self.data_size += length.cast_signed() - self.data_len(id).cast_signed();
-        self.longest_data = self.longest_data.max(length);
+        let growth = length.cast_signed() - self.data_len(id).cast_signed();
+        if growth != 0 {
+            self.data_size += growth;
+            self.longest_data = self.longest_data.max(length);
+            let size = self.nodes[id].blob.name_and_data().len();
+            self.heap_bytes += allocation_size(size.wrapping_add_signed(growth));
+            self.heap_bytes -= allocation_size(size);
+            self.adjust_ancestors(self.nodes[id].parent, 0, growth);
+        }
         let node = &mut self.nodes[id];
         node.blob.set_data(data);
         let directory = node.directory;
@@ -669,10 +675,13 @@ impl DataTree {
         if directory != NO_ID {
             return directory;
         }
+        let path = self.node_path(id);
+        self.heap_bytes += path.len();
         let directory = self.directories.insert(Directory {
-            path: self.node_path(id).into(),
+            path: path.into(),
             children: Vec::new(),
             descendants: 0,
+            descendant_bytes: 0,
             pzxid: self.nodes[id].czxid,
             cversion: 0,
             node: id,
@@ -788,7 +797,7 @@ mod tests {
     };
 
     /// Returns the number of entries in each of the tree's internal tables.
-    fn table_sizes(tree: &DataTree) -> [usize; 6] {
+    fn table_sizes(tree: &DataTree) -> [usize; 7] {
         [
             tree.nodes.len(),
             tree.directories.len(),
@@ -796,6 +805,7 @@ mod tests {
             tree.acls.sorted_acls().len(),
             tree.owned.ephemeral_count(),
             tree.data_size.cast_unsigned(),
+            tree.memory_bytes(),
         ]
     }
 
@@ -824,7 +834,7 @@ mod tests {
         };
         let a = add(ROOT_ID, "/a", 0);
         let b = add(a, "/a/b", 7);
-        assert_eq!(table_sizes(&tree), [6, 3, 3, 3, 1, 44 + 2 + 4 + 4 + 4]);
+        assert_eq!(table_sizes(&tree)[..6], [6, 3, 3, 3, 1, 44 + 2 + 4 + 4 + 4]);
         tree.remove(b, "/a/b");
         tree.remove(a, "/a");
         assert_eq!((table_sizes(&tree), tree.digest()), (before, digest));

@@ -112,6 +112,8 @@ pub(crate) struct Directory {
     pub(crate) children: Vec<u32>,
     /// The number of descendants at any depth.
     pub(crate) descendants: u32,
+    /// The total size of the names and data of those descendants.
+    pub(crate) descendant_bytes: usize,
     pub(crate) pzxid: i64,
     /// The number of children ever created. This is the persisted `cversion`, which differs from
     /// the value sent to clients.
@@ -130,6 +132,7 @@ impl Default for Directory {
             path: Box::default(),
             children: Vec::new(),
             descendants: 0,
+            descendant_bytes: 0,
             pzxid: 0,
             cversion: 0,
             node: 0,

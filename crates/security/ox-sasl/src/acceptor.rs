@@ -5,6 +5,8 @@
 //! response. Response time does not reveal whether a user exists. Source: `DigestMD5Server.java`,
 //! `SaslServerCallbackHandler.java`, `SaslQuorumServerCallbackHandler.java`.
 
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
 use ox_kerberos::{MAX_TOKEN_BYTES, Principal, is_initial_context_token};
 use ox_secret::Secret;
 use subtle::ConstantTimeEq as _;
@@ -39,9 +41,28 @@ const UNIQUE_DIRECTIVES: &[&str] = &[
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SaslAcceptor {
     service: SaslService,
-    users: UserPasswords,
+    users: SharedPasswords,
     gssapi: Option<GssapiConfig>,
 }
+
+/// The passwords of an acceptor and its clones.
+#[derive(Clone, Debug)]
+struct SharedPasswords(Arc<RwLock<UserPasswords>>);
+
+impl SharedPasswords {
+    fn read(&self) -> RwLockReadGuard<'_, UserPasswords> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl PartialEq for SharedPasswords {
+    fn eq(&self, other: &Self) -> bool {
+        let own = self.read().clone();
+        own == *other.read()
+    }
+}
+
+impl Eq for SharedPasswords {}
 
 /// The server's reply to a token.
 #[derive(Debug, PartialEq, Eq)]
@@ -81,7 +102,7 @@ impl SaslAcceptor {
     pub fn new(service: SaslService, users: UserPasswords) -> Self {
         Self {
             service,
-            users,
+            users: SharedPasswords(Arc::new(RwLock::new(users))),
             gssapi: None,
         }
     }
@@ -97,12 +118,20 @@ impl SaslAcceptor {
         self.gssapi.is_some()
     }
 
+    /// Replaces the users and passwords of this acceptor and its clones with those of `source`.
+    /// Returns whether they differed.
+    pub fn replace_passwords(&self, source: &Self) -> bool {
+        let new = source.users.read().clone();
+        let mut users = self.users.0.write().unwrap_or_else(PoisonError::into_inner);
+        std::mem::replace(&mut *users, new) != *users
+    }
+
     /// Verifies a password received outside a SASL exchange.
     ///
     /// # Errors
     /// Fails if the user is unknown or the password is wrong.
     pub fn check_password(&self, user: &str, password: &Secret) -> Result<(), SaslError> {
-        match self.users.0.get(user) {
+        match self.users.read().0.get(user) {
             _ if user.is_empty() => Err(SaslError::EmptyUser),
             Some(known) if known == password => Ok(()),
             Some(_) => Err(SaslError::WrongPassword(user.to_owned())),
@@ -169,7 +198,8 @@ impl SaslAcceptor {
         if user.is_empty() {
             return Err(SaslError::EmptyUser);
         }
-        let known = self.users.0.get(&user);
+        let users = self.users.read();
+        let known = users.0.get(&user);
         // Take the same time for an unknown user as for a wrong password.
         let password = known.map_or("", Secret::reveal);
         let parts = DigestInput {
@@ -230,7 +260,7 @@ impl ServerExchange {
             ExchangeState::Gssapi(state) => {
                 Ok(self.advance_gssapi_state(state.evaluate_token(token)?))
             }
-            ExchangeState::Initial if acceptor.has_gssapi() && acceptor.users.is_empty() => {
+            ExchangeState::Initial if acceptor.has_gssapi() && acceptor.users.read().is_empty() => {
                 Err(SaslError::GssapiRequired)
             }
             // The JDK ignores the content of the first token, because authentication is never

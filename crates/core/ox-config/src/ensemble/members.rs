@@ -217,13 +217,33 @@ fn version_from_file_name(name: &str) -> i64 {
     i64::from_str_radix(version, 16).unwrap_or(0)
 }
 
+/// Reports a dynamic file without members. That is an error unless the server may be standalone,
+/// which it is not if a reconfiguration has written the file.
+fn report_empty_dynamic_file(reader: &mut ConfigReader, path: &Path, origin: SettingOrigin) {
+    let (key, name) = ("dynamicConfigFile", path.to_string_lossy());
+    if version_from_file_name(&name) == 0 && reader.read_bool("standaloneEnabled") {
+        let text = format!("{name} has no server.N lines, so this server is standalone");
+        return reader.report_warning(origin, key, text);
+    }
+    let reason = format!(
+        "{name} has no server.N lines; if a crash has emptied it, copy the dynamic configuration \
+         file of a running member to this path"
+    );
+    reader.report_error(origin, key, reason, "");
+}
+
 fn read_dynamic_config_lines(
     reader: &mut ConfigReader,
     path: &Path,
     origin: SettingOrigin,
 ) -> BTreeMap<String, RawSetting> {
-    let settings = file::read(reader, path, origin, "dynamicConfigFile").unwrap_or_default();
+    let Some(settings) = file::read(reader, path, origin.clone(), "dynamicConfigFile") else {
+        return BTreeMap::new();
+    };
     let mut lines = settings.by_key;
+    if lines.is_empty() {
+        report_empty_dynamic_file(reader, path, origin);
+    }
     lines.retain(|key, RawSetting { origin, .. }| {
         if is_member_key(key) {
             return true;

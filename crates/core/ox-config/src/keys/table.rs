@@ -265,6 +265,17 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
                  requests"),
             define_key("largeRequestMaxBytes", Property, Int, Value("104857600"), Supported,
                 "Maximum total size of large requests in progress"),
+            define_key("memoryLimitInMb", Property, Int, Derived("40% to 75% of the available memory"), Supported,
+                "Oxkeeper extension. Memory of the tree at which \
+                 [writes that grow it are rejected](../operating/overload.md#memory-limit); 0 is \
+                 unlimited"),
+            define_key("diskAlarmThresholdInMb", Property, Int, Derived("10% of the volume, up to 2048"), Supported,
+                "Oxkeeper extension. Free disk space below which the \
+                 [disk alarm](../operating/overload.md#disk-alarm) is raised; 0 disables it"),
+            define_key("maxEphemeralsPerSession", Property, Int, Value("0"), Supported,
+                "Oxkeeper extension. Maximum number of ephemeral znodes per session; 0 is unlimited"),
+            define_key("maxWatchesPerSession", Property, Int, Value("0"), Supported,
+                "Oxkeeper extension. Maximum number of watches per session; 0 is unlimited"),
         ],
     },
     KeySection {
@@ -590,7 +601,19 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
             define_key("audit.impl.class", Property, Text, Value("org.apache.zookeeper.audit.Slf4jAuditLogger"), Supported,
                 "Only the default and `org.apache.zookeeper.audit.Log4jAuditLogger` are accepted"),
             define_key("zookeeper.log.dir", Flag, Path, Value("."), Supported,
-                "Directory of the audit log. Also set by `ZOO_LOG_DIR`"),
+                "Directory of the audit log and the log file. Also set by `ZOO_LOG_DIR`"),
+            define_key("logLevel", Property, Text, Derived("`RUST_LOG`, or `zookeeper.root.logger`"), Supported,
+                "Oxkeeper extension. `TRACE`, `DEBUG`, `INFO`, `WARN`, `ERROR` or `OFF`"),
+            define_key("logFormat", Property, Text, Value("text"), Supported,
+                "Oxkeeper extension. `text` or [`json`](../operating/logging.md#json)"),
+            define_key("logFile", Property, Path, Unset, Supported,
+                "Oxkeeper extension. Also write the log to this rotating file, relative to \
+                 `zookeeper.log.dir`"),
+            define_key("zookeeper.root.logger", Flag, Text, Value("INFO,CONSOLE"), Supported,
+                "Log level and appenders. `ROLLINGFILE` enables the log file. Also set by \
+                 `ZOO_LOG4J_PROP`"),
+            define_key("zookeeper.log.file", Flag, Path, Value("zookeeper.log"), Supported,
+                "Name of the log file that `ROLLINGFILE` enables"),
         ],
     },
     KeySection {

@@ -109,7 +109,6 @@ const JVM_PREFIXES: &[&str] = &[
     "zookeeper.console.threshold",
     "zookeeper.jmx.",
     "zookeeper.log.",
-    "zookeeper.root.logger",
     "zookeeper.tracelog.",
 ];
 

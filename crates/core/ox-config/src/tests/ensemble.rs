@@ -862,3 +862,21 @@ fn custom_max_buffer_produces_warning() {
         ],
     );
 }
+
+#[test]
+fn emptied_dynamic_file_is_named() {
+    let fixture = |name: &str| {
+        let text = format!("dataDir={{dir}}\nclientPort=2181\ndynamicConfigFile={{dir}}/{name}");
+        ConfigFixture::with_file(&text).add_file(name, "")
+    };
+    let (errors, code) = fixture("zoo.cfg.dynamic.100000000").expect_errors();
+    assert_eq!((errors.len(), code), (1, 2), "{errors:?}");
+    let reason = "zoo.cfg.dynamic.100000000 has no server.N lines; if a crash has emptied it";
+    assert!(errors[0].contains(reason), "{errors:?}");
+    assert_warnings(
+        &fixture("members"),
+        &[
+            "zoo.cfg:3: dynamicConfigFile: members has no server.N lines, so this server is standalone",
+        ],
+    );
+}

@@ -97,3 +97,20 @@ fn inconsistent_throttle_settings_produce_warnings() {
         ],
     );
 }
+
+#[test]
+fn invalid_limits_and_log_settings_are_errors() {
+    for line in [
+        "memoryLimitInMb=2g",
+        "maxWatchesPerSession=-1",
+        "logLevel=loud",
+        "logFormat=xml",
+    ] {
+        let (errors, _) = minimal_fixture(line).expect_errors();
+        let (key, value) = line.split_once('=').unwrap();
+        assert!(
+            errors[0].contains(key) && errors[0].contains(value),
+            "{errors:?}"
+        );
+    }
+}

@@ -37,7 +37,7 @@ pub(crate) enum RejectReason {
 /// limits.
 #[derive(Debug)]
 pub struct ConnectionTable {
-    limits: ConnectionLimits,
+    limits: Mutex<ConnectionLimits>,
     table: Mutex<ConnectionTableState>,
 }
 
@@ -51,9 +51,14 @@ struct ConnectionTableState {
 impl ConnectionTable {
     pub(crate) fn new(limits: ConnectionLimits) -> Self {
         Self {
-            limits,
+            limits: Mutex::new(limits),
             table: Mutex::default(),
         }
+    }
+
+    /// Sets the limits for future connections.
+    pub(crate) fn set_limits(&self, limits: ConnectionLimits) {
+        *self.limits.lock() = limits;
     }
 
     /// Admits a connection and assigns its ID.
@@ -62,8 +67,8 @@ impl ConnectionTable {
         port: ClientPortKind,
         address: SocketAddr,
     ) -> Result<Arc<ClientHandle>, RejectReason> {
+        let ConnectionLimits { per_address, total } = *self.limits.lock();
         let mut table = self.table.lock();
-        let (per_address, total) = (self.limits.per_address, self.limits.total);
         let open = *table.open.entry(port).or_default();
         if total > 0 && open >= total {
             return Err(RejectReason::Total(open));

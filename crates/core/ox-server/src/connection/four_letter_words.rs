@@ -26,7 +26,7 @@ pub(crate) async fn execute_command(
 ) -> String {
     tracing::debug!(client = %client.address, "Processing {} command", four_letter_command.name());
     if !context
-        .config
+        .current_config()
         .four_letter_words
         .is_whitelisted(four_letter_command.name())
     {

@@ -190,7 +190,7 @@ fn reject_connection(
     reason: RejectReason,
     context: &ServerContext,
 ) {
-    let limits = &context.config.limits;
+    let limits = &context.current_config().limits;
     match reason {
         RejectReason::PerAddress(_) => tracing::warn!(
             "Error accepting new connection: Too many connections from /{} - max is {}",

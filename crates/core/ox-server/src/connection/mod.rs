@@ -71,7 +71,6 @@ pub(crate) async fn run_client_connection(
         () = shutdown_token.cancelled() => None,
     };
     let Some(accepted) = accepted else {
-        context.metrics.connection_drop_count.add(1);
         context.clients.table.mark_closed(&client);
         context.clients.table.release_id(client.id);
         return;
@@ -95,6 +94,9 @@ pub(crate) async fn run_client_connection(
             tracing::info!(client = %client.address, %session, "closing connection: {reason}");
         }
         Err(CloseReason::Io(error)) => {
+            if client.session_id().is_some() && !client.is_closing() {
+                context.metrics.connection_drop_count.add(1);
+            }
             tracing::debug!(client = %client.address, %error, "connection lost");
         }
     }
@@ -103,7 +105,6 @@ pub(crate) async fn run_client_connection(
     }
     // Clean up before closing the socket, as Apache ZooKeeper does. A client that sees the close
     // and then queries or reconnects must not find the old connection.
-    context.metrics.connection_drop_count.add(1);
     context.clients.table.mark_closed(&client);
     if connection.known_to_core {
         // The request processor outlives all connections.
@@ -454,6 +455,9 @@ fn close_reason(protocol_error: &ProtocolError, client: &ClientHandle) -> CloseR
     else {
         return CloseReason::Client(protocol_error.to_string());
     };
+    if let Some(reason) = describe_proxy_header(length.to_be_bytes()) {
+        return CloseReason::Client(reason);
+    }
     // A TLS handshake record starts with its content type and version.
     let meaning = match length.to_be_bytes() {
         [TLS_HANDSHAKE_RECORD_TYPE, 3, ..] => {
@@ -466,6 +470,19 @@ fn close_reason(protocol_error: &ProtocolError, client: &ClientHandle) -> CloseR
          malformed message or too large to process (length is greater than \
          jute.maxbuffer={limit}){meaning}",
         client.address,
+    ))
+}
+
+/// Returns an error message if `start` is the beginning of a PROXY protocol header.
+fn describe_proxy_header(start: [u8; 4]) -> Option<String> {
+    let version = match &start {
+        b"PROX" => 1,
+        b"\r\n\r\n" => 2,
+        _ => return None,
+    };
+    Some(format!(
+        "received a PROXY protocol v{version} header, which is not supported; disable the PROXY \
+         protocol for this port on the load balancer"
     ))
 }
 

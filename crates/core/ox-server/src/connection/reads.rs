@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use ox_metrics::CompletedRequest;
-use ox_replica::{DatabaseAccess, HIGH_WATER_MARK_BYTES, ReadContext, ReadStopReason};
+use ox_replica::{
+    DatabaseAccess, HIGH_WATER_MARK_BYTES, NamespaceTraffic, ReadContext, ReadStopReason,
+};
 
 use super::{ClientConnection, READ_BUFFER_SIZE};
 use crate::clock::ms_from_micros;
@@ -86,6 +88,11 @@ impl ClientConnection {
         client.write_to_send_queue(|out, stats| {
             let now = context.clock.elapsed_micros();
             let mut count = ResponseCounter::new(&context.metrics);
+            let mut traffic = context
+                .config
+                .metrics
+                .is_some()
+                .then(NamespaceTraffic::default);
             pause = conversation.serve_reads(
                 reads,
                 database,
@@ -93,7 +100,10 @@ impl ClientConnection {
                 out,
                 &mut |request, frame| {
                     let latency_ms = ms_from_micros(now - request.received);
-                    count.record_response(request.op, false, latency_ms, frame);
+                    count.record_response(request.op, false, now - request.received, frame);
+                    if let Some(traffic) = &mut traffic {
+                        request.record_traffic(frame, traffic);
+                    }
                     sampler.sample_request(request, &context.metrics.hot_paths);
                     if SLOW_REQUEST_THRESHOLD_MICROS <= now - request.received {
                         context.diagnostics.slow_log.record_read(
@@ -117,6 +127,9 @@ impl ClientConnection {
             );
             stats.record_sent(u64::try_from(count.response_count()).unwrap_or(0));
             count.flush_to_metrics();
+            if let Some(traffic) = &mut traffic {
+                context.metrics.namespaces.add(traffic);
+            }
         });
         pause
     }

@@ -28,7 +28,7 @@ impl ClientConnection {
         request: &ConnectRequest,
     ) -> Result<(), CloseReason> {
         let metrics = &self.context.metrics;
-        let Some(throttle) = &self.context.throttles.connections else {
+        let Some(throttle) = &*self.context.throttles.connections.read() else {
             metrics.connection_token_deficit.record(0);
             return Ok(());
         };
@@ -55,7 +55,7 @@ impl ClientConnection {
     /// first `already_checked` requests. A request is rejected if the required delay would make its
     /// client time out.
     pub(super) fn apply_rate_limits(&mut self, already_checked: usize) {
-        let Some(rates) = &self.context.throttles.rates else {
+        let Some(rates) = self.context.throttles.rates() else {
             return;
         };
         let longest = i64::from(self.client.timeout_ms()) * 1000 / 3;
@@ -110,6 +110,9 @@ impl ClientConnection {
             if let Some(throttle) = &context.throttles.requests {
                 let places = self.wait_for_throttle_slots(throttle, &requests).await?;
                 later = requests.split_off(places);
+                let waited = context.clock.elapsed_micros() - requests[0].received;
+                let waits = &context.metrics.request_throttle_queue_time_ms;
+                waits.record_fractional_ms(waited.unsigned_abs(), places as u64);
                 self.reject_expired_requests(&throttle.settings, &mut requests);
             }
             self.client.on_requests_submitted(requests.len());

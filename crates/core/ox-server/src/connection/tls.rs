@@ -34,6 +34,10 @@ pub(crate) async fn accept_connection(
     context: &ServerContext,
 ) -> Option<AcceptedConnection> {
     let plain = |tcp| {
+        match client.address.ip().is_loopback() {
+            true => context.metrics.non_mtls_local_conn_count.add(1),
+            false => context.metrics.non_mtls_remote_conn_count.add(1),
+        }
         Some(AcceptedConnection {
             socket: ClientSocket::Plain(tcp),
             ids: Vec::new(),
@@ -114,6 +118,12 @@ async fn perform_tls_handshake(
     context: &ServerContext,
     acceptor: &TlsAcceptor,
 ) -> Result<AcceptedConnection, HandshakeError> {
+    let mut start = [0; 4];
+    if let Ok(4) = tcp.peek(&mut start).await
+        && let Some(reason) = super::describe_proxy_header(start)
+    {
+        return Err(HandshakeError::Io(io::Error::other(reason)));
+    }
     let mut socket =
         TlsSocket::new(tcp, acceptor.context.server_config()).map_err(HandshakeError::Tls)?;
     socket

@@ -326,6 +326,8 @@ impl CoreTask {
             } => {
                 let id = client.id;
                 self.register_client(client);
+                let bounds = self.context.session_timeout_bounds();
+                self.core.set_session_timeout_bounds(bounds);
                 CoreInput::Connect {
                     client: id,
                     ids,
@@ -470,7 +472,7 @@ impl CoreTask {
                     if let Some(client) = &self.clients[slot_index(id)] {
                         self.context.metrics.packets_sent.add(1);
                         if created.is_some() {
-                            count.increment_operation_count(OpCode::CreateSession);
+                            count.record_new_session(now - client.connect_time());
                         }
                         client.write_to_send_queue(|out, stats| {
                             out.extend_from_slice(frame);

@@ -22,7 +22,7 @@ pub(super) fn deliver_events(
     let events = u64::try_from(events.count()).unwrap_or(u64::MAX);
     metrics.packets_sent.add(events);
     let bytes = u64::try_from(frames.len()).unwrap_or(u64::MAX);
-    metrics.watch_bytes.add(bytes);
+    metrics.watch_bytes.add(bytes - 4 * events);
     client.write_events(frames, events, event_cache);
 }
 
@@ -36,7 +36,12 @@ pub(super) fn deliver_responses(
 ) {
     let latency_ms = |responses: &ResponseInfo| ms_from_micros(now - responses.received);
     for (responses, frame) in split_responses(frames, responses) {
-        counter.record_response(responses.op, responses.write, latency_ms(responses), frame);
+        counter.record_response(
+            responses.op,
+            responses.write,
+            now - responses.received,
+            frame,
+        );
     }
     client.write_to_send_queue(|out, stats| {
         out.extend_from_slice(frames);

@@ -19,7 +19,7 @@ pub(crate) struct ResponseCounter<'a> {
 #[derive(Default)]
 struct EqualLatencyGroup {
     write: bool,
-    latency_ms: u64,
+    latency_micros: i64,
     responses: u64,
 }
 
@@ -52,24 +52,24 @@ impl<'a> ResponseCounter<'a> {
         &mut self,
         op: OpCode,
         is_write: bool,
-        latency_ms: u64,
+        latency_micros: i64,
         frame: &[u8],
     ) {
         if !is_write || is_success_response(frame) {
-            self.increment_operation_count(op);
+            self.operations.increment(op);
         }
-        if (is_write, latency_ms) != (self.run.write, self.run.latency_ms) {
+        if (is_write, latency_micros) != (self.run.write, self.run.latency_micros) {
             self.record_latency_group();
             self.run = EqualLatencyGroup {
                 write: is_write,
-                latency_ms,
+                latency_micros,
                 responses: 0,
             };
         }
         self.run.responses += 1;
         self.responses += 1;
-        self.bytes += frame.len();
         let last = frame.len().saturating_sub(4);
+        self.bytes += last;
         let (smallest, largest) = match &self.sizes {
             Some(sizes) => (sizes.smallest.min(last), sizes.largest.max(last)),
             None => (last, last),
@@ -81,10 +81,11 @@ impl<'a> ResponseCounter<'a> {
         });
     }
 
-    /// Increments the count for an operation type without recording a response, because the
-    /// response is recorded elsewhere.
-    pub(crate) fn increment_operation_count(&mut self, op: OpCode) {
-        self.operations.increment(op);
+    /// Records the creation of a session, whose response is counted elsewhere.
+    pub(crate) fn record_new_session(&mut self, latency_micros: i64) {
+        self.operations.increment(OpCode::CreateSession);
+        let micros = u64::try_from(latency_micros).unwrap_or(0);
+        self.metrics.record_writes(micros, 1);
     }
 
     /// Adds the accumulated values to the metrics.
@@ -105,12 +106,16 @@ impl<'a> ResponseCounter<'a> {
     fn record_latency_group(&self) {
         let EqualLatencyGroup {
             write,
-            latency_ms,
+            latency_micros,
             responses,
         } = self.run;
+        if responses == 0 {
+            return;
+        }
+        let micros = u64::try_from(latency_micros).unwrap_or(0);
         match write {
-            true => self.metrics.record_writes(latency_ms, responses),
-            false => self.metrics.record_reads(latency_ms, responses),
+            true => self.metrics.record_writes(micros, responses),
+            false => self.metrics.record_reads(micros, responses),
         }
     }
 }
@@ -141,7 +146,7 @@ mod tests {
             let mut frame = vec![0; length];
             frame[16..20].copy_from_slice(&i32::to_be_bytes(error));
             let write = matches!(op, OpCode::Create | OpCode::Create2);
-            count.record_response(op, write, latency_ms, &frame);
+            count.record_response(op, write, latency_ms * 1000, &frame);
         }
         assert_eq!(count.response_count(), 6);
         count.flush_to_metrics();
@@ -155,7 +160,7 @@ mod tests {
         let sizes = &metrics.client_response_size;
         assert_eq!([sizes.min(), sizes.max(), sizes.last()], [16, 100, 50]);
         assert_eq!(metrics.packets_sent.value(), 6);
-        assert_eq!(metrics.response_bytes.value(), 290);
+        assert_eq!(metrics.response_bytes.value(), 266);
         let mut uses = metrics.operations.counts_by_metric_name();
         uses.retain(|(_, uses)| *uses != 0);
         // The failed create is not counted, but the failed read is.

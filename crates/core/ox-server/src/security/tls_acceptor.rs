@@ -37,6 +37,10 @@ impl TlsAcceptor {
         })
     }
 
+    pub(crate) fn handshakes_in_progress(&self) -> usize {
+        self.handshakes.load(Ordering::Relaxed)
+    }
+
     /// Registers a new TLS handshake and returns its guard, or `None` if the limit on concurrent
     /// handshakes has been reached.
     pub(crate) fn begin_handshake(&self) -> Option<HandshakeGuard<'_>> {

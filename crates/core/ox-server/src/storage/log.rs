@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ox_metrics::Metrics;
 use ox_proto::Zxid;
@@ -174,7 +174,9 @@ impl LogWriter {
                 QueueItem::Replace(replacement, zxid) => {
                     let newest = replacement.last_zxid();
                     let _maintenance = self.storage.maintenance.lock_with_preemption();
+                    let started = Instant::now();
                     let state = self.store.restore_snapshot(*replacement, zxid)?;
+                    self.metrics.restore_time.record_duration(started.elapsed());
                     report(LogReport::Replaced(state, newest));
                 }
                 QueueItem::Request(request) => {
@@ -196,14 +198,26 @@ impl LogWriter {
         &mut self,
         batches: Vec<Arc<TxnBatch>>,
     ) -> Result<SyncReport, DiskError> {
+        let started = Instant::now();
+        *self.storage.sync_started.lock() = Some(started);
         for batch in batches {
             for (zxid, payload) in batch.iter() {
                 self.store.append_record(zxid, payload)?;
             }
         }
+        let appended = Instant::now();
         let report = self.store.sync()?;
-        let took = u64::try_from(report.took.as_millis()).unwrap_or(u64::MAX);
-        self.metrics.fsynctime.record(took);
+        *self.storage.sync_started.lock() = None;
+        let metrics = &self.metrics;
+        metrics
+            .sync_process_time
+            .record_duration(appended - started);
+        let flushes = &metrics.sync_processor_queue_flush_time_ms;
+        flushes.record_duration(appended.elapsed());
+        metrics
+            .sync_processor_batch_size
+            .record(report.records as u64);
+        metrics.fsynctime.record_duration(report.took);
         self.metrics.log_sync.record_micros(report.took);
         if report.slow {
             self.metrics.fsync_threshold_exceed_count.add(1);

@@ -5,10 +5,12 @@ mod maintenance_lock;
 pub(crate) mod purge;
 pub(crate) mod snapshot;
 
+use std::time::Instant;
+
 use ox_replica::Database;
 use ox_store::{ReadDatabase, StoreSettings};
 use ox_txnlog::DataDirs;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 
 use maintenance_lock::MaintenanceLock;
 
@@ -22,6 +24,8 @@ pub struct ServerStorage {
     /// Serializes snapshots, purges and truncations. This lock must be acquired before the
     /// `database` lock.
     maintenance: MaintenanceLock,
+    /// When the log thread started its current batch, if it is writing one.
+    pub(crate) sync_started: Mutex<Option<Instant>>,
 }
 
 impl ServerStorage {
@@ -31,6 +35,7 @@ impl ServerStorage {
             dirs,
             settings,
             maintenance: MaintenanceLock::default(),
+            sync_started: Mutex::default(),
         }
     }
 }

@@ -6,8 +6,10 @@ pub(crate) mod rates;
 pub(crate) mod requests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use ox_config::ThrottleSettings;
+use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
 use tokio::sync::Semaphore;
 
 use connections::ConnectionThrottle;
@@ -26,10 +28,12 @@ pub(crate) struct ServerThrottles {
     /// permits before it submits requests, and the permits are released when the transactions are
     /// durable.
     pub(crate) intake: Arc<Semaphore>,
-    pub(crate) connections: Option<ConnectionThrottle>,
+    pub(crate) connections: RwLock<Option<ConnectionThrottle>>,
     pub(crate) requests: Option<RequestThrottle>,
     pub(crate) large_requests: Arc<LargeRequestLimiter>,
-    pub(crate) rates: Option<RequestRateLimiters>,
+    rates: RwLock<Option<RequestRateLimiters>>,
+    /// Whether there are rate limits. It spares other servers a lock per socket read.
+    has_rates: AtomicBool,
 }
 
 impl ServerThrottles {
@@ -39,11 +43,34 @@ impl ServerThrottles {
             intake: Arc::new(Semaphore::new(
                 usize::try_from(MAX_IN_FLIGHT_BYTES).expect("32 bits"),
             )),
-            connections: connections.map(|settings| ConnectionThrottle::new(settings, 0)),
+            connections: RwLock::new(connections.map(|it| ConnectionThrottle::new(it, 0))),
             requests: settings.requests.map(RequestThrottle::new),
             large_requests: Arc::new(LargeRequestLimiter::new(settings.large_requests)),
-            rates: RequestRateLimiters::new(settings.rates),
+            has_rates: AtomicBool::new(!settings.rates.is_empty()),
+            rates: RwLock::new(RequestRateLimiters::new(settings.rates)),
         }
+    }
+
+    /// Replaces the connection throttle and the rate limits if their settings have changed.
+    pub(crate) fn reload(&self, old: &ThrottleSettings, new: &ThrottleSettings) {
+        if old.connections != new.connections {
+            let settings = new.connections.clone();
+            *self.connections.write() = settings.map(|it| ConnectionThrottle::new(it, 0));
+        }
+        if old.rates != new.rates {
+            *self.rates.write() = RequestRateLimiters::new(new.rates.clone());
+            self.has_rates
+                .store(!new.rates.is_empty(), Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the rate limits, if there are any.
+    #[inline]
+    pub(crate) fn rates(&self) -> Option<MappedRwLockReadGuard<'_, RequestRateLimiters>> {
+        if !self.has_rates.load(Ordering::Relaxed) {
+            return None;
+        }
+        RwLockReadGuard::try_map(self.rates.read(), Option::as_ref).ok()
     }
 
     /// Releases the request throttle permits of requests that the request processor has completed.

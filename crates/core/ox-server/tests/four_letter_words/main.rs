@@ -54,7 +54,7 @@ fn build_metrics(packets_received: u64, packets_sent: u64) -> Metrics {
     for latency_ms in [
         1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2, 3, 3, 3,
     ] {
-        metrics.record_writes(latency_ms, 1);
+        metrics.record_writes(latency_ms * 1000, 1);
     }
     metrics.record_reads(0, 28);
     metrics
@@ -77,6 +77,8 @@ fn build_standalone_report() -> ServerReport {
         open_files: Some(52),
         max_open_files: Some(20_000),
         connection_drop_probability: 0.0,
+        tls_handshakes: 0,
+        resources: Default::default(),
     }
 }
 

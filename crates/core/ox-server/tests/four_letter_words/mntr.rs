@@ -27,11 +27,22 @@ fn mntr_keys_and_values_match_apache() {
         let differs = key.ends_with("readlatency")
             || key.starts_with("zk_op_count_")
             || key.starts_with("zk_ttl_node_")
+            || key.starts_with("zk_ext_")
+            || key.ends_with("_restore_time")
             || key.starts_with("zk_snapshot_")
             || key.starts_with("zk_restore_")
             || key.ends_with("updatelatency")
             || ["zk_version", "zk_fsync_threshold_exceed_count"].contains(&key);
-        if !differs {
+        // The fixture has no samples of these.
+        let is_unsampled = [
+            "_processor_",
+            "_sync_process_",
+            "_startup_",
+            "_throttle_queue_",
+        ];
+        if is_unsampled.iter().any(|part| key.contains(part)) {
+            assert!(java.contains_key(key), "{key}");
+        } else if !differs {
             assert_eq!(Some(&value), java.get(key), "{key}");
         }
     }

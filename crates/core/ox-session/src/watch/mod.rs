@@ -147,6 +147,26 @@ impl WatchManager {
         }
     }
 
+    /// Returns whether adding a watch would raise the client's share of [`Self::watch_count`] above
+    /// `limit`.
+    pub fn would_exceed(
+        &self,
+        limit: usize,
+        client: ClientId,
+        path: &str,
+        kind: WatchKind,
+    ) -> bool {
+        let is_new =
+            |table: &WatchTable| usize::from(table.watch_modes(client, path) == WatchModes::NONE);
+        let added = match kind {
+            WatchKind::Data | WatchKind::PersistentRecursive => is_new(&self.data),
+            WatchKind::Child => is_new(&self.child),
+            WatchKind::Persistent => is_new(&self.data) + is_new(&self.child),
+        };
+        let held = self.data.client_watch_count(client) + self.child.client_watch_count(client);
+        added > 0 && held + added > limit
+    }
+
     /// Removes the client's watches of this type on exactly this path. Returns false if there were
     /// none.
     pub fn remove(&mut self, client: ClientId, path: &str, watcher_type: WatcherType) -> bool {
@@ -316,6 +336,18 @@ impl WatchManager {
     /// unspecified order.
     pub fn data_watches_by_path(&self) -> impl Iterator<Item = (&str, &[ClientId])> {
         self.data.watches_by_path()
+    }
+
+    /// Like [`Self::data_watches_by_path`], for the child watch table.
+    pub fn child_watches_by_path(&self) -> impl Iterator<Item = (&str, &[ClientId])> {
+        self.child.watches_by_path()
+    }
+
+    /// Like [`Self::data_watches_by_client`], for the child watch table.
+    pub fn child_watches_by_client(
+        &self,
+    ) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &str>)> {
+        self.child.watches_by_client()
     }
 
     /// Returns the clients that watch the data or children of exactly this path.

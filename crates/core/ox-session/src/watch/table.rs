@@ -218,6 +218,11 @@ impl WatchTable {
         self.watches
     }
 
+    pub(super) fn client_watch_count(&self, client: ClientId) -> usize {
+        let entries = self.clients.get(client.as_index()).and_then(Option::as_ref);
+        entries.map_or(0, HashTable::len)
+    }
+
     pub(super) fn path_count(&self) -> usize {
         self.numbers.len()
     }

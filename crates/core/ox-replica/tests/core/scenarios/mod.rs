@@ -7,6 +7,7 @@
 mod limits;
 mod multi;
 mod order;
+mod overload;
 mod quotas;
 mod reaper;
 mod sessions;

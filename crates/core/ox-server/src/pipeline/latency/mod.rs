@@ -7,6 +7,7 @@
 
 mod batches;
 mod paths;
+mod syncs;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,9 @@ use ox_metrics::peers::PeerStats;
 use ox_metrics::stages::WriteStage;
 use ox_metrics::{Metrics, Summary};
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, TxnHeader, Zxid};
-use ox_replica::{Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch};
+use ox_replica::{
+    ClientRequest, Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch,
+};
 use ox_session::{ClientId, FiredWatchStats};
 use ox_zab::{LinkId, NetworkAction};
 
@@ -27,6 +30,7 @@ use crate::diagnostics::slow_log::{SLOW_REQUEST_THRESHOLD_MICROS, SlowRequest};
 use crate::pipeline::delivery::zxid_of_reply;
 use batches::RecentBatches;
 use paths::PendingPaths;
+use syncs::ActiveSyncs;
 
 /// Tracks the latency of each stage of the write path. It is owned by the request processor task.
 pub(crate) struct WriteLatencyTracker {
@@ -43,6 +47,7 @@ pub(crate) struct WriteLatencyTracker {
     wall_ms: i64,
     batches: RecentBatches,
     paths: PendingPaths,
+    syncs: ActiveSyncs,
     applied: Zxid,
     /// The proposal acknowledgement metrics of this server. The `peers` field holds those of the
     /// other members, by connection.
@@ -73,6 +78,7 @@ impl WriteLatencyTracker {
             wall_ms: 0,
             batches: RecentBatches::default(),
             paths: PendingPaths::default(),
+            syncs: ActiveSyncs::default(),
             applied,
             own: None,
             peers: BTreeMap::new(),
@@ -97,7 +103,7 @@ impl WriteLatencyTracker {
             .chunk_by(|one, next| ack_source(one).is_some() && ack_source(one) == ack_source(next))
         {
             match &run[run.len() - 1] {
-                CoreInput::Requests { client, .. } => self.on_requests(*client),
+                CoreInput::Requests { client, requests } => self.on_requests(*client, requests),
                 CoreInput::Connect { request, .. } if request.session_id.0 != 0 => {
                     self.metrics.connection_revalidate_count.add(1);
                 }
@@ -113,6 +119,7 @@ impl WriteLatencyTracker {
                 }
                 CoreInput::Peer(ox_zab::PeerInput::Closed { link }) => {
                     self.peers.remove(link);
+                    self.syncs.on_finished(*link);
                 }
                 _ => {}
             }
@@ -141,6 +148,9 @@ impl WriteLatencyTracker {
             metrics
                 .digest_mismatches_count
                 .add(happened.digest_mismatches);
+        }
+        if let Some(traffic) = &mut database.traffic {
+            metrics.namespaces.add(traffic);
         }
         let fired = database.watches.take_fired_watch_stats();
         for (fired, summary) in [
@@ -174,11 +184,11 @@ impl WriteLatencyTracker {
     pub(crate) fn on_output(&mut self, output: &CoreOutput<'_>) {
         match output {
             CoreOutput::Mode { mode, .. } => self.on_mode_change(*mode),
-            CoreOutput::Network(NetworkAction::Send { packet, .. }) => match packet.r#type {
-                PacketType::Snap => self.metrics.snap_count.add(1),
-                PacketType::Diff | PacketType::Trunc => self.metrics.diff_count.add(1),
-                _ => {}
-            },
+            CoreOutput::Network(NetworkAction::Send { link, packet }) => {
+                self.syncs
+                    .on_packet_sent(*link, packet.r#type, &self.metrics);
+            }
+            CoreOutput::Network(NetworkAction::Close { link }) => self.syncs.on_finished(*link),
             _ => {}
         }
     }
@@ -266,7 +276,15 @@ impl WriteLatencyTracker {
         ])
     }
 
-    fn on_requests(&mut self, client: ClientId) {
+    fn on_requests(&mut self, client: ClientId, requests: &[ClientRequest]) {
+        if let (Some(ServerMode::Leader | ServerMode::Standalone), Some(first)) =
+            (self.mode, requests.first())
+        {
+            let (count, waited) = (requests.len() as u64, (self.now - first.received).max(0));
+            self.metrics.prep_processor_request_queued.add(count);
+            let waits = &self.metrics.prep_processor_queue_time_ms;
+            waits.record_fractional_ms(waited.unsigned_abs(), count);
+        }
         let slot = slot_index(client);
         if self.taken.len() <= slot {
             self.taken.resize(slot + 1, 0);
@@ -278,8 +296,10 @@ impl WriteLatencyTracker {
     fn on_synced(&mut self, zxid: Zxid) {
         let is_member = self.mode.is_some_and(|mode| mode != ServerMode::Standalone);
         let latency = &self.metrics.proposal_ack_creation_latency;
-        let wall_ms = self.wall_ms;
-        self.batches.mark_synced(zxid, self.now, |batch| {
+        let flushes = &self.metrics.sync_processor_queue_and_flush_time_ms;
+        let (wall_ms, now) = (self.wall_ms, self.now);
+        self.batches.mark_synced(zxid, now, |batch| {
+            flushes.record_fractional_ms(now.abs_diff(batch.proposed), batch.txn_count());
             if is_member {
                 latency.record_many(elapsed_ms(batch.created_ms, wall_ms), batch.txn_count());
             }
@@ -344,6 +364,7 @@ impl WriteLatencyTracker {
         }
         let count = batch.iter().len() as u64;
         let metrics = &self.metrics;
+        metrics.sync_processor_request_queued.add(count);
         match self.mode {
             Some(ServerMode::Leader) => metrics.proposal_count.add(count),
             Some(ServerMode::Follower | ServerMode::Observer) => {

@@ -1,0 +1,57 @@
+//! Enforces the memory limit and the per-session limits.
+//!
+//! Invariant: a rejected write becomes an error transaction, so learners apply the leader's decision
+//! whatever their own limits are. Every limit fails with `QuotaExceeded`, because clients cannot
+//! handle an unknown error code.
+
+use ox_proto::{Acl, ErrorCode, SessionId};
+use ox_session::{ClientId, WatchKind};
+use ox_state::{Database, Limit};
+use ox_tree::acl_memory_bytes;
+
+/// The size up to which an ACL can be set despite the memory limit, so that an operator can lock out
+/// a runaway client.
+const MAX_EXEMPT_ACL_BYTES: usize = 2048;
+
+/// The reason why a write failed with `QuotaExceeded`.
+#[derive(Debug)]
+pub(crate) enum WriteRejection {
+    Limit(Limit),
+    /// A hard quota rejected a write to this path.
+    Quota(String),
+}
+
+impl WriteRejection {
+    /// Adds the rejection to the statistics of `database`.
+    #[cold]
+    pub(crate) fn record(self, database: &mut Database, session: SessionId) {
+        match (self, &mut database.traffic) {
+            (Self::Limit(limit), _) => database.rejections.record(limit, session),
+            (Self::Quota(path), Some(traffic)) => traffic.record_quota_error(&path),
+            (Self::Quota(_), None) => {}
+        }
+    }
+}
+
+/// Returns whether replacing the ACL `old` with `new` is subject to the memory limit.
+pub(crate) fn is_acl_growth(old: &[Acl], new: &[Acl]) -> bool {
+    acl_memory_bytes(new) > acl_memory_bytes(old).max(MAX_EXEMPT_ACL_BYTES)
+}
+
+/// Adds a watch, unless the session has reached its limit.
+#[inline]
+pub(crate) fn try_add_watch(
+    database: &mut Database,
+    (client, session): (ClientId, SessionId),
+    path: &str,
+    kind: WatchKind,
+) -> Result<(), ErrorCode> {
+    if let Some(limit) = database.limits.watches_per_session
+        && database.watches.would_exceed(limit, client, path, kind)
+    {
+        database.rejections.record(Limit::Watches, session);
+        return Err(ErrorCode::QuotaExceeded);
+    }
+    database.watches.add_watch(client, path, kind);
+    Ok(())
+}

@@ -1,0 +1,131 @@
+//! The memory limit and the per-session limits.
+
+use ox_proto::{
+    Acl, AddWatchRequest, Id, MultiOp, Request, SetAclRequest, WatchChange, WriteOperation,
+};
+use ox_replica::Limit;
+
+use crate::server::*;
+
+const REJECTED: &str = "!QuotaExceeded";
+
+/// Sends `requests` as one batch, and returns whether a limit has rejected each one.
+fn rejections(server: &mut TestServer, client: u32, requests: &[Request]) -> Vec<bool> {
+    server.take_transcript();
+    server.send(client, requests);
+    server.flush();
+    let (transcript, prefix) = (server.take_transcript(), format!("{client}: "));
+    let replies = transcript
+        .iter()
+        .filter_map(|line| line.strip_prefix(&prefix));
+    let replies = replies.filter(|line| !line.starts_with("Node"));
+    replies.map(|line| line.contains(REJECTED)).collect()
+}
+
+/// Returns a request that sets an ACL with this many entries on `/a`.
+fn set_acl_request(entries: u8) -> Request {
+    let entry = |n| Acl {
+        perms: Acl::ALL,
+        id: Id::new("ip", format!("10.0.0.{n}")),
+    };
+    let acl: Vec<_> = (1..entries)
+        .map(entry)
+        .chain([Acl::world(Acl::ALL)])
+        .collect();
+    Request::Write(WriteOperation::SetAcl(SetAclRequest {
+        path: "/a".to_owned(),
+        acl: build_create("/a", 0, &acl).acl,
+        version: -1,
+    }))
+}
+
+#[test]
+fn memory_limit_rejects_only_growth_until_data_is_deleted() {
+    let mut server = TestServer::new();
+    server.connect(1);
+    let large = "x".repeat(5000);
+    let setup = [
+        create_request("/a"),
+        create_request("/b"),
+        set_data_request("/a", "12"),
+        set_data_request("/b", &large),
+    ];
+    assert_eq!(rejections(&mut server, 1, &setup), [false; 4]);
+    server.database.limits.memory_bytes = Some(server.database.tree.memory_bytes());
+
+    let growing = [
+        create_request("/c"),
+        create_ephemeral_request("/e"),
+        set_data_request("/a", "123"),
+        set_acl_request(100),
+        multi_request(&[
+            MultiOp::Delete(delete_op("/a")),
+            MultiOp::Create(persistent_create("/c")),
+        ]),
+    ];
+    assert_eq!(rejections(&mut server, 1, &growing), [true; 5]);
+    assert_eq!(server.database.rejections.count(Limit::Memory), 5);
+
+    server.connect(2);
+    let others = [
+        get_data_request("/a", true),
+        set_data_request("/a", "34"),
+        set_acl_request(3),
+        delete_request("/b"),
+    ];
+    assert_eq!(rejections(&mut server, 2, &others), [false; 4]);
+    assert_eq!(rejections(&mut server, 1, &growing[..3]), [false; 3]);
+}
+
+#[test]
+fn ephemeral_limit_counts_uncommitted_creates_and_deletes() {
+    let mut server = TestServer::new();
+    server.database.limits.ephemerals_per_session = Some(2);
+    server.connect(1);
+    let second = server.connect(2);
+    let creates = ["/a", "/b", "/c"].map(create_ephemeral_request);
+    assert_eq!(rejections(&mut server, 1, &creates), [false, false, true]);
+    let requests = [
+        create_request("/persistent"),
+        delete_request("/a"),
+        create_ephemeral_request("/c"),
+        create_ephemeral_request("/d"),
+    ];
+    assert_eq!(
+        rejections(&mut server, 1, &requests),
+        [false, false, false, true]
+    );
+    let creates = ["/x", "/y", "/z"].map(create_ephemeral_request);
+    assert_eq!(rejections(&mut server, 2, &creates), [false, false, true]);
+    assert_eq!(
+        server.database.rejections.last_session(Limit::Ephemerals),
+        second
+    );
+}
+
+#[test]
+fn watch_limit_rejects_only_new_watches() {
+    let mut server = TestServer::new();
+    server.database.limits.watches_per_session = Some(2);
+    server.connect(1);
+    server.connect(2);
+    let recursive = Request::Watch(WatchChange::Add(AddWatchRequest {
+        path: Some("/r".to_owned()),
+        mode: 1,
+    }));
+    let requests = [
+        exists_request("/a", true),
+        get_children_request("/zookeeper", true),
+        exists_request("/a", true),
+        get_data_request("/zookeeper", false),
+        get_data_request("/zookeeper", true),
+        recursive,
+    ];
+    let expected = [false, false, false, false, true, true];
+    assert_eq!(rejections(&mut server, 1, &requests), expected);
+    assert_eq!(server.database.watches.watch_count(), 2);
+
+    let firing = [exists_request("/b", true), create_request("/a")];
+    assert_eq!(rejections(&mut server, 2, &firing), [false; 2]);
+    assert_eq!(rejections(&mut server, 1, &requests[4..]), [false, true]);
+}

@@ -1,0 +1,191 @@
+//! Applies a changed configuration to a running server.
+//!
+//! Invariant: [`ServerContext::current_config`] describes what is in effect. It is the startup
+//! configuration with the reloadable settings replaced.
+
+use std::sync::Arc;
+
+use ox_config::{Config, SaslSettings, SessionSettings};
+use parking_lot::{Mutex, RwLock};
+
+use crate::context::ServerContext;
+use crate::{resources, settings};
+
+/// The keys that a reload applies, except for the session timeouts. `*` matches any suffix.
+const RELOADABLE_KEYS: &[&str] = &[
+    "4lw.commands.whitelist",
+    "connection_throttle_*",
+    "diskAlarmThresholdInMb",
+    "logLevel",
+    "maxClientCnxns",
+    "maxCnxns",
+    "maxEphemeralsPerSession",
+    "maxWatchesPerSession",
+    "memoryLimitInMb",
+    "requestRate.*",
+];
+
+/// The keys that a reload applies unless `tickTime` has changed, from which their defaults derive.
+const SESSION_TIMEOUT_KEYS: &[&str] = &["minSessionTimeout", "maxSessionTimeout"];
+
+/// The keys that the server itself rewrites after a reconfiguration.
+const RECONFIG_KEYS: &[&str] = &[
+    "clientPort",
+    "clientPortAddress",
+    "dynamicConfigFile",
+    "group*",
+    "peerType",
+    "secureClientPort",
+    "secureClientPortAddress",
+    "server.*",
+    "weight*",
+];
+
+/// The outcome of a reload. It contains no secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ReloadReport {
+    /// A description of each change that is now in effect.
+    pub applied: Vec<String>,
+    /// The settings that differ from those at startup, but take effect only after a restart.
+    pub needs_restart: Vec<String>,
+}
+
+/// The configuration that is in effect.
+pub(crate) struct CurrentConfig {
+    config: RwLock<Arc<Config>>,
+    /// Serializes reloads.
+    reloading: Mutex<()>,
+}
+
+impl CurrentConfig {
+    pub(crate) fn new(config: &Config) -> Self {
+        Self {
+            config: RwLock::new(Arc::new(config.clone())),
+            reloading: Mutex::default(),
+        }
+    }
+}
+
+impl ServerContext {
+    /// Returns the configuration that is in effect, including reloaded settings.
+    pub fn current_config(&self) -> Arc<Config> {
+        Arc::clone(&self.current.config.read())
+    }
+
+    /// Returns the minimum and maximum session timeout that are in effect, in milliseconds.
+    pub(crate) fn session_timeout_bounds(&self) -> (i32, i32) {
+        let sessions = &self.current.config.read().sessions;
+        let ms = settings::session_timeout_ms;
+        (ms(sessions.min_timeout), ms(sessions.max_timeout))
+    }
+
+    pub(crate) fn reload(&self, new: Config) -> ReloadReport {
+        let _reloading = self.current.reloading.lock();
+        let old = self.current_config();
+        let mut report = compare_files(&self.config, &old, &new);
+        reload_passwords(&self.config.sasl, &new.sasl, &mut report);
+
+        let mut next = Config::clone(&old);
+        if new.sessions.tick == old.sessions.tick {
+            report_session_timeouts(&old.sessions, &new.sessions, &mut report);
+            next.sessions = new.sessions;
+        }
+        next.limits.max_client_connections = new.limits.max_client_connections;
+        next.limits.max_connections = new.limits.max_connections;
+        next.throttles.connections = new.throttles.connections;
+        next.throttles.rates = new.throttles.rates;
+        next.four_letter_words = new.four_letter_words;
+        next.overload = new.overload;
+        next.logging.level = new.logging.level;
+        next.redacted = new.redacted;
+
+        let limits = resources::resolve_limits(&next.overload);
+        let before = std::mem::replace(&mut self.storage.database.write().limits, limits);
+        if next.overload.memory_limit == old.overload.memory_limit
+            && let Some(bytes) = limits
+                .memory_bytes
+                .filter(|_| limits.memory_bytes != before.memory_bytes)
+        {
+            let change = format!("the default memory limit is now {} MiB", bytes >> 20);
+            report.applied.push(change);
+        }
+        let connections = settings::connection_limits(&next);
+        self.clients.table.set_limits(connections);
+        self.throttles.reload(&old.throttles, &next.throttles);
+        *self.current.config.write() = Arc::new(next);
+        report
+    }
+}
+
+fn matches_any(patterns: &[&str], key: &str) -> bool {
+    patterns.iter().any(|name| match name.strip_suffix('*') {
+        Some(prefix) => key.starts_with(prefix),
+        None => key == *name,
+    })
+}
+
+/// Lists the reloadable keys that differ from `old`, and the others that differ from `startup`.
+fn compare_files(startup: &Config, old: &Config, new: &Config) -> ReloadReport {
+    let describe = |key: &str| {
+        let [old, new] = [old, new].map(|it| it.redacted.file_value(key).unwrap_or("the default"));
+        format!("{key} changed from {old} to {new}")
+    };
+    let applied = old.redacted.changed_keys(&new.redacted).into_iter();
+    let applied = applied.filter(|key| matches_any(RELOADABLE_KEYS, key));
+    let ensemble = startup.ensemble.as_ref();
+    let rewrites_file = ensemble.is_some_and(|it| it.reconfig.is_some());
+    let is_handled = |key: &str| {
+        matches_any(RELOADABLE_KEYS, key)
+            || matches_any(SESSION_TIMEOUT_KEYS, key) && new.sessions.tick == old.sessions.tick
+            || matches_any(RECONFIG_KEYS, key) && rewrites_file
+    };
+    let pending = startup.redacted.changed_keys(&new.redacted).into_iter();
+    let pending = pending.filter(|key| !is_handled(key));
+    ReloadReport {
+        applied: applied.map(describe).collect(),
+        needs_restart: pending.map(str::to_owned).collect(),
+    }
+}
+
+fn report_session_timeouts(
+    old: &SessionSettings,
+    new: &SessionSettings,
+    report: &mut ReloadReport,
+) {
+    for (key, old, new) in [
+        ("minSessionTimeout", old.min_timeout, new.min_timeout),
+        ("maxSessionTimeout", old.max_timeout, new.max_timeout),
+    ] {
+        if old != new {
+            let (old, new) = (old.as_millis(), new.as_millis());
+            report
+                .applied
+                .push(format!("{key} changed from {old} to {new}"));
+        }
+    }
+}
+
+/// Replaces the passwords of clients. The passwords of members are kept, because a member that
+/// changed them alone could not rejoin after a lost connection.
+fn reload_passwords(running: &SaslSettings, new: &SaslSettings, report: &mut ReloadReport) {
+    match (&running.clients, &new.clients) {
+        (None, None) => {}
+        (Some(running), Some(new)) if running.has_gssapi() == new.has_gssapi() => {
+            if running.replace_passwords(new) {
+                let change = "the SASL users or passwords of clients changed";
+                report.applied.push(change.to_owned());
+            }
+        }
+        _ => report
+            .needs_restart
+            .push("the JAAS login modules for clients".to_owned()),
+    }
+    if let (Some(running), Some(new)) = (&running.quorum, &new.quorum)
+        && !(running.acceptor.has_gssapi() && new.acceptor.has_gssapi())
+        && (running.acceptor != new.acceptor || running.initiator != new.initiator)
+    {
+        report
+            .needs_restart
+            .push("the JAAS credentials of the quorum".to_owned());
+    }
+}

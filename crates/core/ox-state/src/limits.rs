@@ -1,0 +1,62 @@
+//! Limits on what clients may store, and counts of the requests that they have rejected.
+
+use ox_proto::SessionId;
+use ox_tree::DataTree;
+
+/// The limits that protect a server from overload. `None` means unlimited.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ResourceLimits {
+    /// The [memory of the tree](DataTree::memory_bytes) at which a leader rejects writes that grow it.
+    pub memory_bytes: Option<usize>,
+    /// The number of ephemeral znodes that a leader allows a session to own.
+    pub ephemerals_per_session: Option<usize>,
+    /// The number of watches that a session may have on this server.
+    pub watches_per_session: Option<usize>,
+}
+
+impl ResourceLimits {
+    /// Returns whether `tree` has reached the memory limit.
+    pub fn is_memory_exhausted(&self, tree: &DataTree) -> bool {
+        self.memory_bytes
+            .is_some_and(|limit| tree.memory_bytes() >= limit)
+    }
+}
+
+/// Identifies one of the [`ResourceLimits`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    Memory,
+    Ephemerals,
+    Watches,
+}
+
+impl Limit {
+    pub const ALL: [Self; 3] = [Self::Memory, Self::Ephemerals, Self::Watches];
+
+    /// Returns the name used in metric labels.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Memory => "memory",
+            Self::Ephemerals => "ephemerals",
+            Self::Watches => "watches",
+        }
+    }
+}
+
+/// The number of requests that each limit has rejected, and the session of the latest one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LimitRejections([(u64, SessionId); Limit::ALL.len()]);
+
+impl LimitRejections {
+    pub fn record(&mut self, limit: Limit, session: SessionId) {
+        self.0[limit as usize] = (self.count(limit) + 1, session);
+    }
+
+    pub fn count(&self, limit: Limit) -> u64 {
+        self.0[limit as usize].0
+    }
+
+    pub fn last_session(&self, limit: Limit) -> SessionId {
+        self.0[limit as usize].1
+    }
+}
