@@ -2,8 +2,11 @@
 //!
 //! Invariant: the exit codes and final messages match Apache ZooKeeper's (operations.md 1.2).
 
+mod log_format;
+mod log_output;
 mod logging;
 mod process;
+mod reload;
 mod systemd;
 mod thread_dump;
 
@@ -11,17 +14,22 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ox_config::{
-    Config, ConfigErrors, ConfigSources, ConfigWarning, SettingOrigin, SystemProperty,
+    Config, ConfigErrors, ConfigSources, ConfigWarning, LoggingSettings, SettingOrigin,
+    SystemProperty,
 };
 use ox_doctor::{Id, startup_errors};
 use ox_server::ServeError;
+
+use process::Process;
+use reload::ConfigReloader;
 
 #[derive(clap::Args)]
 pub(crate) struct ServeArgs {
     /// Set a Java system property, such as -Djute.maxbuffer=4194304
     #[arg(short = 'D', value_name = "NAME=VALUE")]
     properties: Vec<String>,
-    /// Validate the configuration and exit with 0 if it is valid, or 2 if not
+    /// Validate the configuration and exit with 0 if it is valid, 2 if not, or 3 if a data directory
+    /// is unusable
     #[arg(long)]
     check_config: bool,
     /// Quarantine corrupt data instead of refusing to start, and resynchronize from the ensemble.
@@ -55,10 +63,7 @@ fn check_config(sources: &ConfigSources) -> ExitCode {
             let code = problems.first().map_or(0, |problem| problem.exit_code);
             (config.warnings, problems, code)
         }
-        Err(errors) => {
-            let code = errors.exit_code();
-            (errors.warnings, errors.problems, code)
-        }
+        Err(errors) => (errors.warnings, errors.problems, 2),
     };
     let mut out = std::io::stdout();
     let printed = warnings
@@ -91,7 +96,9 @@ fn check_config(sources: &ConfigSources) -> ExitCode {
 
 /// Runs the server configured by `sources` until shutdown.
 fn run_server(sources: &ConfigSources, repair_from_peers: bool) -> ExitCode {
-    logging::init_logging(sources);
+    // This comes first, because SIGHUP terminates the process until then.
+    let process = Process::new();
+    let log_filter = logging::init_logging(&LoggingSettings::load(sources));
     let code = match Config::load(sources) {
         Ok(config) if repair_from_peers && config.ensemble.is_none() => {
             let text = "--repair-from-peers requires an ensemble: a standalone server has no peers";
@@ -105,7 +112,8 @@ fn run_server(sources: &ConfigSources, repair_from_peers: bool) -> ExitCode {
             if let [path] = &sources.arguments[..] {
                 config.path = std::path::absolute(path).ok();
             }
-            match process::run(config) {
+            let reloader = ConfigReloader::new(sources, &config, log_filter);
+            match process.and_then(|process| process.run(config, reloader)) {
                 Ok(()) => 0,
                 Err(error) => report_serve_error(&error),
             }
@@ -206,5 +214,6 @@ fn log_exit_code(code: u8) -> ExitCode {
     } else {
         tracing::error!("Exiting JVM with code {code}");
     }
+    logging::flush();
     ExitCode::from(code)
 }

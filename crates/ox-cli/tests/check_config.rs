@@ -78,6 +78,25 @@ fn the_check_prints_errors_and_warnings() {
 }
 
 #[test]
+fn the_check_exits_with_2_for_an_unlisted_myid() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_config_file(
+        dir.path(),
+        "dataDir={dir}\ninitLimit=5\nsyncLimit=2\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n",
+    );
+    std::fs::write(dir.path().join("myid"), "7").unwrap();
+    let output = oxkeeper_command(&["serve", "--check-config", &config])
+        .output()
+        .unwrap();
+    assert_output(
+        &output,
+        2,
+        &["My id 7 not in the peer list (allowed: 1, 2)"],
+        &[],
+    );
+}
+
+#[test]
 fn invalid_config_exits_with_apaches_message_and_code() {
     let dir = tempfile::tempdir().unwrap();
     let config = write_config_file(

@@ -6,66 +6,88 @@ use std::sync::Arc;
 use ox_admin::HttpServices;
 use ox_config::Config;
 use ox_server::{FatalError, LoadedServer, ServeError, Server};
+use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::{systemd, thread_dump};
+use super::reload::ConfigReloader;
+use super::{logging, systemd, thread_dump};
 
-/// Runs a server until SIGTERM or SIGINT. Exits the process if the server fails while running.
-pub(super) fn run(config: Config) -> Result<(), ServeError> {
-    if let Err(error) = ox_net::raise_open_file_limit() {
-        tracing::warn!(%error, "cannot raise RLIMIT_NOFILE; the current file descriptor limit may restrict the \
-         number of client connections");
-    }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(ServeError::Start)?;
-    let listen = |kind| {
-        let _runtime = runtime.enter();
-        signal(kind).map_err(ServeError::Start)
-    };
-    // SIGQUIT and SIGHUP must not terminate the process while it loads. SIGTERM and SIGINT do.
-    let (quit, hangup) = (listen(SignalKind::quit())?, listen(SignalKind::hangup())?);
-
-    let loaded = LoadedServer::load(config)?;
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    runtime.block_on(async {
-        let server = Server::start_from_loaded_state(loaded, &mut HttpServices::default()).await?;
-        let server = Arc::new(server);
-        let stopping = CancellationToken::new();
-        tokio::spawn(handle_signals(Arc::clone(&server), quit, hangup));
-        let notifier = systemd::run(Arc::clone(&server), stopping.clone());
-        let notifier = tokio::spawn(notifier);
-        let until_stopped = async {
-            tokio::select! {
-                _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
-                _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
-            }
-            stopping.cancel();
-            let outcome = server.shutdown().await;
-            notifier.await.expect("the systemd task does not panic");
-            outcome
-        };
-        let outcome = tokio::select! {
-            error = server.wait_for_fatal_error() => Err(error),
-            outcome = until_stopped => outcome,
-        };
-        if let Err(error) = outcome {
-            exit_on_fatal_error(&error);
-        }
-        Ok(())
-    })
+/// The runtime, and the signals that must never terminate the process.
+pub(super) struct Process {
+    runtime: Runtime,
+    quit: Signal,
+    hangup: Signal,
 }
 
-async fn handle_signals(server: Arc<Server>, mut quit: Signal, mut hangup: Signal) {
-    loop {
-        tokio::select! {
-            Some(()) = quit.recv() => thread_dump::log_thread_dump(&server),
-            Some(()) = hangup.recv() => server.reload_tls(),
-            else => return,
+fn listen(runtime: &Runtime, kind: SignalKind) -> Result<Signal, ServeError> {
+    let _runtime = runtime.enter();
+    signal(kind).map_err(ServeError::Start)
+}
+
+impl Process {
+    /// Starts the runtime, and queues SIGQUIT and SIGHUP until the server runs.
+    pub(super) fn new() -> Result<Self, ServeError> {
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .enable_all()
+            .build()
+            .map_err(ServeError::Start)?;
+        Ok(Self {
+            quit: listen(&runtime, SignalKind::quit())?,
+            hangup: listen(&runtime, SignalKind::hangup())?,
+            runtime,
+        })
+    }
+
+    /// Runs a server until SIGTERM or SIGINT. Exits the process if the server fails while running.
+    pub(super) fn run(self, config: Config, reloader: ConfigReloader) -> Result<(), ServeError> {
+        if let Err(error) = ox_net::raise_open_file_limit() {
+            tracing::warn!(%error, "cannot raise RLIMIT_NOFILE; the current file descriptor limit may restrict the \
+         number of client connections");
         }
+        let Self {
+            runtime,
+            quit,
+            hangup,
+        } = self;
+        // SIGTERM and SIGINT terminate the process while it loads.
+        let loaded = LoadedServer::load(config)?;
+        let mut terminate = listen(&runtime, SignalKind::terminate())?;
+        let mut interrupt = listen(&runtime, SignalKind::interrupt())?;
+        runtime.block_on(async {
+            let server =
+                Server::start_from_loaded_state(loaded, &mut HttpServices::default()).await?;
+            let server = Arc::new(server);
+            let stopping = CancellationToken::new();
+            tokio::spawn(dump_threads_on(quit, Arc::clone(&server)));
+            tokio::spawn(reloader.run(hangup, Arc::clone(&server)));
+            let notifier = systemd::run(Arc::clone(&server), stopping.clone());
+            let notifier = tokio::spawn(notifier);
+            let until_stopped = async {
+                tokio::select! {
+                    _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
+                    _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
+                }
+                stopping.cancel();
+                let outcome = server.shutdown().await;
+                notifier.await.expect("the systemd task does not panic");
+                outcome
+            };
+            let outcome = tokio::select! {
+                error = server.wait_for_fatal_error() => Err(error),
+                outcome = until_stopped => outcome,
+            };
+            if let Err(error) = outcome {
+                exit_on_fatal_error(&error);
+            }
+            Ok(())
+        })
+    }
+}
+
+async fn dump_threads_on(mut quit: Signal, server: Arc<Server>) {
+    while quit.recv().await.is_some() {
+        thread_dump::log_thread_dump(&server);
     }
 }
 
@@ -73,5 +95,6 @@ async fn handle_signals(server: Arc<Server>, mut quit: Signal, mut hangup: Signa
 fn exit_on_fatal_error(error: &FatalError) -> ! {
     let code = error.exit_code();
     tracing::error!("Exiting with code {code}");
+    logging::flush();
     std::process::exit(code.into())
 }

@@ -1,0 +1,215 @@
+//! Writes log lines on a separate thread, so that a blocked output does not stop the server.
+//!
+//! While the output is fast, a caller waits for its line, so the line is written before the effects
+//! of its event are visible, and survives SIGKILL. Invariants: the time that callers wait is
+//! bounded per line and in total; lines keep their order; a line that is not written is counted.
+
+use std::cell::Cell;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use ox_server::DROPPED_LOG_LINES;
+
+/// The size of the buffer at which further lines are dropped.
+const MAX_BUFFERED_BYTES: usize = 2 << 20;
+
+/// How long a caller waits for its line. After a timeout, no caller waits until the output has
+/// caught up.
+const MAX_WAIT: Duration = Duration::from_millis(250);
+
+/// The total time that callers may wait in a burst.
+const MAX_WAIT_BUDGET: Duration = Duration::from_secs(1);
+
+/// The budget grows by the elapsed time divided by this, which bounds the cost of a slow output.
+const BUDGET_REFILL_DIVISOR: u32 = 20;
+
+thread_local! {
+    /// Whether this thread writes an output, in which case it must not wait for one.
+    static IS_WRITER: Cell<bool> = const { Cell::new(false) };
+}
+
+/// The buffer of one destination of the log.
+pub(super) struct LogOutput {
+    state: Mutex<OutputState>,
+    filled: Condvar,
+    drained: Condvar,
+}
+
+struct OutputState {
+    buffer: Vec<u8>,
+    /// The number of lines accepted, and the number of those that the writer has finished.
+    accepted: u64,
+    finished: u64,
+    /// The number of dropped lines that have not been reported yet.
+    dropped: u64,
+    is_blocked: bool,
+    wait_budget: Duration,
+    refilled_at: Instant,
+}
+
+impl OutputState {
+    fn record_dropped(&mut self, lines: u64) {
+        self.dropped += lines;
+        DROPPED_LOG_LINES.add(lines);
+    }
+
+    /// Returns how long a caller may wait at `now`.
+    fn allowed_wait(&mut self, now: Instant) -> Duration {
+        let refill = now.saturating_duration_since(self.refilled_at) / BUDGET_REFILL_DIVISOR;
+        self.wait_budget = (self.wait_budget + refill).min(MAX_WAIT_BUDGET);
+        self.refilled_at = now;
+        match self.is_blocked {
+            true => Duration::ZERO,
+            false => self.wait_budget.min(MAX_WAIT),
+        }
+    }
+}
+
+impl LogOutput {
+    /// Starts the thread that passes batches of lines to `write`. `name` identifies the output in
+    /// the report of dropped lines.
+    pub(super) fn start(
+        name: String,
+        write: impl FnMut(&[u8]) -> io::Result<()> + Send + 'static,
+    ) -> io::Result<Arc<Self>> {
+        let output = Arc::new(Self {
+            state: Mutex::new(OutputState {
+                buffer: Vec::new(),
+                accepted: 0,
+                finished: 0,
+                dropped: 0,
+                is_blocked: false,
+                wait_budget: MAX_WAIT_BUDGET,
+                refilled_at: Instant::now(),
+            }),
+            filled: Condvar::new(),
+            drained: Condvar::new(),
+        });
+        let writer = Arc::clone(&output);
+        let thread = std::thread::Builder::new().name("log".to_owned());
+        thread.spawn(move || writer.run_writer(&name, write))?;
+        Ok(output)
+    }
+
+    /// Queues a complete line, or drops it if the buffer is full.
+    pub(super) fn push(&self, line: &[u8]) {
+        let mut state = self.lock();
+        if state.buffer.len() >= MAX_BUFFERED_BYTES {
+            return state.record_dropped(1);
+        }
+        state.buffer.extend_from_slice(line);
+        state.accepted += 1;
+        self.filled.notify_one();
+        let (number, started) = (state.accepted, Instant::now());
+        let limit = state.allowed_wait(started);
+        if limit.is_zero() || IS_WRITER.get() {
+            return;
+        }
+        let waited = self
+            .drained
+            .wait_timeout_while(state, limit, |it| it.finished < number);
+        let (mut state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
+        state.is_blocked |= outcome.timed_out();
+        state.wait_budget = state
+            .wait_budget
+            .saturating_sub(started.elapsed().min(limit));
+    }
+
+    /// Waits until all queued lines are written, or until `deadline`.
+    pub(super) fn flush(&self, deadline: Instant) {
+        let limit = deadline.saturating_duration_since(Instant::now());
+        let is_behind = |state: &mut OutputState| state.finished < state.accepted;
+        drop(
+            self.drained
+                .wait_timeout_while(self.lock(), limit, is_behind),
+        );
+    }
+
+    fn run_writer(&self, name: &str, mut write: impl FnMut(&[u8]) -> io::Result<()>) {
+        IS_WRITER.set(true);
+        let mut last_error = None;
+        loop {
+            let filled = self
+                .filled
+                .wait_while(self.lock(), |it| it.finished == it.accepted);
+            let mut state = filled.unwrap_or_else(PoisonError::into_inner);
+            let (batch, last) = (std::mem::take(&mut state.buffer), state.accepted);
+            drop(state);
+            let written = write(&batch);
+            let mut state = self.lock();
+            match written {
+                Err(error) => {
+                    let lines = last - state.finished;
+                    state.record_dropped(lines);
+                    drop(state);
+                    if last_error.replace(error.to_string()).is_none() {
+                        // Another output may still work.
+                        tracing::warn!("cannot write the log to {name}: {error}");
+                    }
+                }
+                Ok(()) if state.dropped > 0 && state.buffer.is_empty() => {
+                    let count = std::mem::take(&mut state.dropped);
+                    drop(state);
+                    let reason = last_error
+                        .take()
+                        .unwrap_or_else(|| "the output blocked".into());
+                    tracing::warn!("dropped {count} log lines for {name}: {reason}");
+                }
+                Ok(()) => drop(state),
+            }
+            let mut state = self.lock();
+            state.finished = last;
+            state.is_blocked &= last < state.accepted;
+            self.drained.notify_all();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, OutputState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn blocked_output_keeps_the_oldest_lines_and_counts_the_rest() {
+        let (unblock, blocked) = mpsc::channel::<()>();
+        let (send, written) = mpsc::channel();
+        let output = LogOutput::start("test".to_owned(), move |lines| {
+            send.send(lines.to_vec()).unwrap();
+            // Blocks until the sender is dropped.
+            let _ = blocked.recv();
+            Ok(())
+        });
+        let output = output.unwrap();
+        output.push(b"first\n");
+        assert_eq!(written.recv().unwrap(), b"first\n");
+        assert_eq!(output.lock().allowed_wait(Instant::now()), Duration::ZERO);
+        let kept = vec![b'a'; MAX_BUFFERED_BYTES];
+        for line in [&kept[..], b"lost\n", b"lost\n"] {
+            output.push(line);
+        }
+        assert_eq!(output.lock().dropped, 2);
+
+        drop(unblock);
+        output.flush(Instant::now() + Duration::from_secs(120));
+        assert!(written.try_recv().unwrap() == kept);
+        let state = output.lock();
+        assert_eq!((state.dropped, state.is_blocked), (0, false));
+    }
+
+    #[test]
+    fn exhausted_wait_budget_refills_slowly() {
+        let output = LogOutput::start("test".to_owned(), |_| Ok(())).unwrap();
+        let mut state = output.lock();
+        state.wait_budget = Duration::ZERO;
+        let start = state.refilled_at;
+        let waits = [0, 1, 100].map(|it| state.allowed_wait(start + Duration::from_secs(it)));
+        assert_eq!(waits, [Duration::ZERO, Duration::from_millis(50), MAX_WAIT]);
+    }
+}
