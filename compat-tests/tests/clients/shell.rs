@@ -56,6 +56,10 @@ fn main() -> ExitCode {
                 shell_extensions::deleteall_handles_long_names_and_concurrent_deletes,
             ),
             (
+                "deleteall_continues_after_a_server_restart",
+                shell_extensions::deleteall_continues_after_a_server_restart,
+            ),
+            (
                 "cp_copies_data_and_refuses_unsafe_targets",
                 shell_extensions::cp_copies_data_and_refuses_unsafe_targets,
             ),

@@ -21,6 +21,7 @@ const EPHEMERAL: i32 = 1;
 const LOGIN: &str = "addauth digest bob:secret\n";
 
 struct Fixture {
+    setup: ServerSetup,
     server: Server,
     client: Client,
     home: TempDir,
@@ -61,14 +62,15 @@ impl Printed {
 impl Fixture {
     fn start() -> Result<Self, SkipReason> {
         let home = tempfile::tempdir().expect("create a temporary directory");
-        let server = ServerSetup::new(ServerKind::under_test(), home.path())
+        let setup = ServerSetup::new(ServerKind::under_test(), home.path())
             .with_config("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
             .with_property("zookeeper.extendedTypesEnabled", "true")
-            .with_property("zookeeper.forceSync", "no")
-            .start()?;
+            .with_property("zookeeper.forceSync", "no");
+        let server = setup.start()?;
         let client = Client::handshake(server.address(), 0, &[0; 16], SESSION_TIMEOUT_MS);
         Ok(Self {
             client: client.expect("open a session"),
+            setup,
             server,
             home,
         })
@@ -362,6 +364,28 @@ pub(crate) fn deleteall_handles_long_names_and_concurrent_deletes() -> Result<()
     fixture
         .run_script("-q", script)
         .failure("permission : /kept/a");
+    Ok(())
+}
+
+pub(crate) fn deleteall_continues_after_a_server_restart() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    let paths = fixture.create_children("/queue", 500, 4);
+    let watch = JuteWriter::new().write_string(&paths[499]).write_bool(true);
+    fixture.client.call_expecting_success(op::EXISTS, &watch);
+    let child = fixture.command("deleteall -b 1 /queue").spawn();
+    fixture.client.receive_event();
+    let port = fixture.server.address().port().to_string();
+    fixture.server.kill();
+    let setup = fixture.setup.with_config("clientPort", &port);
+    let server = setup
+        .with_config("clientPortAddress", "127.0.0.1")
+        .start()?;
+    let output = child.and_then(Child::wait_with_output);
+    Printed::from(output.expect("run the shell")).success();
+    assert_eq!(
+        Client::connect(server.address()).get_children("/"),
+        ["zookeeper"]
+    );
     Ok(())
 }
 

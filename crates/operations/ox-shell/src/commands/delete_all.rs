@@ -3,7 +3,7 @@
 //! As in zkCli, the whole subtree is listed first, so nothing is deleted if a part is unreadable.
 //! Source: `ZKUtil.deleteRecursive`.
 
-use ox_client::{Client, Error, OpResult};
+use ox_client::{Client, Error, ManagedSession, OpResult};
 use ox_proto::{DeleteRequest, ErrorCode, MultiOp};
 
 use super::{CommandError, CommandResult, ParsedCommandLine, Shell, parse_numeric_option};
@@ -26,6 +26,10 @@ const DEFAULT_LIMITS: BatchLimits = BatchLimits {
 /// The encoded size of a delete operation without its path: header, path length and version.
 const DELETE_OVERHEAD_BYTES: usize = 9 + 4 + 4;
 
+/// How often one batch is repeated after a connection loss. The limit matters if the batch itself
+/// is the cause, because it exceeds the server's `jute.maxbuffer`.
+const MAX_RETRIES: usize = 2;
+
 pub(super) async fn run_delete_all(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
     let root = parsed.arg(0).ok_or(CommandError::Usage)?;
     let limits = match parse_numeric_option::<i32>(parsed, "b", "an int")? {
@@ -40,7 +44,7 @@ pub(super) async fn run_delete_all(shell: &mut Shell, parsed: &ParsedCommandLine
         None => DEFAULT_LIMITS,
     };
     paths::validate_path(root)?;
-    let client = shell.connected_client_for_path(root).await?;
+    let mut client = shell.connected_client_for_path(root).await?;
     let mut znodes = Vec::new();
     let mut walker = Walker::new(&client, root, None);
     while let Some(znode) = walker.next().await? {
@@ -56,7 +60,7 @@ pub(super) async fn run_delete_all(shell: &mut Shell, parsed: &ParsedCommandLine
         let chroot_len = client.absolute(root).len() - root.len() + 1;
         let batch;
         (batch, remaining) = remaining.split_at(batch_len(remaining, chroot_len, limits));
-        let failure = delete_batch(&client, batch).await;
+        let failure = delete_batch_with_retries(shell, &mut client, batch).await;
         match failure.map_err(CommandError::for_path(root))? {
             None => {}
             Some((path, code)) if shell.console.is_scripting() => {
@@ -80,6 +84,27 @@ fn batch_len(paths: &[String], chroot_len: usize, limits: BatchLimits) -> usize 
         bytes <= limits.bytes
     });
     fitting.count().max(1)
+}
+
+/// Like [`delete_batch`], but continues on a new connection if the session survives a connection
+/// loss. Repeating a batch is safe, because missing znodes are ignored.
+async fn delete_batch_with_retries<'a>(
+    shell: &mut Shell,
+    client: &mut Client,
+    batch: &'a [String],
+) -> Result<Option<(&'a str, ErrorCode)>, Error> {
+    for _ in 0..MAX_RETRIES {
+        match delete_batch(client, batch).await {
+            Err(Error::ConnectionLoss) => {}
+            result => return result,
+        }
+        let waited = shell.wait_for_connection(client.session().timeout).await;
+        let session = waited.and(shell.require_session()).ok();
+        *client = session
+            .and_then(ManagedSession::try_client)
+            .ok_or(Error::ConnectionLoss)?;
+    }
+    delete_batch(client, batch).await
 }
 
 /// Deletes `batch` in order, ignoring znodes that no longer exist. Returns the first znode that
