@@ -77,6 +77,7 @@ pub(crate) fn write_extension_metrics(
     let help = "Lines of the server log that were dropped because its output blocked or failed.";
     out.write_header(name, "counter", help);
     out.write_sample(name, &[], DROPPED_LOG_LINES.value() as f64);
+    metrics.leader_changes.write(out);
     if let Some(report) = report {
         report.resources.write_metrics(out);
         write_learner_lag_metrics(out, metrics, report.zxid, &extensions.learners);

@@ -13,6 +13,7 @@ mod histogram;
 pub mod hot_paths;
 mod instruments;
 pub mod java_text;
+mod leader_changes;
 pub mod monitor;
 pub mod namespaces;
 pub mod operations;

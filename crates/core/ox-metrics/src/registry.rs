@@ -6,6 +6,7 @@
 use crate::histogram::Histogram;
 use crate::hot_paths::HotPaths;
 use crate::instruments::{BufferSizeStats, Counter, Summary};
+use crate::leader_changes::LeaderChangeCounters;
 use crate::namespaces::NamespaceTable;
 use crate::operations::OperationCounters;
 use crate::peers::PeerStatsTable;
@@ -208,6 +209,8 @@ metrics! {
     ttl_node_created_count: Counter,
     /// TTL znodes deleted.
     ttl_node_deleted_count: Counter,
+    /// Client connections that were kept or closed when the leader changed.
+    leader_changes: LeaderChangeCounters,
     /// Requests by operation.
     operations: OperationCounters,
 }

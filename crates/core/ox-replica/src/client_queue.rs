@@ -5,9 +5,70 @@
 //! client-protocol.md 3.4, quorum.md 10.3.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ox_jute::Decoder;
+use ox_proto::{ErrorCode, Id, OpCode, Request, Txn, TxnRecord};
 
 use crate::audit::AuditContext;
-use crate::request::ClientRequest;
+use crate::events::ResponseInfo;
+use crate::request::{ClientRequest, RequestPayload};
+use crate::txn_match::txn_may_match_write;
+
+/// An encoded write or sync request, kept so that it can be resent to the next leader.
+#[derive(Debug)]
+pub(crate) struct RetainedRequest {
+    pub(crate) info: ResponseInfo,
+    /// The error that replaces the leader's if the request fails.
+    pub(crate) error: Option<ErrorCode>,
+    ids: Arc<[Id]>,
+    body: Bytes,
+}
+
+impl RetainedRequest {
+    /// Returns `None` if the request has no encoded body, as on a standalone server.
+    pub(crate) fn new(request: &ClientRequest) -> Option<Self> {
+        Some(Self {
+            body: request.body.clone()?,
+            info: request.response_info(),
+            error: None,
+            ids: Arc::clone(&request.ids),
+        })
+    }
+
+    pub(crate) fn with_error(self, error: Option<ErrorCode>) -> Self {
+        Self { error, ..self }
+    }
+
+    fn decode_payload(&self, max_record: usize) -> RequestPayload {
+        let mut input = Decoder::zero_copy(&self.body).with_limit(max_record);
+        RequestPayload::decode(Some(self.info.op), &mut input)
+    }
+
+    pub(crate) fn decode(self, max_record: usize) -> ClientRequest {
+        ClientRequest {
+            xid: self.info.xid,
+            op: self.info.op,
+            work: self.decode_payload(max_record),
+            ids: self.ids,
+            received: self.info.received,
+            size: self.body.len(),
+            body: Some(self.body),
+        }
+    }
+
+    /// Returns whether `record`, a transaction of the same session, can be this write's outcome.
+    pub(crate) fn may_have_produced(&self, record: &TxnRecord, max_record: usize) -> bool {
+        self.info.xid.0 == record.header.cxid
+            && match self.decode_payload(max_record) {
+                RequestPayload::Request(Request::Write(write)) => {
+                    txn_may_match_write(&record.txn, &write)
+                }
+                _ => matches!(record.txn, Txn::Error(_)),
+            }
+    }
+}
 
 /// One client's pending requests, in arrival order.
 #[derive(Debug, Default)]
@@ -17,9 +78,9 @@ pub(crate) struct ClientQueue {
 
 #[derive(Debug)]
 enum QueuedRequest {
-    /// A write that is waiting for its transaction to commit. On a learner, this may also be a sync
-    /// request that is waiting for the leader's response.
-    Write(Option<Box<AuditContext>>),
+    /// A write that is waiting for its transaction to commit, or a sync request that is waiting for
+    /// the leader.
+    Write(Option<Box<AuditContext>>, Option<RetainedRequest>),
     /// A read that is waiting for the preceding write to complete.
     Read(ClientRequest),
 }
@@ -31,8 +92,12 @@ impl ClientQueue {
     }
 
     /// Queues an in-flight write with its audit details.
-    pub(crate) fn push_write(&mut self, audit_context: Option<Box<AuditContext>>) {
-        self.waiting.push_back(QueuedRequest::Write(audit_context));
+    pub(crate) fn push_write(
+        &mut self,
+        audit_context: Option<Box<AuditContext>>,
+        request: Option<RetainedRequest>,
+    ) {
+        (self.waiting).push_back(QueuedRequest::Write(audit_context, request));
     }
 
     /// Queues a read behind the pending writes.
@@ -44,7 +109,7 @@ impl ClientQueue {
     /// Removes the completed write at the head of the queue.
     pub(crate) fn pop_committed_write(&mut self) -> Option<Box<AuditContext>> {
         match self.waiting.pop_front() {
-            Some(QueuedRequest::Write(intent)) => intent,
+            Some(QueuedRequest::Write(intent, _)) => intent,
             Some(QueuedRequest::Read(_)) | None => {
                 panic!("the head of the queue must be the committed write")
             }
@@ -58,8 +123,44 @@ impl ClientQueue {
             .pop_front_if(|first| matches!(first, QueuedRequest::Read(_)))
         {
             Some(QueuedRequest::Read(request)) => Some(request),
-            Some(QueuedRequest::Write(_)) | None => None,
+            Some(QueuedRequest::Write(..)) | None => None,
         }
+    }
+
+    /// Returns whether every pending request can be resent to another leader.
+    pub(crate) fn can_be_resent(&self) -> bool {
+        self.waiting.iter().all(|queued| match queued {
+            QueuedRequest::Write(_, request) => {
+                (request.as_ref()).is_some_and(|request| request.info.op != OpCode::Reconfig)
+            }
+            QueuedRequest::Read(_) => true,
+        })
+    }
+
+    /// Returns the oldest pending write, ignoring syncs.
+    pub(crate) fn first_write(&self) -> Option<&RetainedRequest> {
+        self.waiting.iter().find_map(|queued| match queued {
+            QueuedRequest::Write(_, request) => request.as_ref().filter(|it| it.info.write),
+            QueuedRequest::Read(_) => None,
+        })
+    }
+
+    /// Removes and returns the head of the queue if it is a sync request.
+    pub(crate) fn pop_sync(&mut self) -> Option<RetainedRequest> {
+        let is_sync = |first: &mut QueuedRequest| matches!(first, QueuedRequest::Write(_, Some(it)) if !it.info.write);
+        match self.waiting.pop_front_if(is_sync)? {
+            QueuedRequest::Write(_, request) => request,
+            QueuedRequest::Read(_) => None,
+        }
+    }
+
+    /// Removes and returns all pending requests, in order.
+    pub(crate) fn take_requests(&mut self, max_record: usize) -> Vec<ClientRequest> {
+        let requests = self.waiting.drain(..).filter_map(|queued| match queued {
+            QueuedRequest::Write(_, request) => Some(request?.decode(max_record)),
+            QueuedRequest::Read(request) => Some(request),
+        });
+        requests.collect()
     }
 
     /// Asserts that the head of the queue is not a read, because a read is queued only behind a

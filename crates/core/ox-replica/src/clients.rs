@@ -4,7 +4,7 @@
 //! until it has closed and has no requests in flight. Source: `ZooKeeperServer.java`;
 //! client-protocol.md 2.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -14,7 +14,8 @@ use ox_session::{ClientId, first_session_id};
 use ox_state::Database;
 
 use crate::client_queue::ClientQueue;
-use crate::input::CurrentTime;
+use crate::input::{CloseReason, CurrentTime};
+use crate::lease::SessionActivity;
 use crate::settings::ProcessorSettings;
 
 /// The request processor's state for one client connection.
@@ -35,6 +36,9 @@ pub(crate) struct ClientState {
     /// The time at which a pending connect request stops waiting for a leader to be elected, in
     /// milliseconds on the monotonic clock.
     pub(crate) waits_until: Option<i64>,
+    pub(crate) activity: SessionActivity,
+    /// Why the connection cannot be kept across a leader change, if it cannot.
+    pub(crate) close_on_leader_change: Option<CloseReason>,
 }
 
 impl ClientState {
@@ -50,6 +54,8 @@ pub(crate) struct ClientTable {
     known: HashMap<ClientId, ClientState, FixedState>,
     /// The current connection of each session.
     attached: BTreeMap<SessionId, ClientId>,
+    /// The connections that are waiting for the leader to revalidate a session.
+    reconnecting: BTreeSet<(SessionId, ClientId)>,
     next_session: SessionId,
 }
 
@@ -59,6 +65,7 @@ impl ClientTable {
         Self {
             known: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             attached: BTreeMap::new(),
+            reconnecting: BTreeSet::new(),
             next_session,
         }
     }
@@ -83,8 +90,43 @@ impl ClientTable {
     }
 
     /// Returns a session's current connection.
-    pub(crate) fn find_by_session(&self, session: SessionId) -> Option<&ClientState> {
-        self.known.get(self.attached.get(&session)?)
+    pub(crate) fn find_by_session(&mut self, session: SessionId) -> Option<&mut ClientState> {
+        self.known.get_mut(self.attached.get(&session)?)
+    }
+
+    /// Returns the ID of a session's current connection.
+    pub(crate) fn connection_of(&self, session: SessionId) -> Option<ClientId> {
+        self.attached.get(&session).copied()
+    }
+
+    /// Returns the connections that have a session.
+    pub(crate) fn attached_clients(&self) -> Vec<ClientId> {
+        self.attached.values().copied().collect()
+    }
+
+    /// Records that the connection `id` waits for the leader to revalidate `session`.
+    pub(crate) fn begin_reconnection(&mut self, session: SessionId, id: ClientId) {
+        self.get(id).connecting = true;
+        self.reconnecting.insert((session, id));
+    }
+
+    pub(crate) fn end_reconnection(&mut self, session: SessionId, id: ClientId) {
+        self.reconnecting.remove(&(session, id));
+    }
+
+    /// Forgets all pending revalidations, because their leader is gone.
+    pub(crate) fn cancel_reconnections(&mut self) {
+        self.reconnecting.clear();
+    }
+
+    /// Records that the connections waiting for `session` may have been replaced by a later one.
+    pub(crate) fn on_reconnections_superseded(&mut self, session: SessionId) {
+        let waiting = (session, ClientId(0))..=(session, ClientId(u32::MAX));
+        for (_, id) in self.reconnecting.range(waiting) {
+            if let Some(client) = self.known.get_mut(id) {
+                client.close_on_leader_change = Some(CloseReason::SessionChanged);
+            }
+        }
     }
 
     /// Attaches a connection to a session.
@@ -103,11 +145,6 @@ impl ClientTable {
         if self.attached.get(&session) == Some(&id) {
             self.attached.remove(&session);
         }
-    }
-
-    /// Detaches all sessions from their connections.
-    pub(crate) fn detach_all(&mut self) {
-        self.attached.clear();
     }
 
     /// Removes a closed connection if it has no requests in flight. Returns whether it was removed.

@@ -9,12 +9,13 @@ use ox_proto::{Acl, ErrorCode, Txn, TxnRecord, Zxid};
 use ox_session::{AclSource, ClientId, WatchTrigger};
 use ox_state::Database;
 use ox_tree::{ChangeKind, TxnOutcome};
+use ox_zab::is_no_op_txn;
 
 use crate::audit::AuditEntry;
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
 use crate::events::ResponseInfo;
 use crate::server_role::ServerRole;
-use crate::{reply, sequence_warning};
+use crate::{hold, reply, sequence_warning};
 
 impl ServerRole {
     /// Applies a committed transaction. Then sends, in order, the watch events that it triggers,
@@ -25,11 +26,12 @@ impl ServerRole {
             panic!("committed zxid {zxid} is not in the log");
         };
         assert_eq!(record.header.zxid, zxid, "commit order");
+        let held = (self.is_holding()).then(|| hold::claim_txn(context, record));
         let events_begin = context.effects.len();
         let outcome = self.apply_txn(context, record);
         let events = events_begin..context.effects.len();
         let origin = match self {
-            Self::Idle(_) | Self::ReadOnly(_) => None,
+            Self::Idle(_) | Self::ReadOnly(_) => held.flatten(),
             Self::Leader(_) => origin,
             Self::Learner(learning) => learning.take_requester(record),
         };
@@ -52,8 +54,8 @@ impl ServerRole {
         if is_enabled(Mutant::M21) {
             context.effects.move_to_back(events);
         }
-        if let Self::Leader(leading) = self {
-            leading.complete_pending_syncs(context, zxid);
+        if is_no_op_txn(record) && !is_enabled(Mutant::H07) {
+            context.on_session_moved(record.header.client_id);
         }
         if !matches!(self, Self::Idle(_)) {
             context

@@ -138,6 +138,9 @@ pub enum ReadStopReason {
     TooLong,
     /// The connection must close after the last response.
     Close,
+    /// Nothing was served, because the member is between two leaders. Try again after the next
+    /// [`CoreOutput::Mode`](crate::CoreOutput::Mode).
+    Paused,
 }
 
 /// The protocol state of one client connection.
@@ -398,6 +401,9 @@ impl ConnectionState {
         out: &mut Vec<u8>,
         should_continue: &mut dyn FnMut(&ClientRequest, &[u8]) -> bool,
     ) -> ReadStopReason {
+        if database.as_shared().is_paused {
+            return ReadStopReason::Paused;
+        }
         database.prefetch_znodes(self.waiting.range(..reads.count));
         let enough = HIGH_WATER_MARK_BYTES.min(reader.max_response_size);
         for _ in 0..reads.count {
@@ -472,11 +478,15 @@ impl DatabaseAccess<'_> {
 
     /// Prefetches into the CPU cache the znodes that the given requests access.
     fn prefetch_znodes<'a>(&self, requests: impl Iterator<Item = &'a ClientRequest>) {
-        let tree = match self {
-            Self::Shared(database) => &database.tree,
-            Self::Exclusive(database) => &database.tree,
-        };
-        tree.prefetch_paths(requests.filter_map(|request| request.work.path()));
+        let paths = requests.filter_map(|request| request.work.path());
+        self.as_shared().tree.prefetch_paths(paths);
+    }
+
+    fn as_shared(&self) -> &Database {
+        match self {
+            Self::Shared(database) => database,
+            Self::Exclusive(database) => database,
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //! events.
 //!
 //! Invariants: a write gets its response only after its transaction commits, which requires it to
-//! be durable on a quorum and locally; transactions are applied in zxid order; each client's
+//! be durable on a quorum; transactions are applied in zxid order; each client's
 //! responses are in request order; a server without a leader serves no clients, except in read-only
 //! mode. Source: `ZooKeeperServer.java`, `QuorumPeer.java`, `FinalRequestProcessor.java`;
 //! client-protocol.md 2 and 11, quorum.md 10.
@@ -11,15 +11,17 @@ use std::collections::{BTreeMap, VecDeque};
 
 use ox_proto::SessionId;
 use ox_state::Database;
-use ox_zab::Peer;
+use ox_zab::{Peer, TransferError, TransferTarget};
 
 use crate::audit::AuditEntry;
 use crate::clients::{ClientTable, compute_first_session_id};
 use crate::digest_check::DigestCheck;
 use crate::event_context::{EventContext, PendingTxn};
 use crate::events::{CoreOutput, OutputQueue};
+use crate::hold::ConnectionHold;
 use crate::input::{CoreCounters, CoreInput, CurrentTime};
 use crate::leaderless::LeaderlessRole;
+use crate::lease::QuorumLease;
 use crate::local_sessions::LocalSessionTracker;
 use crate::reconfig::config_from_tree;
 use crate::server_role::ServerRole;
@@ -92,6 +94,7 @@ pub struct Core {
     /// Logged transactions that are not applied yet, oldest first.
     pending: VecDeque<PendingTxn>,
     digest_check: DigestCheck,
+    lease: QuorumLease,
     effects: OutputQueue,
     counters: CoreCounters,
     hash_seed: u64,
@@ -117,6 +120,7 @@ impl Core {
             local: None,
             pending: VecDeque::new(),
             digest_check: DigestCheck::default(),
+            lease: QuorumLease::default(),
             effects: OutputQueue::default(),
             counters: CoreCounters::default(),
             hash_seed,
@@ -139,6 +143,27 @@ impl Core {
         });
     }
 
+    /// Starts transferring leadership; see [`Peer::transfer_leadership`].
+    ///
+    /// # Errors
+    /// Fails if this server is not the leader, or if no suitable follower is connected.
+    pub fn transfer_leadership(
+        &mut self,
+        now: CurrentTime,
+        target: TransferTarget,
+        database: &mut Database,
+    ) -> Result<(), TransferError> {
+        self.peer.transfer_leadership(now.monotonic_ms, target)?;
+        self.with_event_context(now, database, ServerRole::drain_peer_outputs);
+        Ok(())
+    }
+
+    /// Announces that the driver will pass no input until [`CoreInput::Restored`].
+    pub fn announce_restore(&mut self, now: CurrentTime, database: &mut Database) {
+        self.peer.announce_restore(now.monotonic_ms);
+        self.with_event_context(now, database, ServerRole::drain_peer_outputs);
+    }
+
     fn with_event_context(
         &mut self,
         now: CurrentTime,
@@ -154,6 +179,7 @@ impl Core {
             local: &mut self.local,
             pending: &mut self.pending,
             digest_check: &mut self.digest_check,
+            lease: &mut self.lease,
             effects: &mut self.effects,
             counters: &mut self.counters,
             hash_seed: self.hash_seed,
@@ -192,17 +218,18 @@ impl Core {
         let local = self
             .local
             .as_ref()
-            .map_or(i64::MAX, LocalSessionTracker::poll_timeout);
+            .filter(|_| !self.server_role.is_holding());
+        let local = local.map_or(i64::MAX, LocalSessionTracker::poll_timeout);
         let server_role = self.server_role.poll_timeout(&self.settings);
-        server_role.min(local).min(self.peer.poll_timeout())
+        (server_role.min(local).min(self.lease.poll_timeout())).min(self.peer.poll_timeout())
     }
 
-    /// Returns the number of requests in flight: proposals awaiting a quorum on a leader, or
-    /// forwarded requests on a learner.
+    /// Returns the number of requests in flight: proposals and syncs awaiting a quorum on a leader,
+    /// or forwarded requests on a learner.
     pub fn outstanding_request_count(&self) -> usize {
         match &self.server_role {
             ServerRole::Idle(_) | ServerRole::ReadOnly(_) => 0,
-            ServerRole::Leader(_) => self.peer.outstanding_count(),
+            ServerRole::Leader(_) => self.peer.outstanding_count() + self.peer.barrier_count(),
             ServerRole::Learner(learning) => learning.in_flight_request_count(),
         }
     }
@@ -210,7 +237,8 @@ impl Core {
     /// Returns the total size of the requests in flight.
     pub fn outstanding_bytes(&self) -> usize {
         match &self.server_role {
-            ServerRole::Idle(_) | ServerRole::ReadOnly(_) => 0,
+            ServerRole::Idle(idle) => idle.hold.as_ref().map_or(0, ConnectionHold::deferred_bytes),
+            ServerRole::ReadOnly(_) => 0,
             ServerRole::Leader(leading) => leading.proposed_bytes(),
             ServerRole::Learner(learning) => learning.bytes_in_flight(),
         }
@@ -221,9 +249,9 @@ impl Core {
         self.local.as_ref().map_or(0, LocalSessionTracker::len)
     }
 
-    /// Returns the number of learner sync requests that are waiting for a commit.
+    /// Returns the number of sync requests and revalidations that are waiting for a quorum.
     pub fn pending_sync_count(&self) -> usize {
-        self.server_role.pending_sync_count()
+        self.peer.barrier_count()
     }
 
     /// Returns the Zab consensus state machine.

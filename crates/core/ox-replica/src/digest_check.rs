@@ -111,7 +111,10 @@ impl DigestCheck {
                     found,
                     // A leader cannot differ from itself.
                     is_explained: was_prepared_here
-                        || tree.is_mismatch_explained_by_apache_bug(record, is_session),
+                        || match peer.has_exact_digests(zxid.epoch()) {
+                            true => tree.is_mismatch_inherited_from_apache(record, is_session),
+                            false => tree.is_mismatch_explained_by_apache_bug(record, is_session),
+                        },
                     uncounted: 1,
                     is_logged: false,
                 });

@@ -12,7 +12,8 @@ use ox_zab::Peer;
 use crate::clients::ClientTable;
 use crate::digest_check::DigestCheck;
 use crate::events::{OutputQueue, ResponseInfo};
-use crate::input::{CoreCounters, CurrentTime};
+use crate::input::{CloseReason, CoreCounters, CurrentTime};
+use crate::lease::QuorumLease;
 use crate::local_sessions::LocalSessionTracker;
 use crate::read::{ReadContext, closes_connection};
 use crate::request::ClientRequest;
@@ -32,6 +33,7 @@ pub(crate) struct EventContext<'a> {
     /// Logged transactions that are not applied yet, oldest first.
     pub(crate) pending: &'a mut VecDeque<PendingTxn>,
     pub(crate) digest_check: &'a mut DigestCheck,
+    pub(crate) lease: &'a mut QuorumLease,
     pub(crate) effects: &'a mut OutputQueue,
     pub(crate) counters: &'a mut CoreCounters,
     pub(crate) hash_seed: u64,
@@ -160,6 +162,7 @@ impl EventContext<'_> {
         state.session = Some(session);
         state.request = None;
         let timeout_ms = state.timeout_ms;
+        self.lease.watch(state);
         self.clients.attach_session(session, client);
         let response = ConnectResponse {
             protocol_version: 0,
@@ -172,6 +175,48 @@ impl EventContext<'_> {
             .push_connect_response(client, session, timeout_ms, creation_zxid, |out| {
                 write_frame(out, &response)
             });
+    }
+
+    /// Completes the handshake of a reconnecting client with the leader's verdict on its session.
+    pub(crate) fn complete_reconnection(&mut self, pending: PendingConnect, is_valid: bool) {
+        self.clients
+            .end_reconnection(pending.session, pending.client);
+        let state = self.clients.get(pending.client);
+        state.connecting = false;
+        if state.is_closed {
+            self.release_client_if_closed_and_idle(pending.client);
+        } else if is_valid {
+            self.establish_session(pending, None);
+        } else {
+            self.reject_expired_session(pending);
+        }
+    }
+
+    /// Responds to the sync request at the head of a client's queue, and to the reads behind it.
+    pub(crate) fn complete_sync(&mut self, client: ClientId, request: &ClientRequest) {
+        let state = self.clients.get(client);
+        state.queue.pop_committed_write();
+        if let Some(session) = state.active_session() {
+            self.serve_request(client, session, request);
+        }
+        self.serve_queued_reads(client);
+    }
+
+    /// Records that a session has been resumed on another server. As in Apache ZooKeeper, its
+    /// connection here stays open until it writes or the leader changes.
+    pub(crate) fn on_session_moved(&mut self, session: SessionId) {
+        if let Some(state) = self.clients.find_by_session(session) {
+            state.close_on_leader_change = Some(CloseReason::SessionChanged);
+        }
+    }
+
+    /// Like [`Self::on_session_moved`], for a notice that can overtake the leader's response to an
+    /// earlier reconnection to this server.
+    pub(crate) fn on_move_notice(&mut self, session: SessionId) {
+        if !is_enabled(Mutant::H11) {
+            self.on_session_moved(session);
+            self.clients.on_reconnections_superseded(session);
+        }
     }
 
     /// Responds that the client's session has expired, and closes the connection.
@@ -199,6 +244,15 @@ impl EventContext<'_> {
         if let Some(session) = self.clients.get(client).session.take() {
             self.clients.detach_session_from_client(session, client);
         }
+    }
+
+    /// Closes a connection that cannot wait for a leader, and discards any output that was withheld
+    /// from it.
+    pub(crate) fn abort_connection(&mut self, client: ClientId, reason: CloseReason) {
+        self.counters.closed_connections[reason as usize] += 1;
+        self.effects.discard_held_output(client);
+        self.database.watches.remove_client(client);
+        self.close_connection(client);
     }
 
     /// Handles a closed connection. Its session stays open.

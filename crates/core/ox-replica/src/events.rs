@@ -18,6 +18,7 @@ use ox_zab::{DiskRequest, LinkId, NetworkAction};
 
 use crate::audit::AuditEntry;
 use crate::batch::TxnBatch;
+use crate::held_output::HeldOutput;
 use crate::mode::ServerMode;
 use crate::reply;
 use crate::state_image::SyncSnapshotEncoder;
@@ -149,6 +150,8 @@ pub(crate) struct OutputQueue {
     consecutive_events: usize,
     /// The queue index of each client's latest output, tracked only during a burst of watch events.
     newest_events: BTreeMap<ClientId, usize>,
+    /// While connections are held, their responses and watch events.
+    held: Option<HeldOutput>,
 }
 
 impl OutputQueue {
@@ -214,6 +217,9 @@ impl OutputQueue {
         response_info: ResponseInfo,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
+        if let Some(held) = &mut self.held {
+            return held.push(client, Some(response_info), write);
+        }
         let frames = self.write(write);
         let place = self.answers.len();
         self.answers.push((response_info, frames.len()));
@@ -273,6 +279,10 @@ impl OutputQueue {
         event: EventType,
         path: &str,
     ) {
+        if let Some(held) = &mut self.held {
+            let write = |out: &mut _| reply::write_watch_event(out, zxid, event, path);
+            return held.push(client, None, write);
+        }
         let frames = match &self.event {
             Some((z, e, p, frames)) if (*z, *e, p.as_str()) == (zxid, event, path) => {
                 frames.clone()
@@ -342,12 +352,60 @@ impl OutputQueue {
         self.steps.extend(delayed);
     }
 
+    /// Closes a connection after its output.
     pub(crate) fn close(&mut self, client: ClientId) {
-        self.push(QueuedOutput::Close { client });
+        if !(self.held.as_mut()).is_some_and(|held| held.close_later(client)) {
+            self.push(QueuedOutput::Close { client });
+        }
     }
 
     pub(crate) fn push_release(&mut self, client: ClientId) {
+        self.discard_held_output(client);
         self.push(QueuedOutput::Release { client });
+    }
+
+    /// Withholds responses and watch events from now on.
+    pub(crate) fn begin_hold(&mut self) {
+        self.held = Some(HeldOutput::default());
+    }
+
+    /// Queues the withheld output.
+    pub(crate) fn end_hold(&mut self) {
+        for (client, held) in self.held.take().unwrap_or_default().into_clients() {
+            let mut rest = &held.bytes[..];
+            for (length, info) in held.frames {
+                let frame;
+                (frame, rest) = rest.split_at(length);
+                let write = |out: &mut Vec<u8>| out.extend_from_slice(frame);
+                match info {
+                    Some(info) => self.push_response(client, info, write),
+                    None => self.send(client, write),
+                }
+            }
+            if held.closes {
+                self.close(client);
+            }
+        }
+    }
+
+    /// Ends the hold without sending the withheld output.
+    pub(crate) fn discard_all_held_output(&mut self) {
+        for (client, held) in self.held.take().unwrap_or_default().into_clients() {
+            if held.closes {
+                self.close(client);
+            }
+        }
+    }
+
+    pub(crate) fn discard_held_output(&mut self, client: ClientId) {
+        if let Some(held) = &mut self.held {
+            held.discard(client);
+        }
+    }
+
+    /// Returns the memory used by the withheld output.
+    pub(crate) fn held_bytes(&self) -> usize {
+        self.held.as_ref().map_or(0, HeldOutput::bytes)
     }
 
     /// Starts sending a snapshot of the current database to a learner.

@@ -93,4 +93,61 @@ pub struct CoreCounters {
     pub expired_sessions: u64,
     /// The number of transactions after which the tree digest differed from the leader's.
     pub digest_mismatches: u64,
+    /// The number of connections that were kept across a leader change.
+    pub kept_connections: u64,
+    /// The number of connections that were closed for each reason in [`CloseReason::ALL`].
+    pub closed_connections: [u64; CloseReason::ALL.len()],
+}
+
+/// The reason why a member closed a connection when it lost its leader or its quorum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CloseReason {
+    /// This member or its previous leader does not keep connections.
+    Unsupported,
+    /// No quorum confirmed the session in time.
+    NoQuorum,
+    /// This member did not join the next leader in time.
+    Timeout,
+    /// This member rejoined the same epoch, or missed one.
+    OtherEpoch,
+    /// The database was replaced or reloaded, or failed a digest check.
+    DataReplaced,
+    /// The session has moved, expired or lost its upgrade.
+    SessionChanged,
+    /// The client had a reconfig request in flight.
+    Reconfiguration,
+    /// Too many responses and watch events were buffered.
+    BufferFull,
+    /// This member became the leader, and `leaderServes` is `no`.
+    NotServing,
+}
+
+impl CloseReason {
+    /// All reasons, in declaration order.
+    pub const ALL: [Self; 9] = [
+        Self::Unsupported,
+        Self::NoQuorum,
+        Self::Timeout,
+        Self::OtherEpoch,
+        Self::DataReplaced,
+        Self::SessionChanged,
+        Self::Reconfiguration,
+        Self::BufferFull,
+        Self::NotServing,
+    ];
+
+    /// Returns the name used in logs and as a metric label.
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::Unsupported => "unsupported",
+            Self::NoQuorum => "no_quorum",
+            Self::Timeout => "timeout",
+            Self::OtherEpoch => "other_epoch",
+            Self::DataReplaced => "data_replaced",
+            Self::SessionChanged => "session_changed",
+            Self::Reconfiguration => "reconfiguration",
+            Self::BufferFull => "buffer_full",
+            Self::NotServing => "not_serving",
+        }
+    }
 }

@@ -9,6 +9,8 @@ use std::collections::VecDeque;
 use ox_session::ClientId;
 
 use crate::event_context::EventContext;
+use crate::hold::ConnectionHold;
+use crate::input::CloseReason;
 use crate::settings::ProcessorSettings;
 
 /// The maximum time that a connect request waits for a leader, in milliseconds. An election among
@@ -28,6 +30,8 @@ pub(crate) struct LeaderlessRole {
     /// The clients that are waiting for a leader, with their deadlines, in deadline order. Entries
     /// may be stale, and a reused client ID may appear twice.
     waiting: VecDeque<(i64, ClientId)>,
+    /// The connections with a session that are kept for the next leader, if any.
+    pub(crate) hold: Option<ConnectionHold>,
 }
 
 impl LeaderlessRole {
@@ -65,6 +69,20 @@ impl LeaderlessRole {
         }
     }
 
+    /// Closes the held connections, if there are any.
+    pub(crate) fn abandon_hold(&mut self, context: &mut EventContext<'_>, reason: CloseReason) {
+        if let Some(hold) = self.hold.take() {
+            hold.abandon(context, reason);
+        }
+    }
+
+    /// Closes the held connections if they have waited too long or buffered too much.
+    pub(crate) fn enforce_hold_limits(&mut self, context: &mut EventContext<'_>) {
+        if let Some(reason) = (self.hold.as_mut()).and_then(|hold| hold.check_limits(context)) {
+            self.abandon_hold(context, reason);
+        }
+    }
+
     /// Records when the current election started.
     pub(crate) fn track_election(&mut self, context: &EventContext<'_>) {
         if context.peer.is_electing() && context.peer.may_serve_reads() {
@@ -88,6 +106,8 @@ impl LeaderlessRole {
     /// Returns the next deadline, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> i64 {
         let first = self.waiting.front().map_or(i64::MAX, |(until, _)| *until);
+        let hold = self.hold.as_ref();
+        let first = hold.map_or(first, |hold| hold.poll_timeout().min(first));
         first.min(self.read_only_deadline(settings))
     }
 }

@@ -15,9 +15,9 @@ use ox_proto::{
     TxnRecord, WriteOperation, Zxid,
 };
 use ox_session::{ClientId, SessionTracker, first_session_id};
-use ox_zab::LinkId;
 
 use crate::audit::AuditContext;
+use crate::client_queue::RetainedRequest;
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
 use crate::local_requests::SessionUpgrade;
 use crate::pending::ZnodeDigests;
@@ -27,8 +27,10 @@ use crate::reconfig::{ReconfigPlanner, config_from_txn};
 use crate::request::{ClientRequest, RequestPayload};
 
 mod learners;
+mod ownership;
 
 pub(crate) use learners::decode_session_touches;
+use ownership::{Owner, Requester, SessionOwners};
 
 /// The state of a leader.
 #[derive(Debug)]
@@ -36,18 +38,22 @@ pub(crate) struct LeaderRole {
     prep: TxnPreparer,
     tracker: SessionTracker,
     reaper: ZnodeReaper,
-    /// The learner that each session is connected to. Sessions that are not listed are connected to
-    /// the leader or to an unknown server.
-    owners: BTreeMap<SessionId, LinkId>,
-    /// Pending sync requests from learners, each with the zxid that must commit before it is
-    /// answered.
-    syncs: VecDeque<(Zxid, LinkId)>,
+    owners: SessionOwners,
+    /// The requests of this server's clients that wait for a quorum to confirm its leadership.
+    barriers: VecDeque<LocalBarrier>,
     /// The zxid and size in bytes of each unapplied proposal, oldest first.
     proposed: VecDeque<(Zxid, usize)>,
     proposed_bytes: usize,
     oversize_warning: OversizedPacketWarning,
     /// A shared buffer for the small records that are sent to learners.
     for_learners: BytesMut,
+}
+
+#[derive(Debug)]
+enum LocalBarrier {
+    Sync(ClientId, ClientRequest),
+    /// A reconnection, and whether its session is valid.
+    Connect(PendingConnect, bool),
 }
 
 /// Logs a one-time warning about packets that may exceed a peer's size limit. This matters only for
@@ -147,8 +153,8 @@ impl LeaderRole {
             prep: TxnPreparer::new(&turn.database.tree, turn.hash_seed, settings),
             tracker,
             reaper: ZnodeReaper::new(settings.reaper, now),
-            owners: BTreeMap::new(),
-            syncs: VecDeque::new(),
+            owners: SessionOwners::default(),
+            barriers: VecDeque::new(),
             proposed: VecDeque::new(),
             proposed_bytes: 0,
             oversize_warning: OversizedPacketWarning::default(),
@@ -158,10 +164,8 @@ impl LeaderRole {
 
     /// Returns the next deadline, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self) -> i64 {
-        let reaper = self.reaper.poll_timeout();
-        self.tracker
-            .next_expiry()
-            .map_or(reaper, |expiry| expiry.min(reaper))
+        let next = self.reaper.poll_timeout().min(self.owners.poll_timeout());
+        (self.tracker.next_expiry()).map_or(next, |expiry| expiry.min(next))
     }
 
     /// Returns the global sessions, keyed by expiry time.
@@ -197,19 +201,30 @@ impl LeaderRole {
         pending_connect: PendingConnect,
         timeout_ms: i32,
     ) {
-        let now = context.now.monotonic_ms;
-        if self.renew_session(pending_connect.session, timeout_ms, now) {
-            self.owners.remove(&pending_connect.session);
-            context.establish_session(pending_connect, None);
-        } else {
-            context.reject_expired_session(pending_connect);
+        let (session, now) = (pending_connect.session, context.now.monotonic_ms);
+        if context.peer.is_standalone() {
+            let is_open = self.tracker.touch_session(session, Some(timeout_ms), now);
+            return context.complete_reconnection(pending_connect, is_open);
         }
+        (context.clients).begin_reconnection(session, pending_connect.client);
+        let requester = Requester::Local(pending_connect);
+        self.move_session(context, session, timeout_ms, requester);
     }
 
-    /// Renews a session whose client has reconnected to any server. Returns false if it has
-    /// expired.
-    fn renew_session(&mut self, session: SessionId, timeout_ms: i32, now: i64) -> bool {
-        self.tracker.touch_session(session, Some(timeout_ms), now) || is_enabled(Mutant::S03)
+    fn add_local_barrier(&mut self, context: &mut EventContext<'_>, barrier: LocalBarrier) {
+        self.barriers.push_back(barrier);
+        context.peer.add_barrier(context.now.monotonic_ms, None);
+    }
+
+    /// Completes the oldest sync or reconnection of this server's clients.
+    pub(crate) fn on_barrier_released(&mut self, context: &mut EventContext<'_>) {
+        match self.barriers.pop_front() {
+            Some(LocalBarrier::Sync(client, request)) => context.complete_sync(client, &request),
+            Some(LocalBarrier::Connect(pending, is_valid)) => {
+                context.complete_reconnection(pending, is_valid);
+            }
+            None => {}
+        }
     }
 
     /// Returns the digests of the znodes that proposal `zxid` creates or updates, provided that it
@@ -228,17 +243,17 @@ impl LeaderRole {
         if matches!(record.txn, Txn::CloseSession(_)) {
             let session = record.header.client_id;
             self.tracker.remove(session);
-            self.owners.remove(&session);
+            self.owners.remove(session);
         }
     }
 
     /// Checks that a session is open and has not moved to another server. The session is expected
     /// to be connected to the given learner, or to the leader if no learner is given.
     fn check_session(
-        &self,
+        &mut self,
         context: &EventContext<'_>,
         session: SessionId,
-        via_learner: Option<LinkId>,
+        via_learner: Owner,
     ) -> Result<(), ErrorCode> {
         match &*context.local {
             Some(_) if self.tracker.session_timeout_ms(session).is_some() => {
@@ -257,14 +272,14 @@ impl LeaderRole {
 
     /// Like [`Self::check_session`], for operations that require a global session.
     fn check_global_session(
-        &self,
+        &mut self,
         session: SessionId,
-        via_learner: Option<LinkId>,
+        via_learner: Owner,
     ) -> Result<(), ErrorCode> {
         if !self.tracker.is_open(session) && !is_enabled(Mutant::S04) {
             return Err(ErrorCode::SessionExpired);
         }
-        match self.owners.get(&session).copied() == via_learner || is_enabled(Mutant::S05) {
+        match self.owners.claim(session, via_learner) || is_enabled(Mutant::S05) {
             true => Ok(()),
             false => Err(ErrorCode::SessionMoved),
         }
@@ -289,6 +304,7 @@ impl LeaderRole {
         timeout_ms: i32,
     ) {
         context.clients.get(pending_connect.client).connecting = true;
+        self.owners.insert(pending_connect.session, None);
         let origin = Some(ProposalOrigin::Connect(pending_connect));
         self.open_session(context, pending_connect.session, timeout_ms, origin);
     }
@@ -328,10 +344,14 @@ impl LeaderRole {
         request: ClientRequest,
         cached_session_check: &mut Option<Result<(), ErrorCode>>,
     ) {
-        let answers = request.response_info();
+        let (answers, retained) = (request.response_info(), RetainedRequest::new(&request));
         let write = match request.work {
             RequestPayload::Request(Request::Write(write)) => Ok(write),
             RequestPayload::Undecodable(error) => Err(error),
+            RequestPayload::Request(Request::Sync(_)) if !context.peer.is_standalone() => {
+                context.clients.get(client).queue.push_write(None, retained);
+                return self.add_local_barrier(context, LocalBarrier::Sync(client, request));
+            }
             RequestPayload::Request(Request::Sync(_) | Request::Read(_) | Request::Watch(_))
             | RequestPayload::Refused(_) => {
                 return context.respond_in_order(client, session, request);
@@ -342,12 +362,14 @@ impl LeaderRole {
             Ok(write) => AuditContext::from_write(client, &request.ids, write),
             Err(_) => AuditContext::from_undecodable_write(client, &request.ids, request.op),
         };
-        context.clients.get(client).queue.push_write(intent);
+        let queue = &mut context.clients.get(client).queue;
+        queue.push_write(intent, retained);
         let upgrade = match &write {
             Ok(write) => SessionUpgrade::begin_if_needed(context, session, write),
             Err(_) => SessionUpgrade::NotNeeded,
         };
         if let SessionUpgrade::First(timeout_ms) = upgrade {
+            self.owners.insert(session, None);
             self.open_session(context, session, timeout_ms, None);
         }
         let txn_request = TxnRequest {
@@ -385,6 +407,16 @@ impl LeaderRole {
         });
     }
 
+    /// Returns the zxid of the next proposal, or `None` if this leader is stepping down. The
+    /// request is then left to the next leader.
+    fn allocate_zxid(context: &mut EventContext<'_>) -> Option<Zxid> {
+        let zxid = context.peer.next_zxid();
+        if zxid.is_none() {
+            (context.peer).step_down_for_zxid_rollover(context.now.monotonic_ms);
+        }
+        zxid
+    }
+
     /// Prepares and proposes the next transaction. A failed request is proposed as an error
     /// transaction, so that responses stay in order.
     fn prepare_and_propose(
@@ -393,11 +425,7 @@ impl LeaderRole {
         txn_request: TxnRequest<'_>,
         prepare_txn: impl FnOnce(&mut TxnPreparer, PrepareContext<'_>) -> Result<Txn, ErrorCode>,
     ) {
-        let Some(zxid) = context.peer.next_zxid() else {
-            // The zxid counter is exhausted: start a new epoch and let clients retry.
-            context
-                .peer
-                .step_down_for_zxid_rollover(context.now.monotonic_ms);
+        let Some(zxid) = Self::allocate_zxid(context) else {
             return;
         };
         self.prep.begin_txn();
@@ -522,9 +550,6 @@ impl LeaderRole {
     /// Asserts that the leader's state is consistent.
     pub(crate) fn assert_invariants(&self) {
         self.prep.assert_invariants();
-        let waits_for = |(zxid, _): &(Zxid, LinkId)| *zxid;
-        let is_ordered = self.syncs.iter().is_sorted_by_key(waits_for);
-        assert!(is_ordered, "pending syncs must be in zxid order");
     }
 }
 

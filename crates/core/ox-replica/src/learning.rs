@@ -17,6 +17,7 @@ use ox_proto::{
 use ox_session::ClientId;
 
 use crate::audit::AuditContext;
+use crate::client_queue::RetainedRequest;
 use crate::event_context::{EventContext, PendingConnect, ProposalOrigin};
 use crate::leading::{OversizedPacketWarning, decode_session_touches};
 use crate::local_requests::SessionUpgrade;
@@ -30,6 +31,8 @@ const MAX_PING_SESSION_LIST_BYTES: usize = 12 * 50_000;
 /// The state of a learner.
 #[derive(Debug, Default)]
 pub(crate) struct LearnerRole {
+    /// The zxid that the leader reports until it commits the first transaction of its epoch.
+    epoch_start: Zxid,
     /// Forwarded requests that are waiting for their transactions, by session, oldest first.
     forwarded: BTreeMap<SessionId, VecDeque<ForwardedRequest>>,
     /// The number of forwarded requests that are waiting for their transactions.
@@ -63,6 +66,23 @@ struct LeaderRequest<'a> {
 }
 
 impl LearnerRole {
+    pub(crate) fn new(epoch: u32) -> Self {
+        Self {
+            epoch_start: Zxid::new(epoch, 0),
+            ..Self::default()
+        }
+    }
+
+    /// Advances the last zxid to the start of the epoch if a client has seen a zxid in between, from
+    /// the idle leader or before a restore. A serving learner has applied all earlier epochs, so it
+    /// is as current as the leader, which accepts that client.
+    pub(crate) fn advance_to_epoch_start(&self, context: &mut EventContext<'_>, seen: Zxid) {
+        let tree = &mut context.database.tree;
+        if tree.last_zxid() < seen && seen <= self.epoch_start {
+            tree.set_last_zxid(self.epoch_start);
+        }
+    }
+
     /// Returns the number of requests that are waiting for the leader.
     pub(crate) fn in_flight_request_count(&self) -> usize {
         self.count + self.syncs.len() + self.revalidations.len()
@@ -195,7 +215,7 @@ impl LearnerRole {
         session: SessionId,
         request: ClientRequest,
     ) {
-        let answers = request.response_info();
+        let (answers, retained) = (request.response_info(), RetainedRequest::new(&request));
         let write = match request.work {
             RequestPayload::Request(Request::Write(write)) => write,
             RequestPayload::Request(Request::Sync(_)) if !is_enabled(Mutant::R03) => {
@@ -230,7 +250,9 @@ impl LearnerRole {
             true => AuditContext::from_write(client, &request.ids, &write),
             false => None,
         };
-        context.clients.get(client).queue.push_write(intent);
+        let retained = retained.map(|it| it.with_error(error));
+        let queue = &mut context.clients.get(client).queue;
+        queue.push_write(intent, retained);
         let forwarded = ForwardedRequest {
             cxid: request.xid.0,
             write: Some(write),
@@ -282,7 +304,8 @@ impl LearnerRole {
         session: SessionId,
         request: ClientRequest,
     ) {
-        context.clients.get(client).queue.push_write(None);
+        let queue = &mut context.clients.get(client).queue;
+        queue.push_write(None, RetainedRequest::new(&request));
         let to_leader = LeaderRequest {
             session,
             cxid: request.xid.0,
@@ -301,12 +324,7 @@ impl LearnerRole {
             tracing::warn!("Not expecting a sync.");
             return;
         };
-        let state = context.clients.get(client);
-        state.queue.pop_committed_write();
-        if let Some(session) = state.active_session() {
-            context.serve_request(client, session, &request);
-        }
-        context.serve_queued_reads(client);
+        context.complete_sync(client, &request);
     }
 
     /// Asks the leader to revalidate the session of a reconnecting client.
@@ -316,7 +334,7 @@ impl LearnerRole {
         pending_connect: PendingConnect,
         timeout_ms: i32,
     ) {
-        context.clients.get(pending_connect.client).connecting = true;
+        (context.clients).begin_reconnection(pending_connect.session, pending_connect.client);
         self.revalidations.push_back(pending_connect);
         let mut data = Vec::with_capacity(12);
         pending_connect.session.encode(&mut data);
@@ -344,14 +362,13 @@ impl LearnerRole {
             tracing::warn!(session = %session, "ignoring an unexpected session revalidation response from the leader");
             return;
         };
-        let state = context.clients.get(pending_connect.client);
-        state.connecting = false;
-        if state.is_closed {
-            context.release_client_if_closed_and_idle(pending_connect.client);
-        } else if is_valid {
-            context.establish_session(pending_connect, None);
-        } else {
-            context.reject_expired_session(pending_connect);
+        context.complete_reconnection(pending_connect, is_valid);
+    }
+
+    /// Reports the recently active sessions without waiting for the leader's ping.
+    pub(crate) fn report_active_sessions(&mut self, context: &mut EventContext<'_>) {
+        if !self.touched.is_empty() {
+            self.on_ping(context, Zxid::ZERO);
         }
     }
 

@@ -16,10 +16,13 @@ mod core;
 mod digest_check;
 mod event_context;
 mod events;
+mod held_output;
+mod hold;
 mod input;
 mod leaderless;
 mod leading;
 mod learning;
+mod lease;
 mod limits;
 mod local_requests;
 mod local_sessions;
@@ -52,7 +55,7 @@ pub use connection::{
 };
 pub use core::{Core, TrackedSessions};
 pub use events::{CoreOutput, ResponseInfo};
-pub use input::{CoreCounters, CoreInput, CurrentTime};
+pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
 pub use mode::ServerMode;
 pub use ox_state::{
     Database, DatabaseState, DigestLog, Limit, LimitRejections, NamespaceCounts, NamespaceTraffic,

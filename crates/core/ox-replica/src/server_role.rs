@@ -5,13 +5,15 @@
 
 use std::collections::BTreeMap;
 
+use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{SessionId, Zxid};
 use ox_session::ClientId;
 use ox_state::DatabaseState;
 use ox_zab::{ProcessorAction, ServingRole};
 
 use crate::event_context::{EventContext, PendingTxn};
-use crate::input::CoreInput;
+use crate::hold::ConnectionHold;
+use crate::input::{CloseReason, CoreInput};
 use crate::leaderless::LeaderlessRole;
 use crate::leading::LeaderRole;
 use crate::learning::LearnerRole;
@@ -45,7 +47,12 @@ impl ServerRole {
                 request,
             } => self.connect(context, client, ids, request),
             CoreInput::Requests { client, requests } => self.on_requests(context, client, requests),
-            CoreInput::Disconnected { client } => context.on_disconnected(client),
+            CoreInput::Disconnected { client } => {
+                if let Some(hold) = self.hold_mut() {
+                    hold.on_disconnected(context, client);
+                }
+                context.on_disconnected(client);
+            }
             CoreInput::Touched { session, at_ms } => {
                 self.touch_session(context, session, at_ms);
             }
@@ -55,13 +62,13 @@ impl ServerRole {
             CoreInput::Peer(input) => context.peer.handle_input(now, input),
             CoreInput::State { link, state } => {
                 let shared = context.database.tree.latest_shared_zxid(&state.tree);
-                replace_database(context, *state);
+                self.replace_database(context, *state);
                 context.digest_check.suspend_comparison();
                 let replaced = ox_zab::PeerInput::SnapshotReceived { link, shared };
                 context.peer.handle_input(now, replaced);
             }
             CoreInput::Reloaded { done, state } => {
-                replace_database(context, *state);
+                self.replace_database(context, *state);
                 context
                     .peer
                     .handle_input(now, ox_zab::PeerInput::Done(done));
@@ -79,7 +86,10 @@ impl ServerRole {
             && !(context.peer.is_electing() && context.peer.may_serve_reads())
         {
             // A leader was elected, so disconnect the read-only clients.
-            self.leave_role(context);
+            self.leave_role(context, None);
+        }
+        if let Self::Leader(leading) = self {
+            leading.complete_moves(context);
         }
         while let Some(output) = context.peer.poll_output() {
             match output {
@@ -92,7 +102,42 @@ impl ServerRole {
         context.peer.on_applied(digest);
         if let Self::Idle(idle) = self {
             idle.track_election(context);
+            idle.enforce_hold_limits(context);
         }
+    }
+
+    /// Returns whether connections are being kept for the next leader.
+    pub(crate) fn is_holding(&self) -> bool {
+        matches!(self, Self::Idle(idle) if idle.hold.is_some())
+    }
+
+    fn hold_mut(&mut self) -> Option<&mut ConnectionHold> {
+        match self {
+            Self::Idle(idle) => idle.hold.as_mut(),
+            Self::Leader(_) | Self::Learner(_) | Self::ReadOnly(_) => None,
+        }
+    }
+
+    /// Replaces the database and discards all unapplied transactions. No connection survives this,
+    /// because the outcomes of its requests and its watch events are unknown.
+    pub(crate) fn replace_database(
+        &mut self,
+        context: &mut EventContext<'_>,
+        state: DatabaseState,
+    ) {
+        match self {
+            Self::Idle(_) if is_enabled(Mutant::H13) => {}
+            Self::Idle(idle) => idle.abandon_hold(context, CloseReason::DataReplaced),
+            Self::Leader(_) | Self::Learner(_) | Self::ReadOnly(_) => {
+                for client in context.clients.attached_clients() {
+                    let state = context.clients.get(client);
+                    state.close_on_leader_change = Some(CloseReason::DataReplaced);
+                }
+            }
+        }
+        context.pending.clear();
+        context.digest_check.on_tree_replaced();
+        context.database.replace_state(state);
     }
 
     fn handle_peer_output(&mut self, context: &mut EventContext<'_>, output: ProcessorAction) {
@@ -120,7 +165,7 @@ impl ServerRole {
             ProcessorAction::SendSnapshot { link } => context
                 .effects
                 .push_snapshot_transfer(link, context.database),
-            ProcessorAction::StopServing => self.leave_role(context),
+            ProcessorAction::StopServing { resume_epoch } => self.leave_role(context, resume_epoch),
             ProcessorAction::Request { link, data, ids } => {
                 if let Self::Leader(leading) = self {
                     leading.on_learner_request(context, link, &data, &ids);
@@ -135,18 +180,19 @@ impl ServerRole {
             ProcessorAction::Touched { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_learner_session_touches(context, &data),
-                Self::Learner(learning) => learning.on_observer_session_touches(&data),
+                Self::Learner(learning) => {
+                    learning.on_observer_session_touches(&data);
+                    // The observer's probe must not reach the leader first.
+                    learning.report_active_sessions(context);
+                }
             },
-            ProcessorAction::LearnerDisconnected { link } => {
-                if let Self::Leader(leading) = self {
-                    leading.on_learner_disconnected(link);
-                }
-            }
-            ProcessorAction::Synced => {
-                if let Self::Learner(learning) = self {
-                    learning.on_sync_response(context);
-                }
-            }
+            ProcessorAction::Synced => match self {
+                Self::Idle(_) | Self::ReadOnly(_) => {}
+                Self::Leader(leading) => leading.on_barrier_released(context),
+                Self::Learner(learning) => learning.on_sync_response(context),
+            },
+            ProcessorAction::Confirmed => context.on_probe_answered(),
+            ProcessorAction::SessionMoved(session) => context.on_move_notice(session),
             ProcessorAction::Revalidated { data } => {
                 if let Self::Learner(learning) = self {
                     learning.on_revalidate_response(context, &data);
@@ -167,8 +213,10 @@ impl ServerRole {
             true => ServerMode::Standalone,
             false => ServerMode::from_role(role),
         };
-        let idle = self.begin_role(context, mode, epoch);
         context.digest_check.resume_comparison();
+        (context.digest_check).report_mismatch(context.peer, context.counters, context.now);
+        let mut idle = self.begin_role(context, mode, epoch);
+        let resumed = idle.hold.take().map(|hold| hold.resume(context));
         *self = match role {
             ServingRole::Leading => {
                 if !context.peer.is_standalone() {
@@ -180,13 +228,36 @@ impl ServerRole {
                 leading.delete_orphaned_ephemerals(context);
                 Self::Leader(leading)
             }
-            ServingRole::Following | ServingRole::Observing => Self::Learner(Box::default()),
+            ServingRole::Following | ServingRole::Observing => {
+                Self::Learner(Box::new(LearnerRole::new(epoch)))
+            }
         };
         sequence_warning::warn_about_high_sequence_counters(&context.database.tree);
+        for (client, requests) in resumed.unwrap_or_default() {
+            self.resume_connection(context, client, requests);
+        }
         self.admit_waiting_clients(context, idle);
-        context
-            .digest_check
-            .report_mismatch(context.peer, context.counters, context.now);
+    }
+
+    /// Reports a kept connection's session to the new leader, and resends its requests.
+    fn resume_connection(
+        &mut self,
+        context: &mut EventContext<'_>,
+        client: ClientId,
+        requests: Vec<ClientRequest>,
+    ) {
+        let (now, state) = (context.now.monotonic_ms, context.clients.get(client));
+        let (Some(session), unconfirmed) = (state.session, state.activity.unconfirmed()) else {
+            return;
+        };
+        // Local sessions did not expire during the hold, and could not be renewed.
+        if !context.touch_local_session(session, now)
+            && let Some(at_ms) = unconfirmed
+        {
+            self.touch_session(context, session, at_ms);
+        }
+        context.lease.probe_by(now);
+        self.on_requests(context, client, requests);
     }
 
     /// Performs the setup that is common to all roles that serve clients. Returns the state that
@@ -200,40 +271,58 @@ impl ServerRole {
         let Self::Idle(idle) = self else {
             panic!("cannot enter {mode} mode while another role is active");
         };
+        let obstacle = idle.hold.as_ref().and_then(|hold| match mode {
+            ServerMode::ReadOnly => Some(CloseReason::Timeout),
+            ServerMode::Leader if !context.settings.leader_serves => Some(CloseReason::NotServing),
+            _ => hold.obstacle(context, epoch),
+        });
+        if let Some(reason) = obstacle {
+            idle.abandon_hold(context, reason);
+        }
         context.effects.push_mode_change(Some(mode), epoch);
         publish_config(context);
         context
             .clients
             .skip_used_session_ids(context.settings, context.database, context.now);
-        *context.local = LocalSessionTracker::new(context.settings);
+        if idle.hold.is_none() {
+            *context.local = LocalSessionTracker::new(context.settings);
+        }
         std::mem::take(idle)
     }
 
-    /// Leaves the current role and closes all client connections, although their in-flight writes
-    /// may still commit. Clients that do not have a session yet stay connected and wait for the
-    /// next leader.
-    pub(crate) fn leave_role(&mut self, context: &mut EventContext<'_>) {
+    /// Leaves the current role. Connections with a session are held if they can resume in
+    /// `resume_epoch`. Otherwise they are closed, although their in-flight writes may still commit.
+    /// Clients that do not have a session yet stay connected and wait for the next leader.
+    pub(crate) fn leave_role(&mut self, context: &mut EventContext<'_>, resume_epoch: Option<u32>) {
         context.effects.push_mode_change(None, 0);
-        *context.local = None;
         context.digest_check.on_role_ended();
-        context.clients.detach_all();
+        context.lease.on_role_ended();
+        context.clients.cancel_reconnections();
         for pending in context.pending.iter_mut() {
             pending.origin = None;
         }
+        let mut idle = LeaderlessRole::default();
+        idle.hold = ConnectionHold::begin(context, resume_epoch);
+        if idle.hold.is_none() {
+            *context.local = None;
+        }
         let (mut done, mut connecting) = (Vec::new(), Vec::new());
         for (id, client) in context.clients.iter_mut() {
+            if client.active_session().is_some() {
+                continue;
+            }
             // Requests that are still in transit must not reach the next role.
             client.session = None;
             client.queue.clear();
-            client.waits_until = None;
+            client.close_on_leader_change = None;
             context.database.watches.remove_client(id);
             match (client.is_closed, std::mem::take(&mut client.connecting)) {
                 (true, _) => done.push(id),
                 (false, true) => connecting.push(id),
-                (false, false) => context.effects.close(id),
+                // The connection is already closing.
+                (false, false) => {}
             }
         }
-        let mut idle = LeaderlessRole::default();
         for id in connecting {
             idle.queue_connect_request(context, id);
         }
@@ -256,6 +345,9 @@ impl ServerRole {
         else {
             return;
         };
+        if let Some(hold) = self.hold_mut() {
+            return hold.defer_requests(client, requests);
+        }
         if let Self::Leader(_) = self {
             let paths = requests.iter().filter_map(|request| request.work.path());
             context.database.tree.prefetch_paths(paths);
@@ -295,6 +387,11 @@ impl ServerRole {
         session: SessionId,
         touch_time_ms: i64,
     ) -> bool {
+        if !context.peer.is_standalone()
+            && let Some(client) = context.clients.find_by_session(session)
+        {
+            client.activity.record(touch_time_ms);
+        }
         match self {
             Self::Idle(_) => false,
             Self::Leader(leading) => leading.touch_session(context, session, touch_time_ms),
@@ -323,7 +420,16 @@ impl ServerRole {
                 },
             );
         }
-        local_requests::expire_local_sessions(context);
+        if !self.is_holding() {
+            local_requests::expire_local_sessions(context);
+        }
+        context.close_overdue_connections();
+        if context.is_probe_due() {
+            if let Self::Learner(learning) = self {
+                learning.report_active_sessions(context);
+            }
+            context.send_probe();
+        }
         match self {
             Self::Idle(idle) => {
                 idle.track_election(context);
@@ -352,14 +458,6 @@ impl ServerRole {
         }
     }
 
-    /// Returns the number of learner sync requests that are waiting for a commit.
-    pub(crate) fn pending_sync_count(&self) -> usize {
-        match self {
-            Self::Leader(leading) => leading.pending_sync_count(),
-            Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => 0,
-        }
-    }
-
     /// Returns the global sessions keyed by expiry time, if this server is the leader.
     pub(crate) fn tracked_sessions(&self) -> Option<BTreeMap<i64, Vec<SessionId>>> {
         match self {
@@ -377,7 +475,12 @@ impl ServerRole {
         assert!(zxids.is_sorted(), "the log is in order");
         context.clients.assert_invariants();
         match self {
+            Self::Idle(idle) if idle.hold.is_some() => {}
             Self::Idle(_) => {
+                assert!(
+                    !context.database.is_paused,
+                    "reads are paused without a hold"
+                );
                 assert!(
                     context.local.is_none(),
                     "local sessions must end with their role"
@@ -392,13 +495,6 @@ impl ServerRole {
             Self::ReadOnly(_) => {}
         }
     }
-}
-
-/// Replaces the database and discards all unapplied transactions.
-pub(crate) fn replace_database(context: &mut EventContext<'_>, state: DatabaseState) {
-    context.pending.clear();
-    context.digest_check.on_tree_replaced();
-    context.database.replace_state(state);
 }
 
 /// Writes this member's configuration to `/zookeeper/config`, overwriting the configuration that

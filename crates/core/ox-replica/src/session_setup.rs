@@ -6,12 +6,14 @@ use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{ConnectRequest, Id, SessionId};
 use ox_session::{ClientId, derive_session_password};
+use ox_zab::is_probe_session;
 use subtle::ConstantTimeEq as _;
 
 use crate::client_queue::ClientQueue;
 use crate::clients::ClientState;
 use crate::event_context::{EventContext, PendingConnect};
 use crate::leaderless::LeaderlessRole;
+use crate::lease::SessionActivity;
 use crate::server_role::ServerRole;
 
 impl ServerRole {
@@ -39,6 +41,8 @@ impl ServerRole {
                 ..request
             }),
             waits_until: None,
+            activity: SessionActivity::default(),
+            close_on_leader_change: None,
         };
         context.clients.insert(client, state);
         self.admit_client(context, client);
@@ -73,6 +77,9 @@ impl ServerRole {
             context.effects.close(client);
             return;
         }
+        if let Self::Learner(learning) = self {
+            learning.advance_to_epoch_start(context, request.last_zxid_seen);
+        }
         let last = context.database.tree.last_zxid();
         if request.last_zxid_seen > last && !is_enabled(Mutant::M20) {
             tracing::warn!(
@@ -83,6 +90,12 @@ impl ServerRole {
             );
             context.effects.close(client);
             return;
+        }
+        if matches!(self, Self::ReadOnly(_)) || context.peer.is_standalone() {
+            context.clients.get(client).activity = SessionActivity::default();
+        } else {
+            let original_timeout_ms = context.database.sessions.get(&request.session_id);
+            context.start_lease(client, original_timeout_ms.copied());
         }
         let read_only = request.read_only.map(|_| matches!(self, Self::ReadOnly(_)));
         let pending_connect = |session| PendingConnect {
@@ -99,7 +112,8 @@ impl ServerRole {
                 // Close any other connection of the session first, even if the password is wrong.
                 context.close_previous_connection(session);
                 let given = request.password.as_deref().unwrap_or_default();
-                if derive_session_password(session)[..].ct_eq(given).into() {
+                let is_authentic: bool = derive_session_password(session)[..].ct_eq(given).into();
+                if is_authentic && !is_probe_session(session) {
                     self.reattach_session(context, pending_connect(session));
                 } else {
                     context.reject_expired_session(pending_connect(session));

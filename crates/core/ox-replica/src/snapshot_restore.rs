@@ -10,7 +10,7 @@ use ox_session::WatchTrigger;
 use ox_state::{Database, DatabaseState};
 
 use crate::event_context::EventContext;
-use crate::server_role::{ServerRole, replace_database};
+use crate::server_role::ServerRole;
 
 impl ServerRole {
     /// Replaces the in-memory database with a restored state. The snapshots and logs on disk must
@@ -25,9 +25,9 @@ impl ServerRole {
         fire_watches_for_restore(context, &state);
         // An ensemble leader closes its connections when it steps down.
         if context.peer.is_standalone() {
-            self.leave_role(context);
+            self.leave_role(context, None);
         }
-        replace_database(context, state);
+        self.replace_database(context, state);
         context
             .peer
             .on_restored(context.now.monotonic_ms, last, highest_zxid);

@@ -124,11 +124,12 @@ impl Server {
     }
 
     /// Stops the server and [`wait`](Self::wait)s for it. Sessions stay valid until they time out.
+    /// A leader first transfers its leadership, and requests in flight are answered.
     ///
     /// # Errors
     /// Returns the fatal error, if one occurred before or during the shutdown.
     pub async fn shutdown(&self) -> Result<(), FatalError> {
-        self.lifecycle.stop.cancel();
+        self.lifecycle.leave.cancel();
         self.wait().await
     }
 

@@ -160,10 +160,12 @@ pub(crate) fn zab_settings(config: &Config, store: &StoreSettings, seed: u64) ->
         init_limit: settings.init_limit.count.into(),
         sync_limit: settings.sync_limit.count.into(),
         force_snapshot_sync: leader.force_snapshot_sync,
+        keeps_connections: leader.keeps_connections,
         leader: LeaderSettings {
             max_wait_for_epoch_ms: leader.max_time_to_wait_for_epoch.map(duration_ms),
             max_concurrent_snap_syncs: saturating_usize(leader.max_concurrent_snap_syncs),
             max_concurrent_diff_syncs: saturating_usize(leader.max_concurrent_diff_syncs),
+            ..LeaderSettings::default()
         },
         observers: ObserverSettings {
             master_limit: master.map(|master| master.size_limit),

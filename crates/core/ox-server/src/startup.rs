@@ -290,6 +290,7 @@ impl LoadedState {
         Ok(ServerSupervisor {
             lifecycle,
             storage: Arc::clone(storage),
+            status: Arc::clone(&context.status),
             tasks,
             connections,
             to_core,

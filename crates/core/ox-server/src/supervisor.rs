@@ -1,7 +1,7 @@
 //! Reports fatal errors and shuts a server down.
 //!
-//! Shutdown follows the data flow: listeners, connections, core, log thread, snapshot thread. Each
-//! stops when its input is exhausted. After a fatal error the request processor stops without
+//! A leader first transfers its leadership. Shutdown then follows the data flow: listeners,
+//! connections, core, log thread, snapshot thread. Each stops when its input is exhausted. After a fatal error the request processor stops without
 //! draining its input.
 //!
 //! Invariant: the directory lock is held until every thread that writes to the directory has exited.
@@ -12,7 +12,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use ox_replica::ServerMode;
 use ox_txnlog::DirLock;
+use ox_zab::TransferTarget;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio_util::sync::CancellationToken;
@@ -21,6 +23,8 @@ use tokio_util::task::TaskTracker;
 use crate::audit::{AuditWriter, ServerEvent};
 use crate::error::FatalError;
 use crate::pipeline::core_task::CoreMessage;
+use crate::pipeline::transfer::transfer_leadership;
+use crate::status::StatusCell;
 use crate::storage::ServerStorage;
 use crate::storage::log::LogReport;
 use ox_txnlog::error_chain;
@@ -28,11 +32,16 @@ use ox_txnlog::error_chain;
 /// How long a shutdown waits for client connections to close.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
+/// How long a shutdown waits for the next leader.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The shutdown, TLS reload and failure signals that a server handle shares with the server's
 /// tasks.
 #[derive(Debug, Default)]
 pub(crate) struct LifecycleSignals {
-    /// Cancelled when a shutdown is requested or a fatal error occurs.
+    /// Cancelled to request a leadership transfer followed by a shutdown.
+    pub(crate) leave: CancellationToken,
+    /// Cancelled when the shutdown begins or a fatal error occurs.
     pub(crate) stop: CancellationToken,
     pub(crate) reload_tls: Arc<Notify>,
     /// The first fatal error.
@@ -110,6 +119,7 @@ impl ThreadSpawner {
 pub(crate) struct ServerSupervisor {
     pub(crate) lifecycle: Arc<LifecycleSignals>,
     pub(crate) storage: Arc<ServerStorage>,
+    pub(crate) status: Arc<StatusCell>,
     /// Tracks the listener tasks, the periodic tasks and the tasks of an attached service.
     pub(crate) tasks: TaskTracker,
     pub(crate) connections: TaskTracker,
@@ -133,7 +143,12 @@ impl ServerSupervisor {
         let has_failed = || lifecycle.failure.borrow().is_some();
         let audit = self.audit.as_ref().map(AuditWriter::audit_log_handle);
         let drain = async {
-            lifecycle.stop.cancelled().await;
+            let leave = async {
+                lifecycle.leave.cancelled().await;
+                hand_over(&self.to_core, &self.status).await;
+            };
+            lifecycle.stop.run_until_cancelled(leave).await;
+            lifecycle.stop.cancel();
             if let Some(audit) = audit.filter(|_| !has_failed()) {
                 audit.record_server_event(ServerEvent::Stopping);
             }
@@ -167,5 +182,16 @@ impl ServerSupervisor {
             let zxid = self.storage.database.read().tree.last_zxid();
             tracing::info!("stopped at zxid {zxid}");
         }
+    }
+}
+
+/// Transfers leadership, if this server has it and the others form a quorum.
+async fn hand_over(core: &mpsc::Sender<CoreMessage>, status: &StatusCell) {
+    if status.lock().mode != Some(ServerMode::Leader) {
+        return;
+    }
+    let target = TransferTarget::AnyBeforeShutdown;
+    if let Err(error) = transfer_leadership(core, target, HANDOVER_TIMEOUT).await {
+        tracing::info!("stopping without a leadership transfer: {error}");
     }
 }

@@ -28,6 +28,9 @@ pub struct Database {
     /// The number of times the state has been replaced. Code that reads the tree in chunks must
     /// restart when this value changes.
     pub generation: u64,
+    /// Whether reads must wait, because the member is between two leaders and the tree may contain
+    /// transactions that are not committed.
+    pub is_paused: bool,
     /// Each connection's identities, used for ACL checks on watch events.
     pub identities: HashMap<ClientId, Arc<[Id]>, FixedState>,
     /// The limits on what clients may store. They may change while the server runs.
@@ -46,6 +49,7 @@ impl Database {
             watches: WatchManager::new(hash_seed),
             digests: state.digests,
             generation: 0,
+            is_paused: false,
             identities: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             limits: ResourceLimits::default(),
             rejections: LimitRejections::default(),

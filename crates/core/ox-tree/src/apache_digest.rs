@@ -34,13 +34,23 @@ impl DataTree {
         record: &TxnRecord,
         is_live_session: impl Fn(SessionId) -> bool,
     ) -> bool {
+        record.digest.is_some() && has_known_apache_digest_bug(&record.txn)
+            || self.is_mismatch_inherited_from_apache(record, is_live_session)
+    }
+
+    /// Like [`Self::is_mismatch_explained_by_apache_bug`], for a digest that Apache ZooKeeper did not
+    /// compute. Only differences that it may have left in a tree are considered.
+    pub fn is_mismatch_inherited_from_apache(
+        &self,
+        record: &TxnRecord,
+        is_live_session: impl Fn(SessionId) -> bool,
+    ) -> bool {
         let Some(stored) = record.digest.as_ref().map(|digest| digest.tree_digest) else {
             return false;
         };
         // A new Apache leader deletes the ephemerals of unknown sessions without a transaction.
         let is_orphan = |owner| owner != record.header.client_id && !is_live_session(owner);
-        has_known_apache_digest_bug(&record.txn)
-            || self.digest_matches_with_different_owner(record, stored)
+        self.digest_matches_with_different_owner(record, stored)
             || self.sessions_with_ephemerals().any(is_orphan)
             || self.digest_with_ascii_paths() == stored
     }

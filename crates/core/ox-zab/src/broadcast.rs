@@ -1,9 +1,9 @@
 //! Tracks outstanding proposals and their ACKs, and commits them in order.
 //!
 //! Invariants: each zxid is proposed once, either directly after its predecessor or at the start of
-//! a newer epoch. A proposal commits only when every required quorum has acknowledged it, it is
-//! durable in the local log, and all earlier proposals have committed. Unlike Apache ZooKeeper, the
-//! leader waits for its own disk, so readers never see data that the local log lacks. Source:
+//! a newer epoch. A proposal commits only when it is durable on every required quorum and all
+//! earlier proposals have committed. The leader counts towards a quorum once its own log is flushed,
+//! so a slow local disk delays nothing. Source:
 //! `Leader.propose`, `Leader.processAck`, `Leader.tryToCommit`; quorum.md 6.5.
 
 use std::collections::VecDeque;
@@ -16,11 +16,9 @@ use crate::quorum::{AckTracker, RequiredQuorums};
 #[derive(Clone, Debug, Hash)]
 struct OutstandingProposal {
     zxid: Zxid,
-    /// The servers that have acknowledged this proposal. The leader is included from the start, but
-    /// its ACK counts only once its log is flushed up to `zxid`.
+    /// The servers that have acknowledged this proposal. The leader is added when the proposal is
+    /// the oldest one and the local log is flushed up to `zxid`.
     acks: AckTracker,
-    /// When the transaction was proposed, in monotonic milliseconds.
-    at: i64,
 }
 
 /// The leader's state for the Zab broadcast phase, which tracks proposals until they commit.
@@ -32,6 +30,10 @@ pub(crate) struct BroadcastState {
     last_proposed: Zxid,
     /// The last durable zxid in the local log.
     flushed: Zxid,
+    /// When the local disk last made progress, or `None` if it has nothing to write.
+    unflushed_since: Option<i64>,
+    /// The last committed zxid, or the starting zxid if nothing has been committed.
+    committed: Zxid,
     /// Uncommitted proposals, oldest first.
     outstanding: VecDeque<OutstandingProposal>,
     /// Whether this leader has stopped committing proposals because a reconfiguration designated
@@ -47,6 +49,8 @@ impl BroadcastState {
             quorums,
             last_proposed: last,
             flushed: last,
+            unflushed_since: None,
+            committed: last,
             outstanding: VecDeque::new(),
             is_stopped: false,
         }
@@ -55,6 +59,11 @@ impl BroadcastState {
     /// Returns the last proposed zxid, or the starting zxid if nothing has been proposed.
     pub(crate) fn last_proposed(&self) -> Zxid {
         self.last_proposed
+    }
+
+    /// Returns the last committed zxid, or the starting zxid if nothing has been committed.
+    pub(crate) fn committed(&self) -> Zxid {
+        self.committed
     }
 
     /// Returns the number of uncommitted proposals.
@@ -73,23 +82,21 @@ impl BroadcastState {
             self.last_proposed
         );
         self.last_proposed = zxid;
+        self.unflushed_since.get_or_insert(now);
         let mut acks = self.quorums.new_ack_tracker();
-        acks.add(self.own);
         if is_enabled(Mutant::M03) {
             let others = self.quorums.voters().iter();
             let other = others.copied().find(|&voter| voter != self.own);
             acks.add(other.unwrap_or(self.own));
         }
-        self.outstanding.push_back(OutstandingProposal {
-            zxid,
-            acks,
-            at: now,
-        });
+        self.outstanding
+            .push_back(OutstandingProposal { zxid, acks });
     }
 
     /// Records that the local log is durable up to `zxid`.
-    pub(crate) fn on_flushed(&mut self, zxid: Zxid) {
+    pub(crate) fn on_flushed(&mut self, zxid: Zxid, now: i64) {
         self.flushed = self.flushed.max(zxid);
+        self.unflushed_since = (self.flushed < self.last_proposed).then_some(now);
     }
 
     /// Records an ACK from `server` for a single proposal. ACKs are not cumulative, and those of
@@ -152,16 +159,20 @@ impl BroadcastState {
         candidates.first().copied()
     }
 
-    /// Removes and returns the oldest proposal and its ACKs, if it can be committed.
-    pub(crate) fn poll_commit(&mut self) -> Option<(Zxid, AckTracker)> {
-        if self.is_stopped {
+    /// Removes and returns the oldest proposal and its ACKs, if it can be committed. `needs_flush`
+    /// selects the proposals that must also be durable locally.
+    pub(crate) fn poll_commit(
+        &mut self,
+        needs_flush: impl FnOnce(Zxid) -> bool,
+    ) -> Option<(Zxid, AckTracker)> {
+        let oldest = self.outstanding.front_mut().filter(|_| !self.is_stopped)?;
+        if oldest.zxid <= self.flushed || is_enabled(Mutant::M02) {
+            oldest.acks.add(self.own);
+        } else if needs_flush(oldest.zxid) {
             return None;
         }
-        let flushed = self.flushed;
-        let is_ours = |zxid: Zxid| zxid <= flushed || is_enabled(Mutant::M02);
-        let oldest = self
-            .outstanding
-            .pop_front_if(|oldest| is_ours(oldest.zxid) && oldest.acks.has_all_quorums())?;
+        let oldest = (self.outstanding).pop_front_if(|oldest| oldest.acks.has_all_quorums())?;
+        self.committed = oldest.zxid;
         Some((oldest.zxid, oldest.acks))
     }
 
@@ -174,11 +185,9 @@ impl BroadcastState {
         }
     }
 
-    /// Returns the time at which the oldest outstanding proposal was made, if that proposal is not
-    /// yet durable in the local log.
-    pub(crate) fn oldest_unflushed_proposal_time(&self) -> Option<i64> {
-        let oldest = self.outstanding.front()?;
-        (self.flushed < oldest.zxid).then_some(oldest.at)
+    /// Returns when the local disk last made progress, or `None` if it has nothing to write.
+    pub(crate) fn unflushed_since(&self) -> Option<i64> {
+        self.unflushed_since
     }
 
     fn find_proposal(&mut self, zxid: Zxid) -> Option<&mut OutstandingProposal> {
@@ -221,7 +230,7 @@ mod tests {
         for step in script {
             match *step {
                 Propose(counter) => broadcast.add_proposal(zxid_in_epoch_1(counter), 0),
-                Flushed(counter) => broadcast.on_flushed(zxid_in_epoch_1(counter)),
+                Flushed(counter) => broadcast.on_flushed(zxid_in_epoch_1(counter), 0),
                 Ack(server, counter) => {
                     broadcast.record_ack(ServerId(server), zxid_in_epoch_1(counter))
                 }
@@ -230,7 +239,8 @@ mod tests {
                 }
             }
             seen.extend(
-                std::iter::from_fn(|| broadcast.poll_commit()).map(|(zxid, _)| zxid.counter()),
+                std::iter::from_fn(|| broadcast.poll_commit(|_| false))
+                    .map(|(zxid, _)| zxid.counter()),
             );
         }
         assert_eq!(seen, commits);
@@ -254,9 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn commit_waits_for_leader_flush() {
-        assert_commits(3, &[Propose(1), Ack(2, 1), Ack(3, 1)], &[]);
-        assert_commits(3, &[Propose(1), Ack(2, 1), Ack(3, 1), Flushed(1)], &[1]);
+    fn leader_counts_only_after_its_flush() {
+        assert_commits(3, &[Propose(1), Ack(2, 1)], &[]);
+        assert_commits(3, &[Propose(1), Ack(2, 1), Flushed(1)], &[1]);
+    }
+
+    #[test]
+    fn followers_commit_without_the_leader() {
+        assert_commits(3, &[Propose(1), Ack(2, 1), Ack(3, 1)], &[1]);
     }
 
     #[test]
@@ -317,9 +332,9 @@ mod tests {
         broadcast.set_quorums(RequiredQuorums::from_configs(&old, &new), false);
         broadcast.add_proposal(zxid_in_epoch_1(2), 0);
         broadcast.add_proposal(zxid_in_epoch_1(3), 0);
-        broadcast.on_flushed(zxid_in_epoch_1(3));
+        broadcast.on_flushed(zxid_in_epoch_1(3), 0);
         let committed = |broadcast: &mut BroadcastState| {
-            let next = broadcast.poll_commit();
+            let next = broadcast.poll_commit(|_| false);
             next.map(|(zxid, acks)| (zxid.counter(), acks))
         };
         broadcast.record_ack(ServerId(2), zxid_in_epoch_1(1));
@@ -350,9 +365,9 @@ mod tests {
         let quorums = RequiredQuorums::new([Arc::new(config_with_voters(1))]);
         let mut broadcast = BroadcastState::new(ServerId(1), quorums, zxid_in_epoch_1(0));
         broadcast.add_proposal(zxid_in_epoch_1(1), 0);
-        broadcast.on_flushed(zxid_in_epoch_1(1));
+        broadcast.on_flushed(zxid_in_epoch_1(1), 0);
         broadcast.stop();
-        assert!(broadcast.poll_commit().is_none());
+        assert!(broadcast.poll_commit(|_| false).is_none());
     }
 
     #[test]

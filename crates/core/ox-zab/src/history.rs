@@ -2,14 +2,13 @@
 //! recent entries.
 //!
 //! Invariants: entries are ordered by zxid, with no gaps within an epoch; `base` precedes the first
-//! entry; committed ≤ flushed ≤ last. A learner must never be synchronized from a log with a gap
+//! entry; unflushed entries stay in memory, even if committed. A learner must never be synchronized from a log with a gap
 //! (ZOOKEEPER-4925), so out-of-order appends are rejected. Source: `ZKDatabase` (`committedLog`),
 //! `FileTxnSnapLog`; quorum.md 6.4 and 16.2.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ox_mutant::{Mutant, is_enabled};
 use ox_proto::Zxid;
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
@@ -40,6 +39,9 @@ pub struct LogHistory {
 impl LogHistory {
     /// The maximum size of the committed entries kept in memory.
     const MAX_CACHED_BYTES: usize = 64 << 20;
+
+    /// The maximum number of entries that commit ahead of the local disk.
+    const MAX_BACKLOG_ENTRIES: usize = 250_000;
 
     /// Creates the in-memory view of a durable transaction log that ends at `last`, with no entries
     /// cached. `keep` is the number of committed entries to cache.
@@ -102,25 +104,25 @@ impl LogHistory {
     pub(crate) fn mark_flushed(&mut self, zxid: Zxid) {
         // A flush may still be reported for entries that have since been truncated.
         self.flushed = self.flushed.max(zxid.min(self.last));
+        self.evict_old_entries();
+    }
+
+    /// Returns whether so many entries are waiting for the local disk that commits must wait too.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.flushed < self.committed
+            && (self.bytes > 2 * Self::MAX_CACHED_BYTES
+                || self.entries.len() > self.keep.saturating_add(Self::MAX_BACKLOG_ENTRIES))
     }
 
     /// Marks all entries up to and including `zxid` as committed.
-    ///
-    /// # Panics
-    /// Panics if `zxid` is not durable locally.
     pub(crate) fn commit_up_to(&mut self, zxid: Zxid) {
-        assert!(
-            zxid <= self.flushed || is_enabled(Mutant::M02),
-            "{zxid} commits before it is flushed (flushed up to {})",
-            self.flushed
-        );
         self.committed = self.committed.max(zxid);
         self.evict_old_entries();
     }
 
     fn evict_old_entries(&mut self) {
         while let Some(oldest) = self.entries.front()
-            && oldest.zxid <= self.committed
+            && oldest.zxid <= self.committed.min(self.flushed)
             && (self.entries.len() > self.keep || self.bytes > Self::MAX_CACHED_BYTES)
         {
             self.base = oldest.zxid;
@@ -164,7 +166,7 @@ impl LogHistory {
             ..
         } = *self;
         debug_assert!(
-            committed <= flushed && flushed <= last,
+            committed <= last && flushed <= last,
             "zxids out of order: committed {committed}, flushed {flushed}, last {last}"
         );
         let newest = self.entries.back().map_or(base, |newest| newest.zxid);
@@ -289,8 +291,25 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "commits")]
-    fn commit_before_flush_panics() {
-        build_history(9, [1]).commit_up_to(Zxid::new(1, 1));
+    fn committed_entries_stay_in_memory_until_flushed() {
+        let mut history = build_history(0, [1, 2]);
+        history.commit_up_to(Zxid::new(1, 2));
+        assert_eq!(history.entries_after(Zxid::ZERO).count(), 2);
+        history.mark_flushed(Zxid::new(1, 1));
+        assert_eq!(history.base_zxid(), Zxid::new(1, 1));
+    }
+
+    #[test]
+    fn backlog_of_a_hung_disk_is_bounded() {
+        let mut history = build_history(0, [1]);
+        history.commit_up_to(Zxid::new(1, 1));
+        assert!(!history.is_backlogged());
+        let payload = Bytes::from(vec![0; 1 << 20]);
+        for counter in 2..=130 {
+            history.append(Zxid::new(1, counter), payload.clone());
+        }
+        assert!(history.is_backlogged());
+        history.mark_flushed(Zxid::new(1, 1));
+        assert!(!history.is_backlogged());
     }
 }

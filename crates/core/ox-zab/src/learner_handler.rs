@@ -11,7 +11,7 @@ use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::{LinkId, packet_name};
-use crate::output::{NetworkAction, ProcessorAction};
+use crate::output::NetworkAction;
 
 /// The maximum number of connections that have not sent FOLLOWERINFO or OBSERVERINFO.
 const MAX_UNIDENTIFIED_LINKS: usize = 64;
@@ -69,6 +69,14 @@ pub(crate) struct LearnerHandler {
     /// The time at which the learner last made progress in acknowledging proposals, or `None` if it
     /// has no unacknowledged proposals.
     unacknowledged_since: Option<i64>,
+    /// The zxid of the newest proposal that the learner has acknowledged.
+    acked: Zxid,
+    /// Whether the learner has been sent a [`Signal`](crate::signal::Signal).
+    pub(crate) has_signals: bool,
+    /// The newest confirmation round that the learner has echoed.
+    pub(crate) echoed_round: u64,
+    /// The newest notice about a moved session that the learner has echoed.
+    pub(crate) echoed_notice: u64,
 }
 
 impl LearnerHandler {
@@ -84,6 +92,10 @@ impl LearnerHandler {
             buffered_bytes: 0,
             sent: Zxid::ZERO,
             unacknowledged_since: None,
+            acked: Zxid::ZERO,
+            has_signals: false,
+            echoed_round: 0,
+            echoed_notice: 0,
         }
     }
 
@@ -118,7 +130,13 @@ impl LearnerHandler {
     }
 
     pub(crate) fn on_ack(&mut self, zxid: Zxid, now: i64) {
+        self.acked = zxid;
         self.unacknowledged_since = (zxid < self.sent).then_some(now);
+    }
+
+    /// Returns whether the learner has acknowledged every proposal up to `zxid` that it was sent.
+    pub(crate) fn has_acked(&self, zxid: Zxid) -> bool {
+        self.unacknowledged_since.is_none() || zxid <= self.acked
     }
 
     /// Returns whether the learner has a proposal that has been unacknowledged since before the
@@ -258,12 +276,11 @@ impl LearnerHandlers {
     }
 
     /// Removes the handler of a closed connection.
-    pub(crate) fn on_closed(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+    pub(crate) fn on_closed(&mut self, link: LinkId) {
         if let Some(handler) = self.0.remove(&link)
             && handler.state != HandlerState::Connected
         {
             tracing::info!(sid = handler.server.0, "learner disconnected");
-            cx.push_output(ProcessorAction::LearnerDisconnected { link });
         }
     }
 
@@ -276,7 +293,7 @@ impl LearnerHandlers {
             );
         }
         cx.close(link);
-        self.on_closed(cx, link);
+        self.on_closed(link);
     }
 
     /// Closes any other connections from the learner that is about to be synchronized. ACKs still

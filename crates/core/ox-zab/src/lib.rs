@@ -22,6 +22,7 @@ mod quorum;
 mod random;
 pub mod recovery;
 mod settings;
+mod signal;
 mod sync;
 #[cfg(test)]
 mod testing;
@@ -34,7 +35,9 @@ pub use event::{
     DiskCompletion, DiskRequest, LinkId, LogSearchResult, PeerInput, QuarantinePolicy,
 };
 pub use history::{LogEntry, LogHistory};
+pub use leader::{TransferError, TransferTarget};
 pub use output::{NetworkAction, PeerOutput, ProcessorAction, ServingRole};
 pub use peer::{DataStateReport, InitialMembership, Peer, StartupState};
 pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
 pub use settings::{LeaderSettings, ObserverSettings, ZabSettings};
+pub use signal::{is_no_op_txn, is_probe_session, no_op_txn, revalidation_response};

@@ -22,6 +22,7 @@ use crate::learner_handler::{
     build_commit_packet,
 };
 use crate::output::ProcessorAction;
+use crate::signal::leading_session;
 use crate::sync::SyncTarget;
 
 /// The maximum number of forwarded sync requests and session revalidations that may await a
@@ -80,7 +81,7 @@ impl ObserverMaster {
     pub(crate) fn handle_input(&mut self, cx: &mut RoleContext<'_>, input: PeerInput) {
         match input {
             PeerInput::AcceptedObserver { link } => self.handlers.on_accepted(cx, link),
-            PeerInput::Closed { link } => self.handlers.on_closed(cx, link),
+            PeerInput::Closed { link } => self.handlers.on_closed(link),
             PeerInput::Received { link, packet } => self.on_packet(cx, link, packet),
             PeerInput::LogSearched { link, found } => self.on_log_searched(cx, link, found),
             PeerInput::Timeout { .. } => self.on_timeout(cx),
@@ -209,6 +210,12 @@ impl ObserverMaster {
                         "too many pending sync and revalidation requests",
                     );
                     return;
+                }
+                // The leader sees no move between this follower and its observers.
+                if packet.r#type == PacketType::Revalidate
+                    && let Some(session) = packet.data.as_deref().and_then(leading_session)
+                {
+                    cx.push_output(ProcessorAction::SessionMoved(session));
                 }
                 self.track_request(Some(link), &packet);
                 cx.send(self.leader, packet);

@@ -13,7 +13,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ox_proto::{EnsembleConfig, Id, Notification, QuorumPacket, ServerId, TxnRecord, Zxid};
+use ox_proto::{
+    EnsembleConfig, Id, Notification, QuorumPacket, ServerId, SessionId, TxnRecord, Zxid,
+};
 
 use crate::event::{DiskRequest, LinkId};
 
@@ -80,7 +82,11 @@ pub enum ProcessorAction {
     /// Start serving clients.
     Serve { role: ServingRole, epoch: u32 },
     /// Stop serving clients.
-    StopServing,
+    StopServing {
+        /// The only epoch in which this server's connections may resume, or `None` if they must be
+        /// closed because the leader did not track session moves.
+        resume_epoch: Option<u32>,
+    },
     /// Send a snapshot to a learner, without packet framing. The snapshot may be taken at any time
     /// after the preceding packets are sent, but must be taken before a later [`NetworkAction::Close`]
     /// is performed, because this server may no longer be the leader by then.
@@ -104,10 +110,13 @@ pub enum ProcessorAction {
         /// Pairs of session ID and timeout.
         data: Bytes,
     },
-    /// A learner has disconnected.
-    LearnerDisconnected { link: LinkId },
-    /// The leader has completed the oldest pending `sync` request.
+    /// The leader has completed the oldest pending `sync` request or, on the leader itself, the
+    /// oldest [local barrier](crate::Peer::add_barrier).
     Synced,
+    /// The leader has answered this server's [probe](crate::Peer::send_probe).
+    Confirmed,
+    /// A session has been resumed on another server.
+    SessionMoved(SessionId),
     /// The leader's response to a session revalidation.
     Revalidated {
         /// The session ID, and whether the session is valid.

@@ -119,6 +119,8 @@ pub struct Peer {
     /// The number of consecutive times that this server disconnected from a leader before serving
     /// clients.
     failures: usize,
+    /// Whether no follower connected the last time that this server was elected.
+    was_unreachable: bool,
     /// The earliest start of the next election, in monotonic milliseconds.
     election_at: i64,
     /// The number of disk requests in flight.
@@ -199,6 +201,7 @@ impl Peer {
             is_established: false,
             is_appointed: false,
             failures: 0,
+            was_unreachable: false,
             election_at: i64::MIN,
             disk_requests: 0,
             needs_reload: false,
@@ -480,7 +483,10 @@ impl Peer {
     }
 
     fn step_down(&mut self, now: i64, reason: &StepDownReason) {
-        tracing::warn!("stepping down as leader: {reason}");
+        match reason {
+            StepDownReason::Transferred => tracing::info!("stepping down as leader: {reason}"),
+            _ => tracing::warn!("stepping down as leader: {reason}"),
+        }
         self.end_role(now);
     }
 
@@ -496,7 +502,7 @@ impl Peer {
             RoleState::Learning(learner) if learner.is_serving() => learner.epoch(),
             _ => return,
         };
-        self.is_established = true;
+        (self.is_established, self.was_unreachable) = (true, false);
         self.election.on_epoch_established(epoch.into());
         self.on_started_serving(now);
     }

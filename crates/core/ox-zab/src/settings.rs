@@ -15,6 +15,9 @@ pub struct ZabSettings {
     pub sync_limit: i64,
     /// Whether to always synchronize learners with a snapshot (`zookeeper.forceSnapshotSync`).
     pub force_snapshot_sync: bool,
+    /// Whether client connections may survive a leader change (`keepConnectionsOnLeaderChange`).
+    /// Also enables the fast detection of an unresponsive leader.
+    pub keeps_connections: bool,
     pub leader: LeaderSettings,
     /// Settings for observers and observer masters.
     pub observers: ObserverSettings,
@@ -38,6 +41,8 @@ pub struct LeaderSettings {
     /// The maximum number of concurrent DIFF and TRUNC synchronizations
     /// (`leader.maxConcurrentDiffSyncs`). Once it is reached, further observers are rejected.
     pub max_concurrent_diff_syncs: usize,
+    /// The zxid counter at which the leader transfers leadership to start a new epoch.
+    pub transfer_at_counter: u32,
 }
 
 impl Default for LeaderSettings {
@@ -47,6 +52,7 @@ impl Default for LeaderSettings {
             max_wait_for_epoch_ms: None,
             max_concurrent_snap_syncs: 10,
             max_concurrent_diff_syncs: 100,
+            transfer_at_counter: u32::MAX - (1 << 24),
         }
     }
 }
@@ -88,7 +94,7 @@ impl Default for ObserverSettings {
 
 impl ZabSettings {
     /// Returns default settings for the given tick length: `initLimit` 10, `syncLimit` 5, and
-    /// reconfiguration disabled.
+    /// neither reconfiguration nor kept connections.
     pub fn with_tick_ms(own_id: ServerId, tick_ms: i64) -> Self {
         Self {
             own: own_id,
@@ -96,6 +102,7 @@ impl ZabSettings {
             init_limit: 10,
             sync_limit: 5,
             force_snapshot_sync: false,
+            keeps_connections: false,
             leader: LeaderSettings::default(),
             observers: ObserverSettings::default(),
             reconfig: None,
@@ -106,6 +113,11 @@ impl ZabSettings {
     /// Returns `initLimit` in milliseconds.
     pub(crate) fn init_timeout_ms(&self) -> i64 {
         self.tick_ms.saturating_mul(self.init_limit)
+    }
+
+    /// Returns the longest interval between two packets of a leader that sends beacons.
+    pub(crate) fn beacon_interval_ms(&self) -> i64 {
+        (self.tick_ms / 12).max(250)
     }
 
     /// Returns `syncLimit` in milliseconds.

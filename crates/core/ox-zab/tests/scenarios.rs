@@ -518,15 +518,14 @@ fn format_processor_action(output: &ProcessorAction) -> String {
         ProcessorAction::Serve { role, epoch } => {
             format!("serve {} in {epoch}", format!("{role:?}").to_uppercase())
         }
-        ProcessorAction::StopServing => "stop serving".to_owned(),
+        ProcessorAction::StopServing { .. } => "stop serving".to_owned(),
         ProcessorAction::Request { link, .. } => format!("request by {}", format_link_id(link)),
         ProcessorAction::Revalidate { link, .. } => {
             format!("revalidate by {}", format_link_id(link))
         }
         ProcessorAction::Touched { .. } => "touched".to_owned(),
-        ProcessorAction::LearnerDisconnected { link } => {
-            format!("{} disconnected", format_link_id(link))
-        }
+        ProcessorAction::Confirmed => "confirmed".to_owned(),
+        ProcessorAction::SessionMoved(session) => format!("session {session} moved"),
         ProcessorAction::Synced => "synced".to_owned(),
         ProcessorAction::Revalidated { .. } => "revalidated".to_owned(),
         ProcessorAction::Pinged { zxid } => format!("pinged {}", format_zxid(*zxid)),

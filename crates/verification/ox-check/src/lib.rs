@@ -15,8 +15,7 @@
 //!   the order they were sent.
 //! - P5: A session's reads are monotonic, even across servers.
 //! - P6: A session sees its own writes.
-//! - P7: A read after a sync sees every write acknowledged before the sync was sent, unless the
-//!   leader changed in between.
+//! - P7: A read after a sync sees every write acknowledged before the sync was sent.
 //! - P8: Every transaction that a client observed is in the log of every running server, with
 //!   identical bytes and no gaps.
 //! - P9: A multi is observed atomically.
@@ -38,6 +37,8 @@
 //! - P20: Writes to a znode, and reads directly after a sync, are linearizable. This is checked
 //!   without zxids.
 //! - P21: A quota's reported usage matches its subtree, and a hard limit prevents creates.
+//! - P22: A server closes the connection of an active client before its session expires. `ox-sim`
+//!   checks this when the expiry commits.
 //!
 //! The invariants of quorum.md 16 are numbered separately, with the prefixes I, L, P, E, R, S, C
 //! and D: `quorum.md P14` is not the P14 above.

@@ -1,6 +1,6 @@
 //! The table of planted bugs. M01 to M32 break broadcast, leader election and durability. The
-//! others break reconfiguration, sessions, watches, transactions, quotas, reads, snapshots and
-//! recovery.
+//! others break reconfiguration, sessions, watches, transactions, quotas, reads, snapshots,
+//! recovery and leader changes.
 
 macro_rules! mutants {
     ($($(#[$note:meta])* $id:ident $what:literal by $by:literal,)*) => {
@@ -45,7 +45,7 @@ macro_rules! mutants {
 mutants! {
     C00 "canary: every second transaction is omitted from the recorded history" by "P8",
     M01 "a follower acknowledges a proposal before it is durable" by "P8",
-    M02 "a leader commits a proposal that is not durable on its own disk" by "Z P8",
+    M02 "a leader counts towards a quorum before its own log is flushed" by "Z P8",
     M03 "a proposal is committed with acknowledgements from half of the voters, rounded down" by "Z P8",
     ///
     /// The leader sends no proposals to observers, so this bug treats the observer as a substitute
@@ -179,4 +179,17 @@ mutants! {
     D09 "a repairing member votes for any candidate" by "P8",
     D10 "a member whose newest log is missing votes with its remaining history" by "P8",
     D11 "a member with data follows an empty leader" by "P8",
+    H01 "sync is answered without confirming leadership" by "P7",
+    H02 "a leader answers probes without confirming its leadership" by "P22",
+    H03 "connections stay open when no quorum confirms their sessions" by "P22",
+    H04 "session activity extends a lease before a leader has received it" by "P22",
+    H05 "responses and events are sent before the next leader is established" by "P8 P14",
+    H06 "requests are resent after rejoining the same epoch" by "P3 P4",
+    H07 "a logged session move is ignored" by "P4",
+    H08 "a request is resent although its outcome is in the log" by "P3",
+    H09 "reads are served between two leaders" by "P5 P13",
+    H10 "a leader answers sync after dropping an earlier write during a transfer" by "P4",
+    H11 "a notice about a moved session is ignored" by "P4",
+    H12 "a session moves without informing an unreachable previous owner" by "P4",
+    H13 "connections are kept when a snapshot replaces the database" by "P3 P14",
 }

@@ -76,6 +76,8 @@ pub enum FaultTarget {
     Leader,
     /// One of the servers that are followers when the fault is injected.
     Follower,
+    /// The server that the client with this index last connected to.
+    ServerOf(usize),
 }
 
 /// An operator error or an accident that changes a member's data directory. The member is stopped
@@ -210,6 +212,10 @@ pub enum InjectedFault {
         outwards: bool,
         ports: u8,
     },
+    /// The leader and one follower are partitioned from the other servers.
+    IsolateLeaderWithFollower,
+    /// The leader is asked to transfer its leadership, to the given server or to any follower.
+    Transfer(Option<usize>),
     /// The given percentage of all connections is reset.
     Reset {
         percent: usize,
@@ -313,6 +319,12 @@ pub struct EnsembleSetup {
     /// loss. Requires `standalone_txns` to be non-zero.
     #[serde(default)]
     pub counters: Option<(i32, i32)>,
+    /// The `keepConnectionsOnLeaderChange` setting.
+    #[serde(default)]
+    pub keeps_connections: bool,
+    /// The zxid counter at which a leader starts a new epoch, as it does before a rollover.
+    #[serde(default)]
+    pub transfer_at_counter: Option<u32>,
 }
 
 impl EnsembleSetup {

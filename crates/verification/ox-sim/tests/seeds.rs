@@ -84,29 +84,3 @@ fn plan_round_trips_through_json() {
     assert_eq!(read, plan);
     assert_eq!(run(&read).hash, run(&plan).hash);
 }
-
-/// Asserts that a plan still violates `property`. The limits in `docs/internals/reliability.md`
-/// describe each such plan.
-#[track_caller]
-fn assert_known_failure(json: &str, property: &str) {
-    let stored: RegressionCase = serde_json::from_str(json).expect("the plan is valid");
-    let failure = (0..100).find_map(|offset| {
-        let mut plan = stored.plan.clone();
-        plan.seed += offset;
-        run(&plan).failure
-    });
-    let failure = failure.expect("the plan fails; if this is fixed, move it to `regressions`");
-    assert!(failure.contains(property), "{failure}");
-}
-
-#[test]
-fn divergence_that_first_shows_at_a_counter_overflow_is_not_fenced() {
-    let plan = include_str!("../known_failures/divergence-at-overflow.json");
-    assert_known_failure(plan, "P17");
-}
-
-#[test]
-fn leader_that_is_wiped_while_a_learner_connects_is_followed() {
-    let plan = include_str!("../known_failures/leader-wiped-while-dialing.json");
-    assert_known_failure(plan, "F5");
-}

@@ -145,6 +145,8 @@ impl ElectionSettings {
 pub struct LeaderSettings {
     /// `leaderServes`: the exact value `no` makes the leader reject client connections.
     pub serves_clients: bool,
+    /// `keepConnectionsOnLeaderChange`: whether client connections may survive a leader change.
+    pub keeps_connections: bool,
     /// `leader.maxTimeToWaitForEpoch`: after waiting this long for a quorum, a new leader steps
     /// down if one of its voters has started a new election. `None` waits for `initLimit`.
     pub max_time_to_wait_for_epoch: Option<Duration>,
@@ -176,6 +178,7 @@ impl LeaderSettings {
         let kept = reader.read_number_at_least("commitLogCount", place, Self::MIN_COMMIT_LOG_COUNT);
         Self {
             serves_clients: !reader.property_equals("leaderServes", "no"),
+            keeps_connections: reader.read_property_bool("keepConnectionsOnLeaderChange"),
             max_time_to_wait_for_epoch: (wait_ms >= 0).then(|| duration_from_ms(wait_ms)),
             max_concurrent_snap_syncs: snaps.unsigned_abs(),
             max_concurrent_diff_syncs: diffs.unsigned_abs(),

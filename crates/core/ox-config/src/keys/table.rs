@@ -192,6 +192,9 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
                 "Initial delay in milliseconds before votes are resent. It doubles each time"),
             define_key("fastleader.maxNotificationInterval", Property, Int, Value("60000"), Supported,
                 "Maximum delay in milliseconds before votes are resent"),
+            define_key("keepConnectionsOnLeaderChange", Property, Bool, Value("true"), Supported,
+                "Oxkeeper extension. Keep client connections open across a leader change, and \
+                 replace an unresponsive leader before `syncLimit` expires"),
             define_key("leaderServes", Property, Text, Value("yes"), Supported,
                 "`no` makes the leader reject client connections"),
             define_key("leader.maxTimeToWaitForEpoch", Property, Int, Value("-1"), Supported,

@@ -182,6 +182,7 @@ fn minimal_member_has_apache_defaults() {
         },
         leader: LeaderSettings {
             serves_clients: true,
+            keeps_connections: true,
             max_time_to_wait_for_epoch: None,
             max_concurrent_snap_syncs: 10,
             max_concurrent_diff_syncs: 100,
@@ -279,6 +280,7 @@ fn member_keys_work_in_file_and_as_properties() {
         },
         leader: LeaderSettings {
             serves_clients: false,
+            keeps_connections: true,
             max_time_to_wait_for_epoch: Some(Duration::ZERO),
             max_concurrent_snap_syncs: 12,
             max_concurrent_diff_syncs: 13,

@@ -1,6 +1,4 @@
 //! The leader's handling of requests forwarded by learners.
-//!
-//! Invariant: the response to a learner's sync follows the commit of every earlier proposal.
 
 use bytes::Bytes;
 use ox_jute::{Decoder, Jute as _};
@@ -10,6 +8,7 @@ use ox_proto::{
 };
 use ox_zab::LinkId;
 
+use super::ownership::Requester;
 use super::{LeaderRole, TxnRequest};
 use crate::event_context::EventContext;
 
@@ -59,13 +58,17 @@ impl LeaderRole {
         };
         let op = OpCode::from_code(op);
         match op {
-            Some(OpCode::Sync) => return self.on_learner_sync(context, link),
+            Some(OpCode::Sync) => {
+                let response = QuorumPacket::without_data(PacketType::Sync, Zxid::ZERO);
+                let now = context.now.monotonic_ms;
+                return context.peer.add_barrier(now, Some((link, response)));
+            }
             Some(OpCode::CreateSession) => {
                 let Ok(timeout_ms) = body.read_int() else {
                     tracing::warn!("ignoring a forwarded createSession request without a timeout");
                     return;
                 };
-                self.owners.insert(session, link);
+                self.owners.insert(session, Some(link));
                 return self.open_session(context, session, timeout_ms, None);
             }
             _ => {}
@@ -100,38 +103,6 @@ impl LeaderRole {
         self.propose_write(context, txn_request, write);
     }
 
-    /// Handles a sync request forwarded by a learner. The sync completes once all currently
-    /// outstanding proposals have committed.
-    fn on_learner_sync(&mut self, context: &mut EventContext<'_>, link: LinkId) {
-        if context.peer.outstanding_count() == 0 {
-            let now = context.now.monotonic_ms;
-            context.peer.send_to_learner(now, link, sync_response());
-        } else {
-            self.syncs.push_back((context.peer.last_proposed(), link));
-        }
-    }
-
-    /// Returns the number of learner sync requests that are waiting for a commit.
-    pub(crate) fn pending_sync_count(&self) -> usize {
-        self.syncs.len()
-    }
-
-    /// Completes the sync requests that were waiting for `zxid` to commit.
-    ///
-    /// At this point, the next COMMIT may be queued but has not been sent. A learner therefore
-    /// always responds to a sync before it responds to later requests.
-    pub(crate) fn complete_pending_syncs(&mut self, context: &mut EventContext<'_>, zxid: Zxid) {
-        while let Some((_, link)) = self.syncs.pop_front_if(|(last, _)| *last <= zxid) {
-            let now = context.now.monotonic_ms;
-            match is_enabled(Mutant::R06) {
-                true => context.peer.send_to_learner(now, link, sync_response()),
-                false => context
-                    .peer
-                    .send_to_learner_with_priority(now, link, sync_response()),
-            }
-        }
-    }
-
     /// Revalidates a session whose client has reconnected to a learner.
     pub(crate) fn revalidate_session(
         &mut self,
@@ -147,15 +118,8 @@ impl LeaderRole {
             );
             return;
         };
-        let (session, now) = (SessionId(session), context.now.monotonic_ms);
-        let is_open = self.renew_session(session, timeout_ms, now);
-        if is_open {
-            self.owners.insert(session, link);
-        }
-        let mut answer = session.0.to_be_bytes().to_vec();
-        answer.push(is_open.into());
-        let packet = QuorumPacket::with_data(PacketType::Revalidate, QuorumPacket::NO_ZXID, answer);
-        context.peer.send_to_learner(now, link, packet);
+        let requester = Requester::Learner(link);
+        self.move_session(context, SessionId(session), timeout_ms, requester);
     }
 
     /// Records the session activity that a learner reports.
@@ -167,20 +131,10 @@ impl LeaderRole {
             self.tracker.touch_session(session, Some(timeout_ms), now);
         }
     }
-
-    /// Discards the pending syncs of a disconnected learner.
-    pub(crate) fn on_learner_disconnected(&mut self, link: LinkId) {
-        self.syncs.retain(|(_, waiting)| *waiting != link);
-    }
 }
 
 /// Decodes the sessions and their timeouts in milliseconds from a learner's ping response.
 pub(crate) fn decode_session_touches(data: &[u8]) -> impl Iterator<Item = (SessionId, i32)> {
     let mut input = Decoder::new(data);
     std::iter::from_fn(move || Some((SessionId(input.read_long().ok()?), input.read_int().ok()?)))
-}
-
-/// Returns the SYNC packet, which tells a learner that its oldest pending sync request is complete.
-fn sync_response() -> QuorumPacket {
-    QuorumPacket::without_data(PacketType::Sync, Zxid::ZERO)
 }

@@ -30,6 +30,8 @@ pub(crate) struct TestEnsemble {
     packets: VecDeque<(MemberId, CoreInput)>,
     /// Members whose incoming packets are held back.
     paused: BTreeSet<MemberId>,
+    /// A member whose timers do not fire.
+    frozen: Option<MemberId>,
     /// Maps each endpoint of a simulated connection to the member that owns it and to the opposite
     /// endpoint.
     ends: BTreeMap<LinkId, (MemberId, LinkId)>,
@@ -66,7 +68,25 @@ impl TestEnsemble {
         observers: usize,
         settings: ProcessorSettings,
     ) -> Self {
-        let mut ensemble = Self::create_members(voters, observers, &settings);
+        Self::start(voters, observers, &settings, false)
+    }
+
+    /// Like [`Self::with_settings`], with connections that survive a leader change.
+    pub(crate) fn keeping_connections(
+        voters: usize,
+        observers: usize,
+        settings: ProcessorSettings,
+    ) -> Self {
+        Self::start(voters, observers, &settings, true)
+    }
+
+    fn start(
+        voters: usize,
+        observers: usize,
+        settings: &ProcessorSettings,
+        keeps_connections: bool,
+    ) -> Self {
+        let mut ensemble = Self::create_members(voters, observers, settings, keeps_connections);
         ensemble.run_until_idle();
         ensemble.advance_time(100);
         let mut modes = vec![ServerMode::Follower; voters - 1];
@@ -82,7 +102,7 @@ impl TestEnsemble {
 
     /// Starts three voters whose leader appears to be an Apache ZooKeeper server.
     pub(crate) fn with_apache_leader() -> Self {
-        let mut ensemble = Self::create_members(3, 0, &test_settings());
+        let mut ensemble = Self::create_members(3, 0, &test_settings(), false);
         ensemble.apache = Some(3);
         ensemble.run_until_idle();
         ensemble.advance_time(100);
@@ -91,13 +111,18 @@ impl TestEnsemble {
 
     /// Starts a three-member ensemble in which only one member is reachable.
     pub(crate) fn with_isolated_member(settings: ProcessorSettings) -> Self {
-        let mut ensemble = Self::create_members(3, 0, &settings);
+        let mut ensemble = Self::create_members(3, 0, &settings, false);
         ensemble.reachable = vec![true, false, false];
         ensemble.run_until_idle();
         ensemble
     }
 
-    fn create_members(voters: usize, observers: usize, settings: &ProcessorSettings) -> Self {
+    fn create_members(
+        voters: usize,
+        observers: usize,
+        settings: &ProcessorSettings,
+        keeps_connections: bool,
+    ) -> Self {
         let count = voters + observers;
         let role = |sid| match sid <= voters {
             true => MemberRole::Participant,
@@ -131,7 +156,7 @@ impl TestEnsemble {
                 server,
                 ..settings.clone()
             };
-            TestServer::new_member(settings, membership)
+            TestServer::new_member(settings, membership, keeps_connections)
         });
         let mut ensemble = Self {
             members: members.collect(),
@@ -139,6 +164,7 @@ impl TestEnsemble {
             disk_syncs: vec![true; count],
             packets: VecDeque::new(),
             paused: BTreeSet::new(),
+            frozen: None,
             ends: BTreeMap::new(),
             next_link: 0,
             timeouts: BTreeMap::new(),
@@ -212,6 +238,17 @@ impl TestEnsemble {
     /// Holds back a member's incoming packets until delivery is resumed.
     pub(crate) fn pause_inbound(&mut self, sid: MemberId) {
         self.paused.insert(sid);
+    }
+
+    /// Drops the packets that a paused member has not received yet.
+    pub(crate) fn discard_inbound(&mut self, sid: MemberId) {
+        self.packets.retain(|(to, _)| *to != sid);
+    }
+
+    /// Stops a member without closing its connections, as SIGSTOP does.
+    pub(crate) fn freeze(&mut self, sid: MemberId) {
+        self.pause_inbound(sid);
+        self.frozen = Some(sid);
     }
 
     pub(crate) fn resume_inbound(&mut self, sid: MemberId) {
@@ -336,7 +373,10 @@ impl TestEnsemble {
     }
 
     fn next_deadline(&self, sid: MemberId) -> i64 {
-        self.member(sid).core.poll_timeout()
+        match self.frozen == Some(sid) {
+            true => i64::MAX,
+            false => self.member(sid).core.poll_timeout(),
+        }
     }
 
     /// Runs until no packets or disk tasks are ready.

@@ -218,13 +218,18 @@ fn first_ephemeral_upgrades_the_session() {
 fn session_does_not_expire_during_its_upgrade() {
     let mut e = start_ensemble(LocalSessions::Upgrading);
     e.connect(1, 1);
-    e.pause_inbound(1);
+    e.set_disk_sync_enabled(1, false);
+    e.set_disk_sync_enabled(2, false);
     e.with_member_and_deliver(1, |s| s.send(1, &[create_ephemeral_request("/e")]));
     e.with_member_and_deliver(1, |s| s.send(1, &[get_data_request("/e", false)]));
-    e.advance_time(3000);
-    assert!(member_knows_session(&e, 3, 1) && !member_knows_session(&e, 1, 1));
+    for _ in 0..3 {
+        e.advance_time(1500);
+        e.with_member_and_deliver(1, |s| s.touch_session(1));
+    }
+    assert!(!member_knows_session(&e, 1, 1));
     e.assert_transcript(&[]);
-    e.resume_inbound(1);
+    e.set_disk_sync_enabled(1, true);
+    e.set_disk_sync_enabled(2, true);
     e.assert_transcript(&["1/1: 1 @1/2 /e", "1/1: 2 @1/2 0"]);
     for _ in 0..3 {
         e.advance_time(2000);
@@ -239,16 +244,16 @@ fn session_does_not_expire_during_its_upgrade() {
 fn session_that_moves_during_its_upgrade_is_served() {
     let mut e = start_ensemble(LocalSessions::Upgrading);
     e.connect(3, 1);
-    e.set_disk_sync_enabled(2, false);
+    e.pause_inbound(2);
     e.with_member_and_deliver(3, |s| s.send(1, &[create_ephemeral_request("/e")]));
     let session = e.member(3).sessions[1];
     e.with_member_and_deliver(2, |s| s.reattach_session(2, session));
+    assert!(!member_knows_session(&e, 2, 3));
+    e.resume_inbound(2);
+    e.assert_transcript(&["3/1: 1 @1/2 /e", "2/2: session"]);
     e.with_member_and_deliver(2, |s| {
         s.send(2, &[create_request("/a"), get_data_request("/e", false)])
     });
-    assert!(!member_knows_session(&e, 2, 3));
-    e.assert_transcript(&["3/1: 1 @1/2 /e", "2/2: session"]);
-    e.set_disk_sync_enabled(2, true);
     e.assert_transcript(&["2/2: 1 @1/3 /a", "2/2: 2 @1/3 0"]);
 }
 

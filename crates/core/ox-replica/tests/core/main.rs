@@ -4,6 +4,7 @@ mod audit;
 mod connection;
 mod digests;
 mod ensemble;
+mod leader_changes;
 mod leaderless_clients;
 mod local_sessions;
 mod members;

@@ -111,19 +111,21 @@ fn learner_read_waits_only_for_its_own_sessions_writes() {
 }
 
 #[test]
-fn response_waits_for_the_quorum_and_the_local_disk() {
+fn response_waits_for_a_quorum_but_not_for_the_local_disk() {
     let mut e = start_ensemble();
     e.set_disk_sync_enabled(1, false);
     e.set_disk_sync_enabled(2, false);
     e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/a")]));
     e.with_member_and_deliver(3, |s| s.send(1, &[get_data_request("/a", false)]));
     e.assert_transcript(&["3/1: 1 @1/4 !NoNode"]);
-    // This completes a quorum with the leader, which applies the write before server 1 does.
     e.set_disk_sync_enabled(2, true);
-    e.with_member_and_deliver(3, |s| s.send(1, &[get_data_request("/a", false)]));
-    e.assert_transcript(&["3/1: 2 @1/5 0"]);
-    e.set_disk_sync_enabled(1, true);
     e.assert_transcript(&["1/1: 1 @1/5 /a"]);
+    // The same holds for the leader's disk.
+    e.set_disk_sync_enabled(3, false);
+    e.with_member_and_deliver(3, |s| s.send(1, &[create_request("/b")]));
+    e.assert_transcript(&[]);
+    e.set_disk_sync_enabled(1, true);
+    e.assert_transcript(&["3/1: 2 @1/6 /b"]);
 }
 
 #[test]
@@ -241,6 +243,7 @@ fn sync_is_answered_in_order_between_writes() {
 #[test]
 fn sync_is_answered_in_order_between_batched_commits() {
     let mut e = start_ensemble();
+    e.set_disk_sync_enabled(2, false);
     e.set_disk_sync_enabled(3, false);
     e.with_member_and_deliver(1, |s| {
         s.send(
@@ -265,16 +268,16 @@ fn sync_is_answered_in_order_between_batched_commits() {
 }
 
 #[test]
-fn sync_on_the_leader_is_served_like_a_read() {
+fn sync_on_the_leader_waits_for_a_quorum() {
     let mut e = start_ensemble();
     e.pause_inbound(1);
     e.pause_inbound(2);
     e.with_member_and_deliver(3, |s| {
         s.send(1, &[sync_request(), create_request("/a"), sync_request()])
     });
-    e.assert_transcript(&["3/1: 1 @1/4 ok"]);
+    e.assert_transcript(&[]);
     e.resume_inbound(1);
-    e.assert_transcript(&["3/1: 2 @1/5 /a", "3/1: 3 @1/5 ok"]);
+    e.assert_transcript(&["3/1: 1 @1/4 ok", "3/1: 2 @1/5 /a", "3/1: 3 @1/5 ok"]);
 }
 
 #[test]
@@ -614,6 +617,21 @@ fn client_with_a_newer_zxid_is_disconnected() {
             let transcript = format!("{sid}/{seen}: {transcript}");
             let all = e.take_transcript();
             assert!(all.contains(&transcript), "{all:?}");
+        }
+    }
+}
+
+#[test]
+fn idle_learner_accepts_a_client_that_has_seen_the_epoch_start() {
+    for sid in [1, 4] {
+        let mut e = TestEnsemble::new(3, 1);
+        for (client, seen, transcript) in [(1, 1, "close"), (2, 0, "session")] {
+            let request = ox_proto::ConnectRequest {
+                last_zxid_seen: Zxid::new(1, seen),
+                ..connect_request(SessionId::NONE, &[])
+            };
+            e.with_member_and_deliver(sid, |s| s.send_connect(client, request));
+            e.assert_transcript(&[&format!("{sid}/{client}: {transcript}")]);
         }
     }
 }

@@ -93,10 +93,18 @@ impl TestServer {
     }
 
     /// Creates a new ensemble member. Its output lines are prefixed with its server ID.
-    pub(crate) fn new_member(settings: ProcessorSettings, membership: InitialMembership) -> Self {
+    pub(crate) fn new_member(
+        settings: ProcessorSettings,
+        membership: InitialMembership,
+        keeps_connections: bool,
+    ) -> Self {
         let history = LogHistory::new(Zxid::ZERO, 500);
         let name = format!("{}/", settings.server.0);
-        let peer = Peer::new_member(zab_settings(&settings), membership, history);
+        let zab = ZabSettings {
+            keeps_connections,
+            ..zab_settings(&settings)
+        };
+        let peer = Peer::new_member(zab, membership, history);
         Self::from_parts(
             DataTree::new(HASH_SEED, TREE_OPTIONS),
             settings,
@@ -146,6 +154,15 @@ impl TestServer {
     pub(crate) fn handle_input(&mut self, input: CoreInput) {
         self.core.handle_input(self.now, input, &mut self.database);
         self.drain_outputs();
+    }
+
+    pub(crate) fn transfer_leadership(
+        &mut self,
+        target: ox_zab::TransferTarget,
+    ) -> Result<(), ox_zab::TransferError> {
+        let outcome = (self.core).transfer_leadership(self.now, target, &mut self.database);
+        self.drain_outputs();
+        outcome
     }
 
     /// Sends a connect request. The session is established after [`flush`](Self::flush).

@@ -52,6 +52,9 @@ const READ_BUFFER_SIZE: usize = MAX_CONNECT_REQUEST_BYTES;
 /// closing.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long a shutdown waits for the responses to a connection's requests in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
 thread_local! {
     /// A per-thread read buffer, so that idle connections do not need their own buffers.
     static READ_BUFFER: std::cell::RefCell<Box<[u8; READ_BUFFER_SIZE]>> =
@@ -85,6 +88,13 @@ pub(crate) async fn run_client_connection(
         close_reason = connection.serve_client() => close_reason,
         () = shutdown_token.cancelled() => Err(CloseReason::Stop),
     };
+    if matches!(close_reason, Err(CloseReason::Stop)) {
+        let core = connection.core.clone();
+        tokio::select! {
+            _ = timeout(DRAIN_TIMEOUT, connection.finish_requests()) => {}
+            () = core.closed() => {}
+        }
+    }
     match &close_reason {
         Ok(()) | Err(CloseReason::Stop) => {
             tracing::debug!(client = %client.address, "connection closed");
@@ -147,6 +157,8 @@ struct ClientConnection {
     context: Arc<ServerContext>,
     core: mpsc::Sender<CoreMessage>,
     known_to_core: bool,
+    /// Whether the queued reads are waiting for the next leader.
+    is_paused: bool,
     conversation: ConnectionState,
     authenticator: Authenticator,
     /// The send buffer, and the number of its bytes already sent.
@@ -190,6 +202,7 @@ impl ClientConnection {
             context,
             core,
             known_to_core: false,
+            is_paused: false,
             outgoing: Vec::new(),
             sent: 0,
             due: 0,
@@ -278,8 +291,9 @@ impl ClientConnection {
                 return self.close_gracefully().await;
             }
             let writing = self.is_writing();
-            let has_reads =
-                self.conversation.has_queued_requests() && client.outstanding_requests() == 0;
+            let has_reads = self.conversation.has_queued_requests()
+                && client.outstanding_requests() == 0
+                && !self.is_paused;
             if !writing && (has_more || has_reads && !self.memory.waits_for_room) {
                 // Yield, so that other tasks run and the runtime polls for I/O.
                 tokio::task::yield_now().await;
@@ -409,6 +423,19 @@ impl ClientConnection {
         self.socket.flush()?;
         latency::on_response_sent(&self.client, &self.context.metrics, self.context.clock);
         Ok(has_more)
+    }
+
+    /// Sends the responses to the requests in flight, and accepts no new ones.
+    async fn finish_requests(&mut self) -> Result<(), CloseReason> {
+        let client = Arc::clone(&self.client);
+        if client.outstanding_requests() + client.queued_bytes() == 0 && !self.is_writing() {
+            return Ok(());
+        }
+        while 0 < client.outstanding_requests() && !client.is_closing() {
+            client.wait_for_wake().await;
+        }
+        self.flush().await?;
+        Ok(self.shut_down().await?)
     }
 
     /// Flushes the output and closes the connection gracefully, avoiding a TCP reset.

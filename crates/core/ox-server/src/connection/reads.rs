@@ -66,6 +66,7 @@ impl ClientConnection {
         if pause == ReadStopReason::Close {
             self.client.close();
         }
+        self.is_paused = pause == ReadStopReason::Paused;
         self.memory.waits_for_room = pause == ReadStopReason::TooLong;
         context.touch_session(session);
     }

@@ -17,6 +17,7 @@ use ox_replica::{ClientRequest, Core, CoreInput, CoreOutput, ServerMode, Tracked
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::TtlNodeCounters;
+use ox_zab::TransferTarget;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
@@ -27,6 +28,7 @@ use crate::context::ServerContext;
 use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
 use crate::pipeline::latency::WriteLatencyTracker;
 use crate::pipeline::response_counter::ResponseCounter;
+use crate::pipeline::transfer::{PendingTransfer, TransferResult};
 use crate::quorum::traffic::ObserverReport;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport};
 use crate::status::ServerStatus;
@@ -80,6 +82,8 @@ pub(crate) enum CoreMessage {
     /// Replaces the database with a restored state. The reply is sent once the new state is
     /// durable. No reply is sent if this server is not the leader.
     Restore(Box<ReplacementSnapshot>, oneshot::Sender<Zxid>),
+    /// Transfers leadership. The reply is sent once this server follows the new leader.
+    Transfer(TransferTarget, oneshot::Sender<TransferResult>),
 }
 
 /// The task that runs the request processor and dispatches its output to clients, peers and the
@@ -97,11 +101,12 @@ pub(crate) struct CoreTask {
     /// The memory reservation for the requests of the current event loop iteration.
     permit: Option<RequestPermit>,
     /// The memory reservations of transactions queued for the log, each held until its zxid is
-    /// durable.
+    /// durable or committed.
     permits_in_log: VecDeque<(Zxid, RequestPermit)>,
     /// The reply channel of the restore in progress, if any. During a restore, only notifications
     /// from the log thread are processed.
     restoring: Option<oneshot::Sender<Zxid>>,
+    transfer: Option<PendingTransfer>,
     /// Whether a storage thread has failed.
     has_failed: bool,
     latency: WriteLatencyTracker,
@@ -138,6 +143,7 @@ impl CoreTask {
             permit: None,
             permits_in_log: VecDeque::new(),
             restoring: None,
+            transfer: None,
             has_failed: false,
             first_snapshot,
         };
@@ -258,14 +264,7 @@ impl CoreTask {
 
     fn on_log_report(&mut self, report: LogReport, inputs: &mut Vec<CoreInput>) {
         inputs.push(match report {
-            LogReport::Flushed(zxid) => {
-                while self
-                    .permits_in_log
-                    .pop_front_if(|(last, _)| *last <= zxid)
-                    .is_some()
-                {}
-                CoreInput::Flushed(zxid)
-            }
+            LogReport::Flushed(zxid) => CoreInput::Flushed(zxid),
             LogReport::Replaced(state, newest) => {
                 if let Some(waiting) = self.restoring.take() {
                     // The receiver may have been dropped.
@@ -306,6 +305,32 @@ impl CoreTask {
         status.learners = peer.serving_learners();
         status.pending_syncs = self.core.pending_sync_count();
         status.local_sessions = self.core.local_session_count();
+        if let (Some(transfer), Some(ensemble)) = (&self.transfer, &self.context.config.ensemble)
+            && let epoch = status.has_leader().then_some(status.epoch)
+            && let Some(outcome) = transfer.outcome(ensemble.id, peer, epoch)
+            && let Some(transfer) = self.transfer.take()
+        {
+            // The receiver may have been dropped.
+            let _ = transfer.reply.send(outcome);
+        }
+    }
+
+    fn start_transfer(&mut self, target: TransferTarget, reply: oneshot::Sender<TransferResult>) {
+        let context = Arc::clone(&self.context);
+        let mut database = context.storage.database.write();
+        match (self.core).transfer_leadership(context.clock.now(), target, &mut database) {
+            Ok(()) => {
+                let epoch = context.status.lock().epoch;
+                self.transfer = Some(PendingTransfer {
+                    target,
+                    epoch,
+                    reply,
+                });
+            }
+            // The receiver may have been dropped.
+            Err(error) => _ = reply.send(Err(error)),
+        }
+        self.dispatch_outputs();
     }
 
     /// Returns whether the request processor can accept more writes, based on the proposals that
@@ -352,6 +377,7 @@ impl CoreTask {
                 self.start_restore(replacement, reply);
                 return;
             }
+            CoreMessage::Transfer(target, reply) => return self.start_transfer(target, reply),
             CoreMessage::Observers(reply) => {
                 let observers = self.core.peer().serving_observers();
                 let quorum = self.quorum.as_ref();
@@ -391,7 +417,14 @@ impl CoreTask {
             None => last.max(replacement.last_zxid()),
             Some(_) => last,
         };
-        if let Some(zxid) = last.next().filter(|_| leads) {
+        if let Some(zxid) = last.next()
+            && leads
+            && !self.core.peer().is_transferring()
+        {
+            let context = Arc::clone(&self.context);
+            let mut database = context.storage.database.write();
+            (self.core).announce_restore(context.clock.now(), &mut database);
+            self.dispatch_outputs();
             self.log.push_replacement(replacement, zxid);
             self.restoring = Some(reply);
         }
@@ -441,6 +474,7 @@ impl CoreTask {
                 CoreOutput::Append(batch) => {
                     let batch = Arc::new(batch);
                     logged = batch.last().map(|(zxid, _)| zxid);
+                    context.storage.log_progress.on_queued();
                     self.log.push(Arc::clone(&batch));
                     self.latency.on_proposed(&batch);
                 }
@@ -508,6 +542,9 @@ impl CoreTask {
                         quorum.set_following(mode == Some(ServerMode::Follower));
                     }
                     set_mode(&self.context, mode, epoch);
+                    // Connections that were kept across a leader change resume their reads.
+                    let clients = self.clients.iter().flatten();
+                    self.to_wake.extend(clients.map(|client| client.id));
                 }
                 CoreOutput::Disk(request) => self.log.push_disk_request(request),
                 CoreOutput::State { link, begin, image } => {
@@ -527,8 +564,13 @@ impl CoreTask {
         if let Some(quorum) = &self.quorum {
             quorum.flush();
         }
-        // Requests count against the intake limit until they are durable.
+        // Requests count against the intake limit until they are durable here or on a quorum.
         self.permits_in_log.extend(logged.zip(self.permit.take()));
+        let history = self.core.peer().history();
+        let durable = history.flushed_zxid().max(history.committed_zxid());
+        let is_released =
+            |(zxid, _): &mut (Zxid, _)| *zxid <= durable || history.last_zxid() < *zxid;
+        while self.permits_in_log.pop_front_if(is_released).is_some() {}
         self.latency.on_iteration_end();
     }
 

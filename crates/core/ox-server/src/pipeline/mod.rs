@@ -5,3 +5,4 @@ pub(crate) mod core_task;
 pub(crate) mod delivery;
 pub(crate) mod latency;
 pub(crate) mod response_counter;
+pub(crate) mod transfer;

@@ -2,17 +2,23 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use ox_proto::{Id, OpCode, Zxid};
+use ox_proto::{Id, OpCode, ServerId, Zxid};
 use ox_store::ReplacementSnapshot;
+use ox_zab::{TransferError, TransferTarget};
 use tokio::sync::{mpsc, oneshot};
 
 use super::local_session::{self, RequestError};
 use crate::context::ServerContext;
 use crate::four_letter::SessionDump;
 use crate::pipeline::core_task::CoreMessage;
+use crate::pipeline::transfer::transfer_leadership;
 use crate::quorum::traffic::ObserverReport;
 use crate::reports;
+
+/// How long a requested transfer may take until the new leader is established.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A handle for sending requests to the request processor task. A clean shutdown waits until all
 /// handles are dropped.
@@ -75,6 +81,20 @@ impl CoreHandle {
     pub async fn restore_snapshot(&self, replacement: Box<ReplacementSnapshot>) -> Option<Zxid> {
         self.send_and_await_reply(|reply| CoreMessage::Restore(replacement, reply))
             .await
+    }
+
+    /// Transfers this server's leadership to `to`, or to any follower, and returns the new leader
+    /// once this server follows it.
+    ///
+    /// # Errors
+    /// Fails if this server is not the leader, if no suitable follower catches up, or if another
+    /// server is elected.
+    pub async fn transfer_leadership(
+        &self,
+        to: Option<ServerId>,
+    ) -> Result<ServerId, TransferError> {
+        let target = to.map_or(TransferTarget::Any, TransferTarget::Server);
+        transfer_leadership(&self.core, target, TRANSFER_TIMEOUT).await
     }
 
     async fn send_and_await_reply<T>(

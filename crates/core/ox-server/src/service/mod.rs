@@ -33,6 +33,7 @@ pub use crate::storage::ServerStorage;
 pub use crate::storage::snapshot::take_snapshot;
 pub use core_handle::CoreHandle;
 pub use local_session::RequestError;
+pub use ox_zab::TransferError;
 
 /// Functions that collect the status reports used by both the four-letter words and the AdminServer
 /// commands.

@@ -200,6 +200,7 @@ impl LogWriter {
     ) -> Result<SyncReport, DiskError> {
         let started = Instant::now();
         *self.storage.sync_started.lock() = Some(started);
+        let count = batches.len();
         for batch in batches {
             for (zxid, payload) in batch.iter() {
                 self.store.append_record(zxid, payload)?;
@@ -218,6 +219,7 @@ impl LogWriter {
             .sync_processor_batch_size
             .record(report.records as u64);
         metrics.fsynctime.record_duration(report.took);
+        self.storage.log_progress.on_synced(count);
         self.metrics.log_sync.record_micros(report.took);
         if report.slow {
             self.metrics.fsync_threshold_exceed_count.add(1);

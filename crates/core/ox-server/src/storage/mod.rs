@@ -1,6 +1,7 @@
 //! The in-memory database, its directories, and the threads that persist it.
 
 pub(crate) mod log;
+mod log_progress;
 mod maintenance_lock;
 pub(crate) mod purge;
 pub(crate) mod snapshot;
@@ -12,6 +13,7 @@ use ox_store::{ReadDatabase, StoreSettings};
 use ox_txnlog::DataDirs;
 use parking_lot::{Mutex, RwLock};
 
+use log_progress::LogProgress;
 use maintenance_lock::MaintenanceLock;
 
 /// The data of a server, in memory and on disk.
@@ -26,6 +28,7 @@ pub struct ServerStorage {
     maintenance: MaintenanceLock,
     /// When the log thread started its current batch, if it is writing one.
     pub(crate) sync_started: Mutex<Option<Instant>>,
+    pub(crate) log_progress: LogProgress,
 }
 
 impl ServerStorage {
@@ -36,6 +39,7 @@ impl ServerStorage {
             settings,
             maintenance: MaintenanceLock::default(),
             sync_started: Mutex::default(),
+            log_progress: LogProgress::default(),
         }
     }
 }

@@ -83,7 +83,8 @@ pub fn take_snapshot(
         shutdown_token.is_cancelled() && started.elapsed() > SHUTDOWN_GRACE_PERIOD
             || storage.maintenance.is_preempted()
     };
-    let Some(image) = write_tree_in_chunks(storage, &give_up)? else {
+    let image = write_tree_in_chunks(storage, &give_up)?;
+    let Some(image) = image.filter(|_| wait_for_log(storage, &give_up)) else {
         tracing::info!("Snapshot aborted: the server is shutting down or resynchronizing");
         return Ok(None);
     };
@@ -94,6 +95,19 @@ pub fn take_snapshot(
         .record(u64::try_from(took).unwrap_or(u64::MAX));
     tracing::info!("Snapshot taken in {took} ms");
     Ok(Some(file))
+}
+
+/// Waits until every applied transaction is durable in the local log. Returns `false` if the
+/// snapshot was aborted.
+fn wait_for_log(storage: &ServerStorage, should_abort: &dyn Fn() -> bool) -> bool {
+    let is_durable = storage.log_progress.barrier();
+    while !is_durable() {
+        if should_abort() {
+            return false;
+        }
+        sleep(CHUNK_PAUSE);
+    }
+    true
 }
 
 /// Writes the data tree to a snapshot in chunks. Returns `None` if the snapshot was aborted.

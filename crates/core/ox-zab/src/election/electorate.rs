@@ -39,6 +39,15 @@ impl ElectionMembership {
         self.quorums.is_voter(server)
     }
 
+    /// Returns whether the voters that match `predicate` form a quorum in every configuration.
+    pub(super) fn is_quorum(&self, predicate: impl Fn(ServerId) -> bool) -> bool {
+        let mut tracker = self.quorums.new_ack_tracker();
+        for &voter in self.voters().iter().filter(|&&voter| predicate(voter)) {
+            tracker.add(voter);
+        }
+        tracker.has_all_quorums()
+    }
+
     /// Returns the voters that can be elected.
     pub(super) fn electable_voters(&self) -> impl Iterator<Item = ServerId> + '_ {
         let voters = self.voters().iter().copied();

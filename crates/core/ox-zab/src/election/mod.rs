@@ -430,6 +430,32 @@ impl Election {
         }
     }
 
+    /// Tells the other voters that the leader is silent, and asks for their votes. The notification
+    /// predates every round, so no server counts it as a vote.
+    pub fn report_silent_leader(&mut self) {
+        let Some(current) = self.current else {
+            return;
+        };
+        let vote = Vote {
+            election_epoch: -1,
+            ..current
+        };
+        let notification = self.build_notification(PeerState::Looking, vote);
+        for &to in self.electorate.voters() {
+            if to != self.server && to != current.leader {
+                let notification = notification.clone();
+                self.outputs
+                    .push_back(ElectionOutput::Send { to, notification });
+            }
+        }
+    }
+
+    /// Returns whether the other connected voters can elect a leader without this server.
+    pub fn can_elect_without_self(&self) -> bool {
+        self.electorate
+            .is_quorum(|voter| voter != self.server && self.is_connected(voter))
+    }
+
     /// Records that `epoch` is established. Called on both the leader and its followers, because
     /// their votes must carry the new epoch for a server that joins later to find a quorum of
     /// matching votes (ZOOKEEPER-1732).

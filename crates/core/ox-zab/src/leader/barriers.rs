@@ -45,6 +45,7 @@ impl Leader {
         } = registration;
         self.handlers.on_registered(link, registration);
         self.absent.on_connected(server);
+        self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
         let is_member = cx.configs.contains(server);
         let plausible = cx
@@ -268,15 +269,24 @@ impl Leader {
             self.activate_pending_config(cx, &ready);
         }
         self.next_heartbeat = cx.now;
+        self.next_beacon = cx.settings.keeps_connections.then_some(cx.now);
         cx.push_output(ProcessorAction::Serve {
             role: ServingRole::Leading,
             epoch: self.epoch,
         });
         let waits = |handler: &LearnerHandler| handler.state == HandlerState::AwaitingUpToDate;
         for link in self.handlers.links_matching(waits) {
-            self.handlers
-                .send_uptodate(cx, link, self.broadcast.last_proposed());
+            self.send_uptodate(cx, link);
         }
+    }
+
+    fn send_uptodate(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        let zxid = self.broadcast.last_proposed();
+        self.handlers.send_uptodate(cx, link, zxid);
+        if self.sends_beacons() {
+            self.send_beacon(cx, link);
+        }
+        self.send_pending_round(cx, link);
     }
 
     /// Handles a learner's ACK of NEWLEADER.
@@ -286,9 +296,7 @@ impl Leader {
             return;
         }
         if self.is_serving() {
-            let zxid = self.broadcast.last_proposed();
-            self.handlers.send_uptodate(cx, link, zxid);
-            return;
+            return self.send_uptodate(cx, link);
         }
         // Count by server ID, as Apache ZooKeeper does: an observer may be a voter in the pending
         // configuration.

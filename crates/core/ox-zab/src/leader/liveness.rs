@@ -1,4 +1,4 @@
-//! Checks that a leader has a quorum of followers, or can still get one.
+//! Checks that a leader has a quorum of followers, or can still get one, and sends its heartbeats.
 //!
 //! Source: `Leader.java` (`lead`, `LearnerHandler.synced`); quorum.md 6.
 
@@ -9,9 +9,11 @@ use ox_proto::{EnsembleConfig, Notification, PacketType, PeerState, ServerId};
 use super::{Leader, LeaderStage, StepDownReason};
 use crate::context::RoleContext;
 use crate::election::Vote;
+use crate::event::LinkId;
 use crate::learner_handler::HandlerState;
 use crate::quorum::AckTracker;
 use crate::settings::ZabSettings;
+use crate::signal::Signal;
 
 impl Leader {
     /// Handles an election notification, which may show that a voter will not follow this leader.
@@ -148,7 +150,7 @@ impl Leader {
         {
             return Err(StepDownReason::HandedOver);
         }
-        let disk = self.broadcast.oldest_unflushed_proposal_time();
+        let disk = self.broadcast.unflushed_since();
         if disk.is_some_and(|since| cx.now - since > timeout) {
             return Err(StepDownReason::SlowDisk);
         }
@@ -165,7 +167,46 @@ impl Leader {
                 cx.send_without_data(link, PacketType::Ping, zxid);
             }
         }
+        self.transfer_before_rollover(cx);
         Ok(())
+    }
+
+    /// Returns whether this leader announces that it tracks session moves and sends frequent
+    /// heartbeats.
+    pub(crate) fn sends_beacons(&self) -> bool {
+        self.next_beacon.is_some()
+    }
+
+    /// Tells the learners to expect no further beacons.
+    pub(crate) fn stop_beacons(&mut self, cx: &mut RoleContext<'_>) {
+        if self.next_beacon.take().is_some() {
+            self.broadcast_beacon(cx);
+        }
+    }
+
+    pub(super) fn send_beacons_if_due(&mut self, cx: &mut RoleContext<'_>) {
+        if self.next_beacon.is_none_or(|due| cx.now < due) {
+            return;
+        }
+        let interval = cx.settings.beacon_interval_ms();
+        if cx.settings.tick_ms / 2 <= interval {
+            // The ordinary pings are frequent enough.
+            self.next_beacon = Some(i64::MAX);
+        } else {
+            self.next_beacon = Some(cx.now.saturating_add(interval));
+            self.broadcast_beacon(cx);
+        }
+    }
+
+    fn broadcast_beacon(&mut self, cx: &mut RoleContext<'_>) {
+        for link in self.handlers.links_matching(|_| true) {
+            self.send_beacon(cx, link);
+        }
+    }
+
+    pub(super) fn send_beacon(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        let is_enabled = self.sends_beacons();
+        self.send_signal(cx, link, Signal::Beacon { is_enabled }.to_packet());
     }
 
     fn has_live_quorum(&self, since_ms: i64) -> bool {

@@ -17,24 +17,30 @@
 
 mod absent_voters;
 mod barriers;
+mod confirmations;
 mod liveness;
 mod proposals;
 mod step_down;
+mod transfer;
 
 use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 
 use self::absent_voters::AbsentVoters;
+use self::confirmations::Confirmations;
+use self::transfer::Transfer;
 use crate::broadcast::BroadcastState;
 use crate::context::RoleContext;
 use crate::event::{LinkId, PeerInput, packet_name};
 use crate::history::LogHistory;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerHandlers};
-use crate::output::{NetworkAction, ProcessorAction};
+use crate::output::ProcessorAction;
 use crate::quorum::{AckTracker, RequiredQuorums};
+use crate::signal::{Signal, is_probe_from};
 
 pub(crate) use self::step_down::StepDownReason;
+pub use self::transfer::{TransferError, TransferTarget};
 
 /// The stages that a newly elected leader goes through before it serves clients.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
@@ -84,6 +90,12 @@ pub(crate) struct Leader {
     /// When learners are next pinged.
     next_heartbeat: i64,
     heartbeats: u64,
+    /// When the next beacon is due, or `None` if this leader sends none.
+    next_beacon: Option<i64>,
+    confirmations: Confirmations,
+    transfer: Option<Transfer>,
+    /// Whether any voter has registered with this leader.
+    was_reached: bool,
 }
 
 impl Leader {
@@ -111,6 +123,10 @@ impl Leader {
             successor: None,
             next_heartbeat: cx.now,
             heartbeats: 0,
+            next_beacon: None,
+            confirmations: Confirmations::default(),
+            transfer: None,
+            was_reached: false,
             quorums,
         };
         // The local log becomes the history of the new epoch, so its uncommitted tail can be
@@ -156,6 +172,10 @@ impl Leader {
             successor: None,
             next_heartbeat: i64::MAX,
             heartbeats: 0,
+            next_beacon: None,
+            confirmations: Confirmations::default(),
+            transfer: None,
+            was_reached: false,
             quorums,
         }
     }
@@ -175,6 +195,15 @@ impl Leader {
         cx: &mut RoleContext<'_>,
         input: PeerInput,
     ) -> Result<(), StepDownReason> {
+        self.dispatch_input(cx, input)?;
+        self.advance_transfer(cx)
+    }
+
+    fn dispatch_input(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        input: PeerInput,
+    ) -> Result<(), StepDownReason> {
         match input {
             PeerInput::Notification { from, notification } => {
                 return self.on_notification(cx, from, &notification);
@@ -182,7 +211,7 @@ impl Leader {
             PeerInput::PeerDisconnected { .. } => return self.check_quorum_possible(cx),
             PeerInput::Accepted { link } => self.handlers.on_accepted(cx, link),
             PeerInput::Closed { link } => {
-                self.handlers.on_closed(cx, link);
+                self.handlers.on_closed(link);
                 return self.check_quorum_possible(cx);
             }
             PeerInput::Received { link, packet } => self.on_packet(cx, link, packet),
@@ -200,7 +229,13 @@ impl Leader {
 
     pub(crate) fn poll_timeout(&self) -> i64 {
         match self.stage {
-            LeaderStage::Serving => self.next_heartbeat,
+            LeaderStage::Serving => {
+                let others = [self.next_beacon, self.transfer.map(|it| it.deadline)];
+                others
+                    .into_iter()
+                    .flatten()
+                    .fold(self.next_heartbeat, i64::min)
+            }
             LeaderStage::Epochs
             | LeaderStage::Accepting
             | LeaderStage::EpochAcks
@@ -226,6 +261,7 @@ impl Leader {
             }
             self.run_heartbeat(cx)?;
         }
+        self.send_beacons_if_due(cx);
         Ok(())
     }
 
@@ -283,22 +319,9 @@ impl Leader {
         self.handlers.serving_learners()
     }
 
-    /// Sends a packet to a learner that serves clients.
-    pub(crate) fn send(&self, cx: &mut RoleContext<'_>, link: LinkId, packet: QuorumPacket) {
-        self.handlers.send(cx, link, packet);
-    }
-
-    /// Like [`send`](Self::send), but puts the packet at the front of the output queue.
-    pub(crate) fn send_with_priority(
-        &self,
-        cx: &mut RoleContext<'_>,
-        link: LinkId,
-        packet: QuorumPacket,
-    ) {
-        if self.handlers.is_serving(link) {
-            let send = NetworkAction::Send { link, packet };
-            cx.outputs.push_front(send.into());
-        }
+    /// Returns whether any voter has registered with this leader.
+    pub(crate) fn was_reached(&self) -> bool {
+        self.was_reached
     }
 
     fn on_packet(&mut self, cx: &mut RoleContext<'_>, link: LinkId, packet: QuorumPacket) {
@@ -354,7 +377,15 @@ impl Leader {
                 );
                 self.drop_link(cx, link, &reason);
             }
-            PacketType::Ping => cx.push_output(ProcessorAction::Touched { data }),
+            PacketType::Ping => {
+                cx.push_output(ProcessorAction::Touched { data });
+                if let Some(signal) = Signal::from_zxid(packet.zxid) {
+                    self.on_echo(cx, link, signal);
+                }
+            }
+            PacketType::Revalidate if is_serving && is_probe_from(handler.server, &data) => {
+                self.add_probe(cx, Some(link));
+            }
             PacketType::Request if is_serving => cx.push_output(ProcessorAction::Request {
                 link,
                 data,

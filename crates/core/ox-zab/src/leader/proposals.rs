@@ -26,10 +26,12 @@ use crate::quorum::AckTracker;
 const MAX_BUFFERED_BYTES: usize = 256 << 20;
 
 impl Leader {
-    /// Returns the zxid of the next proposal, or `None` if the leader is not serving yet or the
+    /// Returns the zxid of the next proposal, or `None` if the leader accepts no requests or the
     /// epoch's counter is exhausted.
     pub(crate) fn next_zxid(&self) -> Option<Zxid> {
-        let last = self.is_serving().then(|| self.broadcast.last_proposed());
+        let last = self
+            .accepts_requests()
+            .then(|| self.broadcast.last_proposed());
         last.and_then(Zxid::next)
     }
 
@@ -65,14 +67,18 @@ impl Leader {
     /// Handles a flush of the local log up to `zxid`.
     pub(super) fn on_flushed(&mut self, cx: &mut RoleContext<'_>, zxid: Zxid) {
         if self.is_serving() {
-            self.broadcast.on_flushed(zxid);
+            self.broadcast.on_flushed(zxid, cx.now);
             self.commit_ready_proposals(cx);
         }
     }
 
     /// Commits all proposals that are ready, in order.
     pub(super) fn commit_ready_proposals(&mut self, cx: &mut RoleContext<'_>) {
-        while let Some((zxid, acks)) = self.broadcast.poll_commit() {
+        let reconfig = self.reconfig.as_ref().map(|(zxid, _)| *zxid);
+        while let Some((zxid, acks)) = (self.broadcast)
+            .poll_commit(|zxid| reconfig == Some(zxid) || cx.history.is_backlogged())
+        {
+            self.release_barriers_before(cx, zxid);
             let is_reconfig = self.reconfig.take_if(|(at, _)| *at == zxid).is_some();
             let designated = is_reconfig.then(|| self.activate_pending_config(cx, &acks));
             for (link, handler) in self.handlers.iter_mut() {
@@ -84,6 +90,7 @@ impl Leader {
             cx.history.commit_up_to(zxid);
             cx.push_output(ProcessorAction::Commit(zxid));
         }
+        self.advance_confirmations(cx);
         self.drop_lagging_learners(cx);
     }
 

@@ -22,6 +22,8 @@ pub(crate) enum StepDownReason {
     QuorumLost,
     #[error("a reconfiguration designated another leader")]
     HandedOver,
+    #[error("leadership was transferred")]
+    Transferred,
     #[error("the local transaction log was not synced within syncLimit")]
     SlowDisk,
     /// A member has already accepted the given epoch, so it cannot follow this leader, whose epoch

@@ -2,19 +2,22 @@
 //! serve clients.
 //!
 //! Invariants: proposals are acknowledged only after NEWLEADER (ZOOKEEPER-4685), individually and
-//! in order, once they are durable. A transaction is applied only when it is committed and durable
-//! locally. Source: `Follower.java`, `Observer.java`; quorum.md 9.
+//! in order, once they are durable. A transaction is applied when it is committed; a
+//! reconfiguration must also be durable locally. Source: `Follower.java`, `Observer.java`; quorum.md 9.
 
+use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{PacketType, QuorumPacket, Zxid};
 
 use super::disconnect_reason::DisconnectReason;
+use super::leader_monitor::LeaderMonitor;
 use super::transaction::{CommitNotice, ReceivedProposal};
 use super::{Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
 use crate::event::packet_name;
 use crate::observer_master::ObserverMaster;
 use crate::output::{ProcessorAction, ServingRole};
+use crate::signal::{Signal, is_probe_from, leading_session};
 
 impl Learner {
     /// Handles a packet in the broadcast phase.
@@ -47,6 +50,10 @@ impl Learner {
                 self.apply_pending_actions(cx)?;
             }
             PacketType::Ping => {
+                if let Some(signal) = Signal::from_zxid(packet.zxid) {
+                    self.on_signal(cx, signal, &packet);
+                    return Ok(());
+                }
                 // By now the leader has sent everything that it proposed before UPTODATE. Two
                 // leaders can share an epoch if the members that knew of the first have lost their
                 // data.
@@ -61,10 +68,11 @@ impl Learner {
                 cx.push_output(ProcessorAction::Pinged { zxid: packet.zxid });
             }
             PacketType::Revalidate => {
-                let observers = self.observers.as_mut();
-                if !observers.is_some_and(|observers| observers.route_revalidation(cx, &packet)) {
-                    let data = packet.data.unwrap_or_default();
-                    cx.push_output(ProcessorAction::Revalidated { data });
+                if is_probe_from(cx.settings.own, packet.data.as_deref().unwrap_or_default()) {
+                    cx.push_output(ProcessorAction::Confirmed);
+                } else {
+                    self.steps.push_back(PendingAction::Revalidated(packet));
+                    self.apply_pending_actions(cx)?;
                 }
             }
             other => tracing::debug!(
@@ -73,6 +81,27 @@ impl Learner {
             ),
         }
         Ok(())
+    }
+
+    fn on_signal(&mut self, cx: &mut RoleContext<'_>, signal: Signal, packet: &QuorumPacket) {
+        match signal {
+            Signal::Beacon { is_enabled } => {
+                if !is_enabled || !cx.settings.keeps_connections {
+                    self.monitor = None;
+                } else if self.monitor.is_none() {
+                    self.monitor = Some(LeaderMonitor::new(cx, self.leader));
+                }
+                return;
+            }
+            Signal::SessionMoved(_) => {
+                if let Some(session) = packet.data.as_deref().and_then(leading_session) {
+                    cx.push_output(ProcessorAction::SessionMoved(session));
+                }
+            }
+            Signal::Round(_) => {}
+        }
+        let echo = QuorumPacket::with_data(PacketType::Ping, packet.zxid, Bytes::new());
+        self.send(cx, echo);
     }
 
     /// Appends a proposal to the log, and queues its ACK.
@@ -129,7 +158,7 @@ impl Learner {
         }
     }
 
-    /// Applies the queued commits and sync responses in order, stopping at the first that must wait
+    /// Applies the queued commits and responses in order, stopping at the first that must wait
     /// for the log to be flushed.
     pub(super) fn apply_pending_actions(
         &mut self,
@@ -137,8 +166,8 @@ impl Learner {
     ) -> Result<(), DisconnectReason> {
         let flushed = cx.history.flushed_zxid();
         let is_ready = |step: &mut PendingAction| match step {
-            PendingAction::Commit(committed) => committed.zxid <= flushed,
-            PendingAction::Synced => true,
+            PendingAction::Commit(commit) => commit.designated.is_none() || commit.zxid <= flushed,
+            PendingAction::Synced | PendingAction::Revalidated(_) => true,
         };
         while let Some(step) = self.steps.pop_front_if(is_ready) {
             match step {
@@ -147,6 +176,13 @@ impl Learner {
                     let observers = self.observers.as_mut();
                     if !observers.is_some_and(|observers| observers.route_sync(cx)) {
                         cx.push_output(ProcessorAction::Synced);
+                    }
+                }
+                PendingAction::Revalidated(packet) => {
+                    let observers = self.observers.as_mut();
+                    if !observers.is_some_and(|it| it.route_revalidation(cx, &packet)) {
+                        let data = packet.data.unwrap_or_default();
+                        cx.push_output(ProcessorAction::Revalidated { data });
                     }
                 }
             }
@@ -179,7 +215,7 @@ impl Learner {
     pub(super) fn serve_after_commits(&mut self, cx: &mut RoleContext<'_>) {
         let last = self.steps.iter().rev().find_map(|step| match step {
             PendingAction::Commit(committed) => Some(committed.zxid),
-            PendingAction::Synced => None,
+            PendingAction::Synced | PendingAction::Revalidated(_) => None,
         });
         self.serves_from = Some(last.unwrap_or(cx.history.committed_zxid()));
         self.serve_if_ready(cx);

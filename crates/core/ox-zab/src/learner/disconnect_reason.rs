@@ -11,6 +11,8 @@ pub(crate) enum DisconnectReason {
     Unreachable,
     #[error("connection lost")]
     Lost,
+    #[error("the leader is unresponsive to a quorum of the voters")]
+    Unresponsive,
     #[error("the leader's epoch {0:#x} is lower than the local accepted epoch")]
     OldEpoch(u32),
     /// A TRUNC failed. The next synchronization will request a snapshot.

@@ -9,6 +9,7 @@ mod backlog;
 mod broadcast;
 mod disconnect_reason;
 mod discovery;
+mod leader_monitor;
 mod reconfigs;
 mod synchronization;
 mod transaction;
@@ -18,6 +19,7 @@ use std::collections::VecDeque;
 use ox_proto::{PacketType, QuorumPacket, ServerId, Zxid};
 
 use self::backlog::PacketBacklog;
+use self::leader_monitor::LeaderMonitor;
 use self::reconfigs::PendingReconfigs;
 use self::transaction::{CommitNotice, ReceivedProposal};
 use crate::context::RoleContext;
@@ -26,6 +28,7 @@ use crate::event::{DiskCompletion, LinkId, PeerInput};
 use crate::master_selector::MasterChoice;
 use crate::observer_master::ObserverMaster;
 use crate::recovery::AllowedSyncModes;
+use crate::signal::probe_request;
 
 pub(crate) use self::disconnect_reason::DisconnectReason;
 
@@ -53,11 +56,12 @@ enum LearnerPhase {
     Serving,
 }
 
-/// A commit or sync response from the leader, queued so that it is applied in arrival order.
-#[derive(Clone, Debug, Hash, PartialEq, Eq)]
+/// A commit or a response from the leader, queued so that it is applied in arrival order.
+#[derive(Clone, Debug, Hash, PartialEq)]
 enum PendingAction {
     Commit(CommitNotice),
     Synced,
+    Revalidated(QuorumPacket),
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -97,7 +101,7 @@ pub(crate) struct Learner {
     outstanding: VecDeque<Zxid>,
     /// Reconfigurations that have not been activated yet.
     reconfigs: PendingReconfigs,
-    /// Commits and syncs that are waiting for the local disk.
+    /// Commits and responses behind a reconfiguration that is waiting for the local disk.
     steps: VecDeque<PendingAction>,
     /// The highest zxid that this leader has reported as committed.
     confirmed: Zxid,
@@ -112,6 +116,8 @@ pub(crate) struct Learner {
     /// The observer master state, present only on a serving follower that acts as an observer
     /// master.
     observers: Option<Box<ObserverMaster>>,
+    /// Present while the leader sends beacons, and therefore also tracks session moves.
+    monitor: Option<LeaderMonitor>,
 }
 
 impl Learner {
@@ -172,6 +178,7 @@ impl Learner {
             serves_from: None,
             serves: false,
             observers: None,
+            monitor: None,
         };
         learner.dial_if_due(cx);
         learner
@@ -187,6 +194,16 @@ impl Learner {
         input: PeerInput,
     ) -> Result<(), DisconnectReason> {
         let leader = self.link;
+        match (&mut self.monitor, &input) {
+            (Some(monitor), PeerInput::Received { link, .. }) if leader == Some(*link) => {
+                monitor.on_packet();
+            }
+            (Some(monitor), PeerInput::Timeout { .. }) => monitor.on_timeout(cx)?,
+            (Some(monitor), PeerInput::Notification { from, notification }) => {
+                monitor.on_notification(cx, *from, notification)?;
+            }
+            _ => {}
+        }
         match input {
             PeerInput::Dialed { server, link }
                 if server == self.upstream_server() && self.phase == LearnerPhase::Dialing =>
@@ -228,11 +245,27 @@ impl Learner {
 
     /// Returns the next deadline, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self) -> i64 {
-        match (self.phase, &self.observers) {
+        let next = match (self.phase, &self.observers) {
             (LearnerPhase::BackingOff, _) => self.dial_at,
             (_, Some(observers)) => observers.poll_timeout(),
             (_, None) => i64::MAX,
-        }
+        };
+        (self.monitor.as_ref()).map_or(next, |monitor| monitor.poll_timeout().min(next))
+    }
+
+    /// Returns whether the leader has announced that it tracks session moves.
+    pub(crate) fn receives_beacons(&self) -> bool {
+        self.monitor.is_some()
+    }
+
+    /// Returns whether this learner has not connected to its leader yet.
+    pub(crate) fn is_connecting(&self) -> bool {
+        self.link.is_none()
+    }
+
+    /// Sends a probe, which an observer master does not route because it is intercepted first.
+    pub(crate) fn send_probe(&self, cx: &mut RoleContext<'_>) {
+        self.send(cx, probe_request(cx.settings.own));
     }
 
     pub(crate) fn leader(&self) -> ServerId {

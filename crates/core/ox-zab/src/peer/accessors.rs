@@ -96,6 +96,32 @@ impl Peer {
             .unwrap_or_default()
     }
 
+    /// Returns whether this server is a leader that has announced that it tracks session moves.
+    pub fn tracks_session_moves(&self) -> bool {
+        matches!(&self.state, RoleState::Leading(leader) if leader.sends_beacons())
+    }
+
+    /// Returns whether the learner on `link` has acknowledged a notice about a moved session.
+    pub fn is_move_acknowledged(&self, link: LinkId, notice: u64) -> bool {
+        let RoleState::Leading(leader) = &self.state else {
+            return false;
+        };
+        (leader.handlers().get(link)).is_some_and(|handler| notice <= handler.echoed_notice)
+    }
+
+    /// Returns whether this server is a leader with a transfer in progress.
+    pub fn is_transferring(&self) -> bool {
+        matches!(&self.state, RoleState::Leading(leader) if leader.is_transferring())
+    }
+
+    /// Returns the number of `sync` requests and revalidations that wait for a quorum.
+    pub fn barrier_count(&self) -> usize {
+        match &self.state {
+            RoleState::Leading(leader) => leader.barrier_count(),
+            _ => 0,
+        }
+    }
+
     /// Returns the number of uncommitted proposals.
     pub fn outstanding_count(&self) -> usize {
         match &self.state {
@@ -117,8 +143,8 @@ impl Peer {
         }
     }
 
-    /// Returns the zxid of the next proposal, or `None` if this server is not an established leader
-    /// or the epoch's counter is exhausted. A standalone server rolls over to the next epoch
+    /// Returns the zxid of the next proposal, or `None` if this server is not an established leader,
+    /// is finishing a transfer, or has exhausted the epoch's counter. A standalone server rolls over to the next epoch
     /// instead.
     pub fn next_zxid(&self) -> Option<Zxid> {
         match &self.state {

@@ -16,6 +16,10 @@ use crate::recovery::AllowedSyncModes;
 /// follow a leader. It prevents a busy loop when a leader rejects this server on every attempt.
 const ELECTION_BACKOFF_MS: [i64; 6] = [0, 0, 100, 200, 400, 800];
 
+/// How long a server stays out of the election after followers have repeatedly failed to reach it.
+/// This exceeds their longest backoff, so they elect another leader.
+const UNREACHABLE_BACKOFF_MS: i64 = 2000;
+
 impl Peer {
     /// Handles an event while this server is neither a leader nor a learner.
     pub(super) fn handle_input_while_looking(&mut self, now: i64, input: PeerInput) {
@@ -73,6 +77,12 @@ impl Peer {
             let zxid = leader.last_proposed();
             self.skip_next_election(Some(successor), zxid);
         }
+        let resume_epoch = match &self.state {
+            RoleState::Leading(leader) if leader.sends_beacons() => leader.epoch().checked_add(1),
+            RoleState::Learning(it) if it.receives_beacons() => it.epoch().checked_add(1),
+            _ => None,
+        };
+        let is_passed_over = self.record_reachability();
         let (state, mut cx) = self.split_role_and_context(now);
         let (served, observed) = match state {
             RoleState::Leading(leader) => {
@@ -95,11 +105,14 @@ impl Peer {
             // Keep observers from all querying the voters at once when a leader fails.
             wait += self.masters.election_delay_ms();
         }
+        if is_passed_over {
+            wait += UNREACHABLE_BACKOFF_MS;
+        }
         self.election_at = now.saturating_add(wait);
         if served {
             self.split_role_and_context(now)
                 .1
-                .push_output(ProcessorAction::StopServing);
+                .push_output(ProcessorAction::StopServing { resume_epoch });
         }
         self.state = RoleState::Waiting;
         if !self.is_appointed {
@@ -109,6 +122,26 @@ impl Peer {
         self.needs_reload |= self.history.has_memory_only_entries();
         self.reload_database_if_needed(now);
         self.start_election_if_ready(now);
+    }
+
+    /// Records whether the ending leader was reached by a follower. Returns whether this server
+    /// should let the others elect a leader without it.
+    fn record_reachability(&mut self) -> bool {
+        let RoleState::Leading(leader) = &self.state else {
+            return false;
+        };
+        let is_unreachable = !leader.was_reached() && !leader.is_serving();
+        // A single failure is usually a race between two elections.
+        let is_repeated = std::mem::replace(&mut self.was_unreachable, is_unreachable);
+        let is_passed_over =
+            is_unreachable && is_repeated && self.election.can_elect_without_self();
+        if is_passed_over {
+            tracing::warn!(
+                "no follower connected to the quorum port after two elections; letting the other \
+                 voters elect a leader. Check that they can reach this server's quorum port"
+            );
+        }
+        is_passed_over
     }
 
     /// Makes this server assume its next role without an election, with `leader` as the new leader

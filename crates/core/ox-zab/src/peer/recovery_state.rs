@@ -179,6 +179,17 @@ impl Peer {
         epoch == current || self.guard.startup.metadata.lineage.cluster.is_assigned()
     }
 
+    /// Returns whether the digests of `epoch` were computed by the current leader, and that leader
+    /// has none of Apache ZooKeeper's digest bugs. Only such leaders report their terms.
+    pub fn has_exact_digests(&self, epoch: u32) -> bool {
+        let (RoleState::Learning(learner), Some(admitted)) = (&self.state, self.guard.admitted)
+        else {
+            return false;
+        };
+        learner.epoch() == epoch
+            && (admitted.status).is_some_and(|status| status.lineage.terms[0] != Zxid::ZERO)
+    }
+
     /// Handles a committed transaction whose digest differs from the tree's.
     pub fn on_digest_mismatch(&mut self, now: i64, zxid: Zxid) {
         match self.state {
@@ -369,6 +380,13 @@ impl Peer {
     pub(super) fn on_peer_closed(&mut self, now: i64, server: ServerId) {
         self.guard.peers.remove(&server);
         self.update_voting_constraints(now);
+        // The connection attempt could reach a new process, whose data was never checked.
+        if let RoleState::Learning(learner) = &self.state
+            && learner.leader() == server
+            && learner.is_connecting()
+        {
+            self.disconnect_from_leader(now, &DisconnectReason::Unreachable);
+        }
     }
 
     fn on_candidate_vote(&mut self, now: i64, from: ServerId, vote: &Notification) {

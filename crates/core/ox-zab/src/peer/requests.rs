@@ -4,11 +4,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, Zxid};
+use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, SessionId, Zxid};
 
 use super::{Peer, RoleState};
 use crate::event::LinkId;
-use crate::leader::StepDownReason;
+use crate::leader::{StepDownReason, TransferError, TransferTarget};
 
 impl Peer {
     /// Records the configuration found in the loaded tree as pending, because it may not have been
@@ -116,8 +116,45 @@ impl Peer {
 
     /// Steps down to force a new epoch, because the zxid counter is exhausted.
     pub fn step_down_for_zxid_rollover(&mut self, now: i64) {
-        if let RoleState::Leading(_) = self.state {
+        if let RoleState::Leading(leader) = &self.state
+            && leader.last_proposed().next().is_none()
+        {
             self.step_down(now, &StepDownReason::Rollover);
+        }
+    }
+
+    /// Starts transferring leadership. The transfer ends when this server steps down, or when
+    /// [`is_transferring`](Self::is_transferring) returns `false` because it was abandoned.
+    ///
+    /// # Errors
+    /// Fails if this server is not the leader, or if no suitable follower is connected.
+    pub fn transfer_leadership(
+        &mut self,
+        now: i64,
+        target: TransferTarget,
+    ) -> Result<(), TransferError> {
+        match self.split_role_and_context(now) {
+            (RoleState::Leading(leader), mut cx) => leader.begin_transfer(&mut cx, target),
+            _ => Err(TransferError::NotLeader),
+        }
+    }
+
+    /// Announces that this leader is about to pause and then replace its data. Its learners wait for
+    /// `syncLimit`, and keep no client connection for the next leader.
+    pub fn announce_restore(&mut self, now: i64) {
+        if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
+            leader.stop_beacons(&mut cx);
+        }
+    }
+
+    /// Asks for proof that the leader has received this server's packets so far, and still had a
+    /// quorum afterwards. The answer is [`ProcessorAction::Confirmed`](crate::ProcessorAction::Confirmed).
+    /// Only one probe may be outstanding. An Apache ZooKeeper leader proves only the receipt.
+    pub fn send_probe(&mut self, now: i64) {
+        match self.split_role_and_context(now) {
+            (RoleState::Leading(leader), mut cx) => leader.add_probe(&mut cx, None),
+            (RoleState::Learning(learner), mut cx) => learner.send_probe(&mut cx),
+            _ => {}
         }
     }
 
@@ -129,22 +166,21 @@ impl Peer {
         }
     }
 
-    /// Sends a packet to a learner that is serving clients, if this server is the leader. It is not
-    /// used on a follower, where the Zab state machine handles all traffic to observers itself.
-    pub fn send_to_learner(&mut self, now: i64, link: LinkId, packet: QuorumPacket) {
-        let (state, mut cx) = self.split_role_and_context(now);
-        if let RoleState::Leading(leader) = state {
-            leader.send(&mut cx, link, packet);
+    /// On a leader, sends `response` to a learner once all proposals so far have committed and a
+    /// quorum has confirmed this server's leadership. It precedes the commit of any later proposal.
+    /// Without a response, emits [`ProcessorAction::Synced`](crate::ProcessorAction::Synced) instead.
+    pub fn add_barrier(&mut self, now: i64, response: Option<(LinkId, QuorumPacket)>) {
+        if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
+            leader.add_barrier(&mut cx, response);
         }
     }
 
-    /// Like [`send_to_learner`](Self::send_to_learner), but puts the packet at the front of the
-    /// output queue. If called right after polling a [`ProcessorAction::Commit`](crate::ProcessorAction::Commit), the
-    /// packet is sent after the learner's COMMIT for that zxid and before the next COMMIT.
-    pub fn send_to_learner_with_priority(&mut self, now: i64, link: LinkId, packet: QuorumPacket) {
-        let (state, mut cx) = self.split_role_and_context(now);
-        if let RoleState::Leading(leader) = state {
-            leader.send_with_priority(&mut cx, link, packet);
+    /// On a leader, tells a learner that one of its sessions has moved. Returns the number to pass
+    /// to [`is_move_acknowledged`](Self::is_move_acknowledged), or `None` if the learner is gone.
+    pub fn send_move_notice(&mut self, now: i64, link: LinkId, session: SessionId) -> Option<u64> {
+        match self.split_role_and_context(now) {
+            (RoleState::Leading(leader), mut cx) => leader.send_move_notice(&mut cx, link, session),
+            _ => None,
         }
     }
 }

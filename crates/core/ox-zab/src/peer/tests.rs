@@ -87,7 +87,10 @@ fn zk1277_counter_rollover_starts_new_epoch() {
     };
     assert_eq!(
         only.seen,
-        [ProcessorAction::StopServing.into(), serve.into()]
+        [
+            ProcessorAction::StopServing { resume_epoch: None }.into(),
+            serve.into()
+        ]
     );
     assert_eq!(only.propose_and_commit(), Zxid::new(2, 1));
 }

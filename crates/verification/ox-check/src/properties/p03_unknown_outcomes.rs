@@ -8,6 +8,9 @@ use crate::context::{CheckContext, operations_with_ids};
 use crate::report::{CheckReport, ConsistencyProperty};
 use crate::txn::TxnChange;
 
+/// The cxid of the error transaction with which a leader records that a session has moved.
+const SESSION_MOVE_CXID: i32 = i32::MIN;
+
 pub(crate) fn check_unknown_outcomes(context: &CheckContext<'_>, report: &mut CheckReport) {
     let mut violation =
         |ids: &[_], text| report.add_violation(ConsistencyProperty::UnknownOutcomes, ids, text);
@@ -25,6 +28,7 @@ pub(crate) fn check_unknown_outcomes(context: &CheckContext<'_>, report: &mut Ch
             TxnChange::CreateSession { .. } => true,
             // A session expiry, which has no request.
             TxnChange::CloseSession { .. } => context.find_write_for_txn(txn).is_none(),
+            TxnChange::Error(_) if txn.cxid == SESSION_MOVE_CXID => true,
             _ => txn.session == 0,
         };
         if by_server {
@@ -90,6 +94,15 @@ mod tests {
             0,
             "{report}"
         );
+    }
+
+    #[test]
+    fn only_an_error_transaction_may_record_a_session_move() {
+        let mut builder = build_valid_history();
+        builder.history.txns[2].cxid = SESSION_MOVE_CXID;
+        builder.assert_violates(ConsistencyProperty::UnknownOutcomes);
+        builder.history.txns[2].change = TxnChange::Error(-118);
+        builder.assert_valid();
     }
 
     #[test]

@@ -1,5 +1,6 @@
-//! P7: a read after a sync sees every write acknowledged before the sync was sent. If the leader
-//! changes in between, a stale read is only counted, because sync does not contact a quorum.
+//! P7: a read after a sync sees every write acknowledged before the sync was sent. Unless
+//! `quorum_sync` is set, a stale read during a leader change is only counted, because an Apache
+//! ZooKeeper leader does not contact a quorum.
 //!
 //! Source: client-protocol.md 11.6.
 

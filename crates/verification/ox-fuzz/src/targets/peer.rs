@@ -347,7 +347,7 @@ impl<'a> PeerDriver<'a> {
                 PeerOutput::Core(ProcessorAction::Serve { role, .. }) => {
                     self.is_serving = role == ox_zab::ServingRole::Leading;
                 }
-                PeerOutput::Core(ProcessorAction::StopServing) => self.is_serving = false,
+                PeerOutput::Core(ProcessorAction::StopServing { .. }) => self.is_serving = false,
                 _ => {}
             }
         }

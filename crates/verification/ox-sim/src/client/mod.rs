@@ -115,6 +115,11 @@ impl SimClient {
         }
     }
 
+    /// Returns the server that the client last connected to.
+    pub(crate) fn server(&self) -> usize {
+        self.server
+    }
+
     /// Returns whether the client has no outstanding requests.
     pub(crate) fn is_quiescent(&self) -> bool {
         self.sent.is_empty() && self.waiting.is_empty()

@@ -3,6 +3,7 @@
 //! One plan in ten has no faults, and another one in ten has a single kind of fault. Each aspect of
 //! the plan uses a separate random stream.
 
+mod leader_changes;
 mod operator_errors;
 
 use crate::disk::{DiskFault, SkippedSyncs};
@@ -61,14 +62,16 @@ pub fn generate_plan(seed: u64) -> SimulationPlan {
         true => operator_errors::generate_recovery_scenario(&mut operator, &setup),
         false => Vec::new(),
     };
-    SimulationPlan {
+    let mut plan = SimulationPlan {
         seed,
         setup,
         ops,
         faults: list,
         healing,
         drill,
-    }
+    };
+    leader_changes::add_leader_changes(&mut SeededRng::for_stream(seed, 6), &mut plan);
+    plan
 }
 
 /// Generates initial values for a znode's child version (`cversion`) and data version that overflow
@@ -122,6 +125,8 @@ fn generate_ensemble_setup(random: &mut SeededRng) -> EnsembleSetup {
         log_dir: false,
         marker_every: 0,
         counters: None,
+        keeps_connections: false,
+        transfer_at_counter: None,
     }
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 use ox_proto::{
     DataLossKind, DataState, EnsembleConfig, Notification, OpCode, PacketType, PeerState,
-    QuorumPacket, ServerId, Zxid,
+    QuorumPacket, ServerId, SessionId, TxnHeader, Zxid,
 };
 use ox_replica::ServerMode;
 use ox_zab::{DiskCompletion, contains_quorum};
@@ -112,9 +112,11 @@ pub(crate) struct ZabInvariantChecker {
     delivered: BTreeSet<Zxid>,
     digests: BTreeMap<Zxid, (i64, NodeIndex)>,
     established: BTreeMap<u32, NodeIndex>,
-    /// The last zxid of the newest established leader's initial history. Establishing the epoch
-    /// commits that history, even if the leader steps down before its clients see it.
-    initial_history_end: Zxid,
+    /// The last zxid that the newest established leader has committed, including its initial
+    /// history. The leader may step down before its own clients see it.
+    committed_by_leader: Zxid,
+    /// The sessions whose expiry has become visible since the last check.
+    expired_sessions: Vec<SessionId>,
     failure: Option<String>,
 }
 
@@ -150,7 +152,7 @@ impl ZabInvariantChecker {
 
     /// Reports an invariant violation, unless checking is suspended because the fault model was
     /// exceeded.
-    fn report_violation(&mut self, message: String) {
+    pub(crate) fn report_violation(&mut self, message: String) {
         if !self.is_suspended {
             self.record_failure(message);
         }
@@ -161,6 +163,10 @@ impl ZabInvariantChecker {
     pub(crate) fn delivered_txns(&self) -> impl Iterator<Item = (Zxid, &[u8])> {
         let bytes = |zxid: &Zxid| (*zxid, &self.proposals[zxid][..]);
         self.delivered.iter().map(bytes)
+    }
+
+    pub(crate) fn take_expired_sessions(&mut self) -> Vec<SessionId> {
+        std::mem::take(&mut self.expired_sessions)
     }
 
     /// Returns the number of epochs that had a leader.
@@ -291,7 +297,7 @@ impl ZabInvariantChecker {
                 self.members[node_index].active.version,
             );
             let earlier = view.log.range(..Zxid::new(epoch, 0)).next_back();
-            self.initial_history_end = earlier.copied().unwrap_or_default();
+            self.committed_by_leader = earlier.copied().unwrap_or_default();
             let mut newest = self.reconfigs.iter().rev();
             let newest = newest.find(|zxid| view.log.contains(zxid));
             if let Some(newest) = newest.filter(|newest| config < newest.0) {
@@ -554,7 +560,7 @@ impl ZabInvariantChecker {
             if !self.views[node_index].log.contains(&zxid) {
                 continue;
             }
-            if !is_leader && self.initial_history_end < zxid {
+            if !is_leader && self.committed_by_leader < zxid {
                 self.report_violation(format!(
                     "I1: server {node_index} delivered {zxid} before any leader did"
                 ));
@@ -576,6 +582,8 @@ impl ZabInvariantChecker {
                 ));
             }
             self.delivered.insert(zxid);
+            self.expired_sessions
+                .extend(expired_session(&self.proposals[&zxid]));
         }
         let view = &self.views[node_index];
         let known = before.max(view.base);
@@ -617,6 +625,13 @@ impl ZabInvariantChecker {
         }
     }
 
+    /// Records a packet from an established leader.
+    pub(crate) fn on_leader_packet(&mut self, packet: &QuorumPacket) {
+        if matches!(packet.r#type, PacketType::Commit | PacketType::Inform) {
+            self.committed_by_leader = self.committed_by_leader.max(packet.zxid);
+        }
+    }
+
     pub(crate) fn check_learner_packet(&mut self, node_index: NodeIndex, packet: &QuorumPacket) {
         let zxid = packet.zxid;
         if packet.r#type == PacketType::Ack && zxid.counter() != 0 {
@@ -630,6 +645,12 @@ impl ZabInvariantChecker {
             }
         }
     }
+}
+
+/// Returns the session that an encoded transaction closes without a client's request.
+fn expired_session(payload: &[u8]) -> Option<SessionId> {
+    let header: TxnHeader = ox_jute::decode(payload).ok()?;
+    (header.op == OpCode::CloseSession && header.cxid == 0).then_some(header.client_id)
 }
 
 /// Returns whether an encoded transaction has the opcode `opcode`. The opcode is the last field of

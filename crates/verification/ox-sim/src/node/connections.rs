@@ -28,6 +28,11 @@ struct ClientConnection {
     arrived: Vec<u8>,
     out: Vec<u8>,
     is_closing: bool,
+    /// When the server last processed a request from the client, and the longest interval between
+    /// two requests, in virtual microseconds.
+    last_active: i64,
+    longest_silence: i64,
+    timeout_ms: i32,
 }
 
 pub(crate) struct ClientConnections {
@@ -80,6 +85,9 @@ impl ClientConnections {
             arrived: Vec::new(),
             out: Vec::new(),
             is_closing: false,
+            last_active: 0,
+            longest_silence: 0,
+            timeout_ms: 0,
         };
         let client = client_for_slot(self.connections.insert(Some(connection)));
         self.by_conn.insert(conn, client);
@@ -129,7 +137,12 @@ impl ClientConnections {
             return;
         };
         let went_well = match connection.session {
-            None => connection.handle_connect_request(client, inputs),
+            None => {
+                if !connection.has_connect_request {
+                    connection.last_active = env.now;
+                }
+                connection.handle_connect_request(client, inputs)
+            }
             Some(session) => {
                 let reader = ReadContext {
                     client,
@@ -140,6 +153,9 @@ impl ClientConnections {
                 let result = connection.process_input(env.now, reader, database, inputs);
                 result.map(|is_alive| {
                     if is_alive {
+                        let silence =
+                            env.now - std::mem::replace(&mut connection.last_active, env.now);
+                        connection.longest_silence = connection.longest_silence.max(silence);
                         self.touches.touch_session(session, now_ms);
                     }
                 })
@@ -188,6 +204,21 @@ impl ClientConnections {
         }
     }
 
+    /// Makes all connections retry their reads.
+    pub(crate) fn wake_all(&mut self) {
+        self.woken.extend(self.by_conn.values());
+    }
+
+    /// Returns whether `session` has an open connection whose client was never silent for half of
+    /// its timeout.
+    pub(crate) fn has_active_client(&self, session: SessionId, now: i64) -> bool {
+        let mut open = self.connections.iter().filter_map(|(_, it)| it.as_ref());
+        open.any(|it| {
+            let silence = it.longest_silence.max(now - it.last_active);
+            it.session == Some(session) && silence < i64::from(it.timeout_ms) * 1000 / 2
+        })
+    }
+
     pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], response_count: usize) {
         if let Some(connection) = self.get(client) {
             if !connection.is_closing {
@@ -202,9 +233,11 @@ impl ClientConnections {
         &mut self,
         client: ClientId,
         session: SessionId,
+        timeout_ms: i32,
         frame: &[u8],
     ) {
         if let Some(connection) = self.get(client) {
+            connection.timeout_ms = timeout_ms;
             connection.out.extend_from_slice(frame);
             connection.session = Some(session);
             self.woken.insert(client);
@@ -281,7 +314,6 @@ impl ClientConnection {
         while !self.is_closing
             && let Some(reads) = self.conversation.next_read_batch(self.in_core)
         {
-            has_worked = true;
             let access = match reads.change_watches {
                 true => DatabaseAccess::Exclusive(database),
                 false => DatabaseAccess::Shared(database),
@@ -291,6 +323,10 @@ impl ClientConnection {
             let pause = self
                 .conversation
                 .serve_reads(reads, access, reader, &mut out, all);
+            if pause == ReadStopReason::Paused {
+                break;
+            }
+            has_worked = true;
             self.out.append(&mut out);
             self.is_closing = pause == ReadStopReason::Close;
         }

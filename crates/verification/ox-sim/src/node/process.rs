@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
-use ox_proto::{ReconfigRequest, Zxid};
+use ox_proto::{ReconfigRequest, SessionId, Zxid};
 use ox_replica::{
-    AuthSettings, Core, CoreInput, CoreOutput, Database, DigestAlgorithm, ProcessorSettings,
-    ServerMode,
+    AuthSettings, CloseReason, Core, CoreInput, CoreOutput, Database, DigestAlgorithm,
+    ProcessorSettings, ServerMode,
 };
 use ox_store::{
     CompletedDiskRequest, DiskStore, IncrementalSnapshot, SnapshotProgress, StoreSettings,
     search_log,
 };
 use ox_txnlog::{DataDirs, DirLock, purge_old_files};
-use ox_zab::{DiskCompletion, DiskRequest, LinkId, NetworkAction};
+use ox_zab::{DiskCompletion, DiskRequest, LinkId, NetworkAction, TransferTarget};
 use ox_zab_net::MemberConfigs;
 
 use super::connections::{ClientConnections, MAX_FRAME_BYTES};
@@ -47,6 +47,8 @@ pub(crate) struct ServerProcess {
     pub(super) operator: OperatorClient,
     pub(super) work: DiskQueue,
     pub(super) snapshot: Option<IncrementalSnapshot>,
+    /// Once the snapshot is serialized, the zxid that the log must reach before it is published.
+    pub(super) snapshot_end: Option<Zxid>,
     pub(super) mode: Option<ServerMode>,
     pub(super) epoch: u32,
     pub(super) timer: (i64, u64),
@@ -103,6 +105,27 @@ impl ServerProcess {
         }
     }
 
+    /// Starts a leadership transfer, if this server is the leader and has a suitable follower.
+    pub(crate) fn transfer_leadership(&mut self, env: &mut SimEnv, to: Option<NodeIndex>) {
+        let target = to.map_or(TransferTarget::Any, |to| {
+            TransferTarget::Server(server_id_for_node(to))
+        });
+        let now = self.clock.read_at(env.now);
+        if (self
+            .core
+            .transfer_leadership(now, target, &mut self.database))
+        .is_ok()
+        {
+            env.count_fault("leadership transfer");
+            self.process_inputs(env, Vec::new());
+        }
+    }
+
+    /// Returns whether `session` has an open connection on which its client was always active.
+    pub(crate) fn serves_active_client(&self, session: SessionId, now: i64) -> bool {
+        self.connections.has_active_client(session, now)
+    }
+
     pub(crate) fn is_quiescent(&self) -> bool {
         self.work.jobs.is_empty()
     }
@@ -126,6 +149,16 @@ impl ServerProcess {
             if inputs.is_empty() {
                 break;
             }
+        }
+        let counters = self.core.take_counters();
+        for _ in 0..counters.kept_connections {
+            env.count_fault("connection kept");
+        }
+        for (reason, count) in CloseReason::ALL
+            .into_iter()
+            .zip(counters.closed_connections)
+        {
+            (0..count).for_each(|_| env.count_fault(reason.label()));
         }
         self.links.flush(env);
         self.start_next_disk_job(env);
@@ -200,11 +233,10 @@ impl ServerProcess {
                 CoreOutput::Established {
                     client,
                     session,
+                    timeout_ms,
                     frame,
                     ..
-                } => self
-                    .connections
-                    .on_session_established(client, session, frame),
+                } => (self.connections).on_session_established(client, session, timeout_ms, frame),
                 CoreOutput::Close { client } => self.connections.close(client),
                 CoreOutput::Release { client } => self.connections.release_client_id(client),
                 CoreOutput::Mode { mode, epoch } => {
@@ -214,6 +246,7 @@ impl ServerProcess {
                     self.links.serves_observers =
                         env.setup.masters && mode == Some(ServerMode::Follower);
                     (self.mode, self.epoch) = (mode, epoch);
+                    self.connections.wake_all();
                     env.invariants.on_mode_changed(node_index, mode, epoch);
                 }
                 CoreOutput::State { link, begin, image } => {
@@ -254,6 +287,8 @@ impl ServerProcess {
                         NetworkAction::Send { link, packet } => {
                             if self.links.is_learner_side(link) == Some(true) {
                                 env.invariants.check_learner_packet(node_index, &packet);
+                            } else if self.mode == Some(ServerMode::Leader) {
+                                env.invariants.on_leader_packet(&packet);
                             }
                             self.links.send(link, &packet);
                         }
@@ -359,6 +394,7 @@ impl ServerProcess {
                 self.settings.compression,
                 &self.database,
             ));
+            self.snapshot_end = None;
             env.count_fault("snapshot started");
             self.schedule_snapshot_chunk(env);
         }
@@ -435,15 +471,18 @@ impl ServerProcess {
         let Some(mut image) = self.snapshot.take() else {
             return;
         };
-        let result = match image.write_buffered_chunk() {
-            Ok(()) => match image.serialize_next_chunk(&self.database, ZNODES_PER_CHUNK) {
-                SnapshotProgress::More => {
-                    self.snapshot = Some(image);
-                    return self.schedule_snapshot_chunk(env);
-                }
-                SnapshotProgress::Complete => image.finish().map(drop),
-                SnapshotProgress::Replaced => Ok(()),
-            },
+        let progress = match self.snapshot_end {
+            Some(_) => Ok(SnapshotProgress::Complete),
+            None => (image.write_buffered_chunk())
+                .map(|()| image.serialize_next_chunk(&self.database, ZNODES_PER_CHUNK)),
+        };
+        let result = match progress {
+            Ok(SnapshotProgress::Complete) if self.is_snapshot_logged() => image.finish().map(drop),
+            Ok(SnapshotProgress::More | SnapshotProgress::Complete) => {
+                self.snapshot = Some(image);
+                return self.schedule_snapshot_chunk(env);
+            }
+            Ok(SnapshotProgress::Replaced) => Ok(()),
             Err(error) => Err(error),
         };
         if let Err(error) = result {
@@ -453,6 +492,12 @@ impl ServerProcess {
                 self.fatal_error = Some(text);
             }
         }
+    }
+
+    /// Returns whether the log has every transaction that the serialized snapshot contains.
+    fn is_snapshot_logged(&mut self) -> bool {
+        let history = self.core.peer().history();
+        *self.snapshot_end.get_or_insert(history.committed_zxid()) <= history.flushed_zxid()
     }
 
     pub(super) fn purge_old_files(&mut self) {

@@ -11,7 +11,8 @@ use ox_store::{
 };
 use ox_txnlog::{DataDirs, DirError, LogConfig};
 use ox_zab::{
-    ElectionTiming, InitialMembership, ObserverSettings, Peer, PersistedEpochs, ZabSettings,
+    ElectionTiming, InitialMembership, LeaderSettings, ObserverSettings, Peer, PersistedEpochs,
+    ZabSettings,
 };
 use ox_zab_net::MemberConfigs;
 
@@ -182,6 +183,11 @@ impl SimNode {
                 seed: env.disk.next(),
                 ..ObserverSettings::default()
             },
+            keeps_connections: setup.keeps_connections,
+            leader: LeaderSettings {
+                transfer_at_counter: setup.transfer_at_counter.unwrap_or(u32::MAX),
+                ..LeaderSettings::default()
+            },
             max_record: MAX_FRAME_BYTES,
             ..ZabSettings::with_tick_ms(server_id_for_node(node_index), setup.tick_ms)
         };
@@ -225,6 +231,7 @@ impl SimNode {
             operator: OperatorClient::default(),
             work: DiskQueue::default(),
             snapshot: None,
+            snapshot_end: None,
             mode: None,
             epoch: 0,
             timer: (i64::MAX, 0),

@@ -394,6 +394,7 @@ impl SmallEnsembleSim {
             session_tolerance: 1,
             session_bound: Some(2000),
             settled: true,
+            quorum_sync: true,
             ..CheckOptions::default()
         };
         let report = check_all(&history, &options);

@@ -53,6 +53,8 @@ pub(super) struct ServerProcess {
     /// The zxid of the last transaction that clients may have seen.
     pub(super) visible: Zxid,
     image: Option<IncrementalSnapshot>,
+    /// Once the snapshot is serialized, the zxid that the log must reach before it is published.
+    image_end: Option<Zxid>,
     timer: (i64, u64),
     /// Maps each connection on this server to the simulated client that opened it.
     pub(super) connections: BTreeMap<u32, (usize, u64)>,
@@ -266,6 +268,7 @@ impl SmallEnsembleSim {
             base,
             visible: Zxid::ZERO,
             image: None,
+            image_end: None,
             timer: (i64::MAX, 0),
             connections: BTreeMap::new(),
         });
@@ -666,6 +669,7 @@ impl SmallEnsembleSim {
             && process.image.is_none()
         {
             let (dirs, compression) = (&process.dirs, process.settings.compression);
+            process.image_end = None;
             process.image = Some(IncrementalSnapshot::begin(
                 dirs,
                 compression,
@@ -742,12 +746,24 @@ impl SmallEnsembleSim {
         let Some(mut image) = process.image.take() else {
             return;
         };
-        let progress = image.serialize_next_chunk(&process.database, znodes);
+        let progress = match process.image_end {
+            Some(_) => SnapshotProgress::Complete,
+            None => image.serialize_next_chunk(&process.database, znodes),
+        };
+        let history = process.core.peer().history();
         let written = match progress {
             SnapshotProgress::More => image
                 .write_buffered_chunk()
                 .map(|()| process.image = Some(image)),
-            SnapshotProgress::Complete => image.finish().map(drop),
+            SnapshotProgress::Complete => {
+                let end = *process.image_end.get_or_insert(history.committed_zxid());
+                if end <= history.flushed_zxid() {
+                    image.finish().map(drop)
+                } else {
+                    process.image = Some(image);
+                    Ok(())
+                }
+            }
             SnapshotProgress::Replaced => Ok(()),
         };
         if let Err(error) = written {

@@ -28,6 +28,7 @@ impl Simulation {
             FaultTarget::Node(node_index) => vec![node_index],
             FaultTarget::Leader => in_mode(ServerMode::Leader),
             FaultTarget::Follower => in_mode(ServerMode::Follower),
+            FaultTarget::ServerOf(client) => vec![self.clients[client].server()],
         };
         match node_indexes.is_empty() {
             true => None,
@@ -142,6 +143,20 @@ impl Simulation {
                     self.isolate_node(fault_index, node_index, (inwards, outwards), ports);
                 }
             }
+            InjectedFault::IsolateLeaderWithFollower => {
+                let targets = [FaultTarget::Leader, FaultTarget::Follower];
+                if let [Some(leader), Some(follower)] = targets.map(|it| self.target_node(it)) {
+                    self.isolate_group(fault_index, &[leader, follower]);
+                }
+            }
+            InjectedFault::Transfer(to) => {
+                if let Some(node_index) = self.target_node(FaultTarget::Leader)
+                    && self.nodes[node_index].paused_until <= self.env.now
+                    && let Some(process) = &mut self.nodes[node_index].process
+                {
+                    process.transfer_leadership(&mut self.env, to);
+                }
+            }
             InjectedFault::Reset { percent } => {
                 for conn in self.env.net.connection_ids() {
                     if self.choice.chance_percent(percent) {
@@ -220,6 +235,23 @@ impl Simulation {
             .inject_fault(fault, &mut self.env.disk);
     }
 
+    /// Partitions the servers in `group` from the other servers, but not from the clients.
+    fn isolate_group(&mut self, fault: usize, group: &[usize]) {
+        self.env.count_fault("partition");
+        (self.env.trace).record_line(self.env.now, || format!("servers {group:?} are isolated"));
+        for other in (0..self.nodes.len()).filter(|other| !group.contains(other)) {
+            for (from, to) in group.iter().flat_map(|&it| [(it, other), (other, it)]) {
+                let ports = 15;
+                (self.env.net).add_partition(OneWayPartition {
+                    fault,
+                    from,
+                    to,
+                    ports,
+                });
+            }
+        }
+    }
+
     fn isolate_node(
         &mut self,
         fault: usize,
@@ -250,7 +282,9 @@ impl Simulation {
             return;
         }
         match self.plan.faults[fault_index].fault {
-            InjectedFault::Cut { .. } | InjectedFault::Isolate { .. } => {
+            InjectedFault::Cut { .. }
+            | InjectedFault::Isolate { .. }
+            | InjectedFault::IsolateLeaderWithFollower => {
                 let env = &mut self.env;
                 env.trace
                     .record_line(env.now, || format!("fault {fault_index} ends"));

@@ -57,6 +57,7 @@ impl Simulation {
         self.history.record_end(self.env.now);
         let options = CheckOptions {
             settled: false,
+            quorum_sync: true,
             ..CheckOptions::default()
         };
         let mut report = check_all(&self.history, &options);

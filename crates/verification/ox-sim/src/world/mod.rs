@@ -77,8 +77,6 @@ pub(crate) struct Simulation {
     /// Whether the simulated operator has completed the documented repair steps, after which every
     /// member must serve clients.
     is_repaired: bool,
-    /// The time at which a deposed leader was first seen still acting as leader.
-    deposed_leader_since: Option<i64>,
     /// Whether half of the committed transactions are deliberately omitted from the history, to
     /// test the consistency checker.
     is_canary: bool,
@@ -183,7 +181,6 @@ impl Simulation {
             history: History::new(),
             is_healing: false,
             is_repaired: false,
-            deposed_leader_since: None,
             is_canary: is_enabled(Mutant::C00),
             choice,
             healed_in: 0,
@@ -301,30 +298,26 @@ impl Simulation {
         }
         self.env.trace.update_hash(u64::try_from(at).unwrap_or(0));
         self.dispatch_event(event);
-        self.track_deposed_leaders();
+        self.check_expired_sessions();
         match self.env.invariants.first_violation() {
             Some(what) => Err(format!("at {} us: {what}", self.env.now)),
             None => Ok(()),
         }
     }
 
-    /// Records how long a leader keeps acting as leader after it has been replaced. During that
-    /// time it may still respond to sync requests (ZOOKEEPER-1675).
-    fn track_deposed_leaders(&mut self) {
-        let newest = self.env.invariants.newest_epoch();
-        let is_late = |node: &SimNode| {
-            let process = node.process.as_ref();
-            process.is_some_and(|process| {
-                process.mode() == Some(ServerMode::Leader) && process.epoch() < newest
-            })
-        };
-        match (self.deposed_leader_since, self.nodes.iter().any(is_late)) {
-            (None, true) => self.deposed_leader_since = Some(self.env.now),
-            (Some(since), false) => {
-                self.history.record_leader_change(since, self.env.now);
-                self.deposed_leader_since = None;
+    /// Checks that no server still serves an active client whose session has just expired (P22).
+    fn check_expired_sessions(&mut self) {
+        let now = self.env.now;
+        for session in self.env.invariants.take_expired_sessions() {
+            for node in self.nodes.iter().filter(|node| node.paused_until < now) {
+                let process = node.process.as_ref();
+                if process.is_some_and(|it| it.serves_active_client(session, now)) {
+                    self.env.invariants.report_violation(format!(
+                        "P22: session {session} expired while its client was active on server {}",
+                        node.node_index
+                    ));
+                }
             }
-            (None, false) | (Some(_), true) => {}
         }
     }
 
@@ -619,7 +612,9 @@ impl Simulation {
                 continue;
             };
             let tree = &process.database().tree;
-            let now = (tree.last_zxid(), tree.digest());
+            // Until the first transaction of an epoch, only some members report its zxid.
+            let epoch_start = Zxid::new(process.epoch(), 0);
+            let now = (tree.last_zxid().max(epoch_start), tree.digest());
             let has_more = now.0 < process.core().peer().history().last_zxid();
             if has_more || !process.is_quiescent() || *last.get_or_insert(now) != now {
                 return false;

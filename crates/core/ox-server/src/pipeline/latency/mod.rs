@@ -21,7 +21,7 @@ use ox_replica::{
     ClientRequest, Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch,
 };
 use ox_session::{ClientId, FiredWatchStats};
-use ox_zab::{LinkId, NetworkAction};
+use ox_zab::{LinkId, NetworkAction, is_probe_session};
 
 use crate::clients::client::ClientHandle;
 use crate::clock::{ServerClock, ms_from_micros, wall_ms};
@@ -148,6 +148,7 @@ impl WriteLatencyTracker {
             metrics
                 .digest_mismatches_count
                 .add(happened.digest_mismatches);
+            metrics.leader_changes.add(&happened);
         }
         if let Some(traffic) = &mut database.traffic {
             metrics.namespaces.add(traffic);
@@ -329,7 +330,10 @@ impl WriteLatencyTracker {
                 }
             }
             PacketType::Revalidate if self.mode == Some(ServerMode::Leader) => {
-                self.metrics.revalidate_count.add(1);
+                let session = packet.data.as_deref().and_then(|data| decode(data).ok());
+                if !session.is_some_and(is_probe_session) {
+                    self.metrics.revalidate_count.add(1);
+                }
             }
             _ => {}
         }

@@ -475,7 +475,7 @@ impl SimulatedEnsemble {
                 }
             }
             ProcessorAction::Serve { role, epoch } => server.role = Some((role, epoch)),
-            ProcessorAction::StopServing => server.role = None,
+            ProcessorAction::StopServing { .. } => server.role = None,
             ProcessorAction::SendSnapshot { link } => {
                 let applied = server.applied.clone();
                 if let Some(&(to, link)) = self.ends.get(&(id, link))
@@ -493,7 +493,7 @@ impl SimulatedEnsemble {
                 let answer = [&data[..8], &[1]].concat();
                 let zxid = QuorumPacket::NO_ZXID;
                 let packet = QuorumPacket::with_data(PacketType::Revalidate, zxid, answer);
-                server.peer.send_to_learner(now, link, packet);
+                server.peer.add_barrier(now, Some((link, packet)));
             }
             ProcessorAction::Touched { data } => server.touched.extend_from_slice(&data),
             ProcessorAction::Pinged { zxid } => {
@@ -503,7 +503,9 @@ impl SimulatedEnsemble {
             }
             ProcessorAction::Synced => server.synced += 1,
             ProcessorAction::Revalidated { data } => server.revalidated.push(data),
-            ProcessorAction::Forget { .. } | ProcessorAction::LearnerDisconnected { .. } => {}
+            ProcessorAction::Forget { .. }
+            | ProcessorAction::Confirmed
+            | ProcessorAction::SessionMoved(_) => {}
         }
     }
 
@@ -595,7 +597,7 @@ impl SimulatedEnsemble {
         let now = self.now;
         let packet = QuorumPacket::without_data(PacketType::Sync, Zxid::ZERO);
         let peer = &mut self.servers.get_mut(&leader).unwrap().peer;
-        peer.send_to_learner(now, link, packet);
+        peer.add_barrier(now, Some((link, packet)));
         self.process_outputs(leader);
         self.deliver_ready_events();
     }

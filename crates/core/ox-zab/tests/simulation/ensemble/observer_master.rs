@@ -166,11 +166,9 @@ fn sync_response_follows_earlier_commits() {
     world.hang_disk(1);
     world.propose(7, 1);
     world.deliver_ready_events();
-    // The transaction is committed on the leader, but not yet on this follower.
+    // The transaction is committed, although this follower has not logged it.
     world.send_from_fake_learner(learner, request_packet(7, 2, OpCode::Sync));
     world.answer_sync();
-    assert_eq!(world.take_received(learner), []);
-    world.flush(1);
     let heard = packet_types_and_zxids(&world.take_received(learner));
     assert_eq!(
         heard,

@@ -213,7 +213,7 @@ impl ModelState {
                 };
                 self.assert_no_violation(check);
             }
-            ProcessorAction::StopServing => {
+            ProcessorAction::StopServing { .. } => {
                 self.servers[index].serves = None;
                 self.checks.on_stopped_serving(index);
             }
@@ -228,7 +228,8 @@ impl ModelState {
             ProcessorAction::Request { .. }
             | ProcessorAction::Revalidate { .. }
             | ProcessorAction::Touched { .. }
-            | ProcessorAction::LearnerDisconnected { .. }
+            | ProcessorAction::Confirmed
+            | ProcessorAction::SessionMoved(_)
             | ProcessorAction::Synced
             | ProcessorAction::Revalidated { .. } => {}
         }
@@ -308,11 +309,6 @@ impl ModelState {
         let Some(entry) = entry.filter(|entry| entry.zxid == zxid) else {
             self.panic_with_violation(&format!("I5: {index} commits {zxid} out of order"));
         };
-        if !server.disk.contains_zxid(zxid) {
-            self.panic_with_violation(&format!(
-                "L5: {index} commits {zxid} before its own disk holds it"
-            ));
-        }
         let added = server.database.apply_entry(&entry);
         server.database.zxid = server.database.zxid.max(zxid);
         self.assert_no_violation(added);

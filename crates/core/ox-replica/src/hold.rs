@@ -1,0 +1,231 @@
+//! Keeps client connections open while the ensemble changes its leader.
+//!
+//! A hold starts when a role ends. Until it ends, clients receive nothing: committed transactions
+//! are matched to their requests, but the responses and watch events are buffered. When the next
+//! epoch is established, the buffered output is sent and the unmatched requests are resent, because
+//! they can no longer commit. Otherwise the connections are closed, as in Apache ZooKeeper.
+//!
+//! Invariant: a request is resent only if this member has applied the complete history of the
+//! previous epoch, and that history shows neither its outcome nor a move of its session. The
+//! specification is `docs/internals/leader-changes.md`.
+
+use std::collections::BTreeMap;
+
+use ox_mutant::{Mutant, is_enabled};
+use ox_proto::{Txn, TxnRecord};
+use ox_session::ClientId;
+use ox_zab::is_no_op_txn;
+
+use crate::event_context::{EventContext, ProposalOrigin};
+use crate::input::CloseReason;
+use crate::request::ClientRequest;
+
+/// How long connections are held, in milliseconds.
+const MAX_HOLD_MS: i64 = 2000;
+
+/// How long they are held while the local log has unflushed entries. A member with a hung disk
+/// cannot rejoin, so its clients are better served elsewhere.
+const MAX_DISK_WAIT_MS: i64 = 1000;
+
+/// The maximum size of the buffered responses and watch events.
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+
+/// The connections that wait for the next leader.
+#[derive(Debug)]
+pub(crate) struct ConnectionHold {
+    /// The only epoch in which the connections can resume. A later one may follow an epoch whose
+    /// leader did not track session moves.
+    epoch: u32,
+    started_at: i64,
+    next_check: i64,
+    /// The requests that arrived during the hold.
+    deferred: BTreeMap<ClientId, Vec<ClientRequest>>,
+    deferred_bytes: usize,
+}
+
+/// A connection that has resumed, with the requests to submit to the new leader.
+pub(crate) type ResumedConnection = (ClientId, Vec<ClientRequest>);
+
+impl ConnectionHold {
+    /// Holds the connections that can resume in `resume_epoch`, and closes the other connections
+    /// that have a session. Returns `None` if nothing is held.
+    pub(crate) fn begin(context: &mut EventContext<'_>, resume_epoch: Option<u32>) -> Option<Self> {
+        let epoch = resume_epoch.filter(|_| context.peer.may_serve_reads());
+        context.close_connections_if(|context, client| {
+            let state = context.clients.get(client);
+            match epoch {
+                None => Some(CloseReason::Unsupported),
+                Some(_) if !state.queue.can_be_resent() => Some(CloseReason::Reconfiguration),
+                Some(_) => state.close_on_leader_change,
+            }
+        });
+        let epoch = epoch.filter(|_| context.clients.has_attached_sessions())?;
+        context.database.is_paused = !is_enabled(Mutant::H09);
+        if !is_enabled(Mutant::H05) {
+            context.effects.begin_hold();
+        }
+        let now = context.now.monotonic_ms;
+        Some(Self {
+            epoch,
+            started_at: now,
+            next_check: now + MAX_DISK_WAIT_MS,
+            deferred: BTreeMap::new(),
+            deferred_bytes: 0,
+        })
+    }
+
+    pub(crate) fn poll_timeout(&self) -> i64 {
+        self.next_check
+    }
+
+    /// Returns the memory used by the requests that arrived during the hold.
+    pub(crate) fn deferred_bytes(&self) -> usize {
+        self.deferred_bytes
+    }
+
+    pub(crate) fn defer_requests(&mut self, client: ClientId, requests: Vec<ClientRequest>) {
+        let size = |request: &ClientRequest| request.size + size_of::<ClientRequest>();
+        self.deferred_bytes += requests.iter().map(size).sum::<usize>();
+        self.deferred.entry(client).or_default().extend(requests);
+    }
+
+    /// Discards the requests of a closed connection, whose ID may be reused.
+    pub(crate) fn on_disconnected(&mut self, context: &mut EventContext<'_>, client: ClientId) {
+        self.deferred.remove(&client);
+        if let Some(state) = context.clients.find_client(client) {
+            state.queue.clear();
+        }
+    }
+
+    /// Returns the reason for giving up, if there is one.
+    pub(crate) fn check_limits(&mut self, context: &EventContext<'_>) -> Option<CloseReason> {
+        let now = context.now.monotonic_ms;
+        if MAX_BUFFERED_BYTES < context.effects.held_bytes() {
+            return Some(CloseReason::BufferFull);
+        }
+        if now < self.next_check {
+            return None;
+        }
+        self.next_check = self.started_at + MAX_HOLD_MS;
+        let history = context.peer.history();
+        let is_disk_busy = history.flushed_zxid() < history.last_zxid();
+        (self.next_check <= now || is_disk_busy).then_some(CloseReason::Timeout)
+    }
+
+    /// Closes all held connections without sending their buffered output.
+    pub(crate) fn abandon(self, context: &mut EventContext<'_>, reason: CloseReason) {
+        tracing::info!(
+            reason = reason.label(),
+            "closing the client connections that waited for the next leader"
+        );
+        context.effects.discard_all_held_output();
+        context.close_connections_if(|_, _| Some(reason));
+        Self::unpause(context);
+        *context.local = None;
+    }
+
+    /// Lets reads continue, and drops the requests of the connections that were closed.
+    fn unpause(context: &mut EventContext<'_>) {
+        context.database.is_paused = false;
+        for (_, client) in context.clients.iter_mut() {
+            if client.session.is_none() {
+                client.queue.clear();
+            }
+        }
+    }
+
+    /// Returns why the connections cannot resume under the leader of `epoch`, if they cannot.
+    pub(crate) fn obstacle(&self, context: &EventContext<'_>, epoch: u32) -> Option<CloseReason> {
+        let is_planted = is_enabled(Mutant::H06) && epoch < self.epoch;
+        if epoch != self.epoch && !is_planted {
+            Some(CloseReason::OtherEpoch)
+        } else if !context.peer.may_serve_reads() {
+            Some(CloseReason::DataReplaced)
+        } else {
+            None
+        }
+    }
+
+    /// Sends the buffered output, and returns the connections that remain.
+    pub(crate) fn resume(mut self, context: &mut EventContext<'_>) -> Vec<ResumedConnection> {
+        context.close_overdue_connections();
+        context.close_connections_if(|context, client| {
+            // The upgrade of a local session was lost.
+            let session = context.clients.get(client).session?;
+            let exists = context.is_local_session(session)
+                || context.database.sessions.contains_key(&session);
+            (!exists).then_some(CloseReason::SessionChanged)
+        });
+        context.effects.end_hold();
+        Self::unpause(context);
+        let max_record = context.settings.max_record;
+        let resumed = context
+            .clients
+            .attached_clients()
+            .into_iter()
+            .map(|client| {
+                let mut requests = context.clients.get(client).queue.take_requests(max_record);
+                requests.extend(self.deferred.remove(&client).unwrap_or_default());
+                (client, requests)
+            });
+        let resumed: Vec<_> = resumed.collect();
+        context.counters.kept_connections += resumed.len() as u64;
+        tracing::info!(
+            connections = resumed.len(),
+            requests = resumed.iter().map(|(_, it)| it.len()).sum::<usize>(),
+            "resuming client connections under the new leader"
+        );
+        resumed
+    }
+}
+
+/// Returns the held request that produced `record`, which is about to be applied.
+///
+/// A transaction of a held session that answers none of its requests shows that the session has
+/// moved or expired, and closes its connection.
+pub(crate) fn claim_txn(
+    context: &mut EventContext<'_>,
+    record: &TxnRecord,
+) -> Option<ProposalOrigin> {
+    let session = record.header.client_id;
+    let client = context.clients.connection_of(session)?;
+    let is_move = is_no_op_txn(record);
+    if matches!(record.txn, Txn::CreateSession(_)) || is_move && is_enabled(Mutant::H07) {
+        return None;
+    }
+    let max_record = context.settings.max_record;
+    let write = context.clients.get(client).queue.first_write();
+    let Some(write) = write.filter(|it| !is_move && it.may_have_produced(record, max_record))
+    else {
+        context.abort_connection(client, CloseReason::SessionChanged);
+        return None;
+    };
+    if is_enabled(Mutant::H08) {
+        return None;
+    }
+    let origin = ProposalOrigin::Request {
+        client,
+        answers: write.info,
+        error: write.error,
+    };
+    // The write's commit also completes the syncs before it.
+    while let Some(sync) = context.clients.get(client).queue.pop_sync() {
+        context.serve_request(client, session, &sync.decode(max_record));
+        context.serve_queued_reads(client);
+    }
+    Some(origin)
+}
+
+impl EventContext<'_> {
+    /// Aborts each connection with a session for which `reason_for` returns a reason.
+    pub(crate) fn close_connections_if(
+        &mut self,
+        reason_for: impl Fn(&mut Self, ClientId) -> Option<CloseReason>,
+    ) {
+        for client in self.clients.attached_clients() {
+            if let Some(reason) = reason_for(self, client) {
+                self.abort_connection(client, reason);
+            }
+        }
+    }
+}

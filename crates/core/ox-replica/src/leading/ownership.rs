@@ -1,0 +1,182 @@
+//! Tracks the server through which each session may write, and moves sessions between servers.
+//!
+//! A member that keeps a connection across a leader change must know whether its client has since
+//! reconnected elsewhere, or it would resend a stale write. Invariant: a reconnection completes only
+//! after the previous owner has acknowledged the move or, failing that, the move is in the log.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ox_mutant::{Mutant, is_enabled};
+use ox_proto::SessionId;
+use ox_zab::{LinkId, no_op_txn, revalidation_response};
+
+use super::{LeaderRole, LocalBarrier};
+use crate::event_context::{EventContext, PendingConnect};
+
+/// How long a reconnection waits for the previous owner before the move is logged.
+const NOTICE_TIMEOUT_MS: i64 = 250;
+
+/// The learner that a session is connected to, or `None` for the leader itself.
+pub(super) type Owner = Option<LinkId>;
+
+#[derive(Debug, Default)]
+pub(super) struct SessionOwners {
+    /// A session that predates this leader has no entry until it reconnects or writes.
+    owners: BTreeMap<SessionId, Owner>,
+    /// Reconnections in arrival order, in which an observer master expects the responses.
+    moves: VecDeque<PendingMove>,
+}
+
+#[derive(Debug)]
+struct PendingMove {
+    session: SessionId,
+    requester: Requester,
+    previous: PreviousOwner,
+}
+
+/// The server to which a client has reconnected.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Requester {
+    Learner(LinkId),
+    Local(PendingConnect),
+}
+
+#[derive(Clone, Copy, Debug)]
+enum PreviousOwner {
+    /// It knows of the move, or does not need to.
+    Informed,
+    Notified {
+        link: LinkId,
+        notice: u64,
+        deadline: i64,
+    },
+    /// It is disconnected or unknown.
+    Unreachable,
+}
+
+impl SessionOwners {
+    pub(super) fn insert(&mut self, session: SessionId, owner: Owner) {
+        self.owners.insert(session, owner);
+    }
+
+    pub(super) fn remove(&mut self, session: SessionId) {
+        self.owners.remove(&session);
+    }
+
+    /// Makes `server` the owner of a session that has none. Returns whether it is the owner.
+    pub(super) fn claim(&mut self, session: SessionId, server: Owner) -> bool {
+        *self.owners.entry(session).or_insert(server) == server
+    }
+
+    pub(super) fn poll_timeout(&self) -> i64 {
+        match self.moves.front().map(|it| it.previous) {
+            Some(PreviousOwner::Notified { deadline, .. }) => deadline,
+            _ => i64::MAX,
+        }
+    }
+}
+
+impl LeaderRole {
+    /// Renews the session of a reconnecting client and moves it to `requester`. The response
+    /// follows once the previous owner is informed and a quorum has confirmed this leader.
+    pub(super) fn move_session(
+        &mut self,
+        context: &mut EventContext<'_>,
+        session: SessionId,
+        timeout_ms: i32,
+        requester: Requester,
+    ) {
+        let now = context.now.monotonic_ms;
+        let mut previous = PreviousOwner::Informed;
+        if self.tracker.touch_session(session, Some(timeout_ms), now) {
+            let owner = match requester {
+                Requester::Learner(link) => Some(link),
+                Requester::Local(_) => None,
+            };
+            let before = self.owners.owners.insert(session, owner);
+            if before != Some(owner) && context.peer.tracks_session_moves() {
+                previous = inform_previous_owner(context, session, before);
+            }
+        }
+        self.owners.moves.push_back(PendingMove {
+            session,
+            requester,
+            previous,
+        });
+        self.complete_moves(context);
+    }
+
+    /// Passes on the reconnections whose previous owner has answered or timed out.
+    pub(crate) fn complete_moves(&mut self, context: &mut EventContext<'_>) {
+        let now = context.now.monotonic_ms;
+        while let Some(&PendingMove {
+            session,
+            requester,
+            previous,
+        }) = self.owners.moves.front()
+        {
+            let must_log = match previous {
+                PreviousOwner::Informed => false,
+                PreviousOwner::Unreachable => true,
+                PreviousOwner::Notified {
+                    link,
+                    notice,
+                    deadline,
+                } => match context.peer.is_move_acknowledged(link, notice) {
+                    true => false,
+                    false if deadline <= now => true,
+                    false => return,
+                },
+            };
+            self.owners.moves.pop_front();
+            let is_open = self.tracker.is_open(session);
+            if must_log && is_open && !is_enabled(Mutant::H12) {
+                self.log_move(context, session);
+            }
+            let is_valid = is_open || is_enabled(Mutant::S03);
+            match requester {
+                Requester::Learner(link) => {
+                    let response = revalidation_response(session, is_valid);
+                    context.peer.add_barrier(now, Some((link, response)));
+                }
+                Requester::Local(pending_connect) => {
+                    self.add_local_barrier(
+                        context,
+                        LocalBarrier::Connect(pending_connect, is_valid),
+                    );
+                }
+            }
+        }
+    }
+
+    fn log_move(&mut self, context: &mut EventContext<'_>, session: SessionId) {
+        if let Some(zxid) = Self::allocate_zxid(context) {
+            let record = no_op_txn(session, zxid, context.now.wall_ms);
+            self.prep.begin_txn();
+            self.log_and_propose(context, record.header, record.txn, None);
+        }
+    }
+}
+
+fn inform_previous_owner(
+    context: &mut EventContext<'_>,
+    session: SessionId,
+    owner: Option<Owner>,
+) -> PreviousOwner {
+    let now = context.now.monotonic_ms;
+    match owner {
+        None => PreviousOwner::Unreachable,
+        Some(None) => {
+            context.on_move_notice(session);
+            PreviousOwner::Informed
+        }
+        Some(Some(link)) => match context.peer.send_move_notice(now, link, session) {
+            Some(notice) => PreviousOwner::Notified {
+                link,
+                notice,
+                deadline: now + NOTICE_TIMEOUT_MS,
+            },
+            None => PreviousOwner::Unreachable,
+        },
+    }
+}

@@ -1,0 +1,282 @@
+//! Tests for leases, leadership transfer and connections that survive a leader change.
+//!
+//! Server 3 leads at first. The rules are in `docs/internals/leader-changes.md`.
+
+use ox_proto::{ConnectRequest, PeerState, ServerId, SessionId};
+use ox_replica::{CloseReason, LocalSessions, ProcessorSettings, ServerMode};
+use ox_zab::{TransferError, TransferTarget};
+
+use crate::ensemble::{MemberId, TestEnsemble};
+use crate::server::*;
+
+const TIMEOUT_MS: i32 = 12_000;
+
+/// Starts three voters and an observer. Transactions 1 and 2 create the sessions of the clients of
+/// servers 1 and 2.
+fn start_ensemble() -> TestEnsemble {
+    let mut e = TestEnsemble::keeping_connections(3, 1, test_settings());
+    connect(&mut e, 1, TIMEOUT_MS);
+    connect(&mut e, 2, TIMEOUT_MS);
+    e
+}
+
+fn connect(e: &mut TestEnsemble, sid: MemberId, timeout_ms: i32) -> SessionId {
+    let request = ConnectRequest {
+        timeout_ms,
+        ..connect_request(SessionId::NONE, &[])
+    };
+    e.with_member_and_deliver(sid, |s| s.send_connect(1, request));
+    e.assert_transcript(&[&format!("{sid}/1: session")]);
+    e.member(sid).session_id(1)
+}
+
+/// Returns the reason for each connection that a member has closed since the last call.
+fn close_reasons(e: &mut TestEnsemble, sid: MemberId) -> Vec<CloseReason> {
+    let counts = e.with_member(sid, |s| s.core.take_counters().closed_connections);
+    let reasons = CloseReason::ALL.into_iter().zip(counts);
+    let repeat = |(reason, count)| (0..count).map(move |_| reason);
+    reasons.flat_map(repeat).collect()
+}
+
+fn leader_of(e: &TestEnsemble, sid: MemberId) -> Option<i64> {
+    e.member(sid).core.peer().leader().map(|leader| leader.0)
+}
+
+#[test]
+fn lost_requests_are_resent_in_order_and_watches_survive() {
+    let mut e = start_ensemble();
+    e.with_member_and_deliver(2, |s| s.send(1, &[exists_request("/a", true)]));
+    e.take_transcript();
+    e.pause_inbound(3);
+    let requests = [
+        create_request("/a"),
+        get_data_request("/a", false),
+        sync_request(),
+        create_request("/b"),
+    ];
+    e.with_member_and_deliver(1, |s| s.send(1, &requests));
+    e.set_reachable(3, false);
+    e.assert_transcript(&[
+        "2/1: NodeCreated /a @2/1",
+        "1/1: 1 @2/1 /a",
+        "1/1: 2 @2/1 0",
+        "1/1: 3 @2/1 ok",
+        "1/1: 4 @2/2 /b",
+    ]);
+}
+
+#[test]
+fn outcomes_in_the_old_epoch_are_answered_once() {
+    let mut e = start_ensemble();
+    // Server 2 logs the proposals. Server 1 never receives them from the old leader.
+    e.set_disk_sync_enabled(3, false);
+    e.pause_inbound(1);
+    let requests = [
+        sync_request(),
+        exists_request("/a", false),
+        create_request("/a"),
+        create_request("/a"),
+    ];
+    e.with_member_and_deliver(1, |s| s.send(1, &requests));
+    e.discard_inbound(1);
+    e.set_reachable(3, false);
+    e.resume_inbound(1);
+    e.assert_transcript(&[
+        "1/1: 1 @1/2 ok",
+        "1/1: 2 @1/2 !NoNode",
+        "1/1: 3 @1/3 /a",
+        "1/1: 4 @1/4 !NodeExists",
+    ]);
+    assert_eq!(e.member(1).log.len(), 4);
+}
+
+#[test]
+fn nothing_is_sent_until_the_next_leader_is_established() {
+    let mut e = start_ensemble();
+    e.with_member_and_deliver(2, |s| s.send(1, &[exists_request("/a", true)]));
+    e.take_transcript();
+    e.set_disk_sync_enabled(3, false);
+    e.pause_inbound(1);
+    e.with_member_and_deliver(2, |s| s.send(1, &[create_request("/a")]));
+    e.discard_inbound(1);
+    e.set_reachable(3, false);
+    // Server 2 is elected and applies its tail, but cannot store the new epoch.
+    e.set_disk_sync_enabled(2, false);
+    e.resume_inbound(1);
+    assert!(e.member(2).database.tree.get_node("/a").is_some());
+    assert!(e.member(2).database.is_paused);
+    e.with_member_and_deliver(2, |s| s.send(1, &[get_data_request("/a", false)]));
+    e.assert_transcript(&[]);
+    e.advance_time(2000);
+    let mut closed = e.take_transcript();
+    closed.sort();
+    assert_eq!(closed, ["1/1: close", "2/1: close"]);
+    assert_eq!(close_reasons(&mut e, 2), [CloseReason::Timeout]);
+    assert!(!e.member(2).database.is_paused);
+    e.with_member_and_deliver(2, |s| s.disconnect_client(1));
+    e.assert_transcript(&["2/1: release"]);
+}
+
+#[test]
+fn rejoining_the_same_epoch_closes_connections() {
+    let mut e = start_ensemble();
+    e.set_reachable(1, false);
+    e.assert_transcript(&[]);
+    e.set_reachable(1, true);
+    e.advance_time(1000);
+    e.assert_transcript(&["1/1: close"]);
+    assert_eq!(close_reasons(&mut e, 1), [CloseReason::OtherEpoch]);
+}
+
+#[test]
+fn move_from_a_connected_member_is_not_logged_but_is_remembered() {
+    let mut e = start_ensemble();
+    let session = e.member(1).session_id(1);
+    e.with_member_and_deliver(2, |s| s.reattach_session(2, session));
+    e.assert_transcript(&["2/2: session"]);
+    assert_eq!(e.member(3).log.len(), 2);
+    e.set_reachable(3, false);
+    e.assert_transcript(&["1/1: close"]);
+    assert_eq!(close_reasons(&mut e, 1), [CloseReason::SessionChanged]);
+}
+
+#[test]
+fn stale_write_of_a_moved_session_is_never_resent() {
+    let mut e = start_ensemble();
+    let session = e.member(1).session_id(1);
+    // Server 1 holds the connection and its write, while the client moves to server 2.
+    e.set_reachable(1, false);
+    e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/orphan")]));
+    e.with_member_and_deliver(2, |s| s.reattach_session(2, session));
+    e.assert_transcript(&["2/2: session"]);
+    assert_eq!(e.member(3).log.len(), 3, "the move is logged");
+    e.set_reachable(3, false);
+    e.set_reachable(1, true);
+    e.advance_time(1000);
+    e.assert_transcript(&["1/1: close"]);
+    assert_eq!(close_reasons(&mut e, 1), [CloseReason::SessionChanged]);
+    assert_eq!(e.modes()[1], Some(ServerMode::Leader));
+    assert!(e.member(2).database.tree.get_node("/orphan").is_none());
+}
+
+#[test]
+fn local_session_survives_a_leader_change() {
+    let settings = ProcessorSettings {
+        local_sessions: LocalSessions::Upgrading,
+        ..test_settings()
+    };
+    let mut e = TestEnsemble::keeping_connections(3, 0, settings);
+    connect(&mut e, 2, TIMEOUT_MS);
+    e.with_member_and_deliver(2, |s| s.send(1, &[create_request("/a")]));
+    e.set_reachable(3, false);
+    e.with_member_and_deliver(2, |s| s.send(1, &[create_ephemeral_request("/e")]));
+    e.assert_transcript(&["2/1: 1 @1/1 /a", "2/1: 2 @2/2 /e"]);
+}
+
+#[test]
+fn connections_close_if_the_leader_does_not_track_moves() {
+    let mut e = TestEnsemble::new(3, 0);
+    connect(&mut e, 1, TIMEOUT_MS);
+    e.set_reachable(3, false);
+    e.assert_transcript(&["1/1: close"]);
+    assert_eq!(close_reasons(&mut e, 1), [CloseReason::Unsupported]);
+}
+
+#[test]
+fn partitioned_member_closes_a_short_session_before_it_expires() {
+    // A follower, an observer and the leader. `syncLimit` is 5 s.
+    for (sid, unreachable) in [(1, &[1][..]), (4, &[4]), (3, &[1, 2])] {
+        let mut e = TestEnsemble::new(3, 1);
+        connect(&mut e, sid, 3000);
+        unreachable.iter().for_each(|&it| e.pause_inbound(it));
+        for _ in 0..3 {
+            e.assert_transcript(&[]);
+            e.with_member_and_deliver(sid, |s| s.touch_session(1));
+            e.advance_time(700);
+        }
+        e.assert_transcript(&[&format!("{sid}/1: close")]);
+        assert_eq!(close_reasons(&mut e, sid), [CloseReason::NoQuorum]);
+    }
+}
+
+#[test]
+fn slow_disks_and_silent_clients_cause_no_disconnection() {
+    let mut e = TestEnsemble::keeping_connections(3, 0, test_settings());
+    connect(&mut e, 1, 3000);
+    (1..=3).for_each(|sid| e.set_disk_sync_enabled(sid, false));
+    e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/a")]));
+    for silence_ms in [2800, 1000, 1000] {
+        e.advance_time(silence_ms);
+        e.with_member_and_deliver(1, |s| s.touch_session(1));
+    }
+    (1..=3).for_each(|sid| e.set_disk_sync_enabled(sid, true));
+    e.assert_transcript(&["1/1: 1 @1/2 /a"]);
+}
+
+#[test]
+fn leadership_moves_to_the_requested_follower_without_losing_requests() {
+    let mut e = start_ensemble();
+    connect(&mut e, 3, TIMEOUT_MS);
+    // The leader drops the requests that arrive while server 1 logs the last transaction.
+    e.set_disk_sync_enabled(1, false);
+    let target = TransferTarget::Server(ServerId(1));
+    e.with_member_and_deliver(3, |s| s.transfer_leadership(target))
+        .expect("server 1 is a follower");
+    e.with_member_and_deliver(3, |s| s.send(1, &[create_request("/a"), sync_request()]));
+    e.assert_transcript(&[]);
+    e.set_disk_sync_enabled(1, true);
+    assert_eq!([1, 2, 3].map(|sid| leader_of(&e, sid)), [Some(1); 3]);
+    e.assert_transcript(&["3/1: 1 @2/1 /a", "3/1: 2 @2/1 ok"]);
+}
+
+#[test]
+fn transfer_to_an_unsuitable_or_frozen_server_changes_nothing() {
+    let mut e = start_ensemble();
+    let transfer = |e: &mut TestEnsemble, sid, to| {
+        let target = TransferTarget::Server(ServerId(to));
+        e.with_member_and_deliver(sid, |s| s.transfer_leadership(target))
+    };
+    assert_eq!(transfer(&mut e, 1, 2), Err(TransferError::NotLeader));
+    for to in [4, 9] {
+        let error = TransferError::UnsuitableTarget(ServerId(to));
+        assert_eq!(transfer(&mut e, 3, to), Err(error));
+    }
+    e.pause_inbound(1);
+    assert_eq!(transfer(&mut e, 3, 1), Ok(()));
+    assert_eq!(transfer(&mut e, 3, 2), Err(TransferError::Busy));
+    e.with_member_and_deliver(2, |s| s.send(1, &[create_request("/a")]));
+    e.assert_transcript(&["2/1: 1 @1/3 /a"]);
+    e.advance_time(1000);
+    assert!(!e.member(3).core.peer().is_transferring());
+    assert_eq!(leader_of(&e, 2), Some(3));
+    // Without server 1, no quorum would remain after a shutdown.
+    e.set_reachable(1, false);
+    let target = TransferTarget::AnyBeforeShutdown;
+    let outcome = e.with_member(3, |s| s.transfer_leadership(target));
+    assert_eq!(outcome, Err(TransferError::NoSuccessor));
+}
+
+#[test]
+fn frozen_leader_is_replaced_before_sync_limit() {
+    let mut e = start_ensemble();
+    e.freeze(3);
+    e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/a")]));
+    e.advance_time(900);
+    assert_eq!(leader_of(&e, 1), Some(3));
+    e.advance_time(900);
+    e.assert_transcript(&["1/1: 1 @2/1 /a"]);
+    // The observer learns of the new leader from the voters.
+    e.advance_time(600);
+    assert_eq!(leader_of(&e, 4), Some(2));
+}
+
+#[test]
+fn one_follower_that_hears_nothing_deposes_nobody() {
+    let mut e = start_ensemble();
+    e.pause_inbound(1);
+    e.advance_time(4000);
+    for sid in [1, 2] {
+        assert_eq!(e.member(sid).core.peer().state(), PeerState::Following);
+        assert_eq!(leader_of(&e, sid), Some(3));
+    }
+}

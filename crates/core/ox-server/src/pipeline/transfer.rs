@@ -1,0 +1,70 @@
+//! Reports the outcome of a leadership transfer to the task that requested it.
+
+use std::time::{Duration, Instant};
+
+use ox_proto::ServerId;
+use ox_zab::{Peer, TransferError, TransferTarget};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::core_task::CoreMessage;
+
+/// The new leader, or the reason why leadership was not transferred.
+pub(crate) type TransferResult = Result<ServerId, TransferError>;
+
+/// A transfer whose requester is waiting for the new leader.
+#[derive(Debug)]
+pub(super) struct PendingTransfer {
+    pub(super) target: TransferTarget,
+    /// The epoch of the leader that started the transfer.
+    pub(super) epoch: u32,
+    pub(super) reply: oneshot::Sender<TransferResult>,
+}
+
+impl PendingTransfer {
+    /// Returns the outcome, once there is one. `serving_epoch` is `None` while there is no leader.
+    pub(super) fn outcome(
+        &self,
+        own: ServerId,
+        peer: &Peer,
+        serving_epoch: Option<u32>,
+    ) -> Option<TransferResult> {
+        if serving_epoch? == self.epoch {
+            return (!peer.is_transferring()).then_some(Err(TransferError::CatchUpTimeout));
+        }
+        let leader = peer.leader()?;
+        let is_wanted = match self.target {
+            TransferTarget::Server(server) => leader == server,
+            TransferTarget::Any | TransferTarget::AnyBeforeShutdown => leader != own,
+        };
+        Some(match is_wanted {
+            true => Ok(leader),
+            false => Err(TransferError::OtherElected(leader)),
+        })
+    }
+}
+
+/// Asks the request processor to transfer leadership, and waits until this server follows the new
+/// leader or `time_limit` expires.
+pub(crate) async fn transfer_leadership(
+    core: &mpsc::Sender<CoreMessage>,
+    target: TransferTarget,
+    time_limit: Duration,
+) -> TransferResult {
+    let started = Instant::now();
+    let request = async {
+        let (reply, outcome) = oneshot::channel();
+        core.send(CoreMessage::Transfer(target, reply)).await.ok()?;
+        outcome.await.ok()
+    };
+    let outcome = timeout(time_limit, request).await;
+    let leader = outcome
+        .map_err(|_| TransferError::ElectionTimeout)?
+        .ok_or(TransferError::NotLeader)??;
+    tracing::info!(
+        sid = leader.0,
+        "transferred leadership in {} ms",
+        started.elapsed().as_millis()
+    );
+    Ok(leader)
+}

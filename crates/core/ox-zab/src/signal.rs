@@ -1,0 +1,136 @@
+//! Oxkeeper's additions to the learner protocol, encoded in packets that Apache ZooKeeper handles.
+//!
+//! Every learner echoes the zxid of a PING without interpreting it, so a leader sends its
+//! [`Signal`]s as negative zxids. Every leader answers REVALIDATE without using its disk, so a
+//! learner probes its leader by revalidating a session that cannot exist.
+
+use ox_proto::{
+    ErrorCode, ErrorTxn, OpCode, PacketType, QuorumPacket, ServerId, SessionId, Txn, TxnHeader,
+    TxnRecord, Zxid,
+};
+
+/// The cxid of a transaction that changes nothing and answers no request.
+const NO_OP_CXID: i32 = i32::MIN;
+
+/// The upper bits of the session ID in a probe. A real ID has a timestamp in this position.
+const PROBE_SESSION_PREFIX: i64 = 0x4f58;
+
+/// A message from a leader to a learner, sent as the zxid of a PING.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Signal {
+    /// A numbered confirmation round. The echo proves that the learner was still following.
+    Round(u64),
+    /// A numbered notice that the session in the packet's data has moved to another server.
+    SessionMoved(u64),
+    /// Announces whether the leader tracks session moves and sends frequent heartbeats.
+    Beacon { is_enabled: bool },
+}
+
+impl Signal {
+    const NUMBER_BITS: u32 = 56;
+    const NUMBER_MASK: u64 = (1 << Self::NUMBER_BITS) - 1;
+
+    pub(crate) fn from_zxid(zxid: Zxid) -> Option<Self> {
+        let bits = zxid.0.cast_unsigned();
+        let number = bits & Self::NUMBER_MASK;
+        match bits >> Self::NUMBER_BITS {
+            0x81 => Some(Self::Round(number)),
+            0x82 => Some(Self::SessionMoved(number)),
+            0x83 => Some(Self::Beacon {
+                is_enabled: number == 1,
+            }),
+            _ => None,
+        }
+    }
+
+    /// Returns the PING that carries this signal.
+    pub(crate) fn to_packet(self) -> QuorumPacket {
+        let (kind, number): (u64, u64) = match self {
+            Self::Round(number) => (0x81, number),
+            Self::SessionMoved(number) => (0x82, number),
+            Self::Beacon { is_enabled } => (0x83, is_enabled.into()),
+        };
+        let bits = kind << Self::NUMBER_BITS | number & Self::NUMBER_MASK;
+        QuorumPacket::without_data(PacketType::Ping, Zxid(bits.cast_signed()))
+    }
+}
+
+fn probe_session(server: ServerId) -> i64 {
+    PROBE_SESSION_PREFIX << 16 | server.0 & 0xffff
+}
+
+/// Returns the session ID at the start of a packet's data.
+pub(crate) fn leading_session(data: &[u8]) -> Option<SessionId> {
+    Some(SessionId(i64::from_be_bytes(*data.first_chunk()?)))
+}
+
+/// Returns whether `session` is reserved for probes.
+pub fn is_probe_session(session: SessionId) -> bool {
+    session.0 >> 16 == PROBE_SESSION_PREFIX
+}
+
+/// Returns whether a REVALIDATE packet with this data is a probe from `server`, or its response.
+pub(crate) fn is_probe_from(server: ServerId, data: &[u8]) -> bool {
+    leading_session(data) == Some(SessionId(probe_session(server)))
+}
+
+/// Returns the probe of `server`.
+pub(crate) fn probe_request(server: ServerId) -> QuorumPacket {
+    let timeout_ms = 0_i32.to_be_bytes();
+    let data = [&probe_session(server).to_be_bytes()[..], &timeout_ms].concat();
+    QuorumPacket::with_data(PacketType::Revalidate, QuorumPacket::NO_ZXID, data)
+}
+
+/// Returns the response to the probe of `server`.
+pub(crate) fn probe_response(server: ServerId) -> QuorumPacket {
+    revalidation_response(SessionId(probe_session(server)), false)
+}
+
+/// Returns a leader's response to REVALIDATE.
+pub fn revalidation_response(session: SessionId, is_valid: bool) -> QuorumPacket {
+    let data = [&session.0.to_be_bytes()[..], &[is_valid.into()]].concat();
+    QuorumPacket::with_data(PacketType::Revalidate, QuorumPacket::NO_ZXID, data)
+}
+
+/// Returns a transaction that changes nothing. It records that `session` has moved or, without a
+/// session, that leadership is being transferred.
+pub fn no_op_txn(session: SessionId, zxid: Zxid, time: i64) -> TxnRecord {
+    TxnRecord {
+        header: TxnHeader {
+            client_id: session,
+            cxid: NO_OP_CXID,
+            zxid,
+            time,
+            op: OpCode::Error,
+        },
+        txn: Txn::Error(ErrorTxn {
+            err: ErrorCode::SessionMoved.code(),
+        }),
+        digest: None,
+    }
+}
+
+/// Returns whether `record` was created by [`no_op_txn`].
+pub fn is_no_op_txn(record: &TxnRecord) -> bool {
+    record.header.cxid == NO_OP_CXID && matches!(record.txn, Txn::Error(_))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signals_round_trip_and_differ_from_real_zxids() {
+        for signal in [
+            Signal::Round(7),
+            Signal::SessionMoved(1 << 40),
+            Signal::Beacon { is_enabled: true },
+            Signal::Beacon { is_enabled: false },
+        ] {
+            assert_eq!(Signal::from_zxid(signal.to_packet().zxid), Some(signal));
+        }
+        for zxid in [0, -1, -2, i64::MAX, i64::MIN] {
+            assert_eq!(Signal::from_zxid(Zxid(zxid)), None);
+        }
+    }
+}
