@@ -22,6 +22,18 @@ pub(super) enum AuditLogEvent {
     Server(ServerEvent),
     /// A client operation, with the client's address.
     Change(Box<AuditEntry>, Option<IpAddr>),
+    Admin(Box<AdminAuditEntry>),
+}
+
+/// An attempt to change the state of the ensemble by other means than a client request.
+#[derive(Clone, Debug)]
+pub struct AdminAuditEntry {
+    pub user: String,
+    pub address: IpAddr,
+    pub operation: &'static str,
+    /// The session or member that the operation applies to.
+    pub target: Option<String>,
+    pub succeeded: bool,
 }
 
 /// A server lifecycle event.
@@ -39,12 +51,22 @@ enum AuditResult {
     Invoked,
 }
 
+impl AuditResult {
+    fn from_success(succeeded: bool) -> Self {
+        match succeeded {
+            true => Self::Success,
+            false => Self::Failure,
+        }
+    }
+}
+
 impl AuditLogEvent {
     /// Returns the approximate memory usage in bytes.
     pub(super) fn estimated_size_bytes(&self) -> usize {
         let own = size_of::<(Timestamp, Self)>();
         match self {
             Self::Server(_) => own,
+            Self::Admin(entry) => own + size_of::<AdminAuditEntry>() + entry.user.capacity(),
             Self::Change(audited, _) => {
                 let texts = [&audited.path, &audited.acl];
                 let texts = texts.map(|text| text.as_ref().map_or(0, String::capacity));
@@ -75,11 +97,17 @@ pub(super) fn write_audit_line(
             write_field(out, "operation", operation);
             write_result(out, outcome);
         }
+        AuditLogEvent::Admin(entry) => {
+            let outcome = AuditResult::from_success(entry.succeeded);
+            write_prefix(out, time, outcome);
+            write_field(out, "user", &entry.user);
+            write_field(out, "ip", java_host_address(entry.address));
+            write_field(out, "operation", entry.operation);
+            write_optional_field(out, "target", entry.target.as_ref());
+            write_result(out, outcome);
+        }
         AuditLogEvent::Change(audited, address) => {
-            let outcome = match audited.succeeded {
-                true => AuditResult::Success,
-                false => AuditResult::Failure,
-            };
+            let outcome = AuditResult::from_success(audited.succeeded);
             write_prefix(out, time, outcome);
             write_field(out, "session", audited.session);
             match &audited.by {

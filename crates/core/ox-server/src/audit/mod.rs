@@ -4,7 +4,6 @@
 //! full queue or a disk failure are counted, and the count is logged as soon as possible. Source:
 //! `ZKAuditProvider.java`, `conf/logback.xml`; operations.md 9.2.
 
-mod file;
 mod line;
 mod queue;
 
@@ -18,10 +17,11 @@ use ox_net::LogRateLimiter;
 use ox_replica::AuditEntry;
 
 use crate::error::ServeError;
-use file::RollingFile;
+use crate::rolling_file::RollingFile;
 use line::AuditLogEvent;
 use queue::{AuditBatch, AuditQueue};
 
+pub use line::AdminAuditEntry;
 pub(crate) use line::ServerEvent;
 
 const FILE_NAME: &str = "zookeeper_audit.log";
@@ -34,6 +34,11 @@ impl AuditLog {
     /// Records a server lifecycle event.
     pub(crate) fn record_server_event(&self, event: ServerEvent) {
         self.0.push(AuditLogEvent::Server(event));
+    }
+
+    /// Records an administrative operation.
+    pub(crate) fn record_admin_operation(&self, entry: AdminAuditEntry) {
+        self.0.push(AuditLogEvent::Admin(Box::new(entry)));
     }
 
     /// Records a successful or failed write operation by the client at `address`.

@@ -1,4 +1,5 @@
-//! Reads the first packet of a connection: a connect request or a four-letter word.
+//! Reads the first packet of a connection: a connect request, a four-letter word or the start of a
+//! control request.
 
 use ox_config::four_letter_word::FourLetterCommand;
 use ox_proto::ConnectRequest;
@@ -7,7 +8,7 @@ use super::{ClientConnection, CloseReason, close_reason, four_letter_words};
 
 impl ClientConnection {
     /// Reads the connect request. If the client sent a four-letter word instead, queues the
-    /// response and returns `None`.
+    /// response and returns `None`. Also returns `None` for a control connection.
     pub(super) async fn read_first_packet(
         &mut self,
     ) -> Result<Option<ConnectRequest>, CloseReason> {
@@ -18,6 +19,9 @@ impl ClientConnection {
             && let Some(word) = FourLetterCommand::from_bytes(*first)
         {
             self.run_four_letter_word(word).await;
+            return Ok(None);
+        }
+        if self.is_control_connection() {
             return Ok(None);
         }
         loop {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_proto::{Id, OpCode, ServerId, Zxid};
+use ox_proto::{Id, OpCode, ServerId, SessionId, Zxid};
 use ox_store::ReplacementSnapshot;
 use ox_zab::{TransferError, TransferTarget};
 use tokio::sync::{mpsc, oneshot};
@@ -55,6 +55,15 @@ impl CoreHandle {
             record,
         )
         .await
+    }
+
+    /// Closes a client's session, which deletes its ephemeral znodes. Returns `false` if the session
+    /// does not exist, or is local to another member.
+    ///
+    /// # Errors
+    /// Fails if the request could not be submitted, or if its outcome is unknown.
+    pub async fn close_session(&self, session: SessionId) -> Result<bool, RequestError> {
+        local_session::close_session(&self.context, &self.core, session).await
     }
 
     /// Returns the sessions with their expiry times, ephemeral znodes and connections.

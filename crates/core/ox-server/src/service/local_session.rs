@@ -1,12 +1,14 @@
-//! A temporary session without a socket. Its request takes the same path as any client's.
+//! A client without a socket. Its requests take the same path as any other client's.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_jute::{Jute, end_frame, start_frame};
-use ox_proto::{ConnectRequest, Id, OpCode, RequestHeader, SessionId, Xid, Zxid};
+use bytes::Bytes;
+use ox_jute::{Decoder, Jute, end_frame, start_frame};
+use ox_proto::{ConnectRequest, Id, OpCode, ReplyHeader, RequestHeader, SessionId, Xid, Zxid};
 use ox_replica::{ConnectionState, PacketLimits, ProtocolError};
+use ox_session::derive_session_password;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -22,6 +24,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of the temporary session in milliseconds. If the session cannot be closed, it
 /// expires after this time.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
+
+/// The number of attempts to close a session whose client keeps reconnecting.
+const MAX_CLOSE_ATTEMPTS: usize = 5;
 
 /// The reason why a request did not receive a response.
 #[derive(Debug, thiserror::Error)]
@@ -52,20 +57,44 @@ pub(super) async fn execute_in_temporary_session(
     op: OpCode,
     record: Vec<u8>,
 ) -> Result<Vec<u8>, RequestError> {
-    let client = context
-        .clients
-        .table
-        .admit_connection(ClientPortKind::Plain, address);
-    let session = LocalSession {
-        client: client.map_err(|_| RequestError::TooManyConnections)?,
-        context: Arc::clone(context),
-        core: processor_tx.clone(),
-        ids,
-    };
+    let session = LocalSession::admit(context, processor_tx, address, ids)?;
     let (reply, response) = oneshot::channel();
     // A separate task closes the session even if the caller is cancelled.
     tokio::spawn(session.run(op, record, reply));
     response.await.unwrap_or(Err(RequestError::Stopping))
+}
+
+/// Attaches to an existing session and closes it, as its own client would. Returns `false` if the
+/// session does not exist.
+pub(super) async fn close_session(
+    context: &Arc<ServerContext>,
+    processor_tx: &mpsc::Sender<CoreMessage>,
+    session: SessionId,
+) -> Result<bool, RequestError> {
+    if session == SessionId::NONE {
+        return Ok(false);
+    }
+    let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0));
+    // A server that requires authentication accepts no request without such an identity.
+    let schemes = context.security.auth.required_schemes.iter();
+    let ids: Arc<[Id]> = schemes.map(|scheme| Id::new(scheme, "")).collect();
+    let mut attempt = 1;
+    loop {
+        let local = LocalSession::admit(context, processor_tx, address, Arc::clone(&ids))?;
+        // A separate task releases the connection even if the caller is cancelled.
+        let closing = tokio::spawn(async move {
+            let closed = timeout(REQUEST_TIMEOUT, local.attach_and_close(session)).await;
+            local.disconnect().await;
+            closed.unwrap_or(Err(RequestError::TimedOut))
+        });
+        match closing.await.unwrap_or(Err(RequestError::Stopping)) {
+            // The client has taken its session back.
+            Err(RequestError::LeaderLost) if attempt < MAX_CLOSE_ATTEMPTS => attempt += 1,
+            // The interrupted attempt has succeeded.
+            Ok(false) if attempt > 1 => return Ok(true),
+            outcome => return outcome,
+        }
+    }
 }
 
 struct LocalSession {
@@ -76,6 +105,22 @@ struct LocalSession {
 }
 
 impl LocalSession {
+    fn admit(
+        context: &Arc<ServerContext>,
+        processor_tx: &mpsc::Sender<CoreMessage>,
+        address: SocketAddr,
+        ids: Arc<[Id]>,
+    ) -> Result<Self, RequestError> {
+        let table = &context.clients.table;
+        let client = table.admit_connection(ClientPortKind::Plain, address);
+        Ok(Self {
+            client: client.map_err(|_| RequestError::TooManyConnections)?,
+            context: Arc::clone(context),
+            core: processor_tx.clone(),
+            ids,
+        })
+    }
+
     async fn run(
         self,
         op: OpCode,
@@ -83,7 +128,7 @@ impl LocalSession {
         reply: oneshot::Sender<Result<Vec<u8>, RequestError>>,
     ) {
         let response = timeout(REQUEST_TIMEOUT, async {
-            self.connect().await?;
+            self.connect(SessionId::NONE, SESSION_TIMEOUT_MS).await?;
             self.send_request(op, &record).await
         });
         // The caller may have been cancelled.
@@ -95,6 +140,30 @@ impl LocalSession {
             )
             .await;
         }
+        self.disconnect().await;
+    }
+
+    async fn attach_and_close(&self, session: SessionId) -> Result<bool, RequestError> {
+        // Attaching sets the session's timeout, which must not change if the close fails.
+        let timeout_ms = {
+            let database = self.context.storage.database.read();
+            database.sessions.get(&session).copied()
+        };
+        let timeout_ms = timeout_ms.unwrap_or(SESSION_TIMEOUT_MS);
+        match self.connect(session, timeout_ms).await {
+            Ok(()) => {}
+            // Only the rejection of an expired session has a response.
+            Err(RequestError::NoLeader) if !self.take_output().is_empty() => return Ok(false),
+            Err(error) => return Err(error),
+        }
+        let output = self.send_request(OpCode::CloseSession, &[]).await?;
+        match ReplyHeader::decode(&mut Decoder::new(output.get(4..).unwrap_or_default())) {
+            Ok(header) if header.err == 0 => Ok(true),
+            Ok(_) | Err(_) => Err(RequestError::LeaderLost),
+        }
+    }
+
+    async fn disconnect(&self) {
         self.client.discard_output();
         self.context.clients.table.mark_closed(&self.client);
         let client = self.client.id;
@@ -102,15 +171,15 @@ impl LocalSession {
         let _ = self.core.send(CoreMessage::Disconnected { client }).await;
     }
 
-    async fn connect(&self) -> Result<(), RequestError> {
+    async fn connect(&self, session_id: SessionId, timeout_ms: i32) -> Result<(), RequestError> {
         self.client
             .set_connect_time(self.context.clock.elapsed_micros());
         let request = ConnectRequest {
             protocol_version: 0,
             last_zxid_seen: Zxid(0),
-            timeout_ms: SESSION_TIMEOUT_MS,
-            session_id: SessionId::NONE,
-            password: None,
+            timeout_ms,
+            session_id,
+            password: Some(Bytes::copy_from_slice(&derive_session_password(session_id))),
             read_only: Some(false),
         };
         self.send(CoreMessage::Connect {

@@ -15,12 +15,14 @@ use tokio_util::task::TaskTracker;
 use crate::error::ServeError;
 
 pub use crate::address::{canonical_address, java_host_address};
+pub use crate::audit::AdminAuditEntry;
 pub use crate::clients::ClientRegistry;
 pub use crate::clients::client::ClientHandle;
 pub use crate::clients::ports::{ClientAddresses, ClientPortKind};
 pub use crate::clients::table::ConnectionTable;
 pub use crate::clock::{ServerClock, wall_ms};
 pub use crate::context::ServerContext;
+pub use crate::control::{ControlEndpoint, ControlRequest};
 pub use crate::diagnostics::RequestDiagnostics;
 pub use crate::listen::{ACCEPT_RETRY_DELAY, accept_from_any, bind_listeners};
 pub use crate::quorum::member_channel::*;
@@ -85,4 +87,13 @@ pub struct ServiceContext {
     /// The token that is cancelled when the server stops. The service must then end its tasks and
     /// drop its request processor handle, `core`.
     pub stop: CancellationToken,
+}
+
+impl ServerContext {
+    /// Records an administrative operation in the audit log, if that is enabled.
+    pub fn audit_admin_operation(&self, entry: AdminAuditEntry) {
+        if let Some(audit) = &self.security.audit {
+            audit.record_admin_operation(entry);
+        }
+    }
 }
