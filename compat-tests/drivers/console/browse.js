@@ -45,10 +45,21 @@ const press = async (selector, text) => {
   }
 };
 
+const screenshot = async (name) => folder && page.screenshot({ path: join(folder, `${name}.png`) });
+const znode = (path) => page.evaluate(async (it) => (await fetch(`api/znode?path=${it}`)).json(), path);
+const save = async () => {
+  await press("dialog button.main", "Save");
+  await page.waitForSelector("dialog", { hidden: true });
+};
+const open = async (path) => {
+  await go(`#/tree${path}`);
+  await has(".way a[aria-current]", path.split("/").at(-1));
+};
+
 const steps = {
   async "the overview tells how it is"() {
     await page.goto(url);
-    await has(".verdict", "serve");
+    await has(".verdict", "standalone server is serving");
     await has(".tiles strong", "/s");
   },
   async "a visitor browses from the root to a value"() {
@@ -121,6 +132,60 @@ const steps = {
     await has("dialog .bad", "Permission denied by the ACL");
     await press("dialog button", "Cancel");
   },
+  async "saving keeps the line endings"() {
+    await open("/mixed");
+    await press(".data button", "Edit");
+    await save();
+    const unchanged = await znode("/mixed");
+    assert.deepEqual([atob(unchanged.data), unchanged.stat.version], ["a\r\nb\rc\n", 1]);
+    await open("/crlf");
+    await press(".data button", "Edit");
+    await page.$eval("dialog textarea", (area) => (area.value += "c\n"));
+    await save();
+    assert.equal(atob((await znode("/crlf")).data), "a\r\nb\r\nc\r\n");
+  },
+  async "gzip data is decompressed"() {
+    await open("/gzip");
+    await has("pre", '"zipped": true');
+  },
+  async "a search finds paths"() {
+    await go(`#/search/${encodeURIComponent("/app/CONF")}`);
+    await has(".paths a", "/app/config");
+  },
+  async "a lock lists its holder first, with the client's address"() {
+    await open("/app/lock");
+    await has(".lock tbody tr:first-child", "holder0000000000");
+    await has(".lock tbody tr:first-child", "127.0.0.1:");
+    await has(".lock tbody tr:last-child", "waiter0000000001");
+    await screenshot("lock");
+    await open("/app/owned");
+    await has(".lock", "127.0.0.1:");
+    assert.ok(!(await page.$eval(".data", (data) => data.textContent)).includes("New child"));
+  },
+  async "an ACL is edited"() {
+    await open("/crlf");
+    await press(".acl button", "Edit ACL");
+    await page.click(".acl-entry input[value=w]");
+    await press("dialog button", "Add entry");
+    await page.keyboard.type("nonsense:x");
+    await press("dialog button.main", "Save");
+    await has("dialog .bad", "Invalid ACL");
+    await page.$eval(".acl-entry:last-child input", (input) => (input.value = "ip:10.0.0.0/8"));
+    await screenshot("acl");
+    await save();
+    assert.deepEqual((await znode("/crlf")).acl, [
+      { scheme: "world", id: "anyone", permissions: "cdra" },
+      { scheme: "ip", id: "10.0.0.0/8", permissions: "r" },
+    ]);
+  },
+  async "a subtree is previewed and deleted"() {
+    await open("/many");
+    await press(".data button", "Delete");
+    await has("dialog", "3,001 znodes");
+    await screenshot("delete");
+    await press("dialog button.main", "Delete all");
+    await has("#trouble", "Znode does not exist");
+  },
   async "quotas are seen"() {
     await go("#/quotas/");
     await has("td", "/app");
@@ -132,7 +197,7 @@ const steps = {
   },
   async "nothing sticks out at any size, in light and dark"() {
     const sizes = { desk: [1440, 900], tablet: [820, 1180], phone: [390, 844] };
-    const places = { overview: "#/", znode: "#/tree/app", sessions: "#/sessions/" };
+    const places = { overview: "#/", znode: "#/tree/app/lock", sessions: "#/sessions/" };
     for (const [size, [width, height]] of Object.entries(sizes)) {
       await page.setViewport({ width, height });
       for (const value of ["light", "dark"]) {

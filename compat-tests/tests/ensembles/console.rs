@@ -1,5 +1,7 @@
 //! Tests the web console: its pages, their behaviour in a browser, and access control.
 
+mod cluster_commands;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::symlink;
@@ -19,6 +21,11 @@ const CONSOLE_PAGES_DIR: &str = "crates/operations/ox-admin/src/console/page";
 const CONSOLE_DRIVER_DIR: &str = "compat-tests/drivers/console";
 
 const EPHEMERAL_FLAG: i32 = 1;
+const SEQUENTIAL_FLAG: i32 = 2;
+
+/// `{"zipped":true}`, compressed with gzip.
+const GZIP_JSON_HEX: &str =
+    "1f8b0800000000000203ab56aaca2c28484d51b22a292a4dad05008428bc080f000000";
 
 /// The number of children created under one znode, enough for more than three pages in the console.
 const CHILD_COUNT: usize = 3000;
@@ -48,6 +55,42 @@ fn main() -> ExitCode {
             (
                 "console_is_read_only_by_default",
                 read_only_console_rejects_changes,
+            ),
+            (
+                "recursive_delete_keeps_to_its_preview",
+                recursive_delete_keeps_to_its_preview,
+            ),
+            (
+                "cluster::status_follows_member_failures",
+                cluster_commands::status_follows_member_failures,
+            ),
+            (
+                "cluster::stuck_lock_is_found_and_released",
+                cluster_commands::stuck_lock_is_found_and_released,
+            ),
+            (
+                "cluster::flooding_local_session_is_found_and_closed",
+                cluster_commands::flooding_local_session_is_found_and_closed,
+            ),
+            (
+                "cluster::commands_require_the_token_or_a_superuser",
+                cluster_commands::commands_require_the_token_or_a_superuser,
+            ),
+            (
+                "cluster::malformed_control_requests_are_rejected",
+                cluster_commands::malformed_control_requests_are_rejected,
+            ),
+            (
+                "cluster::status_reports_alarms_and_a_slow_disk",
+                cluster_commands::status_reports_alarms_and_a_slow_disk,
+            ),
+            (
+                "cluster::commands_work_with_only_a_tls_port",
+                cluster_commands::commands_work_with_only_a_tls_port,
+            ),
+            (
+                "cluster::commands_work_in_a_mixed_ensemble",
+                cluster_commands::commands_work_in_a_mixed_ensemble,
             ),
         ],
     )
@@ -163,6 +206,14 @@ fn run_browser_checks() -> Result<(), SkipReason> {
         "<script>alert(2)</script>\u{202e}".as_bytes(),
         0,
     );
+    create_znode(&mut client, "/crlf", b"a\r\nb\r\n", 0);
+    create_znode(&mut client, "/mixed", b"a\r\nb\rc\n", 0);
+    let gzip = hex::decode(GZIP_JSON_HEX).expect("valid hexadecimal");
+    create_znode(&mut client, "/gzip", &gzip, 0);
+    create_znode(&mut client, "/app/lock", b"", 0);
+    for name in ["/app/lock/z-", "/app/lock/a-"] {
+        create_znode(&mut client, name, b"", EPHEMERAL_FLAG | SEQUENTIAL_FLAG);
+    }
     create_znode(&mut client, "/many", b"", 0);
     for number in 0..CHILD_COUNT {
         create_znode(&mut client, &format!("/many/n-{number}"), b"", 0);
@@ -303,6 +354,43 @@ fn console_enforces_acls() -> Result<(), SkipReason> {
     wait_for("the console's sessions to close", || {
         (get(&port, AUTHENTICATED_HEADERS, "sessions").parse_json()["total"] == 1).then_some(())
     });
+    server.terminate();
+    Ok(())
+}
+
+fn recursive_delete_keeps_to_its_preview() -> Result<(), SkipReason> {
+    let (_home, server, port) = start("write")?;
+    let mut ann = connect_as(&server, "ann:secret");
+    create_znode(&mut ann, "/tree", b"12345", 0);
+    create_private_znode(&mut ann, "/tree/private", b"");
+    create_znode(&mut ann, "/tree/private/hidden", b"", EPHEMERAL_FLAG);
+    let preview = |headers| get(&port, headers, "subtree?path=/tree").parse_json();
+    let counts = |headers| {
+        let preview = preview(headers);
+        ["znodes", "bytes", "ephemerals", "unreadable"].map(|name| preview[name].clone())
+    };
+    assert_eq!(counts(HOST_HEADER), [2, 5, 0, 1]);
+    assert_eq!(counts(AUTHENTICATED_HEADERS), [3, 5, 1, 0]);
+    assert_eq!(get(&port, HOST_HEADER, "subtree?path=/").status, 400);
+    let delete = |headers, zxid: &serde_json::Value| {
+        let body = serde_json::json!({"what": "deleteall", "path": "/tree", "zxid": zxid});
+        post_change(&port, headers, &body.to_string()).body
+    };
+    let zxid = preview(HOST_HEADER)["zxid"].clone();
+    let refused = delete(HOST_HEADER, &zxid);
+    assert!(
+        refused.contains("has children: /tree/private\""),
+        "{refused}"
+    );
+    create_znode(&mut ann, "/tree/new", b"", 0);
+    let refused = delete(AUTHENTICATED_HEADERS, &zxid);
+    assert!(
+        refused.contains("after the preview: /tree/new"),
+        "{refused}"
+    );
+    let done = delete(AUTHENTICATED_HEADERS, &preview(HOST_HEADER)["zxid"]);
+    assert!(done.contains(r#""deleted":4,"is_complete":true"#), "{done}");
+    assert!(ann.get("/tree").is_none());
     server.terminate();
     Ok(())
 }
@@ -457,6 +545,8 @@ fn cross_site_requests_are_rejected() -> Result<(), SkipReason> {
 
 fn read_only_console_rejects_changes() -> Result<(), SkipReason> {
     let (_home, server, port) = start("read")?;
+    let history = get(&port, HOST_HEADER, "history?path=/");
+    assert_eq!(history.status, 200, "without a log: {}", history.body);
     let delete = r#"{"what": "delete", "path": "/zookeeper/quota", "version": -1}"#;
     let refused = post_change(&port, HOST_HEADER, delete);
     assert_eq!(refused.status, 403);

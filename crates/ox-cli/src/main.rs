@@ -8,6 +8,7 @@ use ox_shell::{self as shell, access};
 #[cfg(feature = "jemalloc")]
 mod allocator;
 mod backup;
+mod cluster;
 mod doctor;
 mod export;
 mod four_letter_word;
@@ -41,11 +42,20 @@ struct Oxkeeper {
 #[derive(Subcommand)]
 enum Command {
     /// Run the server until SIGTERM or SIGINT
+    ///
+    /// With admin.enableServer=true, the web console is at /console/ on port 8080.
     Serve(serve::ServeArgs),
     /// Report whether a server is serving, and in which mode
     ///
     /// Exits with 0 if the server is serving, and with 1 otherwise.
     Status(status::StatusArgs),
+    /// Inspect or change a running ensemble through any one member
+    ///
+    /// All subcommands but status need authorization: pass the member's zoo.cfg and run them as the
+    /// server's user or root, or pass a superuser's credentials. They exit with 3 if a member's data is
+    /// missing from the result.
+    #[command(subcommand)]
+    Cluster(cluster::ClusterCommand),
     /// Run the ZooKeeper shell (zkCli), interactively or for one command
     ///
     /// Commands, output and exit codes are those of Apache ZooKeeper's shell.
@@ -141,6 +151,7 @@ fn main() -> ExitCode {
         Command::Import(arguments) => import::run(&arguments),
         Command::FourLetterWord(arguments) => four_letter_word::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
+        Command::Cluster(command) => cluster::run(&command),
         Command::Shell(arguments) => shell::run(arguments),
         Command::TestServer(arguments) => test_server::run(&arguments),
         Command::GenerateManuals(arguments) => manuals::run(&arguments),

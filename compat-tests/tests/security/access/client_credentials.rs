@@ -176,6 +176,30 @@ impl Caller {
             .stream
             .write_all(&connect_request(0, &[0; 16], 600_000, 0))?;
         session.id = JuteReader(&session.read_frame()?[8..]).read_long();
+        self.authenticate(session)
+    }
+
+    /// Sends a cluster command with all of the caller's credentials, but without the server's token.
+    /// Returns the response, which is empty if authentication fails.
+    pub(super) fn send_cluster_command(&self, stream: Box<dyn Stream>, command: &str) -> String {
+        let mut connection = ClientSession { stream, id: 0 };
+        let opened = connection.stream.write_all(b"oxk1");
+        let challenge = opened.and_then(|()| connection.read_frame());
+        match challenge.and_then(|_| self.authenticate(connection)) {
+            Ok(connection) => {
+                let body = JuteWriter::new()
+                    .write_raw(&[0; 32])
+                    .write_raw(command.as_bytes());
+                send_and_read_to_end(connection.stream, &encode_request(0, 0, &body))
+            }
+            Err(error) => {
+                assert_no_timeout::<()>(Err(error));
+                String::new()
+            }
+        }
+    }
+
+    fn authenticate(&self, mut session: ClientSession) -> io::Result<ClientSession> {
         let Some((scheme, secret)) = self.login else {
             return Ok(session);
         };

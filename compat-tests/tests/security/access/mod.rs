@@ -76,7 +76,9 @@ fn check_disclosure(
 ) -> Result<(), String> {
     let is_exempt = |secret: &&TestSecret| match route.rule {
         DisclosureRule::Exempt(classes) => classes.contains(&secret.class),
-        DisclosureRule::Aggregate | DisclosureRule::ClientPort(_) => false,
+        DisclosureRule::Aggregate
+        | DisclosureRule::ClientPort(_)
+        | DisclosureRule::Superuser(_) => false,
     };
     let leaked = disclosed.difference(readable).filter(|it| !is_exempt(it));
     let leaked: Vec<_> = leaked.map(|secret| &secret.text).collect();

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::ports::ReservedPort;
+use compat_tests::server::oxkeeper_binary;
 
 use super::client_credentials::{Caller, SUPERUSER_CALLER, send_and_read_to_end};
 use super::configurations::RunningServer;
@@ -17,6 +19,8 @@ pub(super) enum EndpointKind {
     Metrics,
     /// A four-letter word on a client port.
     Word,
+    /// A command of `oxkeeper cluster` on a client port.
+    Control,
 }
 
 #[derive(Clone, Copy)]
@@ -30,6 +34,8 @@ pub(super) enum DisclosureRule {
     /// regardless of ACLs, as it does in Apache ZooKeeper. The threat model documents this
     /// exemption.
     Exempt(&'static [SecretClass]),
+    /// The endpoint denies all clients but superusers, to whom it reveals the given classes.
+    Superuser(&'static [SecretClass]),
 }
 
 pub(super) struct RouteCase {
@@ -86,17 +92,62 @@ const fn four_letter_word_route(route: RouteCase) -> RouteCase {
     }
 }
 
+/// `inputs` holds the command's arguments as JSON fields.
+const fn cluster_command(
+    route: &'static str,
+    inputs: &'static [&'static str],
+    rule: DisclosureRule,
+) -> RouteCase {
+    RouteCase {
+        site: EndpointKind::Control,
+        ..http_get_route(route, inputs, rule)
+    }
+}
+
 pub(super) const ROUTE_CASES: &[RouteCase] = &[
     RouteCase {
         site: EndpointKind::Metrics,
         ..acl_checked_route("/metrics", &[""], &[Name, TopName])
     },
+    cluster_command("status", &[""], DisclosureRule::Aggregate),
+    // This follows the metrics, for which the hot paths were made.
+    cluster_command("top", &[""], DisclosureRule::Superuser(&[Name, TopName])),
+    cluster_command(
+        "sessions",
+        &[r#", "filter": "", "limit": 99"#],
+        DisclosureRule::Superuser(&[Session]),
+    ),
+    cluster_command(
+        "locks",
+        &[r#", "path": "/zookeeper/quota/digest-acl", "limit": 9"#],
+        DisclosureRule::Superuser(&[QuotaName]),
+    ),
+    cluster_command(
+        "kill-session",
+        &[r#", "session": 1"#],
+        DisclosureRule::Superuser(&[]),
+    ),
+    cluster_command(
+        "transfer-leader",
+        &[r#", "to": 9"#],
+        DisclosureRule::Superuser(&[]),
+    ),
+    aggregate_route("/livez"),
+    aggregate_route("/readyz"),
     aggregate_route("/"),
     aggregate_route("/console/"),
-    http_post_route(
-        "/console/api/change",
-        &[r#"{"what": "set", "path": "{top}", "data": "", "version": 9}"#],
-    ),
+    RouteCase {
+        rule: DisclosureRule::ClientPort(&[QuotaName]),
+        ..http_post_route(
+            "/console/api/change",
+            &[
+                r#"{"what": "set", "path": "{top}", "data": "", "version": 9}"#,
+                r#"{"what": "acl", "path": "{top}", "acl": [], "version": 9}"#,
+                // The error names a znode that is newer than the zxid.
+                r#"{"what": "deleteall", "path": "/zookeeper/quota{top}", "zxid": "0x0"}"#,
+            ],
+        )
+    },
     acl_checked_route(
         "/console/api/children",
         &["path=/", "path={top}", "path=/zookeeper/quota{top}"],
@@ -107,11 +158,21 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         &["path={top}", "path={top}-opened", "path={top}-replaced"],
         &[Value, OldValue, Session],
     ),
+    acl_checked_route(
+        "/console/api/locks",
+        &["path=/zookeeper/quota{top}"],
+        &[QuotaName],
+    ),
     aggregate_route("/console/api/overview"),
     acl_checked_route("/console/api/quotas", &[""], &[QuotaName]),
     acl_checked_route(
         "/console/api/search",
-        &["text=secret", "text=secret&below=/zookeeper/quota"],
+        &[
+            "text=secret",
+            "text=/secret",
+            "text=/digest-acl/inner/secret-Name-digest",
+            "text=secret&below=/zookeeper/quota",
+        ],
         &[Name, QuotaName, TopName],
     ),
     acl_checked_route(
@@ -120,6 +181,11 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         &[Name, Session, TopName],
     ),
     acl_checked_route("/console/api/sessions", &[""], &[Session]),
+    acl_checked_route(
+        "/console/api/subtree",
+        &["path=/zookeeper/quota{top}"],
+        &[QuotaName],
+    ),
     acl_checked_route("/console/api/znode", &["path={top}"], &[Value]),
     aggregate_route("/commands/"),
     aggregate_route("/commands/configuration"),
@@ -183,7 +249,9 @@ impl RouteCase {
     pub(super) fn revealed_secret_classes(&self) -> &'static [SecretClass] {
         match self.rule {
             DisclosureRule::Aggregate => &[],
-            DisclosureRule::ClientPort(classes) | DisclosureRule::Exempt(classes) => classes,
+            DisclosureRule::ClientPort(classes)
+            | DisclosureRule::Exempt(classes)
+            | DisclosureRule::Superuser(classes) => classes,
         }
     }
 
@@ -202,6 +270,24 @@ impl RouteCase {
         let port = match self.site {
             EndpointKind::Admin => &server.admin,
             EndpointKind::Metrics => &server.metrics,
+            EndpointKind::Control => {
+                let command = format!(r#"{{"command": "{route}"{}}}"#, self.inputs.concat());
+                let streams = caller.client_connections(server);
+                let responses = streams.map(|stream| caller.send_cluster_command(stream, &command));
+                let responses: String = responses.collect();
+                if matches!(self.rule, DisclosureRule::Superuser(_)) {
+                    let is_executed = [r#"{"Ok":"#, r#"{"Failed":"#]
+                        .iter()
+                        .any(|it| responses.contains(it));
+                    let is_superuser = caller.name == SUPERUSER_CALLER.name;
+                    assert_eq!(
+                        is_executed, is_superuser,
+                        "{route}, {}: {responses}",
+                        caller.name
+                    );
+                }
+                return responses;
+            }
             EndpointKind::Word => {
                 let word = format!("{route}{}", self.inputs.concat());
                 let streams = caller.client_connections(server);
@@ -255,6 +341,13 @@ fn discover_routes(server: &RunningServer<'_>) -> BTreeSet<String> {
     }
     let commands = SUPERUSER_CALLER.get(server, admin, "/commands");
     routes.extend(extract_quoted_values(&commands, "href=\""));
+    let help = Command::new(oxkeeper_binary())
+        .args(["cluster", "-h"])
+        .output();
+    let help = String::from_utf8(help.expect("run the command").stdout).expect("valid UTF-8");
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    let names = listed.map_while(|line| line.split_whitespace().next());
+    routes.extend(names.filter(|name| *name != "help").map(str::to_owned));
     // No request lists the four-letter words.
     let words = fs::read_to_string(
         cache::repository_root().join("crates/core/ox-config/src/four_letter_word.rs"),

@@ -141,7 +141,8 @@ impl StoredSecrets {
         self.create_znode(&replaced, "", OPEN_ACL, 0);
 
         self.create_znode(&format!("/zookeeper/quota{top}"), "", acl, 0);
-        let quota = format!("/zookeeper/quota{top}/{quota}");
+        // The sequence number makes it a contender for a lock.
+        let quota = format!("/zookeeper/quota{top}/{quota}-0000000001");
         for node in ["", "/zookeeper_limits", "/zookeeper_stats"] {
             self.create_znode(&format!("{quota}{node}"), "count=9,bytes=9", OPEN_ACL, 0);
         }

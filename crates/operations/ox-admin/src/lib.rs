@@ -1,11 +1,14 @@
-//! The HTTP interfaces of a server: the AdminServer, the web console and the Prometheus endpoint.
+//! The operational interfaces of a server: the AdminServer, the web console, the Prometheus endpoint
+//! and the [`cluster`] commands.
 //!
 //! Pass [`HttpServices`] to [`ox_server::Server::start_with_service`] to open the ports that the
-//! configuration enables. The `caller` module authorizes all access to znodes and sessions.
+//! configuration enables. The `caller` module authorizes all HTTP access to znodes and sessions.
 
 mod admin_server;
 mod caller;
+pub mod cluster;
 mod console;
+mod health;
 mod http;
 mod json;
 mod prometheus;
@@ -13,17 +16,18 @@ mod prometheus;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use ox_config::Config;
+use ox_config::{Config, ConsoleAccess};
 use ox_server::ServeError;
 use ox_server::service::{Service, ServiceContext, TlsStores, bind_listeners};
 use tokio::net::TcpListener;
 
 use admin_server::AdminServer;
+use cluster::{ClusterService, TokenFile};
 use http::HttpTls;
 use prometheus::MetricsEndpoint;
 use prometheus::certificates::CertificateMonitor;
 
-/// The HTTP ports of one server. They are closed when the server stops.
+/// The HTTP ports and the cluster commands of one server. They stop with the server.
 #[derive(Default)]
 pub struct HttpServices {
     /// The AdminServer's port, if it is bound but not being served yet.
@@ -31,6 +35,7 @@ pub struct HttpServices {
     metrics: Vec<HttpPort>,
     admin_addr: Option<SocketAddr>,
     metrics_addrs: Vec<SocketAddr>,
+    token_file: Option<TokenFile>,
 }
 
 struct HttpPort {
@@ -73,6 +78,7 @@ impl Service for HttpServices {
             metrics_addrs: metrics.iter().filter_map(HttpPort::local_addr).collect(),
             admin,
             metrics,
+            token_file: Some(TokenFile::create(&config.data_dir).await),
         };
         Ok(())
     }
@@ -88,14 +94,26 @@ impl Service for HttpServices {
 
     fn spawn(&mut self, host: ServiceContext) {
         let config = &host.context.config;
+        let Some(token_file) = self.token_file.take() else {
+            return;
+        };
+        let certificates = Arc::new(CertificateMonitor::new(host.tls_stores.clone()));
+        let admin = config.admin_server.as_ref().zip(self.admin_addr);
+        let console = admin.filter(|(settings, _)| settings.console != ConsoleAccess::Off);
+        if let Some((settings, address)) = console {
+            let url = console::console_url(settings, address.port(), "localhost");
+            tracing::info!("serving the web console at {url}");
+        }
+        let console_port = console.map(|(_, address)| address.port());
+        let cluster =
+            ClusterService::start(&host, token_file, Arc::clone(&certificates), console_port);
         if let Some((port, settings)) = self.admin.take().zip(config.admin_server.clone()) {
             let (idle, stop) = (settings.idle_timeout, host.stop.clone());
-            let service = AdminServer::new(&host, settings);
+            let service = AdminServer::new(&host, settings, cluster);
             let serving = http::serve(port.listeners, port.tls, idle, service, stop);
             host.tasks.spawn(serving);
         }
         if let Some(settings) = &config.metrics {
-            let certificates = Arc::new(CertificateMonitor::new(host.tls_stores.clone()));
             for port in self.metrics.drain(..) {
                 let service = MetricsEndpoint {
                     context: Arc::clone(&host.context),
@@ -120,6 +138,8 @@ async fn bind_admin_server(config: &Config) -> Result<Option<HttpPort>, ServeErr
     let listeners = match bind_listeners(&settings.listen, config.families).await {
         Ok(listeners) => {
             let url = &settings.url;
+            let bound = listeners.first().and_then(|it| it.local_addr().ok());
+            let port = bound.map_or(port, |address| address.port());
             tracing::info!("Started AdminServer on port {port} and command URL {url}");
             listeners
         }

@@ -22,7 +22,7 @@ pub(crate) struct DigestAuth {
 impl DigestAuth {
     /// Reads the `user:password` credentials from the digest auth file. Error messages never
     /// include the file's contents.
-    pub(super) fn read(&self) -> Result<Vec<Bytes>, CallerError> {
+    pub(crate) fn read(&self) -> Result<Vec<Bytes>, CallerError> {
         let Some(path) = &self.digest_auth_file else {
             return Ok(Vec::new());
         };

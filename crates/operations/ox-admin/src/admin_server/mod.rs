@@ -24,6 +24,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::cluster::ClusterService;
 use crate::console::ConsoleState;
 use crate::http::{HttpResponse, HttpService, RemoteClient};
 use rate_limit::RateLimit;
@@ -46,13 +47,17 @@ pub(crate) struct AdminServer {
 }
 
 impl AdminServer {
-    pub(crate) fn new(host: &ServiceContext, settings: AdminServerSettings) -> Self {
+    pub(crate) fn new(
+        host: &ServiceContext,
+        settings: AdminServerSettings,
+        cluster: Arc<ClusterService>,
+    ) -> Self {
         // Apache ZooKeeper interprets this millisecond setting as microseconds for snapshots.
         let interval = Duration::from_micros(settings.rate_interval);
         Self {
             context: Arc::clone(&host.context),
             core: host.core.clone(),
-            console: ConsoleState::new(host, &settings),
+            console: ConsoleState::new(host, &settings, cluster),
             tasks: host.tasks.clone(),
             stop: host.stop.clone(),
             snapshots: RateLimit::new(interval),

@@ -12,6 +12,7 @@ use super::command::Command;
 use super::execute::{self, CommandError};
 use super::{AdminServer, snapshot};
 use crate::console;
+use crate::health::{Probe, handle_probe};
 use crate::http::{HttpResponse, RemoteClient, RouteTable};
 use crate::json::{self, ResponseFields};
 
@@ -22,6 +23,7 @@ const HTML_CONTENT_TYPE: &str = "text/html; charset=utf-8";
 enum AdminRoute {
     Root,
     Console,
+    Probe(Probe),
     Commands,
 }
 
@@ -35,6 +37,8 @@ pub(super) async fn route_request(
     let routes = [
         ("/", AdminRoute::Root),
         ("/console/*", AdminRoute::Console),
+        ("/livez", AdminRoute::Probe(Probe::Liveness)),
+        ("/readyz", AdminRoute::Probe(Probe::Readiness)),
         (&commands, AdminRoute::Commands),
     ];
     let routes = RouteTable(match server.settings.console {
@@ -45,6 +49,9 @@ pub(super) async fn route_request(
         Some((AdminRoute::Root, _)) => console::redirect_to_console(),
         Some((AdminRoute::Console, below)) => {
             console::handle_console_request(&server.console, below, remote_client, request).await
+        }
+        Some((AdminRoute::Probe(probe), _)) => {
+            handle_probe(&server.context, probe, request.method())
         }
         Some((AdminRoute::Commands, name)) => {
             handle_command(server, name.trim_start_matches('/'), remote_client, request).await

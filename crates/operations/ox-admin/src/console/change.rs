@@ -1,4 +1,4 @@
-//! The console's write operations: create, set and delete.
+//! The console's write operations: create, set, set ACL, delete and recursive delete.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -8,11 +8,13 @@ use hyper::header::CONTENT_TYPE;
 use hyper::{Request, StatusCode};
 use ox_jute::Jute;
 use ox_proto::{
-    Acl, CreateMode, CreateRequest, CreateResponse, DeleteRequest, Id, OpCode, SetDataRequest,
+    Acl, CreateMode, CreateRequest, CreateResponse, DeleteRequest, Id, OpCode, SetAclRequest,
+    SetDataRequest, Zxid,
 };
 use serde::Deserialize;
 
-use super::{ApiError, ConsoleState, are_writes_enabled, to_json};
+use super::znode::{AclJson, parse_permissions};
+use super::{ApiError, ConsoleState, are_writes_enabled, subtree, to_json};
 use crate::caller::Caller;
 use crate::http::RequestBody;
 
@@ -32,8 +34,20 @@ enum WriteRequest {
     },
     Set {
         path: String,
-        data: String,
+        /// The new data, which must be present but may be null.
+        #[serde(deserialize_with = "Option::deserialize")]
+        data: Option<String>,
         version: i32,
+    },
+    Acl {
+        path: String,
+        acl: Vec<AclJson>,
+        version: i32,
+    },
+    /// Deletes the next batch of a subtree. `zxid` is from the subtree's preview.
+    DeleteAll {
+        path: String,
+        zxid: String,
     },
     Delete {
         path: String,
@@ -74,8 +88,7 @@ pub(super) async fn handle_write_request(
     let change = serde_json::from_slice(&body);
     let change = change
         .map_err(|error| ApiError::bad_request(format!("Invalid change request: {error}")))?;
-    let path = apply_write(console, caller, change).await?;
-    Ok(to_json(&serde_json::json!({ "path": path })))
+    apply_write(console, caller, change).await
 }
 
 async fn apply_write(
@@ -119,11 +132,32 @@ async fn apply_write(
         } => {
             let request = SetDataRequest {
                 path: path.clone(),
-                data: Some(decode_base64(&data)?),
+                data: data.as_deref().map(decode_base64).transpose()?,
                 version,
             };
             request.encode(&mut record);
             (OpCode::SetData, path)
+        }
+        WriteRequest::Acl { path, acl, version } => {
+            let entries = acl.into_iter().map(|entry| {
+                let perms = parse_permissions(&entry.permissions)?;
+                let id = Id::new(entry.scheme, entry.id);
+                Ok(Acl { perms, id }.into())
+            });
+            let request = SetAclRequest {
+                path: path.clone(),
+                acl: Some(entries.collect::<Result<_, ApiError>>()?),
+                version,
+            };
+            request.encode(&mut record);
+            (OpCode::SetAcl, path)
+        }
+        WriteRequest::DeleteAll { path, zxid } => {
+            let digits = zxid.strip_prefix("0x");
+            let zxid = digits.and_then(|digits| i64::from_str_radix(digits, 16).ok());
+            let zxid = zxid.ok_or_else(|| ApiError::bad_request("Invalid field: zxid"))?;
+            let progress = subtree::delete_next_batch(console, caller, path, Zxid(zxid)).await?;
+            return Ok(to_json(&progress));
         }
         WriteRequest::Delete { path, version } => {
             let request = DeleteRequest {
@@ -136,16 +170,17 @@ async fn apply_write(
     };
     let response = caller.execute_write(&console.core, op, record).await?;
     let refused = |error| ApiError::from_code(error, &path);
-    match op {
+    let written = match op {
         OpCode::Create | OpCode::CreateContainer => {
             let created: CreateResponse = response.decode_record().map_err(refused)?;
-            Ok(created.path)
+            created.path
         }
-        _ => response
-            .check_error_code()
-            .map_err(refused)
-            .map(|()| path.clone()),
-    }
+        _ => {
+            response.check_error_code().map_err(refused)?;
+            path
+        }
+    };
+    Ok(to_json(&serde_json::json!({ "path": written })))
 }
 
 fn decode_base64(data: &str) -> Result<Bytes, ApiError> {

@@ -1,7 +1,9 @@
 //! The console's static files and security headers.
 
 use hyper::StatusCode;
+use ox_config::AdminServerSettings;
 
+use crate::cluster::reachable_address;
 use crate::http::HttpResponse;
 
 const HTML_CONTENT_TYPE: &str = "text/html; charset=utf-8";
@@ -26,6 +28,7 @@ macro_rules! files {
 }
 
 files! {
+    "acl.js": SCRIPT_CONTENT_TYPE,
     "api.js": SCRIPT_CONTENT_TYPE,
     "changes.js": SCRIPT_CONTENT_TYPE,
     "dom.js": SCRIPT_CONTENT_TYPE,
@@ -33,6 +36,7 @@ files! {
     "history.js": SCRIPT_CONTENT_TYPE,
     "icon.svg": "image/svg+xml",
     "identity.js": SCRIPT_CONTENT_TYPE,
+    "locks.js": SCRIPT_CONTENT_TYPE,
     "main.js": SCRIPT_CONTENT_TYPE,
     "overview.js": SCRIPT_CONTENT_TYPE,
     "quotas.js": SCRIPT_CONTENT_TYPE,
@@ -60,6 +64,16 @@ pub(super) fn serve_static_file(path: &str) -> HttpResponse {
             "Not found\n",
         )),
     }
+}
+
+/// Returns the URL of the console. `host` is used if the AdminServer listens on all addresses.
+pub(crate) fn console_url(settings: &AdminServerSettings, port: u16, host: &str) -> String {
+    let scheme = settings.tls.as_ref().map_or("http", |_| "https");
+    let listen = settings.listen.address.as_deref().unwrap_or_default();
+    format!(
+        "{scheme}://{}{CONSOLE_PATH}",
+        reachable_address(listen, port, host)
+    )
 }
 
 /// Redirects to `/console/`. The page's relative URLs need the trailing slash.

@@ -13,7 +13,7 @@ use base64::prelude::BASE64_STANDARD;
 use hyper::StatusCode;
 use ox_proto::{ErrorCode, StatPersisted, Zxid, path};
 use ox_server::service::ServerContext;
-use ox_toolkit::directory::DataDirListing;
+use ox_toolkit::directory::{DataDirListing, DirectoryError};
 use ox_toolkit::history::{
     self, ChangeKind, HistoryScope, HistorySink, KnownState, ZnodeChangeEvent,
 };
@@ -84,11 +84,18 @@ pub(super) async fn handle_history_request(
     caller: Caller,
     path: String,
 ) -> Result<ZnodeHistory, ApiError> {
+    let may_see_errors = caller.bypasses_acls(context);
     let filter = HistoryAclFilter::new(context, caller, &path)?;
     let read = console
         .run_blocking(move || read_visible_history(filter, path))
         .await?;
-    read.map_err(|error| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+    read.map_err(|error| {
+        let reason = match may_see_errors {
+            true => error.to_string(),
+            false => INCOMPLETE_HISTORY_MESSAGE.to_owned(),
+        };
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, reason)
+    })
 }
 
 fn read_visible_history(
@@ -96,7 +103,12 @@ fn read_visible_history(
     path: String,
 ) -> Result<ZnodeHistory, CallerError> {
     let dirs = &filter.context.storage.dirs;
-    let directory = DataDirListing::open(&dirs.snap, Some(&dirs.log))?;
+    let directory = match DataDirListing::open(&dirs.snap, Some(&dirs.log)) {
+        Ok(directory) if !directory.logs.is_empty() => directory,
+        // A new server has no log until its first write.
+        Ok(_) | Err(DirectoryError::Nothing(_)) => return Ok(ZnodeHistory::default()),
+        Err(error) => return Err(error.into()),
+    };
     let scope = HistoryScope {
         path,
         is_recursive: false,

@@ -15,6 +15,7 @@ mod overview;
 mod quotas;
 mod search;
 mod sessions;
+mod subtree;
 mod znode;
 
 use std::borrow::Cow;
@@ -30,20 +31,23 @@ use serde::Serialize;
 use tokio::sync::Semaphore;
 
 use crate::caller::{AdmissionError, Caller, RequestCredentials};
+use crate::cluster::ClusterService;
 use crate::http::{HttpResponse, RemoteClient, RouteTable};
 
-pub(crate) use files::redirect_to_console;
+pub(crate) use files::{console_url, redirect_to_console};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum ApiRoute {
     Change,
     Children,
     History,
+    Locks,
     Overview,
     Quotas,
     Search,
     Session,
     Sessions,
+    Subtree,
     Znode,
 }
 
@@ -52,30 +56,41 @@ const API_ROUTES: RouteTable<'static, ApiRoute> = RouteTable(&[
     ("change", ApiRoute::Change),
     ("children", ApiRoute::Children),
     ("history", ApiRoute::History),
+    ("locks", ApiRoute::Locks),
     ("overview", ApiRoute::Overview),
     ("quotas", ApiRoute::Quotas),
     ("search", ApiRoute::Search),
     ("session", ApiRoute::Session),
     ("sessions", ApiRoute::Sessions),
+    ("subtree", ApiRoute::Subtree),
     ("znode", ApiRoute::Znode),
 ]);
 
-/// The maximum number of concurrent searches and history queries.
+/// The maximum number of lock contenders in a response.
+const MAX_CONTENDERS: usize = 200;
+
+/// The maximum number of concurrent searches, previews and history queries.
 const MAX_CONCURRENT_QUERIES: usize = 2;
 
 /// The state that the console's handlers share.
 pub(crate) struct ConsoleState {
     context: Arc<ServerContext>,
     core: CoreHandle,
+    cluster: Arc<ClusterService>,
     idle_timeout: Duration,
     query_permits: Arc<Semaphore>,
 }
 
 impl ConsoleState {
-    pub(crate) fn new(host: &ServiceContext, settings: &AdminServerSettings) -> Self {
+    pub(crate) fn new(
+        host: &ServiceContext,
+        settings: &AdminServerSettings,
+        cluster: Arc<ClusterService>,
+    ) -> Self {
         Self {
             context: Arc::clone(&host.context),
             core: host.core.clone(),
+            cluster,
             idle_timeout: settings.idle_timeout,
             query_permits: Arc::new(Semaphore::new(MAX_CONCURRENT_QUERIES)),
         }
@@ -135,7 +150,8 @@ impl ApiError {
                 StatusCode::CONFLICT,
                 "Ephemeral znodes cannot have children",
             ),
-            ErrorCode::QuotaExceeded => (StatusCode::CONFLICT, "Quota exceeded"),
+            ErrorCode::QuotaExceeded => (StatusCode::CONFLICT, "Quota or memory limit exceeded"),
+            ErrorCode::InvalidAcl => (StatusCode::BAD_REQUEST, "Invalid ACL"),
             _ => {
                 let reason = format!("Request for {path} failed with ZooKeeper error {error:?}");
                 return Self::new(StatusCode::INTERNAL_SERVER_ERROR, reason);
@@ -237,10 +253,17 @@ async fn dispatch_api_request(
         ApiRoute::History => to_json(
             &history::handle_history_request(context, console, caller?, query.path()?).await?,
         ),
-        // It holds only aggregates, which `/commands/monitor` gives to anybody on this port.
+        ApiRoute::Locks => {
+            let (caller, path) = (caller?, query.path()?);
+            let queue = console
+                .cluster
+                .read_lock_queue(&path, MAX_CONTENDERS, Some(&caller));
+            to_json(&queue.await.map_err(|it| ApiError::from_code(it, &path))?)
+        }
+        // It holds only aggregates, like those that `/commands/monitor` gives to anybody.
         ApiRoute::Overview => match caller {
             Ok(_) | Err(AdmissionError::MissingCertificate | AdmissionError::NoClientPort) => {
-                to_json(&overview::build_server_overview(console))
+                to_json(&overview::build_server_overview(console, &query).await)
             }
             Err(denied) => return Err(denied.into()),
         },
@@ -248,8 +271,13 @@ async fn dispatch_api_request(
         ApiRoute::Search => {
             to_json(&search::handle_search_request(context, console, caller?, &query).await?)
         }
-        ApiRoute::Session => to_json(&sessions::get_session_details(context, &caller?, &query)?),
-        ApiRoute::Sessions => to_json(&sessions::list_sessions(context, &caller?, &query)),
+        ApiRoute::Session => {
+            to_json(&sessions::get_session_details(console, &caller?, &query).await?)
+        }
+        ApiRoute::Sessions => to_json(&sessions::list_sessions(console, &caller?, &query).await),
+        ApiRoute::Subtree => {
+            to_json(&subtree::preview_subtree(console, caller?, query.path()?).await?)
+        }
         ApiRoute::Znode => to_json(&znode::get_znode_details(
             context,
             &caller?,

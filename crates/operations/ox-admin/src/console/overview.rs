@@ -2,12 +2,12 @@
 //! samples.
 
 use ox_metrics::{Histogram, REPORTED_VERSION, Summary};
-use ox_proto::{EnsembleConfig, PeerState, ServerId};
 use ox_replica::ServerMode;
 use ox_server::service::{ServerContext, ServerStatus, wall_ms};
 use serde::Serialize;
 
-use super::{ConsoleState, are_writes_enabled};
+use super::{ConsoleState, QueryString, are_writes_enabled};
+use crate::cluster::{ClusterStatus, Health, MemberStatus, Role};
 
 #[derive(Serialize)]
 pub(super) struct ServerOverview {
@@ -22,6 +22,8 @@ pub(super) struct ServerOverview {
     since_ms: i64,
     zxid: String,
     members: Vec<MemberOverview>,
+    /// The status of all members, unless the request has the parameter `local`.
+    cluster: Option<ClusterStatus>,
     may_change: bool,
     counts: ResourceCounts,
 }
@@ -32,11 +34,11 @@ struct MemberOverview {
     address: String,
     votes: bool,
     state: MemberState,
-    /// The number of transactions that the member has not acknowledged. Known only to the leader.
+    /// The number of transactions that the member is behind the leader.
     lag: Option<i64>,
 }
 
-/// A member's state as seen by this server. Only the leader knows the state of every member.
+/// A member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 enum MemberState {
@@ -49,7 +51,7 @@ enum MemberState {
     /// The member is taking part in a leader election.
     #[serde(rename = "elects")]
     Looking,
-    /// The member is not connected to this server, which is the leader.
+    /// The member is unreachable.
     Absent,
     Unknown,
 }
@@ -72,7 +74,7 @@ struct ResourceCounts {
 #[derive(Serialize)]
 struct LatencyStats {
     count: u64,
-    sum_ms: u64,
+    sum_ms: f64,
     /// The 99th percentile latency, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     p99_ms: Option<u64>,
@@ -82,7 +84,7 @@ impl From<&Summary> for LatencyStats {
     fn from(summary: &Summary) -> Self {
         Self {
             count: summary.count(),
-            sum_ms: summary.sum(),
+            sum_ms: summary.exact_sum(),
             p99_ms: None,
         }
     }
@@ -97,21 +99,19 @@ impl From<&Histogram> for LatencyStats {
     }
 }
 
-pub(super) fn build_server_overview(console: &ConsoleState) -> ServerOverview {
+pub(super) async fn build_server_overview(
+    console: &ConsoleState,
+    query: &QueryString<'_>,
+) -> ServerOverview {
+    let cluster = match query.get("local") {
+        Some(_) => None,
+        None => Some(console.cluster.collect_status().await),
+    };
     let context = &*console.context;
     let status = context.status.lock().clone();
     let id = context.config.ensemble.as_ref().map(|ensemble| ensemble.id);
     let last = context.storage.database.read().tree.last_zxid();
-    let lag = |id| {
-        let mut peers = context.metrics.peers.all_entries().into_iter();
-        let (_, peer) = peers.find(|(server, _)| *server == id)?;
-        let is_learner = status.learners.iter().any(|(learner, _)| *learner == id);
-        is_learner.then(|| peer.transaction_lag(last))
-    };
-    let members = match (id, &status.members) {
-        (Some(own), Some((members, _))) => list_members(own, members, &status, &lag),
-        _ => Vec::new(),
-    };
+    let members = cluster.iter().flat_map(|cluster| &cluster.members);
     ServerOverview {
         version: REPORTED_VERSION,
         at: wall_ms(),
@@ -120,7 +120,8 @@ pub(super) fn build_server_overview(console: &ConsoleState) -> ServerOverview {
         serves: status.serving_mode().is_some(),
         since_ms: (context.clock.elapsed_micros() - status.since) / 1000,
         zxid: last.to_string(),
-        members,
+        members: members.filter_map(summarize_member).collect(),
+        cluster,
         may_change: are_writes_enabled(context),
         counts: collect_resource_counts(context, &status),
     }
@@ -137,53 +138,21 @@ fn role_name(status: &ServerStatus) -> &'static str {
     }
 }
 
-fn list_members(
-    own_id: ServerId,
-    members: &EnsembleConfig,
-    status: &ServerStatus,
-    lag: &dyn Fn(ServerId) -> Option<i64>,
-) -> Vec<MemberOverview> {
-    let listed = members.members.iter();
-    listed
-        .map(|(&id, member)| {
-            let votes = members.is_voter(id);
-            MemberOverview {
-                id: id.0,
-                address: member
-                    .addresses
-                    .first()
-                    .map(|address| address.host.clone())
-                    .unwrap_or_default(),
-                votes,
-                state: member_state(id, own_id, votes, status),
-                lag: lag(id),
-            }
-        })
-        .collect()
-}
-
-fn member_state(
-    id: ServerId,
-    own_id: ServerId,
-    is_voter: bool,
-    status: &ServerStatus,
-) -> MemberState {
-    if id == own_id {
-        return match status.state {
-            Some(PeerState::Leading) => MemberState::Leading,
-            Some(PeerState::Following) => MemberState::Following,
-            Some(PeerState::Observing) => MemberState::Observing,
-            Some(PeerState::Looking) | None => MemberState::Looking,
-        };
-    }
-    let is_learner = status.learners.iter().any(|(learner, _)| *learner == id);
-    match (status.mode, is_learner) {
-        (Some(ServerMode::Leader), true) if is_voter => MemberState::Following,
-        (Some(ServerMode::Leader), true) => MemberState::Observing,
-        (Some(ServerMode::Leader), false) => MemberState::Absent,
-        _ if status.leader == Some(id) => MemberState::Leading,
-        _ => MemberState::Unknown,
-    }
+fn summarize_member(member: &MemberStatus) -> Option<MemberOverview> {
+    Some(MemberOverview {
+        id: member.id?,
+        address: member.host.clone(),
+        votes: member.voter,
+        state: match member.role {
+            Some(Role::Leader | Role::Standalone) => MemberState::Leading,
+            Some(Role::Follower) => MemberState::Following,
+            Some(Role::Observer) => MemberState::Observing,
+            Some(Role::Looking | Role::ReadOnly) => MemberState::Looking,
+            None if member.health == Health::Unavailable => MemberState::Absent,
+            None => MemberState::Unknown,
+        },
+        lag: member.lag,
+    })
 }
 
 fn collect_resource_counts(context: &ServerContext, status: &ServerStatus) -> ResourceCounts {
@@ -205,45 +174,5 @@ fn collect_resource_counts(context: &ServerContext, status: &ServerStatus) -> Re
         reads: (&metrics.readlatency).into(),
         writes: (&metrics.updatelatency).into(),
         syncs: (&metrics.fsynctime).into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn leader_reports_absent_members_and_follower_reports_only_the_leader() {
-        let [one, two, three, four] = [1, 2, 3, 4].map(ServerId);
-        let mut status = ServerStatus {
-            mode: Some(ServerMode::Leader),
-            state: Some(PeerState::Leading),
-            leader: Some(one),
-            learners: vec![(two, true), (four, false)],
-            ..ServerStatus::default()
-        };
-        let seen = |status: &ServerStatus, own| {
-            [one, two, three, four].map(|id| member_state(id, own, id != four, status))
-        };
-        let all = [
-            MemberState::Leading,
-            MemberState::Following,
-            MemberState::Absent,
-            MemberState::Observing,
-        ];
-        assert_eq!(seen(&status, one), all);
-        status = ServerStatus {
-            mode: Some(ServerMode::Follower),
-            state: Some(PeerState::Following),
-            leader: Some(one),
-            ..ServerStatus::default()
-        };
-        let some = [
-            MemberState::Leading,
-            MemberState::Following,
-            MemberState::Unknown,
-            MemberState::Unknown,
-        ];
-        assert_eq!(seen(&status, two), some);
     }
 }

@@ -1,4 +1,4 @@
-//! Searches for znodes by a substring of their name.
+//! Searches for znodes by a substring of their name, or of their path if the text has a slash.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -44,15 +44,27 @@ pub(super) async fn handle_search_request(
     caller: Caller,
     query: &QueryString<'_>,
 ) -> Result<SearchResult, ApiError> {
-    let part = query.get("text").unwrap_or_default().to_lowercase();
-    if part.is_empty() {
+    let text = query.get("text").unwrap_or_default().into_owned();
+    if text.is_empty() {
         return Err(ApiError::bad_request("Missing parameter: text"));
     }
     let below = query
         .get("below")
         .map_or(path::ROOT_PATH.into(), |below| below.into_owned());
     let context = Arc::clone(context);
-    let search = move || search_subtree(&context, &caller, below, &part);
+    let search = move || {
+        let mut found = search_subtree(&context, &caller, below.clone(), &text.to_lowercase());
+        // In a large tree, the search may stop before it reaches an exact match.
+        let tree = &context.storage.database.read().tree;
+        if below == path::ROOT_PATH
+            && tree.get_node(&text).is_some()
+            && caller.may_discover_path(&context, tree, path::ROOT_PATH, &text)
+        {
+            found.paths.retain(|path| *path != text);
+            found.paths.insert(0, text);
+        }
+        found
+    };
     console.run_blocking(search).await
 }
 
@@ -64,6 +76,7 @@ fn search_subtree(
     substring: &str,
 ) -> SearchResult {
     let started = Instant::now();
+    let is_path_search = substring.contains('/');
     let mut found = SearchResult::default();
     let mut pending = vec![PendingScan {
         path: root_path,
@@ -87,7 +100,10 @@ fn search_subtree(
         let start = end.saturating_sub(SCAN_BATCH_SIZE);
         let mut parents = Vec::new();
         for (name, child) in node.children_in_range(start..end) {
-            let matches = contains_ignore_case(name, substring);
+            let matches = match is_path_search {
+                true => contains_ignore_case(&path::join_child(&parent.path, name), substring),
+                false => contains_ignore_case(name, substring),
+            };
             let has_children = child.child_count() > 0;
             if matches || has_children {
                 let path = path::join_child(&parent.path, name);

@@ -8,13 +8,15 @@ use ox_proto::{
 use ox_server::service::ServerContext;
 use ox_session::ClientId;
 use ox_tree::{OwnerKind, owner_kind};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::ApiError;
 use crate::caller::Caller;
 
 /// The maximum number of watchers listed. Any others are only counted.
 const MAX_WATCHERS: usize = 100;
+
+const PERMISSION_LETTERS: [(i32, char); 5] = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
 
 #[derive(Serialize)]
 pub(super) struct ZnodeDetails {
@@ -66,12 +68,13 @@ impl From<&Stat> for StatJson {
     }
 }
 
-#[derive(Serialize)]
-struct AclJson {
-    scheme: String,
-    id: String,
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AclJson {
+    pub(super) scheme: String,
+    pub(super) id: String,
     /// The permissions in zkCli notation, such as `cdrwa`.
-    permissions: String,
+    pub(super) permissions: String,
 }
 
 pub(super) fn get_znode_details(
@@ -145,7 +148,16 @@ fn watcher_sessions(context: &ServerContext, clients: &[ClientId]) -> Vec<String
 }
 
 fn format_permissions(perms: i32) -> String {
-    let letters = [(4, 'c'), (8, 'd'), (1, 'r'), (2, 'w'), (16, 'a')];
-    let held = letters.iter().filter(|(bit, _)| perms & bit != 0);
+    let held = PERMISSION_LETTERS
+        .iter()
+        .filter(|(bit, _)| perms & bit != 0);
     held.map(|(_, letter)| letter).collect()
+}
+
+pub(super) fn parse_permissions(letters: &str) -> Result<i32, ApiError> {
+    letters.chars().try_fold(0, |perms, letter| {
+        let known = PERMISSION_LETTERS.iter().find(|(_, it)| *it == letter);
+        let invalid = || ApiError::bad_request(format!("Unknown permission: {letter}"));
+        Ok(perms | known.ok_or_else(invalid)?.0)
+    })
 }

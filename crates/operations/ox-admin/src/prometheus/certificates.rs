@@ -8,11 +8,18 @@ use ox_metrics::extensions::CertificateExpiry;
 use ox_server::service::TlsStores;
 use ox_tls::{CertificateInfo, StoreCertificates};
 use parking_lot::Mutex;
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::time::timeout;
 
 /// How long certificate expiry times are cached between scrapes, because opening a key store can
 /// take a second.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+
+/// How long expiry times are cached for the cluster status, which should soon reflect a renewal.
+const STATUS_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+
+/// How long the cluster status waits for a refresh.
+const STATUS_REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The maximum number of certificates reported per key store or trust store. If there are more,
 /// those that expire first are reported.
@@ -45,19 +52,31 @@ impl CertificateMonitor {
     /// Returns the cached expiry times and starts a refresh if one is due. Does not wait for the
     /// refresh, which could outlast the scrape timeout.
     pub(crate) fn expiry_times(&self) -> Vec<CertificateExpiry> {
-        let mut cache = self.cache.lock();
-        if cache
-            .started
-            .is_none_or(|started| REFRESH_INTERVAL <= started.elapsed())
-        {
-            cache.started = Some(Instant::now());
-            let (stores, cache) = (self.stores.clone(), Arc::clone(&self.cache));
-            drop(spawn_blocking(move || {
-                let found = load_expiry_times(&stores);
-                cache.lock().expiries = found;
-            }));
+        drop(self.start_refresh(REFRESH_INTERVAL));
+        self.cache.lock().expiries.clone()
+    }
+
+    /// Returns the expiry times after briefly waiting for a refresh, unless they are recent.
+    pub(crate) async fn fresh_expiry_times(&self) -> Vec<CertificateExpiry> {
+        if let Some(refresh) = self.start_refresh(STATUS_REFRESH_INTERVAL) {
+            // After a timeout, the cached times are returned.
+            let _ = timeout(STATUS_REFRESH_TIMEOUT, refresh).await;
         }
-        cache.expiries.clone()
+        self.cache.lock().expiries.clone()
+    }
+
+    /// Starts a refresh unless the previous one started less than `max_age` ago.
+    fn start_refresh(&self, max_age: Duration) -> Option<JoinHandle<()>> {
+        let mut cache = self.cache.lock();
+        if self.stores.is_empty() || cache.started.is_some_and(|it| it.elapsed() < max_age) {
+            return None;
+        }
+        cache.started = Some(Instant::now());
+        let (stores, cache) = (self.stores.clone(), Arc::clone(&self.cache));
+        Some(spawn_blocking(move || {
+            let found = load_expiry_times(&stores);
+            cache.lock().expiries = found;
+        }))
     }
 }
 

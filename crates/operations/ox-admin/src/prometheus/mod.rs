@@ -21,6 +21,7 @@ use ox_server::service::{ServerContext, reports};
 use ox_txnlog::quarantine::{self, QuarantineReason};
 
 use crate::caller::{AdmissionError, Caller, RequestCredentials};
+use crate::health::{Probe, handle_probe};
 use crate::http::{HttpResponse, HttpService, RemoteClient, RouteTable};
 use certificates::CertificateMonitor;
 
@@ -28,7 +29,11 @@ use certificates::CertificateMonitor;
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 const ALLOWED_METHODS: &str = "GET, HEAD";
-const METRICS_ROUTES: RouteTable<'static, ()> = RouteTable(&[("/metrics", ())]);
+const METRICS_ROUTES: RouteTable<'static, Option<Probe>> = RouteTable(&[
+    ("/metrics", None),
+    ("/livez", Some(Probe::Liveness)),
+    ("/readyz", Some(Probe::Readiness)),
+]);
 
 pub(crate) struct MetricsEndpoint {
     pub(crate) context: Arc<ServerContext>,
@@ -41,8 +46,10 @@ impl HttpService for MetricsEndpoint {
     const NAME: &str = "metrics";
 
     async fn handle(&self, from: &RemoteClient, request: Request<Incoming>) -> HttpResponse {
-        if METRICS_ROUTES.match_path(request.uri().path()).is_none() {
-            return METRICS_ROUTES.not_found();
+        match METRICS_ROUTES.match_path(request.uri().path()) {
+            None => return METRICS_ROUTES.not_found(),
+            Some((Some(probe), _)) => return handle_probe(&self.context, probe, request.method()),
+            Some((None, _)) => {}
         }
         if ![Method::GET, Method::HEAD].contains(request.method()) {
             return HttpResponse::with_allowed_methods(
@@ -59,8 +66,20 @@ impl HttpService for MetricsEndpoint {
             }
             admitted => admitted,
         };
-        let scrape = self.collect_scrape_data(certificates, caller.ok().as_ref());
-        let text = prometheus::render_scrape_response(&scrape, &self.context.metrics);
+        let (context, caller) = (&*self.context, caller.ok());
+        let scrape = self.collect_scrape_data(certificates, caller.as_ref());
+        let mut namespaces = context.metrics.namespaces.snapshot();
+        {
+            let tree = &context.storage.database.read().tree;
+            namespaces.retain(|name, _| {
+                let (root, path) = (path::ROOT_PATH, format!("/{name}"));
+                caller
+                    .as_ref()
+                    .is_some_and(|it| it.may_discover_path(context, tree, root, &path))
+            });
+        }
+        let text = prometheus::render_scrape_response(&scrape, &context.metrics)
+            + &prometheus::render_namespace_traffic(&namespaces);
         HttpResponse::new(StatusCode::OK, prometheus::CONTENT_TYPE, text)
     }
 }
@@ -96,9 +115,13 @@ impl MetricsEndpoint {
             subtrees.retain(|path, _| is_visible(path));
             subtrees
         };
+        // A guard that is taken in the literal below would live to its end, and a second read lock
+        // deadlocks if a writer is waiting.
+        let namespaces = aggregate_by_namespace(context.storage.database.read().tree.quotas());
+        let sequence_counters = collect_sequence_counters(&context.storage.database.read().tree);
         ScrapeData {
             report: serving.map(|mode| reports::server_report(context, &status, mode)),
-            namespaces: aggregate_by_namespace(context.storage.database.read().tree.quotas()),
+            namespaces,
             data: status.data,
             quarantined,
             usage: self.exports_process.then(ProcessUsage::current),
@@ -107,7 +130,7 @@ impl MetricsEndpoint {
                 hot_paths,
                 subtrees,
                 certificates,
-                sequence_counters: collect_sequence_counters(&context.storage.database.read().tree),
+                sequence_counters,
             },
         }
     }

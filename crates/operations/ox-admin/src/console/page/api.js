@@ -8,11 +8,16 @@
  *   znodes: number, bytes: number, ephemerals: number, watches: number, sessions: number,
  *   connections: number, outstanding: number, reads: Times, writes: Times, syncs: Times,
  * }} Counts
- * @typedef {"leads" | "follows" | "observes" | "elects" | "absent" | "unknown"} MemberState
- * @typedef {{id: number, address: string, votes: boolean, state: MemberState, lag: number | null}} Member
+ * @typedef {"healthy" | "degraded" | "unavailable" | "unknown"} Health
+ * @typedef {{
+ *   id: number | null, host: string, address: string | null, voter: boolean, health: Health,
+ *   role: string | null, version: string | null, lag: number | null, connections: number | null,
+ *   memory_bytes: number | null, fsync_ms: number | null, console_url: string | null, problems: string[],
+ * }} Member
+ * @typedef {{health: Health, summary: string, members: Member[]}} Cluster
  * @typedef {{
  *   version: string, at: number, id: number | null, role: string, serves: boolean, since_ms: number,
- *   zxid: string, members: Member[], may_change: boolean, counts: Counts,
+ *   zxid: string, cluster: Cluster, may_change: boolean, counts: Counts,
  * }} Overview
  * @typedef {{
  *   czxid: string, mzxid: string, pzxid: string, ctime: number, mtime: number, version: number,
@@ -33,11 +38,19 @@
  * }} Change
  * @typedef {{changes: Change[], total: number, notes: string[]}} History
  * @typedef {{
- *   id: string, address: string | null, since: number | null, timeout_ms: number,
- *   ephemerals: number,
+ *   id: string, address: string | null, member: number | null, since: number | null,
+ *   timeout_ms: number, ephemerals: number,
  * }} Session
- * @typedef {{sessions: Session[], total: number, matching: number}} Sessions
+ * @typedef {{sessions: Session[], total: number, matching: number, missing: string[]}} Sessions
  * @typedef {Session & {owns: string[], watches: string[], watched: number}} SessionDetails
+ * @typedef {{
+ *   name: string, holds: boolean, session: string | null, address: string | null, member: number | null,
+ * }} Contender
+ * @typedef {{contenders: Contender[], total: number, missing: string[]}} LockQueue
+ * @typedef {{
+ *   zxid: string, znodes: number, bytes: number, ephemerals: number, unreadable: number, paths: string[],
+ *   is_complete: boolean,
+ * }} Subtree
  * @typedef {{now: number, soft: number | null, hard: number | null}} Use
  * @typedef {{path: string, znodes: Use, bytes: Use}} Quota
  */
@@ -80,7 +93,7 @@ export function ask(name, parameters, signal) {
 
 /**
  * @param {object} change
- * @returns {Promise<{path: string}>}
+ * @returns {Promise<{path: string, deleted?: number, is_complete?: boolean}>}
  */
 export function change(change) {
   const headers = { "content-type": "application/json" };

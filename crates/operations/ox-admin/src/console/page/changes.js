@@ -1,20 +1,20 @@
 /** Dialogs that change znodes, where the server allows it. */
 
-import { Refused, base64, change } from "./api.js";
-import { make } from "./dom.js";
-import { join, visible } from "./format.js";
+import { Refused, ask, base64, change } from "./api.js";
+import { fill, make } from "./dom.js";
+import { bytes, count, counted, join, visible } from "./format.js";
 
-/** @import { Znode } from "./api.js" */
+/** @import { Subtree, Znode } from "./api.js" */
 
 /**
  * A dialog that ends when the change has been made. Resolves to the path; to null if nothing was changed.
  * @param {string} title
  * @param {string} verb
  * @param {HTMLElement[]} parts
- * @param {() => object} wanted
+ * @param {(box: HTMLDialogElement) => Promise<{path: string}>} apply
  * @returns {Promise<string | null>}
  */
-function dialog(title, verb, parts, wanted) {
+export function dialog(title, verb, parts, apply) {
   return new Promise((done) => {
     const wrong = make("p", { class: "bad", role: "alert" });
     const send = make("button", { class: "main" }, verb);
@@ -28,14 +28,14 @@ function dialog(title, verb, parts, wanted) {
       event.preventDefault();
       send.disabled = true;
       try {
-        const { path } = await change(wanted());
+        const { path } = await apply(box);
         done(path);
         box.close();
       } catch (error) {
         if (!(error instanceof Refused)) {
           throw error;
         }
-        wrong.textContent = error.message;
+        wrong.textContent = visible(error.message);
       } finally {
         send.disabled = false;
       }
@@ -55,24 +55,79 @@ function dialog(title, verb, parts, wanted) {
 export function edit(znode, text) {
   const data = make("textarea", { rows: "12", spellcheck: "false", "aria-label": "Data" });
   data.value = text;
+  // A textarea converts every line ending to LF.
+  const initial = data.value;
+  const endings = new Set(text.match(/\r\n|\r|\n/g));
+  const [ending = "\n"] = endings.size === 1 ? endings : [];
+  const parts = [data, ...(endings.size > 1 ? [make("p", { class: "warn" }, "The line endings are mixed. An edit converts them to LF.")] : [])];
   const { path } = znode;
-  return dialog(`Edit ${visible(path)}`, "Save", [data], () => ({
-    what: "set",
-    path,
-    data: base64(data.value),
-    version: znode.stat.version,
-  }));
+  return dialog(`Edit ${visible(path)}`, "Save", parts, () =>
+    change({
+      what: "set",
+      path,
+      data: data.value === initial ? znode.data : base64(data.value.replaceAll("\n", ending)),
+      version: znode.stat.version,
+    }),
+  );
 }
 
 /** @param {Znode} znode */
 export function remove(znode) {
   const { path } = znode;
+  if (znode.stat.children) {
+    return removeSubtree(path);
+  }
   const note = make("p", {}, "This permanently deletes the znode and its data.");
-  return dialog(`Delete ${visible(path)}?`, "Delete", [note], () => ({
-    what: "delete",
-    path,
-    version: znode.stat.version,
-  }));
+  return dialog(`Delete ${visible(path)}?`, "Delete", [note], () =>
+    change({ what: "delete", path, version: znode.stat.version }),
+  );
+}
+
+/**
+ * Shows what a subtree contains, and deletes it in batches until it is gone or the dialog is closed.
+ * @param {string} path
+ */
+async function removeSubtree(path) {
+  const title = `Delete ${visible(path)} and everything below it?`;
+  /** @type {Subtree} */
+  let preview;
+  try {
+    preview = await ask("subtree", { path }, new AbortController().signal);
+  } catch (error) {
+    if (!(error instanceof Refused)) {
+      throw error;
+    }
+    const note = make("p", { class: "bad" }, visible(error.message));
+    return dialog(title, "Delete all", [note], () => Promise.reject(error));
+  }
+  const { znodes, ephemerals, unreadable, paths, zxid } = preview;
+  const size = `${preview.is_complete ? "" : "more than "}${counted(znodes, "znode")} with ${bytes(preview.bytes)} of data`;
+  const progress = make("p", { role: "status" });
+  const warning = (/** @type {number} */ number, /** @type {string} */ text) =>
+    number ? [make("p", { class: "warn" }, `${text}: ${count(number)}.`)] : [];
+  const parts = [
+    make("p", {}, `This permanently deletes ${size}.`),
+    ...warning(ephemerals, "Ephemeral znodes of live sessions, such as locks"),
+    ...warning(unreadable, "Znodes that you cannot read, where the deletion may stop"),
+    make(
+      "ul",
+      { class: "paths" },
+      ...paths.map((listed) => make("li", {}, visible(listed))),
+      paths.length < znodes && make("li", { class: "soft" }, `and ${count(znodes - paths.length)} more`),
+    ),
+    progress,
+  ];
+  let deleted = 0;
+  return dialog(title, "Delete all", parts, async (box) => {
+    for (;;) {
+      const batch = await change({ what: "deleteall", path, zxid });
+      deleted += batch.deleted ?? 0;
+      fill(progress, `Deleted ${counted(deleted, "znode")}.`);
+      if (batch.is_complete || !box.open) {
+        return batch;
+      }
+    }
+  });
 }
 
 /** @param {string} parent */
@@ -93,11 +148,13 @@ export function create(parent) {
     make("label", {}, "Type", kind),
     make("label", { class: "check" }, isPrivate, "Restrict the ACL to my user (requires sign-in)"),
   ];
-  return dialog(`New znode under ${visible(parent)}`, "Create", parts, () => ({
-    what: "create",
-    path: join(parent, name.value),
-    data: base64(data.value),
-    kind: kind.value,
-    private: isPrivate.checked,
-  }));
+  return dialog(`New znode under ${visible(parent)}`, "Create", parts, () =>
+    change({
+      what: "create",
+      path: join(parent, name.value),
+      data: base64(data.value),
+      kind: kind.value,
+      private: isPrivate.checked,
+    }),
+  );
 }

@@ -71,14 +71,15 @@ export function facts(pairs) {
  * Calls `look` now, and again until the signal ends it. A server that needs long is asked less often.
  * @param {AbortSignal} signal
  * @param {() => Promise<void>} look
+ * @param {number} backoff the pause as a multiple of the response time
  */
-export async function watch(signal, look) {
+export async function watch(signal, look, backoff = 10) {
   while (!signal.aborted) {
     const begun = performance.now();
     if (!document.hidden) {
       await look();
     }
-    const pause = Math.max(2000, 10 * (performance.now() - begun));
+    const pause = Math.max(2000, backoff * (performance.now() - begun));
     await new Promise((resume) => setTimeout(resume, pause));
   }
 }

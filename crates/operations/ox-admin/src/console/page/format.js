@@ -10,6 +10,16 @@ export const count = (value) => numbers.format(value);
 /** @param {number} value */
 export const brief = (value) => (value < 10_000 ? numbers.format(value) : short.format(value));
 
+/**
+ * Formats a number with a noun in the singular or the regular plural.
+ * @param {number} value
+ * @param {string} noun
+ */
+export const counted = (value, noun) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
+
+/** @param {number} ms */
+export const latency = (ms) => `${ms.toFixed(ms > 0 && ms < 0.1 ? 3 : 1)} ms`;
+
 /** @param {number} ms since 1970 */
 export const time = (ms) => (ms > 0 ? times.format(new Date(ms)) : "never");
 

@@ -41,7 +41,7 @@ export function history(path, signal, tell) {
           make("strong", {}, change.what),
           ` ${time(change.time)}, ${change.zxid}, session `,
           sessionLink(change.session),
-          make("div", {}, shown(change.before), " → ", change.after ? shown(change.after) : "(deleted)"),
+          make("div", {}, change.what === "created" ? "(did not exist)" : shown(change.before), " → ", change.what.startsWith("deleted") ? "(deleted)" : shown(change.after)),
         );
       const { length } = seen.changes;
       const text = length

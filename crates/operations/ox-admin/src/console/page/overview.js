@@ -2,20 +2,13 @@
 
 import { ask } from "./api.js";
 import { fill, make, put, table, watch } from "./dom.js";
-import { brief, bytes, duration } from "./format.js";
+import { brief, bytes, counted, duration, latency, visible } from "./format.js";
 import { Trend } from "./trend.js";
 
-/** @import { Member, Overview, Times } from "./api.js" */
+/** @import { Health, Member, Overview, Times } from "./api.js" */
 
-/** @type {Record<string, [string, string]>} */
-const STATES = {
-  leads: ["good", "leader"],
-  follows: ["good", "follower"],
-  observes: ["good", "observer"],
-  elects: ["bad", "looking (leader election)"],
-  absent: ["bad", "disconnected"],
-  unknown: ["soft", "unknown (see the leader's console)"],
-};
+/** @type {Record<Health, string>} */
+const COLORS = { healthy: "good", degraded: "warn", unavailable: "bad", unknown: "soft" };
 
 /**
  * How often a second, and how long each time, between two looks.
@@ -29,36 +22,6 @@ function between(now, before, seconds) {
   return { rate: times / seconds, ms: times ? ms / times : 0 };
 }
 
-/**
- * One sentence about all that is seen here, and how bad it is.
- * @param {Overview} seen
- * @returns {[string, string]}
- */
-export function verdict(seen) {
-  const voters = seen.members.filter((member) => member.votes);
-  const absent = seen.members.filter((member) => member.state === "absent");
-  if (!seen.serves) {
-    return ["bad", "This server has no leader and is not serving requests"];
-  }
-  if (seen.role === "read-only") {
-    return ["warn", "This server has no leader and is in read-only mode"];
-  }
-  if (absent.length) {
-    const who = absent.map((member) => member.id).join(", ");
-    const present = voters.filter((member) => member.state !== "absent").length;
-    const spare = present - Math.floor(voters.length / 2) - 1;
-    const more = spare > 0 ? `the ensemble can tolerate ${spare} more ${spare === 1 ? "failure" : "failures"}` : "another voter failure would lose quorum";
-    return ["warn", `Disconnected: server ${who}; ${more}`];
-  }
-  if (seen.role === "alone") {
-    return ["good", "This server is running in standalone mode"];
-  }
-  if (seen.role === "leader") {
-    return ["good", `All ${seen.members.length} servers are connected and serving requests`];
-  }
-  return ["good", "This server is connected to the leader and serving requests"];
-}
-
 /** @type {Map<string, Trend>} The curves go on when the visitor comes back. */
 const trends = new Map();
 
@@ -70,10 +33,11 @@ const trends = new Map();
  */
 export function show(place, _rest, signal, tell) {
   const state = make("p", { class: "verdict", role: "status" });
+  const problems = make("ul", { class: "problems warn" });
   const about = make("p", { class: "soft" });
   const members = make("section", {});
   const tiles = make("section", { class: "tiles", "aria-label": "Metrics" });
-  put(place, make("h1", {}, "Overview"), state, about, tiles, members);
+  put(place, make("h1", {}, "Overview"), state, problems, about, members, make("h2", {}, "This server"), tiles);
   /** @type {Map<string, {value: HTMLElement, note: HTMLElement, trend: Trend}>} */
   const known = new Map();
   const tile = (/** @type {string} */ name, /** @type {string} */ text, /** @type {string} */ note, /** @type {number} */ value) => {
@@ -95,9 +59,14 @@ export function show(place, _rest, signal, tell) {
     tell(async () => {
       /** @type {Overview} */
       const seen = await ask("overview", {}, signal);
-      const [kind, text] = verdict(seen);
-      state.className = `verdict ${kind}`;
-      state.textContent = text;
+      const { cluster } = seen;
+      // A member that is cut off cannot tell whether the others have a quorum.
+      const isCutOff = !seen.serves && seen.role !== "leader";
+      state.className = `verdict ${isCutOff ? "bad" : COLORS[cluster.health]}`;
+      state.textContent = `${isCutOff ? "This server is not serving requests. " : ""}${cluster.summary}`;
+      const problem = (/** @type {Member} */ member) =>
+        member.problems.map((text) => make("li", {}, `${member.id === null ? "" : `Server ${member.id}: `}${visible(text)}`));
+      fill(problems, ...cluster.members.flatMap(problem));
       const name = seen.id === null ? "" : `Server ${seen.id}, ${seen.role}. `;
       const since = `${seen.serves ? "Serving" : "Not serving"} for ${duration(seen.since_ms)}. `;
       about.textContent = `${name}${since}Last zxid ${seen.zxid}. Version ${seen.version}`;
@@ -112,17 +81,19 @@ export function show(place, _rest, signal, tell) {
       ];
       for (const [title, kind] of kinds) {
         const { rate, ms } = between(counts[kind], past.counts[kind], seconds);
-        tile(title, `${brief(Math.round(rate))}/s`, `${ms.toFixed(1)} ms average latency`, rate);
+        tile(title, `${brief(Math.round(rate))}/s`, `${latency(ms)} average latency`, rate);
       }
       const syncs = between(counts.syncs, past.counts.syncs, seconds);
-      tile("Fsync latency", `${syncs.ms.toFixed(1)} ms`, `${brief(Math.round(syncs.rate))} fsyncs/s`, syncs.ms);
+      tile("Fsync latency", latency(syncs.ms), `${brief(Math.round(syncs.rate))} fsyncs/s`, syncs.ms);
       tile("Outstanding requests", brief(counts.outstanding), "", counts.outstanding);
-      tile("Connections", brief(counts.connections), `${brief(counts.sessions)} sessions in the ensemble`, counts.connections);
+      tile("Connections", brief(counts.connections), `${counted(counts.sessions, "session")} in the ensemble`, counts.connections);
       tile("Znodes", brief(counts.znodes), `${brief(counts.ephemerals)} ephemeral`, counts.znodes);
       tile("Data size", bytes(counts.bytes), "paths and values", counts.bytes);
       tile("Watches", brief(counts.watches), "on this server", counts.watches);
       before = seen;
     }),
+    // A slow response means that a member timed out, not that the server is busy.
+    0,
   );
 }
 
@@ -131,19 +102,25 @@ export function show(place, _rest, signal, tell) {
  * @returns {HTMLElement[]}
  */
 function rows(seen) {
-  if (!seen.members.length) {
+  if (seen.id === null) {
     return [];
   }
   const row = (/** @type {Member} */ member) => {
-    const [kind, text] = STATES[member.state] ?? ["soft", member.state];
+    const { console_url: url, lag, connections, memory_bytes: memory, fsync_ms: fsync } = member;
+    const isHere = member.id === seen.id;
+    const hasLink = !isHere && url !== null && /^https?:\/\//.test(url);
     return [
-      `${member.id}${member.id === seen.id ? " (this server)" : ""}`,
-      member.address,
-      member.votes ? "participant" : "observer",
-      make("span", { class: `state ${kind}` }, text),
-      member.lag === null ? "" : member.lag ? `${brief(member.lag)} transactions` : "0",
+      hasLink ? make("a", { href: url, title: "Open this server's console" }, `${member.id} ↗`) : `${member.id}${isHere ? " (this server)" : ""}`,
+      member.address ?? member.host,
+      member.role ?? (member.voter ? "participant" : "observer"),
+      make("span", { class: `state ${COLORS[member.health]}` }, member.health),
+      member.version,
+      lag === null ? "" : brief(lag),
+      connections === null ? "" : brief(connections),
+      memory === null ? "" : bytes(memory),
+      fsync === null ? "" : latency(fsync),
     ];
   };
-  const heads = ["Server ID", "Address", "Type", "Role", "Lag"];
-  return [make("h2", {}, "Members"), table(heads, seen.members.map(row))];
+  const heads = ["Server ID", "Address", "Role", "Health", "Version", "Lag", "Clients", "Memory", "Fsync"];
+  return [make("h2", {}, "Members"), table(heads, seen.cluster.members.map(row))];
 }

@@ -1,8 +1,8 @@
-/** Znodes by a part of their names. */
+/** Znodes by a part of their name or path. */
 
 import { ask } from "./api.js";
 import { fill, make, put } from "./dom.js";
-import { count, link, visible } from "./format.js";
+import { count, counted, link, visible } from "./format.js";
 
 /** @import { Found } from "./api.js" */
 
@@ -22,7 +22,7 @@ export function show(place, rest, signal, tell) {
     const found = await ask("search", { text }, signal);
     const [first = "No matches"] = found.paths.length ? [`${count(found.paths.length)} found`] : [];
     const more = found.is_whole ? "" : "; results may be incomplete, so try a more specific search";
-    note.textContent = `${first}${more}. Scanned ${count(found.looked_at)} znodes.`;
+    note.textContent = `${first}${more}. Scanned ${counted(found.looked_at, "znode")}.`;
     fill(list, ...found.paths.map((path) => make("li", {}, make("a", { href: link(path) }, visible(path)))));
   });
 }

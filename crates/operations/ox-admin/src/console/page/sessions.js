@@ -2,7 +2,7 @@
 
 import { ask } from "./api.js";
 import { facts, fill, make, put, table, watch } from "./dom.js";
-import { count, duration, link, time, visible } from "./format.js";
+import { count, counted, duration, link, time, visible } from "./format.js";
 
 /** @import { Session, SessionDetails, Sessions } from "./api.js" */
 
@@ -24,6 +24,24 @@ export function show(place, rest, signal, tell) {
 export const sessionLink = (id) => make("a", { href: `#/sessions/${id}` }, id);
 
 /**
+ * Describes the client of a session.
+ * @param {{address: string | null, member: number | null}} connection
+ */
+export function client({ address, member }) {
+  if (!address) {
+    return make("span", { class: "soft" }, "disconnected or unknown");
+  }
+  return member === null ? address : `${address} on server ${member}`;
+}
+
+/**
+ * Names the members whose clients are missing from a result.
+ * @param {string[]} missing
+ */
+export const missingNotes = (missing) =>
+  missing.map((reason) => make("p", { class: "warn" }, `Client addresses are missing for ${visible(reason)}`));
+
+/**
  * @param {HTMLElement} place
  * @param {AbortSignal} signal
  * @param {import("./main.js").Tell} tell
@@ -33,21 +51,25 @@ function all(place, signal, tell) {
   const note = make("p", { class: "soft", role: "status" });
   const look = () =>
     tell(async () => {
+      const part = filter.value;
       /** @type {Sessions} */
-      const page = await ask("sessions", { part: filter.value }, signal);
+      const page = await ask("sessions", { part }, signal);
+      if (part !== filter.value) {
+        return;
+      }
       const shown = page.sessions.length;
       const matching = filter.value ? `, ${count(page.matching)} matching` : "";
-      const part = shown < page.matching ? `; showing the first ${count(shown)}` : "";
-      note.textContent = `${count(page.total)} sessions${matching}${part}.`;
+      const rest = shown < page.matching ? `; showing the first ${count(shown)}` : "";
+      note.textContent = `${counted(page.total, "session")}${matching}${rest}.`;
       const row = (/** @type {Session} */ session) => [
         sessionLink(session.id),
-        session.address ?? make("span", { class: "soft" }, "on another server or disconnected"),
+        client(session),
         session.since === null ? "" : time(session.since),
         duration(session.timeout_ms),
         count(session.ephemerals),
       ];
       const heads = ["Session", "Client", "Connected since", "Timeout", "Ephemerals"];
-      fill(list, table(heads, page.sessions.map(row)));
+      fill(list, table(heads, page.sessions.map(row)), ...missingNotes(page.missing));
     });
   const filter = make("input", {
     type: "search",
@@ -84,7 +106,7 @@ function one(place, id, signal, tell) {
       fill(
         details,
         facts([
-          ["Client", session.address ?? "not connected to this server"],
+          ["Client", client(session)],
           ["Connected since", session.since === null ? "" : time(session.since)],
           ["Timeout", duration(session.timeout_ms)],
         ]),

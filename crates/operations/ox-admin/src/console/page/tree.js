@@ -4,6 +4,7 @@ import { Refused, ask } from "./api.js";
 import { fill, make, put, watch } from "./dom.js";
 import { brief, bytes, count, join, link, visible } from "./format.js";
 import { history } from "./history.js";
+import { LockView } from "./locks.js";
 import { ZnodeView, way } from "./znode.js";
 
 /** @import { Child, Children, Overview, Znode } from "./api.js" */
@@ -21,8 +22,9 @@ export function show(place, rest, signal, tell) {
   put(place, way(path), make("div", { class: "split" }, children.element, znode));
   tell(async () => {
     /** @type {Overview} */
-    const { may_change: mayChange } = await ask("overview", {}, signal);
-    const view = new ZnodeView(mayChange, (changed) => {
+    const { may_change: mayChange } = await ask("overview", { local: "true" }, signal);
+    const lock = new LockView(signal);
+    const view = new ZnodeView(mayChange, lock.element, (changed) => {
       if (changed && changed !== path) {
         location.hash = link(changed);
       } else if (changed) {
@@ -36,10 +38,12 @@ export function show(place, rest, signal, tell) {
           const seen = await ask("znode", { path }, signal);
           view.show(seen);
           children.follow(seen.stat.pzxid);
+          await lock.update(seen);
         } catch (error) {
           if (error instanceof Refused && error.status === 404) {
             fill(view.element);
             view.znode = null;
+            children.clear();
           }
           // Who may not read a znode may still know that it is there.
           throw error;
@@ -96,6 +100,11 @@ class ChildList {
       this.shown = pzxid;
       this.load();
     }
+  }
+
+  clear() {
+    this.shown = null;
+    this.draw([], 0, 0);
   }
 
   grow() {

@@ -1,17 +1,18 @@
-/** One znode: its data as text, JSON or bytes, and all that is known of it. */
+/** One znode: its data as text, JSON, bytes or decompressed, and all that is known of it. */
 
+import { aclSection } from "./acl.js";
 import { bytesOf } from "./api.js";
 import { create, edit, remove } from "./changes.js";
-import { facts, fill, make, table } from "./dom.js";
+import { facts, fill, make } from "./dom.js";
 import { bytes, count, duration, link, time, visible } from "./format.js";
 import { sessionLink } from "./sessions.js";
 
-/** @import { Acl, Znode } from "./api.js" */
+/** @import { Znode } from "./api.js" */
 
 /** Bytes and characters that are shown of long data. */
 const LONGEST = 64 * 1024;
 
-/** @typedef {"Text" | "JSON" | "Hex"} Form */
+/** @typedef {"Gzip" | "Text" | "JSON" | "Hex"} Form */
 
 /** @param {Uint8Array} data */
 function hex(data) {
@@ -25,10 +26,13 @@ function hex(data) {
   return lines.join("\n");
 }
 
-/** @param {Uint8Array} data */
-function asText(data) {
+/**
+ * @param {Uint8Array} data
+ * @param {boolean} stream whether the data may end within a character
+ */
+function asText(data, stream = false) {
   try {
-    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data);
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data, { stream });
   } catch {
     return null;
   }
@@ -78,13 +82,45 @@ export function indented(text) {
     .join("");
 }
 
+/**
+ * Decompresses gzip data and formats it. Stops at the display limit, because the data may expand without bound.
+ * @param {Uint8Array<ArrayBuffer>} data
+ */
+async function gunzipped(data) {
+  const reader = new Blob([data]).stream().pipeThrough(new DecompressionStream("gzip")).getReader();
+  const buffer = new Uint8Array(LONGEST);
+  let length = 0;
+  let isCut = false;
+  try {
+    while (!isCut) {
+      const { value } = await reader.read();
+      if (!value) {
+        break;
+      }
+      const part = value.subarray(0, LONGEST - length);
+      buffer.set(part, length);
+      length += part.length;
+      isCut = part.length < value.length;
+    }
+    await reader.cancel();
+  } catch {
+    return "The data is not valid gzip.";
+  }
+  const plain = buffer.subarray(0, length);
+  const text = asText(plain, isCut);
+  const json = asJson(text);
+  return (json ? indented(json) : (text ?? hex(plain))) + (isCut ? "\n… truncated" : "");
+}
+
 /** Shows znodes in a place, one after the other. */
 export class ZnodeView {
   /**
    * @param {boolean} mayChange
+   * @param {HTMLElement} lock is shown below the data
    * @param {(path: string | null) => void} changed is told what a dialog has changed
    */
-  constructor(mayChange, changed) {
+  constructor(mayChange, lock, changed) {
+    this.lock = lock;
     this.mayChange = mayChange;
     this.changed = changed;
     this.element = make("section", { class: "znode", "aria-label": "Znode" });
@@ -102,7 +138,8 @@ export class ZnodeView {
     }
     const isNews = before?.path === znode.path && before.stat.mzxid !== znode.stat.mzxid;
     this.znode = znode;
-    fill(this.element, this.data(znode, isNews), this.facts(znode), acls(znode.acl), watchers(znode));
+    const acl = aclSection(znode, this.mayChange ? this.changed : null);
+    fill(this.element, this.data(znode, isNews), this.lock, this.facts(znode), acl, watchers(znode));
   }
 
   /**
@@ -113,20 +150,29 @@ export class ZnodeView {
     const data = bytesOf(znode.data ?? "");
     const text = asText(data);
     const json = asJson(text);
+    const isGzip = data[0] === 0x1f && data[1] === 0x8b;
     /** @type {[Form, string | null][]} */
     const forms = [
+      ["Gzip", isGzip ? "Decompressing…" : null],
       ["Text", text],
       ["JSON", json && indented(json)],
       ["Hex", hex(data)],
     ];
     const possible = forms.filter(([, shown]) => shown !== null);
-    const preferred = json === null ? (text === null ? "Hex" : "Text") : "JSON";
+    const preferred = json === null ? (possible[0]?.[0] ?? "Hex") : "JSON";
     const chosen = possible.some(([form]) => form === this.form) ? this.form : preferred;
     const body = make("pre", { tabindex: "0", class: isNews ? "news" : "" });
     const choose = (/** @type {Form} */ form) => {
       const shown = possible.find(([name]) => name === form)?.[1] ?? "";
       const cut = shown.length > LONGEST ? `\n… ${bytes(data.length)} total` : "";
       body.textContent = visible(shown.slice(0, LONGEST), true) + cut;
+      if (form === "Gzip") {
+        gunzipped(data).then((plain) => {
+          if (body.textContent === shown) {
+            body.textContent = visible(plain, true);
+          }
+        });
+      }
     };
     const button = (/** @type {Form} */ form) => {
       const chooses = () => {
@@ -146,7 +192,7 @@ export class ZnodeView {
     }
     const after = (/** @type {Promise<string | null>} */ path) => path.then(this.changed);
     const actions = this.mayChange && [
-      make("button", { type: "button", onclick: () => after(create(znode.path)) }, "New child"),
+      znode.owner === null && make("button", { type: "button", onclick: () => after(create(znode.path)) }, "New child"),
       text !== null && make("button", { type: "button", onclick: () => after(edit(znode, text)) }, "Edit"),
       znode.path !== "/" &&
         make("button", { type: "button", onclick: () => after(remove(znode)) }, "Delete"),
@@ -170,19 +216,6 @@ export class ZnodeView {
       ["Versions", `data ${stat.version}, children ${stat.cversion}, ACL ${stat.aversion}`],
     ]);
   }
-}
-
-/** @param {Acl[] | null} acl */
-function acls(acl) {
-  if (!acl) {
-    return make("p", { class: "soft" }, "You do not have permission to read this znode's ACL.");
-  }
-  const words = { c: "create", d: "delete", r: "read", w: "write", a: "admin" };
-  const row = (/** @type {Acl} */ entry) => [
-    entry.scheme === "world" ? "world:anyone" : `${entry.scheme}:${visible(entry.id)}`,
-    [...entry.permissions].map((letter) => words[/** @type {keyof words} */ (letter)]).join(", "),
-  ];
-  return make("div", {}, make("h2", {}, "ACL"), table(["Identity", "Permissions"], acl.map(row)));
 }
 
 /** @param {Znode} znode */

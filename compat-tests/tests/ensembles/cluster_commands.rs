@@ -1,0 +1,488 @@
+//! Tests `oxkeeper cluster`, and the console's view of the ensemble, which shares its code.
+
+use std::fs;
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for};
+use compat_tests::http::{send, send_request};
+use compat_tests::pki::{StoreFormat, create_openssl_authority};
+use compat_tests::ports::ReservedPort;
+use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::suite::SkipReason;
+use compat_tests::wire::{Client, JuteWriter, WAIT_TIMEOUT, create_request_body, op};
+use serde_json::{Value, json};
+
+const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
+
+/// The digest identity of `ann:secret`.
+const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
+
+/// Keeps a busy test machine from counting as a slow or full disk.
+const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
+    ("fsync.warningthresholdms", "600000"),
+    ("diskAlarmThresholdInMb", "0"),
+];
+
+#[derive(Debug)]
+struct Run {
+    code: Option<i32>,
+    stdout: String,
+    stderr: String,
+}
+
+impl Run {
+    fn json(&self) -> Value {
+        serde_json::from_str(&self.stdout).unwrap_or_default()
+    }
+
+    #[track_caller]
+    fn assert_failure(&self, message: &str) {
+        assert!(
+            self.code == Some(1) && self.stderr.contains(message),
+            "{self:?}"
+        );
+    }
+}
+
+fn cluster(arguments: &[&str]) -> Run {
+    let mut command = Command::new(oxkeeper_binary());
+    let output = command.arg("cluster").args(arguments).output();
+    let output = output.expect("run the command");
+    Run {
+        code: output.status.code(),
+        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+    }
+}
+
+/// Repeats a query until it exits with `code` and its output is accepted.
+#[track_caller]
+fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
+    /// Prints the last result if the wait fails.
+    struct LastRun(Option<Run>);
+    impl Drop for LastRun {
+        fn drop(&mut self) {
+            if std::thread::panicking() {
+                eprintln!("last result: {:#?}", self.0);
+            }
+        }
+    }
+    let mut last = LastRun(None);
+    wait_for(&format!("cluster {arguments:?}"), || {
+        last.0 = Some(cluster(arguments));
+        last.0.take_if(|run| run.code == Some(code) && accept(run))
+    })
+}
+
+fn config_path(home: &Path) -> String {
+    home.join("zoo.cfg").display().to_string()
+}
+
+fn connect(address: SocketAddr) -> Client {
+    Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake")
+}
+
+fn describe_client(client: &mut Client) -> (String, String) {
+    let address = client.connection().stream().local_addr();
+    let address = address.expect("a connected socket").to_string();
+    (format!("{:#x}", client.session), address)
+}
+
+/// Returns the values of one field in a list of objects.
+fn column(list: &Value, field: &str) -> Value {
+    let entries = list.as_array().into_iter().flatten();
+    entries.map(|entry| entry[field].clone()).collect()
+}
+
+fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
+    let plan = EnsembleBuilder::with_voters(kinds).with_config("maxSessionTimeout", "600000");
+    let settings = NO_DISK_PROBLEMS.into_iter();
+    settings.fold(plan, |plan, (key, value)| plan.with_config(key, value))
+}
+
+/// Starts an ensemble in which each member has a console and an audit log.
+fn start_ensemble(
+    plan: &EnsembleBuilder,
+    home: &Path,
+) -> Result<(Ensemble, [ReservedPort; 3]), SkipReason> {
+    let mut ensemble = plan.write_configs(home);
+    let ports = [(); 3].map(|()| ReservedPort::reserve());
+    for (sid, port) in (1..).zip(&ports) {
+        let home = ensemble.home_dir(sid).display().to_string();
+        ensemble.update_setup(sid, |setup| {
+            setup
+                .with_config("admin.enableServer", "true")
+                .with_config("admin.serverPort", &port.number().to_string())
+                .with_config("audit.enable", "true")
+                .with_property("zookeeper.log.dir", &home)
+        });
+    }
+    ensemble.start_all()?;
+    Ok((ensemble, ports))
+}
+
+fn console_json(port: &ReservedPort, endpoint: &str) -> Value {
+    let target = format!("/console/api/{endpoint}");
+    let response = send_request(port.number(), "GET", &target, "Host: 127.0.0.1\r\n", "");
+    response.parse_json().into()
+}
+
+fn wait_for_audit_line(home: &Path, text: &str) {
+    wait_for(text, || {
+        let log = fs::read_to_string(home.join("zookeeper_audit.log")).ok()?;
+        log.contains(text).then_some(())
+    });
+}
+
+pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let (mut ensemble, ports) = start_ensemble(&plan(&[ServerKind::Oxkeeper; 3]), home.path())?;
+    let leader = ensemble.wait_for_leader();
+    let [asked, dead] = ensemble.learner_ids()[..] else {
+        panic!("two followers");
+    };
+    let address = ensemble.client_address(asked).to_string();
+    let status = ["status", &address, "--json"];
+    let probes =
+        || ["/livez", "/readyz"].map(|it| send(ports[asked - 1].number(), "GET", it).status);
+    let healthy = wait_for_run(&status, 0, |_| true).json();
+    assert_eq!(healthy["leader"], leader, "{healthy}");
+    assert_eq!(healthy["failures_tolerated"], 1);
+    assert_eq!(
+        column(&healthy["members"], "source"),
+        json!(["member", "member", "member"])
+    );
+    assert!(healthy["members"][0]["memory_bytes"].as_u64() > Some(0));
+    assert_eq!(probes(), [200, 200]);
+
+    ensemble.kill(dead);
+    let degraded = |run: &Run| run.json()["failures_tolerated"] == 0;
+    let found = wait_for_run(&status, 3, degraded).json();
+    assert_eq!(found["members"][dead - 1]["health"], "unavailable");
+    let overview = console_json(&ports[asked - 1], "overview");
+    assert_eq!(overview["members"][dead - 1]["state"], "absent");
+    // The dead member's configuration leads to the others.
+    let dead_config = config_path(ensemble.home_dir(dead));
+    wait_for_run(&["status", &dead_config], 3, |run| {
+        run.stdout.contains("Members serving: 2 of 3") && run.stdout.contains("leader")
+    });
+    let config = config_path(ensemble.home_dir(asked));
+    wait_for_run(&["sessions", &config], 3, |run| {
+        run.stderr.contains(&format!("incomplete: member {dead}: "))
+    });
+
+    ensemble.kill(leader);
+    wait_for_run(&status, 4, |run| {
+        run.json()["members"][asked - 1]["role"] == "looking"
+    });
+    assert_eq!(probes(), [200, 503]);
+    cluster(&["transfer-leader", &config]).assert_failure("no leader");
+    ensemble.kill(asked);
+    cluster(&["status", &config]).assert_failure("no other member responded");
+    Ok(())
+}
+
+pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let (ensemble, ports) = start_ensemble(&plan(&[ServerKind::Oxkeeper; 3]), home.path())?;
+    let config = config_path(ensemble.home_dir(1));
+    let [mut holder, mut waiter] = [2, 3].map(|sid| connect(ensemble.client_address(sid)));
+    holder.create("/lock", b"", 0);
+    // By name, the holder would be last.
+    holder.create("/lock/z\u{202e}-", b"", EPHEMERAL_SEQUENTIAL_FLAGS);
+    waiter.create("/lock/a-", b"", EPHEMERAL_SEQUENTIAL_FLAGS);
+    let watch = JuteWriter::new().write_string("/lock").write_bool(true);
+    waiter.call_expecting_success(op::GET_CHILDREN, &watch);
+    let (holder_id, holder_address) = describe_client(&mut holder);
+    let (waiter_id, waiter_address) = describe_client(&mut waiter);
+
+    let locks = ["locks", &config, "/lock", "--json"];
+    let run = wait_for_run(&locks, 0, |run| run.json()["total"] == 2);
+    let contenders = &run.json()["contenders"];
+    assert_eq!(column(contenders, "holds"), json!([true, false]));
+    assert_eq!(column(contenders, "session"), json!([holder_id, waiter_id]));
+    assert_eq!(
+        column(contenders, "address"),
+        json!([holder_address, waiter_address])
+    );
+    assert_eq!(column(contenders, "member"), json!([2, 3]));
+    let table = wait_for_run(&locks[..3], 0, |_| true).stdout;
+    assert!(table.contains(&format!("holder  {holder_id}")), "{table}");
+    assert!(!(table + &run.stdout).contains('\u{202e}'));
+    cluster(&["locks", &config, "/none"]).assert_failure("/none does not exist");
+
+    let filtered = ["sessions", &config, "--json", "--filter", &waiter_id];
+    let list = wait_for_run(&filtered, 0, |_| true).json();
+    assert_eq!(
+        column(&list["sessions"], "address"),
+        json!([waiter_address])
+    );
+    assert_eq!(list["total"], 2);
+    wait_for("the child watch on another member", || {
+        let details = console_json(&ports[0], &format!("session?id={waiter_id}"));
+        (details["watches"] == json!(["/lock"]) && details["member"] == 3).then_some(())
+    });
+
+    let killed = cluster(&["kill-session", &config, &holder_id]);
+    assert_eq!(killed.code, Some(0), "{killed:?}");
+    waiter.receive_event();
+    let resumed = Client::resume_session(ensemble.client_address(2), holder.session, 600_000);
+    assert_eq!(resumed.expect("a response").timeout_ms, 0);
+    wait_for_run(&locks, 0, |run| {
+        column(&run.json()["contenders"], "session") == json!([waiter_id])
+    });
+    wait_for_audit_line(
+        ensemble.home_dir(1),
+        &format!(
+            "user=token\tip=127.0.0.1\toperation=killSession\ttarget={holder_id}\tresult=success"
+        ),
+    );
+    cluster(&["kill-session", &config, &holder_id]).assert_failure("does not exist");
+    Ok(())
+}
+
+pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let plan = plan(&[ServerKind::Oxkeeper; 3]).with_config("localSessionsEnabled", "true");
+    let (ensemble, _ports) = start_ensemble(&plan, home.path())?;
+    let config = config_path(ensemble.home_dir(1));
+    let _idle = connect(ensemble.client_address(1));
+    let mut flooder = connect(ensemble.client_address(2));
+    let (id, address) = describe_client(&mut flooder);
+    let is_done = AtomicBool::new(false);
+    let found = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let read = JuteWriter::new().write_string("/hot").write_bool(false);
+            while !is_done.load(Ordering::Relaxed) {
+                flooder.call(op::EXISTS, &read);
+            }
+        });
+        let query = scope.spawn(|| {
+            wait_for_run(&["top", &config, "--json"], 0, |run| {
+                let top = run.json();
+                top["clients"][0]["session"] == id && top["paths"][0]["path"] == "/hot"
+            })
+        });
+        let found = query.join();
+        is_done.store(true, Ordering::Relaxed);
+        found.expect("the flooding client is listed").json()
+    });
+    assert_eq!(found["clients"][0]["address"], address);
+    assert_eq!(found["hosts"][0]["connections"], 2);
+    let killed = cluster(&["kill-session", &config, &id]);
+    assert_eq!(killed.code, Some(0), "{killed:?}");
+    let resumed = Client::resume_session(ensemble.client_address(2), flooder.session, 600_000);
+    assert_eq!(resumed.expect("a response").timeout_ms, 0);
+    Ok(())
+}
+
+pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let file = |name: &str, text: &str| {
+        let path = home.path().join(name);
+        fs::write(&path, text).expect("write the file");
+        path.display().to_string()
+    };
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    let users = format!(r#"Server {{ {module} user_root="secret"; }};"#);
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("maxSessionTimeout", "600000")
+        .with_config("skipACL", "yes")
+        .with_config("audit.enable", "true")
+        .with_config("enforce.auth.enabled", "true")
+        .with_config("enforce.auth.schemes", "digest,sasl")
+        .with_config("superUser", "root")
+        .with_config(
+            "authProvider.sasl",
+            "org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        )
+        .with_config("DigestAuthenticationProvider.superDigest", ANN_DIGEST)
+        .with_property(
+            "java.security.auth.login.config",
+            &file("server.jaas", &users),
+        )
+        .with_property("zookeeper.log.dir", &home.path().display().to_string());
+    let server = setup.start()?;
+    let (address, config) = (server.address().to_string(), config_path(home.path()));
+    let victim = format!("{:#x}", connect(server.address()).session);
+    let kill = |more: &[&str]| cluster(&[&["kill-session", &address, &victim], more].concat());
+    let sasl_login = |password: &str| {
+        let login = format!(r#"Client {{ {module} username="root" password="{password}"; }};"#);
+        format!(
+            "-Djava.security.auth.login.config={}",
+            file(password, &login)
+        )
+    };
+
+    kill(&[]).assert_failure("permission denied");
+    kill(&["--digest-auth-file", &file("wrong", "ann:wrong")]).assert_failure("permission denied");
+    kill(&[&sasl_login("guess")]).assert_failure("authentication failed");
+    wait_for_audit_line(
+        home.path(),
+        &format!(
+            "user=127.0.0.1,ann\tip=127.0.0.1\toperation=killSession\ttarget={victim}\tresult=failure"
+        ),
+    );
+    let superuser = ["--digest-auth-file", &file("right", "ann:secret")];
+    for credentials in [&superuser[..], &[&sasl_login("secret")]] {
+        let run = cluster(&[&["sessions", &address], credentials].concat());
+        assert!(
+            run.code == Some(0) && run.stdout.contains(&victim),
+            "{run:?}"
+        );
+    }
+    // Without the required credentials, the status is limited to what `srvr` reveals.
+    let status = cluster(&["status", &address, "--json"]);
+    assert_eq!(
+        status.json()["members"][0]["source"],
+        "four-letter-words",
+        "{status:?}"
+    );
+
+    let token = home.path().join("data/oxkeeper.token");
+    let mode = fs::metadata(&token)
+        .expect("the token exists")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o600);
+    fs::copy(&token, home.path().join("oxkeeper.token")).expect("copy the file");
+    server.terminate();
+    assert!(!token.exists());
+    let server = setup.start()?;
+    let old_token = home.path().display().to_string();
+    cluster(&["sessions", &config, "--data-dir", &old_token]).assert_failure("does not belong to");
+    let killed = cluster(&["kill-session", &config, &victim]);
+    assert_eq!(killed.code, Some(0), "{killed:?}");
+    cluster(&["transfer-leader", &config]).assert_failure("standalone");
+    server.terminate();
+    Ok(())
+}
+
+pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path()).start()?;
+    let request = |body: &[u8]| JuteWriter::new().write_long(0).write_raw(body).into_frame();
+    let unknown = [&[0; 32][..], br#"{"command": "none"}"#].concat();
+    for (input, expected) in [
+        (i32::MAX.to_be_bytes().to_vec(), ""),
+        (JuteWriter::new().write_int(0).into_frame(), ""),
+        (request(b"short"), "truncated"),
+        (request(&unknown), "unsupported control request"),
+    ] {
+        let mut stream = TcpStream::connect(server.address()).expect("connect to the server");
+        stream
+            .set_read_timeout(Some(WAIT_TIMEOUT))
+            .expect("set the socket timeout");
+        stream
+            .write_all(&[b"oxk1", &input[..]].concat())
+            .expect("send the request");
+        let mut response = Vec::new();
+        if let Err(error) = stream.read_to_end(&mut response) {
+            assert_eq!(error.kind(), ErrorKind::ConnectionReset);
+        }
+        let response = String::from_utf8_lossy(&response);
+        assert!(response.contains(expected), "{response}");
+    }
+    assert_eq!(
+        cluster(&["sessions", &config_path(home.path())]).code,
+        Some(0)
+    );
+    server.terminate();
+    Ok(())
+}
+
+pub(crate) fn status_reports_alarms_and_a_slow_disk() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("maxSessionTimeout", "600000")
+        .with_config("fsync.warningthresholdms", "0")
+        .with_config("memoryLimitInMb", "1")
+        .with_config("diskAlarmThresholdInMb", "1000000000")
+        .start()?;
+    let mut client = connect(server.address());
+    client.create("/big", b"", 0);
+    for path in ["/big/1", "/big/2"] {
+        client.call(op::CREATE, &create_request_body(path, &vec![0; 600_000], 0));
+    }
+    let config = config_path(home.path());
+    wait_for_run(&["status", &config], 3, |run| {
+        let problems = ["memory alarm", "disk alarm", "slow disk"];
+        problems.iter().all(|text| run.stdout.contains(text))
+    });
+    let top = cluster(&["top", &config, "--json"]);
+    assert_eq!(top.json()["subtrees"][0]["path"], "/big", "{top:?}");
+    server.terminate();
+    Ok(())
+}
+
+pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let dir = home.path().join("pki");
+    let authority = create_openssl_authority(&dir)?;
+    let renew = "openssl x509 -req -in server.csr -CA trust.pem -CAkey ca.key -days 5 | \
+                 cat server.key - > server.pem";
+    let output = Command::new("sh")
+        .args(["-c", renew])
+        .current_dir(&dir)
+        .output();
+    assert!(output.expect("run the command").status.success());
+    let port = ReservedPort::reserve();
+    let mut setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_port_in_server_line(port.number())
+        .with_config("secureClientPort", &port.number().to_string())
+        .with_config("secureClientPortAddress", "127.0.0.1");
+    for (key, value) in authority.config_entries("ssl", "server", StoreFormat::Pem) {
+        setup = setup.with_config(&key, &value);
+    }
+    let server = setup.spawn()?;
+    let config = config_path(home.path());
+    wait_for_run(&["status", &config], 3, |run| {
+        run.stdout
+            .contains("the TLS certificate for clients expires in 4 days")
+    });
+    let sessions = cluster(&["sessions", &config]);
+    assert_eq!(sessions.code, Some(0), "{sessions:?}");
+    cluster(&["sessions", &server.address().to_string()]).assert_failure("requires TLS");
+    server.terminate();
+    Ok(())
+}
+
+pub(crate) fn commands_work_in_a_mixed_ensemble() -> Result<(), SkipReason> {
+    const APACHE: ServerId = 2;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let plan = plan(&[ServerKind::Oxkeeper, ServerKind::reference()]);
+    let mut ensemble = plan
+        .with_config("4lw.commands.whitelist", "srvr")
+        .write_configs(home.path());
+    ensemble.start_all()?;
+    assert_eq!(ensemble.query_role(APACHE), Some(MemberRole::Leader));
+    for sid in [1, APACHE] {
+        let address = ensemble.client_address(sid).to_string();
+        let status = wait_for_run(&["status", &address, "--json"], 0, |_| true).json();
+        assert_eq!(
+            column(&status["members"], "source"),
+            json!(["member", "four-letter-words"])
+        );
+        assert_eq!(
+            column(&status["members"], "role"),
+            json!(["follower", "leader"])
+        );
+    }
+    let mut client = connect(ensemble.client_address(APACHE));
+    let id = describe_client(&mut client).0;
+    let config = config_path(ensemble.home_dir(1));
+    wait_for_run(&["sessions", &config], 3, |run| {
+        run.stdout.contains(&id) && run.stderr.contains("member 2: ")
+    });
+    let killed = cluster(&["kill-session", &config, &id]);
+    assert_eq!(killed.code, Some(0), "{killed:?}");
+    let resumed = Client::resume_session(ensemble.client_address(1), client.session, 600_000);
+    assert_eq!(resumed.expect("a response").timeout_ms, 0);
+    cluster(&["transfer-leader", &config]).assert_failure("the leader, member 2");
+    Ok(())
+}

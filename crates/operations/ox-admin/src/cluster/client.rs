@@ -1,0 +1,214 @@
+//! The client side of a control connection.
+
+use std::io::{self, ErrorKind};
+use std::time::SystemTime;
+
+use bytes::Bytes;
+use ox_jute::{Decoder, Jute, end_frame, start_frame};
+use ox_proto::{AuthPacket, OpCode, ReplyHeader, RequestHeader, SaslRequest, SaslResponse, Xid};
+use ox_sasl::SaslCredentials;
+use ox_server::service::ControlEndpoint;
+use ox_toolkit::text::is_unsafe_to_display;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+use super::control::Rejection;
+use super::token::Proof;
+use super::{AdminToken, Command};
+
+/// The opcode of the request packet. The client protocol does not use it.
+const REQUEST_OPCODE: i32 = 0x6f78;
+
+const MAX_CHALLENGE_BYTES: u32 = 256;
+const MAX_RESPONSE_BYTES: u32 = 64 << 20;
+
+/// The result of a [`Command`].
+pub trait Response: DeserializeOwned {}
+
+impl<T: DeserializeOwned> Response for T {}
+
+/// The credentials that are presented with a command, apart from a client certificate.
+#[derive(Clone, Default)]
+pub struct Credentials {
+    pub token: Option<AdminToken>,
+    /// `user:password` pairs for the `digest` scheme.
+    pub digests: Vec<Bytes>,
+    pub sasl: Option<SaslCredentials>,
+}
+
+/// An error returned by [`send_command`].
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    /// The peer did not accept the control connection. The command was not sent.
+    #[error(
+        "the server closed the connection: it is not an Oxkeeper server with cluster commands, it \
+         requires TLS, or it has reached a connection limit"
+    )]
+    Unsupported,
+    /// The credentials do not authorize the command.
+    #[error("permission denied: {0}")]
+    Denied(String),
+    /// Authentication or the command failed.
+    #[error("{0}")]
+    Failed(String),
+    /// The connection failed. The command may have been executed.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+/// Sends a command on a new connection to a client port of `host`, and returns its result.
+///
+/// # Errors
+/// Fails if the connection, authentication or the command fails. There is no timeout.
+pub async fn send_command<T: Response>(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    host: &str,
+    credentials: &Credentials,
+    command: &Command,
+) -> Result<T, CallError> {
+    stream.write_all(&ControlEndpoint::MAGIC).await?;
+    stream.flush().await?;
+    let challenge = match read_frame(stream, MAX_CHALLENGE_BYTES).await {
+        Ok(challenge) => challenge,
+        // A TLS alert explains why the server rejected the client certificate.
+        Err(error) if error.get_ref().is_some_and(|it| it.is::<rustls::Error>()) => {
+            return Err(error.into());
+        }
+        Err(_) => return Err(CallError::Unsupported),
+    };
+    if let Some(sasl) = &credentials.sasl {
+        authenticate_with_sasl(stream, host, sasl).await?;
+    }
+    for digest in &credentials.digests {
+        let packet = AuthPacket {
+            r#type: 0,
+            scheme: Some("digest".to_owned()),
+            auth: Some(digest.clone()),
+        };
+        send_credentials(stream, OpCode::Auth, &packet).await?;
+    }
+    let command = serde_json::to_vec(command).expect("commands are serializable");
+    let proof = match &credentials.token {
+        Some(token) => token.prove(&challenge, &command),
+        None => Proof::default(),
+    };
+    write_packet(stream, REQUEST_OPCODE, &[&proof[..], &command].concat()).await?;
+    let response = read_frame(stream, MAX_RESPONSE_BYTES).await?;
+    match serde_json::from_slice(&response).map_err(invalid_response)? {
+        Ok(result) => Ok(result),
+        Err(Rejection::Denied(reason)) => Err(CallError::Denied(reason)),
+        Err(Rejection::Failed(reason)) => Err(CallError::Failed(reason)),
+    }
+}
+
+/// Formats a result as JSON, escaping all characters that could control a terminal.
+pub fn to_printable_json(result: &impl Serialize) -> String {
+    let json = serde_json::to_string(result).expect("results are serializable");
+    let mut printable = String::with_capacity(json.len());
+    for character in json.chars() {
+        if is_unsafe_to_display(character) {
+            let units = character.encode_utf16(&mut [0; 2]).to_vec();
+            printable.extend(units.iter().map(|unit| format!("\\u{unit:04x}")));
+        } else {
+            printable.push(character);
+        }
+    }
+    printable
+}
+
+async fn authenticate_with_sasl(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    host: &str,
+    credentials: &SaslCredentials,
+) -> Result<(), CallError> {
+    let failed = |error| CallError::Failed(format!("SASL authentication failed: {error}"));
+    let started = credentials.start_attempt(host, SystemTime::now).await;
+    let (mut attempt, mut token) = started.map_err(failed)?;
+    loop {
+        let request = SaslRequest {
+            token: Some(token.into()),
+        };
+        let body = send_credentials(stream, OpCode::Sasl, &request).await?;
+        let response: SaslResponse = ox_jute::decode(&body).map_err(invalid_response)?;
+        let challenge = response.token.unwrap_or_default();
+        let next = attempt.evaluate_token(&challenge, rand::random);
+        match next.map_err(failed)? {
+            Some(next) => token = next,
+            None => return Ok(()),
+        }
+    }
+}
+
+/// Sends an authentication packet and returns the body of the response.
+async fn send_credentials(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    op: OpCode,
+    packet: &impl Jute,
+) -> Result<Vec<u8>, CallError> {
+    let mut body = Vec::new();
+    packet.encode(&mut body);
+    write_packet(stream, op.code(), &body).await?;
+    let frame = read_frame(stream, MAX_RESPONSE_BYTES).await?;
+    let mut input = Decoder::new(&frame);
+    let header = ReplyHeader::decode(&mut input).map_err(invalid_response)?;
+    match header.err {
+        0 => Ok(input.remaining().to_vec()),
+        _ => Err(CallError::Failed(
+            "authentication failed: the server rejected the credentials".to_owned(),
+        )),
+    }
+}
+
+async fn write_packet(
+    stream: &mut (impl AsyncWrite + Unpin),
+    opcode: i32,
+    body: &[u8],
+) -> io::Result<()> {
+    let mut packet = Vec::new();
+    let start = start_frame(&mut packet);
+    let header = RequestHeader {
+        xid: Xid(0),
+        r#type: opcode,
+    };
+    header.encode(&mut packet);
+    packet.extend_from_slice(body);
+    end_frame(&mut packet, start);
+    stream.write_all(&packet).await?;
+    stream.flush().await
+}
+
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin), limit: u32) -> io::Result<Vec<u8>> {
+    let closed = || io::Error::new(ErrorKind::UnexpectedEof, "the server closed the connection");
+    let length = match stream.read_u32().await {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Err(closed()),
+        length => length?,
+    };
+    if length > limit {
+        return Err(invalid_response(format!("a frame of {length} bytes")));
+    }
+    let mut frame = Vec::new();
+    stream.take(length.into()).read_to_end(&mut frame).await?;
+    match frame.len() == length as usize {
+        true => Ok(frame),
+        false => Err(closed()),
+    }
+}
+
+fn invalid_response(reason: impl std::fmt::Display) -> io::Error {
+    let text = format!("invalid response: {reason}");
+    io::Error::new(ErrorKind::InvalidData, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn printable_json_escapes_terminal_controls_and_keeps_the_value() {
+        let text = "ä\u{1b}\u{9b}\u{202e}\u{e0001}";
+        let json = to_printable_json(&text);
+        assert_eq!(json, r#""ä\u001b\u009b\u202e\udb40\udc01""#);
+        assert_eq!(serde_json::from_str::<String>(&json).unwrap(), text);
+    }
+}

@@ -1,0 +1,194 @@
+//! Authorizes, executes and audits the commands of `oxkeeper cluster`.
+//!
+//! The body of a control request is a proof of the token, or zeros, followed by a [`Command`] in
+//! JSON. Invariant: every command but `status` needs a valid proof or a superuser identity. The
+//! caller's address and `skipACL` grant nothing.
+
+use std::sync::{Arc, LazyLock};
+
+use ox_net::LogRateLimiter;
+use ox_proto::SessionId;
+use ox_replica::AuditClient;
+use ox_server::service::{AdminAuditEntry, ControlRequest};
+use ox_session::ClientId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::member::MemberRequest;
+use super::{ClusterService, MemberError, encode_outcome, to_value};
+
+/// The maximum number of entries in a list of sessions or lock contenders.
+const MAX_LIST_LEN: usize = 50_000;
+
+/// The user name that is recorded for a caller with the token.
+const TOKEN_USER: &str = "token";
+
+/// A command for a member. Its name is that of the `oxkeeper cluster` subcommand.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(tag = "command", rename_all = "kebab-case")]
+pub enum Command {
+    /// Returns a [`ClusterStatus`](super::ClusterStatus).
+    Status,
+    /// Returns a [`SessionList`](super::SessionList) of the sessions whose ID or client address
+    /// contains `filter`.
+    Sessions { filter: String, limit: usize },
+    /// Returns a [`TopReport`](super::TopReport).
+    Top,
+    /// Returns a [`LockQueue`](super::LockQueue).
+    Locks { path: String, limit: usize },
+    /// Returns a [`KilledSession`].
+    KillSession { session: i64 },
+    /// Returns a [`NewLeader`].
+    TransferLeader { to: Option<i64> },
+}
+
+/// The result of `kill-session`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct KilledSession {
+    pub session: String,
+    /// The address of the session's client, if it was connected.
+    pub address: Option<String>,
+}
+
+/// The result of `transfer-leader`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NewLeader {
+    pub previous_leader: i64,
+    pub leader: i64,
+}
+
+/// The reason why a command has no result.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+pub(super) enum Rejection {
+    #[error("permission denied: {0}")]
+    Denied(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl Command {
+    /// Returns whether the command changes the state of the ensemble.
+    pub fn is_change(&self) -> bool {
+        self.audited_change().is_some()
+    }
+
+    /// Returns the audit log's operation name and target, if the command changes state.
+    fn audited_change(&self) -> Option<(&'static str, Option<String>)> {
+        match self {
+            Self::Status | Self::Sessions { .. } | Self::Top | Self::Locks { .. } => None,
+            Self::KillSession { session } => {
+                Some(("killSession", Some(SessionId(*session).to_string())))
+            }
+            Self::TransferLeader { to } => Some(("transferLeader", to.map(|id| id.to_string()))),
+        }
+    }
+}
+
+impl ClusterService {
+    pub(super) async fn on_control_request(self: &Arc<Self>, request: ControlRequest) -> Vec<u8> {
+        encode_outcome(self.authorize_and_execute(&request).await)
+    }
+
+    async fn authorize_and_execute(
+        self: &Arc<Self>,
+        request: &ControlRequest,
+    ) -> Result<Value, Rejection> {
+        static DENIAL_LOG_LIMITER: LazyLock<LogRateLimiter> =
+            LazyLock::new(LogRateLimiter::default);
+        let (proof, text) = request
+            .body
+            .split_first_chunk()
+            .ok_or_else(|| Rejection::Failed("the control request is truncated".to_owned()))?;
+        let command: Command = serde_json::from_slice(text)
+            .map_err(|error| Rejection::Failed(format!("unsupported control request: {error}")))?;
+        let has_token = self.token.is_valid_proof(proof, &request.challenge, text);
+        let verdict = match has_token {
+            true => Ok(()),
+            false => self.check_identities(request, &command),
+        };
+        let outcome = match &verdict {
+            Ok(()) => self.execute(&command).await.map_err(Rejection::Failed),
+            Err(denial) => Err(Rejection::Denied(denial.clone())),
+        };
+        let Some((operation, target)) = command.audited_change() else {
+            return outcome;
+        };
+        let user = match has_token {
+            true => TOKEN_USER.to_owned(),
+            false => AuditClient {
+                client: ClientId(0),
+                ids: Arc::clone(&request.ids),
+            }
+            .user_names(),
+        };
+        let client = request.address;
+        match &outcome {
+            Ok(_) => tracing::info!(%client, user, target, "{operation} succeeded"),
+            Err(error) if verdict.is_ok() || DENIAL_LOG_LIMITER.record_event().is_some() => {
+                tracing::warn!(%client, user, target, "{operation} failed: {error}");
+            }
+            Err(_) => {}
+        }
+        self.context.audit_admin_operation(AdminAuditEntry {
+            user,
+            address: client.ip(),
+            operation,
+            target,
+            succeeded: outcome.is_ok(),
+        });
+        outcome
+    }
+
+    /// Authorizes a caller that has no token.
+    fn check_identities(&self, request: &ControlRequest, command: &Command) -> Result<(), String> {
+        let auth = &self.context.security.auth;
+        if !auth.has_required_identity(&request.ids) {
+            let schemes = auth.required_schemes.join(", ");
+            return Err(format!(
+                "the server requires one of these authentication schemes: {schemes}"
+            ));
+        }
+        let is_superuser = request.ids.iter().any(|id| id.scheme == "super");
+        match is_superuser || matches!(command, Command::Status) {
+            true => Ok(()),
+            false => Err("the command requires the member's token or a superuser".to_owned()),
+        }
+    }
+
+    async fn execute(self: &Arc<Self>, command: &Command) -> Result<Value, String> {
+        Ok(match command {
+            Command::Status => to_value(self.collect_status().await),
+            Command::Sessions { filter, limit } => {
+                let limit = MAX_LIST_LEN.min(*limit);
+                to_value(self.list_sessions(filter, None, limit).await)
+            }
+            Command::Top => to_value(self.collect_top().await),
+            Command::Locks { path, limit } => {
+                let queue = self.read_lock_queue(path, MAX_LIST_LEN.min(*limit), None);
+                let missing = |_| format!("znode {path} does not exist");
+                to_value(queue.await.map_err(missing)?)
+            }
+            Command::KillSession { session } => {
+                to_value(self.kill_session(SessionId(*session)).await?)
+            }
+            Command::TransferLeader { to } => to_value(self.transfer_leader(*to).await?),
+        })
+    }
+
+    async fn transfer_leader(&self, to: Option<i64>) -> Result<NewLeader, String> {
+        if self.own_id().is_none() {
+            return Err("a standalone server cannot transfer leadership".to_owned());
+        }
+        let leader = self.context.status.lock().leader;
+        let previous_leader = leader.ok_or("this member has no leader")?.0;
+        let request = MemberRequest::TransferLeader { to };
+        match self.ask(Some(previous_leader), &request).await {
+            Ok(leader) => Ok(NewLeader {
+                previous_leader,
+                leader,
+            }),
+            Err(MemberError::Failed(reason)) => Err(reason),
+            Err(error) => Err(format!("the leader, member {previous_leader}: {error}")),
+        }
+    }
+}

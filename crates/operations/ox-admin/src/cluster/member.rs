@@ -1,0 +1,71 @@
+//! The requests that members send each other, and their handlers.
+//!
+//! Members trust each other: the member that received the command has authorized it.
+
+use std::time::Duration;
+
+use ox_proto::SessionId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::top::SAMPLE_DURATION;
+use super::{ClusterService, QUERY_TIMEOUT, encode_outcome, to_value};
+
+/// How long a member may take to make a change.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A request for one member. The response is a `Result` in JSON.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(tag = "request", rename_all = "kebab-case")]
+pub(super) enum MemberRequest {
+    Status,
+    /// Lists the connections of the given sessions, or of all sessions.
+    Connections {
+        sessions: Option<Vec<i64>>,
+    },
+    Watches {
+        session: i64,
+    },
+    Activity,
+    CloseSession {
+        session: i64,
+    },
+    TransferLeader {
+        to: Option<i64>,
+    },
+}
+
+impl MemberRequest {
+    pub(super) fn timeout(&self) -> Duration {
+        match self {
+            Self::Status | Self::Connections { .. } | Self::Watches { .. } => QUERY_TIMEOUT,
+            Self::Activity => SAMPLE_DURATION + QUERY_TIMEOUT,
+            Self::CloseSession { .. } | Self::TransferLeader { .. } => CHANGE_TIMEOUT,
+        }
+    }
+}
+
+impl ClusterService {
+    pub(super) async fn on_member_request(&self, request: &[u8]) -> Vec<u8> {
+        encode_outcome(match serde_json::from_slice(request) {
+            Ok(request) => self.execute_member_request(request).await,
+            Err(error) => Err(format!("unsupported request: {error}")),
+        })
+    }
+
+    async fn execute_member_request(&self, request: MemberRequest) -> Result<Value, String> {
+        Ok(match request {
+            MemberRequest::Status => to_value(self.report_own_status().await),
+            MemberRequest::Connections { sessions } => to_value(self.own_connections(sessions)),
+            MemberRequest::Watches { session } => to_value(self.own_watches(SessionId(session))),
+            MemberRequest::Activity => to_value(self.sample_own_activity().await),
+            MemberRequest::CloseSession { session } => {
+                let closed = self.core.close_session(SessionId(session)).await;
+                to_value(closed.map_err(|error| error.to_string())?)
+            }
+            MemberRequest::TransferLeader { .. } => {
+                return Err("the leader does not support leadership transfer".to_owned());
+            }
+        })
+    }
+}

@@ -1,0 +1,193 @@
+//! The view of the whole ensemble, for `oxkeeper cluster` and the console.
+//!
+//! The member that receives a command collects the other members' data over the member channel.
+//! Invariant: a member that does not respond delays the result by a fixed timeout, and the result
+//! names it. The `control` module authorizes commands; the console authorizes its own requests.
+
+mod client;
+mod control;
+mod fsync;
+pub(crate) mod locks;
+mod member;
+mod report;
+pub(crate) mod sessions;
+mod status;
+mod token;
+mod top;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use ox_proto::ServerId;
+use ox_server::service::{CoreHandle, MemberCallError, ServerContext, ServiceContext};
+use serde::de::DeserializeOwned;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+
+use crate::prometheus::certificates::CertificateMonitor;
+use fsync::FsyncSampler;
+use member::MemberRequest;
+
+pub use client::{CallError, Credentials, Response, send_command, to_printable_json};
+pub use control::{Command, KilledSession, NewLeader};
+pub use locks::{Contender, LockQueue};
+pub use sessions::{SessionList, SessionSummary, parse_session_id};
+pub(crate) use status::reachable_address;
+pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
+pub use token::AdminToken;
+pub(crate) use token::TokenFile;
+pub use top::{ClientActivity, HostActivity, PathActivity, SubtreeSize, TopReport};
+
+/// How long a member may take to respond to a query.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The minimum interval between queries to all members. Each query opens new connections, which
+/// must not exhaust the local ports.
+const QUERY_SPACING: Duration = Duration::from_millis(50);
+
+/// The interval of the periodic work: sampling fsync latency and retrying the token file.
+const TICK: Duration = Duration::from_secs(5);
+
+/// Executes cluster commands on one server.
+pub(crate) struct ClusterService {
+    context: Arc<ServerContext>,
+    core: CoreHandle,
+    certificates: Arc<CertificateMonitor>,
+    /// The port of this server's console, if it has one.
+    console_port: Option<u16>,
+    token: AdminToken,
+    fsyncs: FsyncSampler,
+    /// The earliest time of the next query to all members.
+    next_query: Mutex<Instant>,
+    /// The latest status, and when its collection began.
+    latest_status: Mutex<Option<(Instant, ClusterStatus)>>,
+}
+
+/// The reason why a member did not provide a result.
+#[derive(Debug, thiserror::Error)]
+enum MemberError {
+    #[error(transparent)]
+    Call(#[from] MemberCallError),
+    #[error("invalid response: {0}")]
+    Malformed(#[from] serde_json::Error),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl ClusterService {
+    /// Starts serving control requests and the requests of other members, until the server stops.
+    pub(crate) fn start(
+        host: &ServiceContext,
+        mut token_file: TokenFile,
+        certificates: Arc<CertificateMonitor>,
+        console_port: Option<u16>,
+    ) -> Arc<Self> {
+        let service = Arc::new(Self {
+            context: Arc::clone(&host.context),
+            core: host.core.clone(),
+            certificates,
+            console_port,
+            token: token_file.token().clone(),
+            fsyncs: FsyncSampler::default(),
+            next_query: Mutex::new(Instant::now()),
+            latest_status: Mutex::default(),
+        });
+        let handler = Arc::clone(&service);
+        host.context.control.set_handler(move |request| {
+            let service = Arc::clone(&handler);
+            async move { service.on_control_request(request).await }
+        });
+        let handler = Arc::clone(&service);
+        host.context.members.set_handler(move |_, request| {
+            let service = Arc::clone(&handler);
+            async move { service.on_member_request(&request).await }
+        });
+        let (running, stop) = (Arc::clone(&service), host.stop.clone());
+        host.tasks.spawn(async move {
+            let mut ticks = interval(TICK);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+                running.fsyncs.record(running.fsync_totals());
+                token_file.ensure_written().await;
+            }
+            running.context.control.clear_handler();
+            running.context.members.clear_handler();
+            drop(token_file);
+        });
+        service
+    }
+
+    /// Returns this server's ID, or `None` if it is standalone.
+    fn own_id(&self) -> Option<i64> {
+        let ensemble = self.context.config.ensemble.as_ref();
+        ensemble.map(|ensemble| ensemble.id.0)
+    }
+
+    /// Returns the IDs of all members, this server first.
+    fn member_ids(&self) -> Vec<Option<i64>> {
+        let members = self.context.status.lock().members.clone();
+        let listed = members.iter().flat_map(|(config, _)| config.members.keys());
+        let others = listed.map(|id| Some(id.0));
+        let others = others.filter(|id| *id != self.own_id());
+        [self.own_id()].into_iter().chain(others).collect()
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        member: Option<i64>,
+        request: &MemberRequest,
+    ) -> Result<T, MemberError> {
+        let bytes = serde_json::to_vec(request)?;
+        let response = match member {
+            Some(id) if member != self.own_id() => {
+                let members = &self.context.members;
+                members.call(ServerId(id), bytes, request.timeout()).await?
+            }
+            _ => self.on_member_request(&bytes).await,
+        };
+        serde_json::from_slice::<Result<T, String>>(&response)?.map_err(MemberError::Failed)
+    }
+
+    /// Sends a request to all members concurrently. Returns the results in the order of their IDs.
+    async fn ask_all<T: DeserializeOwned + Send + 'static>(
+        self: &Arc<Self>,
+        request: MemberRequest,
+    ) -> Vec<(Option<i64>, Result<T, MemberError>)> {
+        let members = self.member_ids();
+        if members.len() > 1 {
+            let mut next_query = self.next_query.lock().await;
+            sleep_until(*next_query).await;
+            *next_query = Instant::now() + QUERY_SPACING;
+        }
+        let mut calls = JoinSet::new();
+        for member in members {
+            let (service, request) = (Arc::clone(self), request.clone());
+            calls.spawn(async move { (member, service.ask(member, &request).await) });
+        }
+        let mut results = Vec::new();
+        // A call is cancelled only when the runtime shuts down.
+        while let Some(Ok(result)) = calls.join_next().await {
+            results.push(result);
+        }
+        results.sort_by_key(|(member, _)| *member);
+        results
+    }
+}
+
+/// Describes a member whose data is missing from a result.
+fn describe_missing(member: Option<i64>, reason: impl std::fmt::Display) -> String {
+    match member {
+        Some(id) => format!("member {id}: {reason}"),
+        None => reason.to_string(),
+    }
+}
+
+/// Encodes the outcome of a request.
+fn encode_outcome(outcome: Result<serde_json::Value, impl serde::Serialize>) -> Vec<u8> {
+    serde_json::to_vec(&outcome).expect("JSON values are serializable")
+}
+
+fn to_value(value: impl serde::Serialize) -> serde_json::Value {
+    serde_json::to_value(value).expect("responses are serializable")
+}

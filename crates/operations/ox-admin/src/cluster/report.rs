@@ -1,0 +1,243 @@
+//! Reports this member's status, and combines the reports of all members.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ox_metrics::resources::Alarm;
+use ox_metrics::{REPORTED_VERSION, process};
+use ox_proto::ServerId;
+use ox_replica::ServerMode;
+use ox_server::service::{MemberCallError, ServerStatus, wall_ms};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::fsync::FsyncTotals;
+use super::member::MemberRequest;
+use super::status::reachable_address;
+use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
+
+const MILLIS_PER_DAY: i64 = 86_400_000;
+
+/// A certificate that expires within this many days is a problem.
+const CERTIFICATE_WARNING_DAYS: i64 = 14;
+
+/// A disk is slow if its mean sync latency exceeds `fsync.warningthresholdms` divided by this.
+const SLOW_DISK_DIVISOR: u32 = 10;
+
+/// A member's status, and what it knows about the others.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct MemberReport {
+    status: MemberStatus,
+    leader: Option<i64>,
+    /// The synchronized learners of this member, each with its lag if that is known.
+    learners: BTreeMap<i64, Option<i64>>,
+}
+
+impl ClusterService {
+    /// Returns the current status of all members. Concurrent callers share one collection.
+    pub(crate) async fn collect_status(self: &Arc<Self>) -> ClusterStatus {
+        let requested = Instant::now();
+        let mut latest = self.latest_status.lock().await;
+        if let Some((started, status)) = &*latest
+            && *started > requested
+        {
+            return status.clone();
+        }
+        let started = Instant::now();
+        let results = self.ask_all(MemberRequest::Status).await;
+        let status = self.combine_reports(&results);
+        *latest = Some((started, status.clone()));
+        status
+    }
+
+    fn combine_reports(
+        &self,
+        results: &[(Option<i64>, Result<MemberReport, MemberError>)],
+    ) -> ClusterStatus {
+        let config = self.context.status.lock().members.clone();
+        let config = config.map(|(config, _)| config);
+        let reports = || results.iter().filter_map(|(_, it)| it.as_ref().ok());
+        let mut members = Vec::new();
+        for (id, result) in results {
+            let learner = id.and_then(|id| reports().find_map(|it| it.learners.get(&id)));
+            let mut member = match (result, id.zip(config.as_ref())) {
+                (Ok(report), _) => report.status.clone(),
+                (Err(_), Some((id, config))) => MemberStatus::from_config(ServerId(id), config),
+                (Err(_), None) => MemberStatus::default(),
+            };
+            match result {
+                Ok(_) => {}
+                Err(MemberError::Call(
+                    error @ (MemberCallError::Unreachable(_) | MemberCallError::TimedOut),
+                )) => {
+                    member.health = Health::Unavailable;
+                    let own = self.own_id().unwrap_or_default();
+                    let problem = format!("unreachable from member {own}: {error}");
+                    member.problems.push(problem);
+                }
+                Err(error) => {
+                    member.role = match learner {
+                        _ if reports().any(|report| report.leader == *id) => Some(Role::Leader),
+                        Some(_) if member.voter => Some(Role::Follower),
+                        Some(_) => Some(Role::Observer),
+                        None => None,
+                    };
+                    match member.role {
+                        Some(_) => member.source = Source::Peers,
+                        None if member.voter && reports().any(MemberReport::is_leader) => {
+                            member.health = Health::Unavailable;
+                            member.problems.push("not connected to the leader".into());
+                        }
+                        None => member.problems.push(format!("no status: {error}")),
+                    }
+                }
+            }
+            member.lag = learner.copied().flatten().or(member.lag);
+            members.push(member);
+        }
+        let mut status = ClusterStatus {
+            reported_by: self.own_id(),
+            config: config.map(|config| config.to_string()),
+            members,
+            ..ClusterStatus::default()
+        };
+        status.assess();
+        status
+    }
+
+    pub(super) async fn report_own_status(&self) -> MemberReport {
+        let context = &*self.context;
+        let server = context.status.lock().clone();
+        let zxid = context.storage.database.read().tree.last_zxid();
+        let mut status = match (self.own_id(), &server.members) {
+            (Some(id), Some((config, _))) => MemberStatus::from_config(ServerId(id), config),
+            (id, _) => MemberStatus {
+                id,
+                host: "localhost".to_owned(),
+                voter: true,
+                ..MemberStatus::default()
+            },
+        };
+        status.source = Source::Member;
+        status.role = Some(role_of(&server));
+        status.version = REPORTED_VERSION.split(',').next().map(str::to_owned);
+        status.zxid = Some(zxid.to_string());
+        let connections = context.clients.table.open_connections();
+        let sessions = connections.iter().filter_map(|it| it.session_id());
+        status.connections = Some(sessions.count() as u64);
+        status.memory_bytes = process::memory_used();
+        self.report_addresses(&mut status);
+        self.report_resources(&mut status);
+        let (state, reason) = (server.data.state, server.data.reason);
+        if matches!(state, "recovering" | "fenced") {
+            status.problems.push(format!("data is {state} ({reason})"));
+        }
+        self.report_certificates(&mut status).await;
+
+        let peers: BTreeMap<_, _> = context.metrics.peers.all_entries().into_iter().collect();
+        let is_leader = server.mode == Some(ServerMode::Leader);
+        let lag = |id| Some(peers.get(id).filter(|_| is_leader)?.transaction_lag(zxid));
+        let learners = server.learners.iter().map(|(id, _)| (id.0, lag(id)));
+        MemberReport {
+            status,
+            leader: server.leader.filter(|_| server.has_leader()).map(|id| id.0),
+            learners: learners.collect(),
+        }
+    }
+
+    fn report_addresses(&self, status: &mut MemberStatus) {
+        let bound = self.context.clients.addresses.bound_addresses();
+        if status.address.is_none()
+            && let Some((_, address)) = bound.iter().min_by_key(|(port, _)| *port)
+        {
+            let ip = address.ip().to_canonical().to_string();
+            status.address = Some(reachable_address(&ip, address.port(), &status.host));
+        }
+        let admin = self.context.config.admin_server.as_ref();
+        status.console_url = admin
+            .zip(self.console_port)
+            .map(|(settings, port)| crate::console::console_url(settings, port, &status.host));
+    }
+
+    fn report_resources(&self, status: &mut MemberStatus) {
+        let resources = self.context.resource_status();
+        status.tree_bytes = Some(resources.memory_used);
+        status.tree_limit_bytes = resources.memory_limit;
+        status.disk_free_bytes = resources.disk_free;
+        self.report_disk(status, resources.sync_in_progress);
+        for alarm in resources.alarms() {
+            let detail = match alarm {
+                Alarm::Memory => format!(
+                    "the tree uses {} MiB and has reached its limit",
+                    resources.memory_used >> 20
+                ),
+                Alarm::Disk => format!("{} MiB are free", resources.disk_free.unwrap_or(0) >> 20),
+            };
+            let (name, id) = (alarm.name(), alarm.fault_id());
+            status.alarms.push(name.to_owned());
+            status.problems.push(format!(
+                "{name} alarm: {detail}; see 'oxkeeper doctor explain {id}'"
+            ));
+        }
+    }
+
+    fn report_disk(&self, status: &mut MemberStatus, running_sync: Option<Duration>) {
+        let threshold = self.context.config.log.fsync_warning / SLOW_DISK_DIVISOR;
+        // A sync that hangs has not recorded its latency yet.
+        let overdue = running_sync.filter(|age| *age > threshold);
+        let Some(latency) = self.fsyncs.recent_latency(self.fsync_totals()).max(overdue) else {
+            return;
+        };
+        let millis = latency.as_micros() as f64 / 1000.0;
+        status.fsync_ms = Some(millis);
+        if latency > threshold {
+            let problem = format!("slow disk: fsync takes {millis:.0} ms");
+            status.problems.push(problem);
+        }
+    }
+
+    async fn report_certificates(&self, status: &mut MemberStatus) {
+        let certificates = self.certificates.fresh_expiry_times().await;
+        let own = certificates.iter().filter(|it| it.is_own);
+        let Some(first) = own.min_by_key(|it| it.expires_at_ms) else {
+            return;
+        };
+        status.certificate_expires_at_ms = Some(first.expires_at_ms);
+        let left_ms = first.expires_at_ms.saturating_sub(wall_ms());
+        let state = match left_ms / MILLIS_PER_DAY {
+            _ if left_ms < 0 => "has expired".to_owned(),
+            0 | 1 => format!("expires in {} h", left_ms / 3_600_000),
+            days @ ..CERTIFICATE_WARNING_DAYS => format!("expires in {days} days"),
+            _ => return,
+        };
+        let problem = format!("the TLS certificate for {} {state}", first.store);
+        status.problems.push(problem);
+    }
+
+    pub(super) fn fsync_totals(&self) -> FsyncTotals {
+        let syncs = self.context.metrics.log_sync.summary();
+        FsyncTotals {
+            count: syncs.count(),
+            micros: syncs.sum(),
+        }
+    }
+}
+
+impl MemberReport {
+    fn is_leader(&self) -> bool {
+        self.status.role == Some(Role::Leader)
+    }
+}
+
+fn role_of(status: &ServerStatus) -> Role {
+    match status.mode {
+        Some(ServerMode::Standalone) => Role::Standalone,
+        Some(ServerMode::Leader) => Role::Leader,
+        Some(ServerMode::Follower) => Role::Follower,
+        Some(ServerMode::Observer) => Role::Observer,
+        Some(ServerMode::ReadOnly) => Role::ReadOnly,
+        None => Role::Looking,
+    }
+}

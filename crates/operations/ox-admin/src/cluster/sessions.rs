@@ -1,0 +1,283 @@
+//! Lists and closes sessions, whichever member their clients are connected to.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+
+use ox_proto::SessionId;
+use serde::{Deserialize, Serialize};
+
+use super::member::MemberRequest;
+use super::{ClusterService, KilledSession, MemberError, describe_missing};
+
+/// The maximum number of connections that a member reports.
+const MAX_CONNECTIONS: usize = 50_000;
+
+/// The maximum number of session IDs in a request. Above it, all connections are requested.
+const MAX_REQUESTED_SESSIONS: usize = 1000;
+
+/// The maximum number and total size of the watched paths that a member reports for a session.
+const MAX_WATCHED_PATHS: usize = 4096;
+const MAX_WATCHED_BYTES: usize = 1 << 20;
+
+/// A session and its client.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SessionSummary {
+    pub id: String,
+    /// The client's address, unless it is disconnected or its member did not respond.
+    pub address: Option<String>,
+    /// The member that the client is connected to.
+    pub member: Option<i64>,
+    /// When the client connected, in Unix milliseconds.
+    pub since: Option<i64>,
+    pub timeout_ms: i32,
+    pub ephemerals: usize,
+}
+
+/// A list of sessions, ordered by ID.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SessionList {
+    pub sessions: Vec<SessionSummary>,
+    pub total: usize,
+    /// The number of sessions after the cursor that match the filter.
+    pub matching: usize,
+    /// The members whose clients are missing from the result, and why.
+    pub missing: Vec<String>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Connection {
+    session: i64,
+    pub(super) member: Option<i64>,
+    pub(super) address: String,
+    since: i64,
+    timeout_ms: i32,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct MemberConnections {
+    connections: Vec<Connection>,
+    total: usize,
+}
+
+/// The client connections of the ensemble.
+#[derive(Default)]
+pub(super) struct Connections {
+    pub(super) by_session: BTreeMap<SessionId, Connection>,
+    pub(super) missing: Vec<String>,
+}
+
+/// The paths whose data or children a session watches.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct WatchedPaths {
+    pub(crate) paths: BTreeSet<String>,
+    /// The number of watched paths, which may exceed the number listed.
+    pub(crate) total: usize,
+}
+
+impl ClusterService {
+    /// Lists the sessions whose ID sorts after `after` and whose ID or address contains `filter`.
+    pub(crate) async fn list_sessions(
+        self: &Arc<Self>,
+        filter: &str,
+        after: Option<SessionId>,
+        limit: usize,
+    ) -> SessionList {
+        let Connections {
+            by_session,
+            missing,
+        } = self.find_connections(None).await;
+        let mut timeouts: BTreeMap<SessionId, i32> = {
+            let database = self.context.storage.database.read();
+            database
+                .sessions
+                .iter()
+                .map(|(&id, &ms)| (id, ms))
+                .collect()
+        };
+        for (&id, connection) in &by_session {
+            timeouts.entry(id).or_insert(connection.timeout_ms);
+        }
+        let total = timeouts.len();
+        timeouts.retain(|id, _| {
+            let has_address = |it: &Connection| it.address.contains(filter);
+            after.is_none_or(|after| after < *id)
+                && (id.to_string().contains(filter) || by_session.get(id).is_some_and(has_address))
+        });
+        let listed = timeouts.iter().take(limit);
+        let listed = listed.map(|(id, &ms)| self.summarize(*id, ms, by_session.get(id)));
+        SessionList {
+            sessions: listed.collect(),
+            total,
+            matching: timeouts.len(),
+            missing,
+        }
+    }
+
+    /// Returns a session and its watches, or `None` if it does not exist.
+    pub(crate) async fn describe_session(
+        self: &Arc<Self>,
+        id: SessionId,
+    ) -> Option<(SessionSummary, WatchedPaths)> {
+        let connections = self.find_connections(Some(&[id])).await;
+        let connection = connections.by_session.get(&id);
+        let timeout_ms = self.global_session_timeout(id);
+        let timeout_ms = timeout_ms.or(connection.map(|it| it.timeout_ms))?;
+        let mut watches = WatchedPaths::default();
+        if let Some(connection) = connection {
+            let request = MemberRequest::Watches { session: id.0 };
+            let response = self.ask(connection.member, &request).await;
+            watches = response.unwrap_or_default();
+        }
+        Some((self.summarize(id, timeout_ms, connection), watches))
+    }
+
+    pub(super) async fn kill_session(
+        self: &Arc<Self>,
+        id: SessionId,
+    ) -> Result<KilledSession, String> {
+        let connections = self.find_connections(Some(&[id])).await;
+        let connection = connections.by_session.get(&id);
+        // Any member that serves clients can close a global session, but only its creator can close
+        // a local one. The creator's ID is in the first byte of the session ID.
+        let mut members = self.member_ids();
+        let first = match connection {
+            Some(connection) => Some(connection.member),
+            None if self.global_session_timeout(id).is_some() => None,
+            None => {
+                let is_creator = |member: i64| member & 0xff == (id.0 >> 56) & 0xff;
+                members
+                    .iter()
+                    .copied()
+                    .find(|it| it.is_some_and(is_creator))
+            }
+        };
+        members.sort_by_key(|member| Some(*member) != first);
+        let mut failures = Vec::new();
+        for member in members {
+            let request = MemberRequest::CloseSession { session: id.0 };
+            match self.ask(member, &request).await {
+                Ok(true) => {
+                    return Ok(KilledSession {
+                        session: id.to_string(),
+                        address: connection.map(|it| it.address.clone()),
+                    });
+                }
+                Ok(false) => {
+                    failures.insert(0, format!("session {id} does not exist"));
+                    return Err(failures.join("; "));
+                }
+                Err(error) => failures.push(describe_missing(member, error)),
+            }
+        }
+        Err(format!(
+            "cannot close session {id}: {}",
+            failures.join("; ")
+        ))
+    }
+
+    /// Asks all members for the connections of the given sessions, or of all sessions.
+    pub(super) async fn find_connections(
+        self: &Arc<Self>,
+        sessions: Option<&[SessionId]>,
+    ) -> Connections {
+        let sessions = sessions.filter(|ids| ids.len() <= MAX_REQUESTED_SESSIONS);
+        let sessions = sessions.map(|ids| ids.iter().map(|id| id.0).collect());
+        let results: Vec<(_, Result<MemberConnections, MemberError>)> =
+            self.ask_all(MemberRequest::Connections { sessions }).await;
+        let (mut all, mut missing) = (Vec::new(), Vec::new());
+        for (member, result) in results {
+            match result {
+                Ok(MemberConnections { connections, total }) => {
+                    if connections.len() < total {
+                        let reason = format!("reported {} of {total} clients", connections.len());
+                        missing.push(describe_missing(member, reason));
+                    }
+                    all.extend(connections);
+                }
+                Err(error) => missing.push(describe_missing(member, error)),
+            }
+        }
+        // A session that has just moved may still have its old connection.
+        all.sort_by_key(|connection| connection.since);
+        let by_session = all.into_iter().map(|it| (SessionId(it.session), it));
+        Connections {
+            by_session: by_session.collect(),
+            missing,
+        }
+    }
+
+    pub(super) fn own_connections(&self, sessions: Option<Vec<i64>>) -> MemberConnections {
+        let wanted = sessions.map(BTreeSet::from_iter);
+        let clients = self.context.clients.table.open_connections();
+        let mut matching = clients.iter().filter_map(|client| {
+            let session = client.session_id()?.0;
+            let is_wanted = wanted.as_ref().is_none_or(|ids| ids.contains(&session));
+            is_wanted.then(|| Connection {
+                session,
+                member: self.own_id(),
+                address: client.address.to_string(),
+                since: client.established_ms,
+                timeout_ms: client.timeout_ms(),
+            })
+        });
+        let connections: Vec<_> = matching.by_ref().take(MAX_CONNECTIONS).collect();
+        MemberConnections {
+            total: connections.len() + matching.count(),
+            connections,
+        }
+    }
+
+    pub(super) fn own_watches(&self, session: SessionId) -> WatchedPaths {
+        let clients = self.context.clients.table.open_connections();
+        let mut watched = WatchedPaths::default();
+        let Some(client) = clients.iter().find(|it| it.session_id() == Some(session)) else {
+            return watched;
+        };
+        let database = self.context.storage.database.read();
+        let watches = &database.watches;
+        let data = watches.data_watches_by_client();
+        let data = data.filter(|(id, _)| *id == client.id).flat_map(|it| it.1);
+        let child = watches.child_watches_by_client();
+        let child = child.filter(|(id, _)| *id == client.id).flat_map(|it| it.1);
+        // A persistent watch is in both tables.
+        let paths: HashSet<&str> = data.chain(child).collect();
+        watched.total = paths.len();
+        let mut bytes = 0;
+        let listed = paths.into_iter().take(MAX_WATCHED_PATHS);
+        let listed = listed.take_while(|path| {
+            bytes += path.len();
+            bytes <= MAX_WATCHED_BYTES
+        });
+        watched.paths = listed.map(str::to_owned).collect();
+        watched
+    }
+
+    fn global_session_timeout(&self, id: SessionId) -> Option<i32> {
+        let database = self.context.storage.database.read();
+        database.sessions.get(&id).copied()
+    }
+
+    fn summarize(
+        &self,
+        id: SessionId,
+        timeout_ms: i32,
+        connection: Option<&Connection>,
+    ) -> SessionSummary {
+        let database = self.context.storage.database.read();
+        SessionSummary {
+            id: id.to_string(),
+            address: connection.map(|it| it.address.clone()),
+            member: connection.and_then(|it| it.member),
+            since: connection.map(|it| it.since),
+            timeout_ms,
+            ephemerals: database.tree.ephemeral_paths(id).count(),
+        }
+    }
+}
+
+/// Parses a hexadecimal session ID such as `0x1000059a0f50000`.
+pub fn parse_session_id(text: &str) -> Option<SessionId> {
+    let digits = text.strip_prefix("0x")?;
+    let id = u64::from_str_radix(digits, 16).ok()?;
+    Some(SessionId(id.cast_signed()))
+}

@@ -1,0 +1,348 @@
+//! The status of an ensemble, and the assessment of its health.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId, Zxid};
+use serde::{Deserialize, Serialize};
+
+/// The lag, in transactions, above which a member is degraded.
+const MAX_HEALTHY_LAG: i64 = 10_000;
+
+/// The health of a member or of the ensemble.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    Healthy,
+    /// Serving, but in need of attention.
+    Degraded,
+    /// Unreachable, or without a leader.
+    Unavailable,
+    #[default]
+    Unknown,
+}
+
+/// The current role of a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    Leader,
+    Follower,
+    Observer,
+    Standalone,
+    ReadOnly,
+    Looking,
+}
+
+/// Where the information about a member comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Source {
+    /// The member's own report.
+    Member,
+    FourLetterWords,
+    /// The reports of the members that it is connected to.
+    Peers,
+    #[default]
+    None,
+}
+
+/// The status of one member. A value is `None` if it is unknown or does not apply.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct MemberStatus {
+    /// The server ID, or `None` for a standalone server.
+    pub id: Option<i64>,
+    /// The host in the member's `server.N` line.
+    pub host: String,
+    /// The address of a client port, as `host:port`.
+    pub address: Option<String>,
+    pub voter: bool,
+    pub source: Source,
+    pub health: Health,
+    pub role: Option<Role>,
+    pub version: Option<String>,
+    pub zxid: Option<String>,
+    /// The number of transactions by which the member is behind the leader.
+    pub lag: Option<i64>,
+    pub connections: Option<u64>,
+    /// The resident set size of the process.
+    pub memory_bytes: Option<u64>,
+    /// The memory used by the znode tree, and the limit on it.
+    pub tree_bytes: Option<u64>,
+    pub tree_limit_bytes: Option<u64>,
+    pub disk_free_bytes: Option<u64>,
+    /// The mean latency of the most recent log syncs.
+    pub fsync_ms: Option<f64>,
+    /// When the first of the member's own certificates expires, in Unix milliseconds.
+    pub certificate_expires_at_ms: Option<i64>,
+    pub console_url: Option<String>,
+    /// The names of the active alarms.
+    pub alarms: Vec<String>,
+    /// Everything that needs attention, including the alarms.
+    pub problems: Vec<String>,
+}
+
+/// The status of an ensemble or a standalone server.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClusterStatus {
+    pub health: Health,
+    /// The health in one sentence.
+    pub summary: String,
+    pub leader: Option<i64>,
+    /// How many more voters may fail, whichever they are, without loss of the quorum. It is `None`
+    /// unless a quorum is known to be serving.
+    pub failures_tolerated: Option<usize>,
+    /// The member that collected the status.
+    pub reported_by: Option<i64>,
+    /// The ensemble configuration, in the format of `/zookeeper/config`.
+    pub config: Option<String>,
+    pub members: Vec<MemberStatus>,
+}
+
+impl MemberStatus {
+    /// Returns a status that holds only what the configuration says about a member.
+    pub fn from_config(id: ServerId, config: &EnsembleConfig) -> Self {
+        let member = config.members.get(&id);
+        let peer_address = member.and_then(|member| member.addresses.first());
+        let host = peer_address.map_or("", |address| &address.host);
+        let client = |member: &EnsembleMember| {
+            let client = member.client.as_ref().or(member.secure_client.as_ref())?;
+            Some(reachable_address(&client.host, client.port, host))
+        };
+        Self {
+            id: Some(id.0),
+            host: host.to_owned(),
+            address: member.and_then(client),
+            voter: config.is_voter(id),
+            ..Self::default()
+        }
+    }
+
+    fn is_serving(&self) -> bool {
+        matches!(self.health, Health::Healthy | Health::Degraded)
+    }
+
+    fn parsed_zxid(&self) -> Option<Zxid> {
+        let digits = self.zxid.as_deref()?.strip_prefix("0x")?;
+        Some(Zxid(u64::from_str_radix(digits, 16).ok()?.cast_signed()))
+    }
+
+    /// Derives the health from the role and the problems. Without a role, it is left unchanged.
+    fn assess(&mut self, leader_zxid: Option<Zxid>) {
+        let Some(role) = self.role else { return };
+        if matches!(role, Role::Looking | Role::ReadOnly) {
+            self.health = Health::Unavailable;
+            return self.add_problem("has no leader");
+        }
+        if self.lag.is_none()
+            && let Some((own, leader)) = self.parsed_zxid().zip(leader_zxid)
+        {
+            // A member that is serving has all transactions of earlier epochs.
+            let own = own.max(Zxid::new(leader.epoch(), 0));
+            self.lag = Some(leader.0.saturating_sub(own.0).max(0));
+        }
+        if self.lag.is_some_and(|lag| lag > MAX_HEALTHY_LAG) {
+            self.add_problem("is far behind the leader");
+        }
+        self.health = match self.problems.is_empty() {
+            true => Health::Healthy,
+            false => Health::Degraded,
+        };
+    }
+
+    fn add_problem(&mut self, problem: &str) {
+        if !self.problems.iter().any(|known| known == problem) {
+            self.problems.insert(0, problem.to_owned());
+        }
+    }
+}
+
+/// Returns `host:port` for a listening address, with `member_host` in place of a wildcard.
+pub(crate) fn reachable_address(host: &str, port: u16, member_host: &str) -> String {
+    let endpoint = |host: &str| Endpoint::new(host.trim_matches(['[', ']']), port);
+    match host.is_empty() || endpoint(host).is_wildcard() {
+        true => endpoint(member_host).to_string(),
+        false => endpoint(host).to_string(),
+    }
+}
+
+impl ClusterStatus {
+    /// Derives the health of each member and of the ensemble from the members' roles and problems.
+    pub fn assess(&mut self) {
+        let leaders = self.members.iter();
+        let leaders = leaders.filter(|it| matches!(it.role, Some(Role::Leader)));
+        // A deposed leader may not have noticed yet.
+        let leader = leaders.max_by_key(|member| member.parsed_zxid());
+        let leader_zxid = leader.and_then(MemberStatus::parsed_zxid);
+        self.leader = leader.and_then(|member| member.id);
+        for member in &mut self.members {
+            member.assess(leader_zxid);
+        }
+        let count = |health| self.members.iter().filter(|it| it.health == health).count();
+        let (healthy, unknown) = (count(Health::Healthy), count(Health::Unknown));
+        let serving = healthy + count(Health::Degraded);
+        let config = self.config.as_deref().map(EnsembleConfig::parse);
+        let config = config.and_then(Result::ok);
+        let tolerance = |is_up: fn(&MemberStatus) -> bool| {
+            let up = self.members.iter().filter(|member| is_up(member));
+            let up = up.filter_map(|member| member.id.map(ServerId));
+            failures_tolerated(config.as_ref()?, &up.collect())
+        };
+        let is_standalone = matches!(&self.members[..], [it] if it.role == Some(Role::Standalone));
+        let may_have_quorum = tolerance(|it| it.health != Health::Unavailable).is_some();
+        self.failures_tolerated = match is_standalone {
+            true => Some(0),
+            false => tolerance(MemberStatus::is_serving),
+        };
+        self.health = match self.failures_tolerated {
+            Some(_) if healthy == self.members.len() => Health::Healthy,
+            _ if serving > 0 && config.is_none() && !is_standalone => Health::Unknown,
+            _ if serving > 0 && (may_have_quorum || is_standalone) => Health::Degraded,
+            _ if unknown > 0 && may_have_quorum => Health::Unknown,
+            _ => Health::Unavailable,
+        };
+        let total = self.members.len();
+        let outlook = match self.failures_tolerated {
+            Some(0) => "the quorum is lost if one more voter fails".to_owned(),
+            Some(1) => "the ensemble tolerates 1 more failure".to_owned(),
+            Some(count) => format!("the ensemble tolerates {count} more failures"),
+            None if self.health == Health::Unavailable => "there is no quorum".to_owned(),
+            None => "the fault tolerance is unknown".to_owned(),
+        };
+        self.summary = match (is_standalone, &config) {
+            (true, _) => "The standalone server is serving".to_owned(),
+            (false, None) => "The other members are unknown".to_owned(),
+            (false, Some(_)) => format!("Members serving: {serving} of {total}; {outlook}"),
+        };
+    }
+}
+
+/// Returns how many of the voters in `up` may fail in the worst case without loss of the quorum, or
+/// `None` if they are not a quorum.
+fn failures_tolerated(config: &EnsembleConfig, up: &BTreeSet<ServerId>) -> Option<usize> {
+    let groups: Vec<Vec<ServerId>> = match config.groups.is_empty() {
+        true => vec![config.voters().collect()],
+        false => config
+            .groups
+            .values()
+            .map(|it| it.iter().copied().collect())
+            .collect(),
+    };
+    let weight = |id: &ServerId| i128::from(config.voting_weight(*id));
+    // For each group that counts, the fewest failures that leave it without a majority.
+    let mut costs = Vec::new();
+    for group in groups {
+        let total: i128 = group.iter().map(weight).sum();
+        let mut left: Vec<_> = group
+            .iter()
+            .filter(|id| up.contains(id))
+            .map(weight)
+            .collect();
+        left.sort_unstable();
+        let before = left.len();
+        while left.iter().sum::<i128>() * 2 > total && left.pop().is_some() {}
+        if total > 0 {
+            costs.push(before - left.len());
+        }
+    }
+    costs.sort_unstable();
+    let fatal: usize = costs.iter().take(costs.len().div_ceil(2)).sum();
+    fatal.checked_sub(1)
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Unavailable => "unavailable",
+            Self::Unknown => "unknown",
+        })
+    }
+}
+
+impl fmt::Display for Role {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Leader => "leader",
+            Self::Follower => "follower",
+            Self::Observer => "observer",
+            Self::Standalone => "standalone",
+            Self::ReadOnly => "read-only",
+            Self::Looking => "looking",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config_of(voters: i64, more: &str) -> EnsembleConfig {
+        let lines: Vec<_> = (1..=voters)
+            .map(|id| format!("server.{id}=h{id}:1:2\n"))
+            .collect();
+        EnsembleConfig::parse(&(lines.concat() + more)).unwrap()
+    }
+
+    #[test]
+    fn tolerance_is_the_worst_case() {
+        let groups = "group.1=1:2:3\ngroup.2=4:5:6\ngroup.3=7:8:9";
+        let cases: [(i64, &str, &[i64], Option<usize>); 9] = [
+            (3, "", &[1, 2, 3], Some(1)),
+            (3, "", &[1], None),
+            (4, "", &[1, 2, 3], Some(0)),
+            (5, "", &[1, 2, 3, 4, 5], Some(2)),
+            (3, "server.4=h:1:2:observer", &[1, 2, 4], Some(0)),
+            (9, groups, &[1, 2, 3, 4, 5, 6, 7, 8, 9], Some(3)),
+            (9, groups, &[1, 2, 4, 5], Some(0)),
+            (9, groups, &[1, 2, 3, 4, 7], None),
+            (3, "group.1=1:2:3\nweight.1=5", &[1, 2, 3], Some(0)),
+        ];
+        for (voters, more, up, expected) in cases {
+            let ids = up.iter().copied().map(ServerId).collect();
+            let found = failures_tolerated(&config_of(voters, more), &ids);
+            assert_eq!(found, expected, "{voters} {more} {up:?}");
+        }
+    }
+
+    #[test]
+    fn ensemble_health_follows_from_its_members() {
+        let member = |role, health, zxid: &str| MemberStatus {
+            role,
+            health,
+            zxid: Some(zxid.to_owned()),
+            ..MemberStatus::default()
+        };
+        let leader = member(Some(Role::Leader), Health::Unknown, "0x200010000");
+        let follower = member(Some(Role::Follower), Health::Unknown, "0x20000ffff");
+        let lagging = member(Some(Role::Follower), Health::Unknown, "0x100000005");
+        let looking = member(Some(Role::Looking), Health::Unknown, "0x0");
+        let dead = member(None, Health::Unavailable, "");
+        let unknown = member(None, Health::Unknown, "");
+        for (members, health, tolerated) in [
+            ([&leader, &follower, &follower], Health::Healthy, Some(1)),
+            ([&leader, &follower, &lagging], Health::Degraded, Some(1)),
+            ([&leader, &follower, &dead], Health::Degraded, Some(0)),
+            ([&follower, &unknown, &unknown], Health::Degraded, None),
+            ([&looking, &unknown, &unknown], Health::Unknown, None),
+            ([&looking, &dead, &unknown], Health::Unavailable, None),
+            ([&leader, &dead, &dead], Health::Unavailable, None),
+        ] {
+            let numbered = (1..).zip(members).map(|(id, member)| MemberStatus {
+                id: Some(id),
+                ..member.clone()
+            });
+            let mut status = ClusterStatus {
+                config: Some(config_of(3, "").to_string()),
+                members: numbered.collect(),
+                ..ClusterStatus::default()
+            };
+            status.assess();
+            let found = (status.health, status.failures_tolerated);
+            assert_eq!(found, (health, tolerated), "{status:#?}");
+        }
+    }
+}

@@ -1,0 +1,181 @@
+//! Finds the busiest clients and paths, and the largest subtrees.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ox_metrics::subtrees::estimate_top_subtrees;
+use ox_server::service::ClientHandle;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::member::MemberRequest;
+use super::{ClusterService, describe_missing};
+
+/// How long requests are counted.
+pub(super) const SAMPLE_DURATION: Duration = Duration::from_secs(1);
+
+/// The number of entries in each ranking.
+const RANKING_LEN: usize = 10;
+
+/// The number of hosts that a member reports. A host's connections may be spread over members.
+const HOSTS_PER_MEMBER: usize = 200;
+
+/// The load on an ensemble. Each ranking starts with the largest entry.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TopReport {
+    pub requests_per_second: f64,
+    pub clients: Vec<ClientActivity>,
+    pub hosts: Vec<HostActivity>,
+    pub paths: Vec<PathActivity>,
+    pub subtrees: Vec<SubtreeSize>,
+    /// The members whose load is missing from the result, and why.
+    pub missing: Vec<String>,
+}
+
+/// The load from one session.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ClientActivity {
+    pub session: String,
+    pub address: String,
+    pub member: Option<i64>,
+    pub requests_per_second: f64,
+    pub outstanding: usize,
+    pub last_operation: Option<String>,
+}
+
+/// The load from all sessions of one IP address.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct HostActivity {
+    pub host: String,
+    pub connections: usize,
+    pub requests_per_second: f64,
+}
+
+/// A frequently requested path.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct PathActivity {
+    pub path: String,
+    /// The estimated fraction of the requests of the last few minutes.
+    pub share: f64,
+}
+
+/// The estimated size of a top-level subtree.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SubtreeSize {
+    pub path: String,
+    pub znodes: f64,
+    pub bytes: f64,
+}
+
+impl ClusterService {
+    pub(super) async fn collect_top(self: &Arc<Self>) -> TopReport {
+        let mut top = TopReport::default();
+        let (mut paths, mut total_weight) = (BTreeMap::<String, f64>::new(), 0.0);
+        for (member, result) in self.ask_all::<TopReport>(MemberRequest::Activity).await {
+            match result {
+                Ok(report) => {
+                    // An idle member counts too, because the shares cover a longer period.
+                    let weight = report.requests_per_second.max(1.0);
+                    total_weight += if report.paths.is_empty() { 0.0 } else { weight };
+                    for PathActivity { path, share } in report.paths {
+                        *paths.entry(path).or_default() += share * weight;
+                    }
+                    top.requests_per_second += report.requests_per_second;
+                    top.clients.extend(report.clients);
+                    top.hosts.extend(report.hosts);
+                }
+                Err(error) => top.missing.push(describe_missing(member, error)),
+            }
+        }
+        let paths = paths.into_iter().map(|(path, weight)| PathActivity {
+            path,
+            share: weight / total_weight,
+        });
+        let subtrees = estimate_top_subtrees(&self.context.storage.database.read());
+        let subtrees = subtrees.into_iter().map(|(path, size)| SubtreeSize {
+            path,
+            znodes: size.znodes.round(),
+            bytes: size.bytes.round(),
+        });
+        TopReport {
+            clients: rank(top.clients, RANKING_LEN, |it| it.requests_per_second),
+            hosts: rank_hosts(top.hosts, RANKING_LEN),
+            paths: rank(paths, RANKING_LEN, |it| it.share),
+            subtrees: rank(subtrees, RANKING_LEN, |it| it.bytes),
+            ..top
+        }
+    }
+
+    /// Counts the requests of this member's clients for [`SAMPLE_DURATION`].
+    pub(super) async fn sample_own_activity(&self) -> TopReport {
+        let table = &self.context.clients.table;
+        let received = |client: &ClientHandle| client.with_stats(|stats| stats.received);
+        let before = table.open_connections().into_iter();
+        let before: HashMap<_, _> = before.map(|it| (it.id, (received(&it), it))).collect();
+        let started = Instant::now();
+        sleep(SAMPLE_DURATION).await;
+        let seconds = started.elapsed().as_secs_f64();
+        let (mut clients, mut hosts) = (Vec::new(), Vec::new());
+        for client in table.open_connections() {
+            let Some(session) = client.session_id() else {
+                continue;
+            };
+            // The ID of a closed connection is reused.
+            let earlier = before.get(&client.id);
+            let earlier = earlier.filter(|(_, same)| Arc::ptr_eq(same, &client));
+            let count = received(&client).saturating_sub(earlier.map_or(0, |it| it.0));
+            let requests_per_second = (count as f64 / seconds * 10.0).round() / 10.0;
+            hosts.push(HostActivity {
+                host: client.address.ip().to_string(),
+                connections: 1,
+                requests_per_second,
+            });
+            if count > 0 {
+                let last = client.with_stats(|stats| stats.last);
+                clients.push(ClientActivity {
+                    session: session.to_string(),
+                    address: client.address.to_string(),
+                    member: self.own_id(),
+                    requests_per_second,
+                    outstanding: client.outstanding_requests(),
+                    last_operation: last.map(|request| request.op.name().to_owned()),
+                });
+            }
+        }
+        let paths = self.context.metrics.hot_paths.most_requested_paths();
+        let paths = paths.into_iter();
+        TopReport {
+            requests_per_second: clients
+                .iter()
+                .fold(0.0, |sum, it| sum + it.requests_per_second),
+            clients: rank(clients, RANKING_LEN, |it| it.requests_per_second),
+            hosts: rank_hosts(hosts, HOSTS_PER_MEMBER),
+            paths: paths
+                .map(|(path, share)| PathActivity { path, share })
+                .collect(),
+            ..TopReport::default()
+        }
+    }
+}
+
+/// Adds up the entries of each host, and ranks the hosts by request rate and then by connections.
+fn rank_hosts(entries: Vec<HostActivity>, limit: usize) -> Vec<HostActivity> {
+    let mut hosts = BTreeMap::<String, HostActivity>::new();
+    for entry in entries {
+        let sum = hosts.entry(entry.host.clone()).or_default();
+        sum.host = entry.host;
+        sum.connections += entry.connections;
+        sum.requests_per_second += entry.requests_per_second;
+    }
+    let hosts = rank(hosts.into_values(), usize::MAX, |it| it.connections as f64);
+    rank(hosts, limit, |it| it.requests_per_second)
+}
+
+fn rank<T>(entries: impl IntoIterator<Item = T>, limit: usize, size: fn(&T) -> f64) -> Vec<T> {
+    let mut ranking = Vec::from_iter(entries);
+    ranking.sort_by(|one, other| size(other).total_cmp(&size(one)));
+    ranking.truncate(limit);
+    ranking
+}

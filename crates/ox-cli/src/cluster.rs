@@ -1,0 +1,197 @@
+//! `oxkeeper cluster`: inspects and changes a running ensemble through any one member.
+
+mod survey;
+mod tables;
+mod target;
+
+use std::io::Write as _;
+use std::process::ExitCode;
+
+use ox_admin::cluster::{
+    Command, Health, KilledSession, LockQueue, NewLeader, SessionList, TopReport, parse_session_id,
+    to_printable_json,
+};
+use ox_proto::{SessionId, path};
+use ox_toolkit::text::escape_message;
+use ox_txnlog::CallerError;
+
+use crate::output::{self, ignore_broken_pipe};
+use target::{Target, TargetArgs};
+
+/// The exit code if the ensemble is degraded, or if part of the result is missing.
+const EXIT_DEGRADED: u8 = 3;
+
+/// The exit code if the ensemble has no quorum.
+const EXIT_UNAVAILABLE: u8 = 4;
+
+#[derive(clap::Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the role, health, lag and load of every member
+    ///
+    /// Needs no authorization, and also works without a quorum and with Apache ZooKeeper. Exits with
+    /// 0 if the ensemble is healthy, 3 if it is degraded or its health is unknown, 4 if it has no
+    /// quorum, and 1 if no member responded.
+    Status(TargetArgs),
+    /// List the sessions, with their clients' addresses
+    Sessions {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// List only sessions whose ID or client address contains TEXT
+        #[arg(long, value_name = "TEXT")]
+        filter: Option<String>,
+        /// The maximum number of sessions to list, up to 50000
+        #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+        limit: usize,
+    },
+    /// Show the busiest clients, hosts and paths, and the largest subtrees
+    Top(TargetArgs),
+    /// Show the holder of a lock, and the waiters in order
+    Locks {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The parent of the contenders' sequential znodes, or an ephemeral znode
+        #[arg(value_parser = parse_path)]
+        path: String,
+        /// The maximum number of contenders to list, up to 50000
+        #[arg(long, value_name = "COUNT", default_value_t = 1000)]
+        limit: usize,
+    },
+    /// Close a session, which deletes its ephemeral znodes and releases its locks
+    KillSession {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The session ID, such as 0x1000059a0f50000
+        #[arg(value_parser = parse_session)]
+        session: SessionId,
+    },
+    /// Make another member the leader
+    TransferLeader {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// The server ID of the new leader (default: a follower that the leader chooses)
+        #[arg(long, value_name = "ID")]
+        to: Option<i64>,
+    },
+}
+
+/// What a command prints, and its exit code.
+struct Outcome {
+    text: String,
+    json: String,
+    /// Messages about what is missing from the result.
+    warnings: Vec<String>,
+    code: u8,
+}
+
+impl Outcome {
+    fn new(text: String, json: String, missing: &[String]) -> Self {
+        let warn = |reason| format!("the result is incomplete: {reason}");
+        Self {
+            text,
+            json,
+            warnings: missing.iter().map(warn).collect(),
+            code: if missing.is_empty() { 0 } else { EXIT_DEGRADED },
+        }
+    }
+}
+
+pub(crate) fn run(command: &ClusterCommand) -> ExitCode {
+    let (ClusterCommand::Status(arguments)
+    | ClusterCommand::Top(arguments)
+    | ClusterCommand::Sessions {
+        target: arguments, ..
+    }
+    | ClusterCommand::Locks {
+        target: arguments, ..
+    }
+    | ClusterCommand::KillSession {
+        target: arguments, ..
+    }
+    | ClusterCommand::TransferLeader {
+        target: arguments, ..
+    }) = command;
+    output::run(|out| {
+        let target = Target::resolve(arguments)?;
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let outcome = runtime.block_on(execute(command, target));
+        // Do not wait for pending DNS lookups.
+        runtime.shutdown_background();
+        let outcome = outcome?;
+        let written = match arguments.json {
+            true => writeln!(out, "{}", outcome.json),
+            false => write!(out, "{}", outcome.text),
+        };
+        ignore_broken_pipe(written.and_then(|()| out.flush()))?;
+        for warning in &outcome.warnings {
+            eprintln!("warning: {}", escape_message(warning));
+        }
+        Ok(ExitCode::from(outcome.code))
+    })
+}
+
+async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, CallerError> {
+    Ok(match command {
+        ClusterCommand::Status(_) => {
+            let (status, warnings) = survey::survey_members(target).await?;
+            Outcome {
+                text: tables::format_status(&status),
+                json: to_printable_json(&status),
+                warnings,
+                code: match status.health {
+                    Health::Healthy => 0,
+                    Health::Degraded | Health::Unknown => EXIT_DEGRADED,
+                    Health::Unavailable => EXIT_UNAVAILABLE,
+                },
+            }
+        }
+        ClusterCommand::Sessions { filter, limit, .. } => {
+            let (filter, limit) = (filter.clone().unwrap_or_default(), *limit);
+            let list: SessionList = target.execute(&Command::Sessions { filter, limit }).await?;
+            let text = tables::format_sessions(&list);
+            Outcome::new(text, to_printable_json(&list), &list.missing)
+        }
+        ClusterCommand::Top(_) => {
+            let top: TopReport = target.execute(&Command::Top).await?;
+            Outcome::new(
+                tables::format_top(&top),
+                to_printable_json(&top),
+                &top.missing,
+            )
+        }
+        ClusterCommand::Locks { path, limit, .. } => {
+            let (path, limit) = (path.clone(), *limit);
+            let queue: LockQueue = target.execute(&Command::Locks { path, limit }).await?;
+            let text = tables::format_locks(&queue);
+            Outcome::new(text, to_printable_json(&queue), &queue.missing)
+        }
+        ClusterCommand::KillSession { session, .. } => {
+            let command = Command::KillSession { session: session.0 };
+            let killed: KilledSession = target.execute(&command).await?;
+            let client = killed.address.as_deref().map(escape_message);
+            let client = client.map_or(String::new(), |address| format!(" of client {address}"));
+            let text = format!("Closed session {session}{client}.\n");
+            Outcome::new(text, to_printable_json(&killed), &[])
+        }
+        ClusterCommand::TransferLeader { to, .. } => {
+            let new: NewLeader = target.execute(&Command::TransferLeader { to: *to }).await?;
+            let text = match (new.previous_leader, new.leader) {
+                (from, to) if from == to => format!("Member {to} is the leader.\n"),
+                (from, to) => {
+                    format!("Transferred leadership from member {from} to member {to}.\n")
+                }
+            };
+            Outcome::new(text, to_printable_json(&new), &[])
+        }
+    })
+}
+
+fn parse_path(text: &str) -> Result<String, &'static str> {
+    let valid = path::is_valid(text).then(|| text.to_owned());
+    valid.ok_or("expected an absolute znode path without a trailing slash")
+}
+
+fn parse_session(text: &str) -> Result<SessionId, &'static str> {
+    parse_session_id(text).ok_or("expected a hexadecimal session ID that starts with 0x")
+}

@@ -1,0 +1,262 @@
+//! Determines the status of all members.
+//!
+//! An Oxkeeper member reports on all members that it can reach. Every member that did not report
+//! for itself is then contacted on its client port, with four-letter words if necessary.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ox_admin::cluster::{ClusterStatus, Command, Health, MemberStatus, Role, Source};
+use ox_client::{ConnectOptions, Servers};
+use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::target::Target;
+use crate::access::ClientSecurity;
+
+/// The time limit for reading `/zookeeper/config`.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The maximum number of members that are contacted directly.
+const MAX_PROBES: usize = 256;
+
+/// The response of one member.
+enum Probe {
+    /// The member's view of the whole ensemble.
+    View(ClusterStatus),
+    /// What `srvr` reveals, and why an Oxkeeper member provided no view.
+    Words(Box<MemberStatus>, Option<String>),
+    Failed(String),
+}
+
+/// Returns the status of the target's ensemble, and warnings about missing information.
+pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec<String>), String> {
+    let mut warnings = Vec::new();
+    let first = probe(&target).await;
+    let (own_id, mut status) = match (&first, &target.membership) {
+        (Probe::View(view), _) => (view.reported_by, view.clone()),
+        (Probe::Failed(reason), None) => return Err(reason.clone()),
+        (Probe::Failed(_), Some((id, config))) => (Some(id.0), list_members(config)),
+        (Probe::Words(member, reason), _) => {
+            warnings.extend(reason.clone());
+            let is_standalone = member.role == Some(Role::Standalone);
+            let membership = match is_standalone {
+                true => None,
+                false => discover_membership(&target, member).await,
+            };
+            let Some((id, config)) = membership else {
+                if !is_standalone {
+                    warnings.push(
+                        "cannot list the members: pass a zoo.cfg, or add conf to \
+                         4lw.commands.whitelist"
+                            .to_owned(),
+                    );
+                }
+                let mut status = ClusterStatus::default();
+                status.members.push(*member.clone());
+                status.assess();
+                return Ok((status, warnings));
+            };
+            (id.map(|id| id.0), list_members(&config))
+        }
+    };
+
+    let mut probes = probe_others(&target, &status, own_id).await;
+    if let Probe::Failed(reason) = &first
+        && probes.values().all(|it| matches!(it, Probe::Failed(_)))
+    {
+        return Err(format!("{reason}; no other member responded"));
+    }
+    // A member that is cut off knows less than one that has a leader.
+    for probe in probes.values() {
+        if let Probe::View(view) = probe
+            && (status.reported_by.is_none() || status.leader.is_none() && view.leader.is_some())
+        {
+            status = view.clone();
+        }
+    }
+    probes.insert(own_id, first);
+    for member in &mut status.members {
+        match probes.remove(&member.id) {
+            _ if member.source == Source::Member => {}
+            Some(probe) => merge_probe(member, probe),
+            None if member.health == Health::Unknown && member.problems.is_empty() => {
+                let problem = "its server.N line has no usable client address; query it directly";
+                member.problems.push(problem.to_owned());
+            }
+            None => {}
+        }
+    }
+    status.assess();
+    Ok((status, warnings))
+}
+
+async fn probe(target: &Target) -> Probe {
+    // Apache ZooKeeper would log a control connection as an error, so ask for the version first.
+    let response = match target.send_word("srvr").await {
+        Ok(response) => response,
+        Err(error) => return Probe::Failed(format!("{}: {error}", target.endpoint)),
+    };
+    let mut member = parse_srvr(&response);
+    member.address = Some(target.endpoint.to_string());
+    let is_oxkeeper = member.version.as_ref().map(|it| it.contains("oxkeeper"));
+    if is_oxkeeper == Some(false) && member.role.is_some() {
+        return Probe::Words(Box::new(member), None);
+    }
+    match target.execute(&Command::Status).await {
+        Ok(view) => Probe::View(view),
+        Err(reason) if member.role.is_none() => Probe::Failed(reason),
+        Err(reason) => {
+            let reason = is_oxkeeper.map(|_| format!("using four-letter words: {reason}"));
+            Probe::Words(Box::new(member), reason)
+        }
+    }
+}
+
+/// Contacts the members, other than the target, that have not reported for themselves.
+async fn probe_others(
+    target: &Target,
+    status: &ClusterStatus,
+    own_id: Option<i64>,
+) -> BTreeMap<Option<i64>, Probe> {
+    let mut tasks = JoinSet::new();
+    let silent = status.members.iter().take(MAX_PROBES);
+    for member in silent.filter(|it| it.source != Source::Member && it.id != own_id) {
+        // Members on separate hosts normally use the same client port.
+        let neighbours = status.members.iter().filter(|it| it.host == member.host);
+        let shares_address = |it: &MemberStatus| it.id != member.id && it.address == member.address;
+        let endpoint = match &member.address {
+            // An address that several members share, such as loopback, is local to each of them.
+            Some(_) if status.members.iter().any(shares_address) => None,
+            Some(address) => Endpoint::parse(address),
+            None if neighbours.count() == 1 => Some(Endpoint::new(
+                member.host.trim_matches(['[', ']']),
+                target.endpoint.port,
+            )),
+            None => None,
+        };
+        if let Some(endpoint) = endpoint {
+            let (id, peer) = (member.id, target.for_peer(endpoint));
+            tasks.spawn(async move { (id, probe(&peer).await) });
+        }
+    }
+    tasks.join_all().await.into_iter().collect()
+}
+
+/// Adds what a member said on its client port to what its peers said about it.
+fn merge_probe(member: &mut MemberStatus, probe: Probe) {
+    // A member that its peers cannot reach needs attention even if it is serving.
+    let peer_problems = match member.health {
+        Health::Unavailable => member.problems.clone(),
+        Health::Healthy | Health::Degraded | Health::Unknown => Vec::new(),
+    };
+    match probe {
+        Probe::View(view) => {
+            let mut members = view.members.into_iter();
+            let own = members.find(|it| it.id == member.id && it.id == view.reported_by);
+            if let Some(own) = own {
+                *member = own;
+                member.problems.extend(peer_problems);
+            }
+        }
+        Probe::Words(own, _) => {
+            *member = MemberStatus {
+                id: member.id,
+                host: member.host.clone(),
+                voter: member.voter,
+                lag: member.lag,
+                problems: peer_problems,
+                ..*own
+            };
+        }
+        // The client port of a member with an inferred address may be a different one.
+        Probe::Failed(_) if member.source == Source::Peers && member.address.is_none() => {}
+        Probe::Failed(reason) => {
+            if member.source == Source::None {
+                member.health = Health::Unavailable;
+            }
+            if peer_problems.is_empty() {
+                member.problems = vec![reason];
+            }
+        }
+    }
+}
+
+fn list_members(config: &EnsembleConfig) -> ClusterStatus {
+    let ids = config.members.keys();
+    ClusterStatus {
+        config: Some(config.to_string()),
+        members: ids
+            .map(|id| MemberStatus::from_config(*id, config))
+            .collect(),
+        ..ClusterStatus::default()
+    }
+}
+
+/// Returns the ID and the ensemble of a member that offers only ZooKeeper's interfaces.
+async fn discover_membership(
+    target: &Target,
+    member: &MemberStatus,
+) -> Option<(Option<ServerId>, EnsembleConfig)> {
+    if let Some((id, config)) = &target.membership {
+        return Some((Some(*id), config.clone()));
+    }
+    let conf = target.send_word("conf").await.unwrap_or_default();
+    let id = conf.lines().find_map(|line| line.strip_prefix("serverId="));
+    let text = match conf.split_once("membership: \n") {
+        Some((_, text)) => text.to_owned(),
+        None if member.role == Some(Role::Looking) => return None,
+        None => timeout(SESSION_TIMEOUT, read_config_znode(target))
+            .await
+            .ok()??,
+    };
+    let config = EnsembleConfig::parse(&text).ok()?;
+    let id = id.and_then(|id| id.parse().ok()).map(ServerId);
+    (!config.members.is_empty()).then_some((id, config))
+}
+
+async fn read_config_znode(target: &Target) -> Option<String> {
+    let Ok(servers) = target.endpoint.to_string().parse::<Servers>();
+    let access = ClientSecurity::from(target.client.clone());
+    let options = ConnectOptions::default();
+    let (client, _, _) = access.connect(&servers, &options).await.ok()?;
+    let config = client.config(false).await;
+    // A failure to close is harmless, because the session expires anyway.
+    let _ = client.close().await;
+    Some(String::from_utf8_lossy(&config.ok()?.data?).into_owned())
+}
+
+fn parse_srvr(response: &str) -> MemberStatus {
+    let field = |name: &str| {
+        let mut pairs = response.lines().filter_map(|line| line.split_once(": "));
+        pairs.find_map(|(key, value)| (key == name).then_some(value))
+    };
+    let role = match field("Mode") {
+        Some("leader") => Some(Role::Leader),
+        Some("follower") => Some(Role::Follower),
+        Some("observer") => Some(Role::Observer),
+        Some("standalone") => Some(Role::Standalone),
+        Some("read-only") => Some(Role::ReadOnly),
+        _ => response
+            .contains("not currently serving")
+            .then_some(Role::Looking),
+    };
+    let version = field("Zookeeper version").and_then(|text| text.split(',').next());
+    // Apache ZooKeeper appends a commit hash.
+    let version = version.map(|text| match text.contains("oxkeeper") {
+        true => text,
+        false => text.split('-').next().unwrap_or(text),
+    });
+    let connections = field("Connections").and_then(|count| count.parse::<u64>().ok());
+    MemberStatus {
+        source: Source::FourLetterWords,
+        voter: role != Some(Role::Observer),
+        role,
+        version: version.map(str::to_owned),
+        zxid: field("Zxid").map(str::to_owned),
+        // The count includes the connection that asked for it.
+        connections: connections.map(|count| count.saturating_sub(1)),
+        ..MemberStatus::default()
+    }
+}

@@ -1,0 +1,219 @@
+//! Formats the results of cluster commands for a terminal. All text from a server is escaped.
+
+use std::fmt::Display;
+
+use ox_admin::cluster::{ClusterStatus, LockQueue, MemberStatus, SessionList, TopReport};
+use ox_toolkit::text::escape_for_display;
+
+/// The width above which a cell does not widen its column.
+const MAX_COLUMN_WIDTH: usize = 80;
+
+pub(super) fn format_status(status: &ClusterStatus) -> String {
+    let now = jiff::Timestamp::now().as_millisecond();
+    let row = |member: &MemberStatus| {
+        let tree = member.tree_bytes.map(|used| match member.tree_limit_bytes {
+            Some(limit) => format!(
+                "{} / {}",
+                format_bytes(used as f64),
+                format_bytes(limit as f64)
+            ),
+            None => format_bytes(used as f64),
+        });
+        let expiry = member.certificate_expires_at_ms;
+        let expiry = expiry.map(|at| match at.saturating_sub(now) {
+            ..0 => "expired".to_owned(),
+            left => format_duration(left),
+        });
+        [
+            optional(member.id),
+            member.address.as_ref().unwrap_or(&member.host).clone(),
+            optional(member.role),
+            member.health.to_string(),
+            optional(member.version.as_ref()),
+            optional(member.zxid.as_ref()),
+            optional(member.lag),
+            optional(member.connections),
+            optional(member.memory_bytes.map(|bytes| format_bytes(bytes as f64))),
+            optional(tree),
+            optional(member.fsync_ms.map(|ms| format!("{ms:.1} ms"))),
+            optional(expiry),
+        ]
+    };
+    let heads = [
+        "ID", "ADDRESS", "ROLE", "HEALTH", "VERSION", "ZXID", "LAG", "CONNS", "MEMORY", "TREE",
+        "FSYNC", "CERT",
+    ];
+    let mut text = format_table(heads, status.members.iter().map(row));
+    let summary = escape_for_display(&status.summary);
+    text += &format!("\nHealth: {}. {summary}.\n", status.health);
+    for member in &status.members {
+        let name = member
+            .id
+            .map_or("Server".to_owned(), |id| format!("Member {id}"));
+        for problem in &member.problems {
+            text += &format!("{name}: {}\n", escape_for_display(problem));
+        }
+    }
+    text
+}
+
+pub(super) fn format_sessions(list: &SessionList) -> String {
+    let rows = list.sessions.iter().map(|session| {
+        [
+            session.id.clone(),
+            optional(session.address.as_ref()),
+            optional(session.member),
+            optional(session.since.map(format_age)),
+            format!("{} ms", session.timeout_ms),
+            session.ephemerals.to_string(),
+        ]
+    });
+    let heads = [
+        "SESSION",
+        "CLIENT",
+        "MEMBER",
+        "CONNECTED",
+        "TIMEOUT",
+        "EPHEMERALS",
+    ];
+    format_table(heads, rows) + &format_omission(list.sessions.len(), list.matching)
+}
+
+pub(super) fn format_locks(queue: &LockQueue) -> String {
+    if queue.total == 0 {
+        let path = escape_for_display(&queue.path);
+        return format!("No holder: {path} is not ephemeral and has no sequential children.\n");
+    }
+    let rows = queue.contenders.iter().map(|contender| {
+        let client = match (&contender.session, &contender.address) {
+            (None, _) => "not ephemeral",
+            (Some(_), None) if queue.missing.is_empty() => "disconnected",
+            (Some(_), None) => "unknown",
+            (Some(_), Some(address)) => address,
+        };
+        [
+            if contender.holds { "holder" } else { "waiter" }.to_owned(),
+            optional(contender.session.as_ref()),
+            client.to_owned(),
+            optional(contender.member),
+            optional(contender.created.map(format_age)),
+            contender.name.clone(),
+        ]
+    });
+    let heads = ["STATE", "SESSION", "CLIENT", "MEMBER", "AGE", "ZNODE"];
+    format_table(heads, rows) + &format_omission(queue.contenders.len(), queue.total)
+}
+
+pub(super) fn format_top(top: &TopReport) -> String {
+    let clients = top.clients.iter().map(|client| {
+        [
+            client.session.clone(),
+            client.address.clone(),
+            optional(client.member),
+            format!("{:.0}", client.requests_per_second),
+            client.outstanding.to_string(),
+            optional(client.last_operation.as_ref()),
+        ]
+    });
+    let hosts = top.hosts.iter().map(|host| {
+        let rate = format!("{:.0}", host.requests_per_second);
+        [host.host.clone(), host.connections.to_string(), rate]
+    });
+    let paths = top.paths.iter();
+    let paths = paths.map(|it| [it.path.clone(), format!("{:.0}%", it.share * 100.0)]);
+    let subtrees = top.subtrees.iter();
+    let subtrees = subtrees.map(|it| {
+        [
+            it.path.clone(),
+            it.znodes.to_string(),
+            format_bytes(it.bytes),
+        ]
+    });
+    let heads = [
+        "SESSION",
+        "CLIENT",
+        "MEMBER",
+        "REQUESTS/S",
+        "OUTSTANDING",
+        "LAST OPERATION",
+    ];
+    [
+        format!("Requests per second: {:.0}\n", top.requests_per_second),
+        format_table(heads, clients),
+        format_table(["HOST", "CONNS", "REQUESTS/S"], hosts),
+        format_table(["PATH", "RECENT REQUESTS"], paths),
+        format_table(["SUBTREE", "ZNODES", "SIZE"], subtrees),
+    ]
+    .join("\n")
+}
+
+fn format_table<const N: usize>(
+    heads: [&str; N],
+    rows: impl Iterator<Item = [String; N]>,
+) -> String {
+    let escape = |row: [String; N]| row.map(|cell| escape_for_display(&cell).to_string());
+    let mut lines = vec![heads.map(str::to_owned)];
+    lines.extend(rows.map(escape));
+    let widths: [usize; N] = std::array::from_fn(|column| {
+        let widths = lines.iter().map(|line| line[column].chars().count());
+        widths.max().unwrap_or(0).min(MAX_COLUMN_WIDTH)
+    });
+    let mut table = String::new();
+    for line in &lines {
+        let cells = line.iter().zip(widths);
+        let padded: String = cells
+            .map(|(cell, width)| format!("{cell:width$}  "))
+            .collect();
+        table += padded.trim_end();
+        table.push('\n');
+    }
+    table
+}
+
+fn format_omission(listed: usize, total: usize) -> String {
+    match listed < total {
+        true => format!("Listed {listed} of {total}; raise --limit to see more.\n"),
+        false => String::new(),
+    }
+}
+
+fn optional(value: Option<impl Display>) -> String {
+    value.map_or("-".to_owned(), |value| value.to_string())
+}
+
+fn format_bytes(bytes: f64) -> String {
+    let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
+    match units
+        .into_iter()
+        .find(|(_, size)| bytes >= f64::from(*size))
+    {
+        Some((unit, size)) => format!("{:.1} {unit}", bytes / f64::from(size)),
+        None => format!("{bytes:.0} B"),
+    }
+}
+
+fn format_age(since_ms: i64) -> String {
+    let now = jiff::Timestamp::now().as_millisecond();
+    format_duration(now.saturating_sub(since_ms).max(0))
+}
+
+fn format_duration(millis: i64) -> String {
+    match millis / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ 120..7200 => format!("{} min", seconds / 60),
+        seconds @ 7200..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cells_are_aligned_and_escaped() {
+        let rows = [["/a\u{1b}[2J", "1"], ["/b", "22"]].map(|row| row.map(str::to_owned));
+        let table = format_table(["PATH", "N"], rows.into_iter());
+        assert_eq!(table, "PATH         N\n/a\\u{1b}[2J  1\n/b           22\n");
+    }
+}

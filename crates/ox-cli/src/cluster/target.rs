@@ -1,0 +1,203 @@
+//! The member that a cluster command is sent to, and the credentials that it is sent with.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use ox_admin::cluster::{AdminToken, CallError, Command, Credentials, Response, send_command};
+use ox_config::{
+    ClientConfig, ClientSources, Config, ConfigSources, ConnectionPurpose, SaslIdentity,
+    ServerEndpoint,
+};
+use ox_proto::{Endpoint, EnsembleConfig, ServerId};
+use ox_txnlog::CallerError;
+use tokio::time::timeout;
+
+use crate::access::{self, format_config_errors};
+use crate::four_letter_word::{connect, send_on_stream};
+use crate::remote_tree::DigestAuth;
+
+/// The time limit for a four-letter word, including name resolution.
+const WORD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time limits for commands. They leave the member time to wait for the other members.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The maximum size of the response to a four-letter word.
+const MAX_WORD_RESPONSE_BYTES: usize = 256 << 10;
+
+#[derive(clap::Args)]
+pub(crate) struct TargetArgs {
+    /// Any member: its zoo.cfg, or the HOST:PORT of its client port
+    member: String,
+    /// Print the result as JSON
+    #[arg(long)]
+    pub(super) json: bool,
+    /// The member's dataDir, which holds its token file (default: from zoo.cfg)
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    #[command(flatten)]
+    digest: DigestAuth,
+    /// Set a Java system property, such as -Dzookeeper.client.secure=true
+    #[arg(short = 'D', value_name = "NAME=VALUE")]
+    properties: Vec<String>,
+}
+
+#[derive(Clone)]
+pub(super) struct Target {
+    pub(super) endpoint: Endpoint,
+    pub(super) client: ClientConfig,
+    /// The member's ID and ensemble according to its `zoo.cfg`.
+    pub(super) membership: Option<(ServerId, EnsembleConfig)>,
+    credentials: Credentials,
+    /// Advice for a caller who is denied.
+    advice: String,
+}
+
+impl Target {
+    pub(super) fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
+        let member = &arguments.member;
+        let digests = arguments.digest.read()?;
+        let sources =
+            ClientSources::from_process(access::parse_property_flags(&arguments.properties));
+        let load = |sources: &ClientSources, purpose| {
+            ClientConfig::load(sources, purpose).map_err(|errors| format_config_errors(&errors))
+        };
+        let mut client = load(&sources, ConnectionPurpose::Session)?;
+        let mut data_dir = arguments.data_dir.clone().ok_or_else(|| {
+            "Pass the member's zoo.cfg on its machine, or a superuser's credentials with \
+             --digest-auth-file or in CLIENT_JVMFLAGS"
+                .to_owned()
+        });
+        let mut membership = None;
+        let endpoint = if Path::new(member).is_file() {
+            let server = ConfigSources::from_process(sources.flags.clone(), vec![member.clone()]);
+            let found = ServerEndpoint::from_sources(&server);
+            let found = found.map_err(|errors| format_config_errors(&errors))?;
+            let sources = ClientSources {
+                jvm_flags: format!("{} {}", server.server_jvm_flags, sources.jvm_flags),
+                secure: Some(found.secure),
+                server_stores: found.server_stores,
+                ..sources
+            };
+            // The certificate need not name `localhost`, unless a password is going to be sent.
+            let purpose = match digests.is_empty() {
+                true => ConnectionPurpose::FourLetterWord,
+                false => ConnectionPurpose::Session,
+            };
+            client.tls = load(&sources, purpose)?.tls;
+            match Config::load(&server) {
+                Ok(config) => {
+                    data_dir = data_dir.or(Ok(config.data_dir));
+                    membership = config.ensemble.map(|it| (it.id, it.members));
+                }
+                Err(errors) => {
+                    let errors = format_config_errors(&errors);
+                    let advice = format!("Pass --data-dir, because {member} is invalid:\n{errors}");
+                    data_dir = data_dir.or(Err(advice));
+                }
+            }
+            Endpoint::new(found.host, found.port)
+        } else {
+            let invalid = || format!("{member}: expected a zoo.cfg file or HOST:PORT");
+            Endpoint::parse(member).ok_or_else(invalid)?
+        };
+        let (token, advice) = match data_dir.map(|dir| read_token(&dir)) {
+            Ok(found) => found,
+            Err(advice) => (None, advice),
+        };
+        let sasl = match &client.sasl {
+            SaslIdentity::Known(credentials) if token.is_none() => Some(credentials.clone()),
+            SaslIdentity::Known(_) | SaslIdentity::None | SaslIdentity::Missing => None,
+        };
+        Ok(Self {
+            endpoint,
+            client,
+            membership,
+            credentials: Credentials {
+                token,
+                digests,
+                sasl,
+            },
+            advice,
+        })
+    }
+
+    /// Returns the target for another member of the same ensemble.
+    pub(super) fn for_peer(&self, endpoint: Endpoint) -> Self {
+        let mut peer = self.clone();
+        peer.endpoint = endpoint;
+        peer.credentials.token = None;
+        peer
+    }
+
+    /// Executes a command. The error message names the member.
+    pub(super) async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
+        let is_change = command.is_change();
+        let time_limit = if is_change {
+            CHANGE_TIMEOUT
+        } else {
+            QUERY_TIMEOUT
+        };
+        let Endpoint { host, port } = &self.endpoint;
+        let mut is_connected = false;
+        let call = async {
+            let mut stream = connect(host, *port).await?;
+            let Some(tls) = &self.client.tls else {
+                is_connected = true;
+                return send_command(&mut stream, host, &self.credentials, command).await;
+            };
+            let failed = |error| io::Error::other(access::describe_handshake_error(&error));
+            let mut stream = tls.perform_handshake(stream, host).await.map_err(failed)?;
+            is_connected = true;
+            send_command(&mut stream, host, &self.credentials, command).await
+        };
+        let result = timeout(time_limit, call).await;
+        let result = result.unwrap_or_else(|_| Err(timed_out(time_limit).into()));
+        result.map_err(|error| {
+            let advice = match &error {
+                CallError::Denied(_) => format!(". {}", self.advice),
+                CallError::Io(_) if is_change && is_connected => {
+                    ". The change may have been applied".to_owned()
+                }
+                CallError::Io(_) | CallError::Unsupported | CallError::Failed(_) => String::new(),
+            };
+            format!("{}: {error}{advice}", self.endpoint)
+        })
+    }
+
+    pub(super) async fn send_word(&self, word: &str) -> io::Result<String> {
+        let Endpoint { host, port } = &self.endpoint;
+        let mut response = vec![0; MAX_WORD_RESPONSE_BYTES];
+        let mut free = response.as_mut_slice();
+        let exchange = async {
+            let stream = connect(host, *port).await?;
+            send_on_stream(stream, host, word, self.client.tls.as_ref(), &mut free).await
+        };
+        let sent = timeout(WORD_TIMEOUT, exchange).await;
+        sent.map_err(|_| timed_out(WORD_TIMEOUT))??;
+        let used = MAX_WORD_RESPONSE_BYTES - free.len();
+        Ok(String::from_utf8_lossy(&response[..used]).into_owned())
+    }
+}
+
+/// Reads the token file, and returns it with the advice for a caller who is denied.
+fn read_token(data_dir: &Path) -> (Option<AdminToken>, String) {
+    let path = data_dir.join(AdminToken::FILE_NAME);
+    let token = AdminToken::read(&path);
+    let path = path.display();
+    let advice = match &token {
+        Ok(_) => format!("The token in {path} does not belong to this server process"),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            format!("Cannot read {path}: {error}. Run the command as the server's user")
+        }
+        Err(error) => format!("Cannot read {path}: {error}. Check dataDir, or pass --data-dir"),
+    };
+    (token.ok(), advice)
+}
+
+fn timed_out(time_limit: Duration) -> io::Error {
+    let text = format!("no response within {} s", time_limit.as_secs());
+    io::Error::new(ErrorKind::TimedOut, text)
+}
