@@ -28,12 +28,12 @@ quick: ## build a less optimized binary faster, in target/quick
 	cargo build --profile quick --locked -p oxkeeper
 
 .PHONY: run
-run: ## build and run a server on port 2181 with data in ./data
+run: ## build and run a server on port 2181 with data in ./data, and its web console
 	cargo build --profile quick --locked --no-default-features -p oxkeeper
-	exec $(QUICK) serve
+	. bin/console-flags.sh; console_flags 8080; exec $(QUICK) serve "$${CONSOLE_FLAGS[@]}"
 
 .PHONY: ensemble
-ensemble: quick ## build and run three servers on ports 2181 to 2183 with data in ./data/ensemble
+ensemble: quick ## build and run three servers on ports 2181 to 2183 with data in ./data/ensemble, and their web consoles
 	exec bin/ensemble.sh
 
 .PHONY: fetch

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs three servers of one ensemble on this machine until Ctrl-C, with clients on ports 2181, 2182
-# and 2183.
+# and 2183. Each server logs the URL of its web console.
 #
 #   ensemble.sh [directory]
 #
@@ -12,6 +12,8 @@ set -euo pipefail
 ZOOBINDIR="$(cd "$(dirname "$(readlink -f "${BASH_SOURCE[0]}")")" && pwd)"
 # shellcheck source=bin/zkEnv.sh
 . "$ZOOBINDIR/zkEnv.sh"
+# shellcheck source=bin/console-flags.sh
+. "$ZOOBINDIR/console-flags.sh"
 
 directory="${1:-data/ensemble}"
 mkdir -p "$directory"
@@ -59,8 +61,9 @@ interrupted=0
 trap 'interrupted=1' INT TERM
 
 for id in 1 2 3; do
+  console_flags "$((8079 + id))"
   # Ctrl-C reaches the whole group; what passes the log lines on has to outlive the servers.
-  "$OXKEEPER" serve "$directory/$id/zoo.cfg" \
+  "$OXKEEPER" serve "${CONSOLE_FLAGS[@]}" "$directory/$id/zoo.cfg" \
     > >(trap '' INT TERM; exec sed -u "s/^/server.$id: /") 2>&1 &
   servers+=($!)
   echo "server.$id is process $!"
