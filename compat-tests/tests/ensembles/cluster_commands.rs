@@ -281,6 +281,37 @@ pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipRea
     Ok(())
 }
 
+pub(crate) fn leadership_is_transferred_through_any_member() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let (ensemble, _ports) = start_ensemble(&plan(&[ServerKind::Oxkeeper; 3]), home.path())?;
+    let [asked, successor] = ensemble.learner_ids()[..] else {
+        panic!("two followers");
+    };
+    let config = config_path(ensemble.home_dir(asked));
+    let address = ensemble.client_address(asked).to_string();
+    cluster(&["transfer-leader", &address]).assert_failure("permission denied");
+    cluster(&["transfer-leader", &config, "--to", "9"]).assert_failure("server 9 is not a voter");
+
+    // A leader gives up on a successor that does not respond within a second.
+    let to = successor.to_string();
+    let transfer = ["transfer-leader", &config, "--json", "--to", &to];
+    assert_eq!(
+        wait_for_run(&transfer, 0, |_| true).json()["leader"],
+        successor
+    );
+    assert_eq!(ensemble.wait_for_leader(), successor);
+    let line = format!("operation=transferLeader\ttarget={to}\tresult=success");
+    wait_for_audit_line(ensemble.home_dir(asked), &line);
+    let repeated = wait_for_run(&transfer, 0, |_| true).json();
+    assert_eq!(repeated["previous_leader"], successor);
+
+    let config = config_path(ensemble.home_dir(successor));
+    let any = wait_for_run(&["transfer-leader", &config, "--json"], 0, |_| true).json();
+    assert_eq!(any["leader"], ensemble.wait_for_leader());
+    assert_ne!(any["leader"], any["previous_leader"]);
+    Ok(())
+}
+
 pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let file = |name: &str, text: &str| {

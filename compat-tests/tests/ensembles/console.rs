@@ -73,6 +73,10 @@ fn main() -> ExitCode {
                 cluster_commands::flooding_local_session_is_found_and_closed,
             ),
             (
+                "cluster::leadership_is_transferred_through_any_member",
+                cluster_commands::leadership_is_transferred_through_any_member,
+            ),
+            (
                 "cluster::commands_require_the_token_or_a_superuser",
                 cluster_commands::commands_require_the_token_or_a_superuser,
             ),

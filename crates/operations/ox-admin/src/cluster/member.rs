@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use ox_proto::SessionId;
+use ox_proto::{ServerId, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -63,8 +63,15 @@ impl ClusterService {
                 let closed = self.core.close_session(SessionId(session)).await;
                 to_value(closed.map_err(|error| error.to_string())?)
             }
-            MemberRequest::TransferLeader { .. } => {
-                return Err("the leader does not support leadership transfer".to_owned());
+            MemberRequest::TransferLeader { to } => {
+                let to = to.map(ServerId);
+                let leader = self.context.status.lock().leader;
+                // Repeating a transfer that has succeeded is not an error.
+                if to.is_some() && to == leader {
+                    return Ok(to_value(leader.map(|id| id.0)));
+                }
+                let leader = self.core.transfer_leadership(to).await;
+                to_value(leader.map_err(|error| error.to_string())?.0)
             }
         })
     }
