@@ -1,4 +1,8 @@
-//! Tests the configurable client throttles, which behave as in Apache ZooKeeper.
+//! Tests the configurable client throttles, which behave as in Apache ZooKeeper, and Oxkeeper's
+//! overload protection and reloading.
+
+mod overload;
+mod reload;
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -27,6 +31,26 @@ fn main() -> ExitCode {
                 throttle_queues_excess_requests,
             ),
             ("subtree_rate_limit_is_enforced", request_rate_is_limited),
+            (
+                "leader_rejects_growth_until_data_is_deleted",
+                overload::leader_rejects_growth_until_data_is_deleted,
+            ),
+            (
+                "data_above_the_memory_limit_is_loaded",
+                overload::data_above_the_memory_limit_is_loaded,
+            ),
+            (
+                "sighup_applies_limits_and_log_level",
+                reload::sighup_applies_limits_and_log_level,
+            ),
+            (
+                "invalid_file_changes_nothing",
+                reload::invalid_file_changes_nothing,
+            ),
+            (
+                "sighup_replaces_sasl_passwords",
+                reload::sighup_replaces_sasl_passwords,
+            ),
         ],
     )
 }
