@@ -1,7 +1,7 @@
 //! The state of a server without a leader, and the connect requests that wait for one.
 //!
 //! Invariant: a connect request waits at most [`LEADER_WAIT_MS`]; by then it has been processed or its
-//! connection is closed. Apache ZooKeeper closes it immediately; see decision 0023. Source for
+//! connection is closed. Apache ZooKeeper closes it immediately; see decision 0028. Source for
 //! read-only mode: `QuorumPeer.java`; quorum.md 12.1.
 
 use std::collections::VecDeque;

@@ -108,6 +108,19 @@ fn mismatch_under_an_oxkeeper_leader_stops_serving() {
 }
 
 #[test]
+fn apache_digest_bugs_do_not_excuse_a_mismatch_under_an_oxkeeper_leader() {
+    let mut e = TestEnsemble::new(3, 0);
+    e.connect(3, 1);
+    e.advance_time(1000);
+    e.with_member(1, |s| {
+        s.database.tree = build_tree_with_znodes(&[("/x", StatPersisted::default())])
+    });
+    // Apache ZooKeeper may compute a wrong digest for a change to the root.
+    e.with_member_and_deliver(3, |s| s.send(1, &[set_data_request("/", "x")]));
+    assert_eq!(e.modes()[0], None);
+}
+
+#[test]
 fn mismatch_under_an_apache_leader_is_only_counted() {
     let mut e = TestEnsemble::with_apache_leader();
     e.connect_without_waiting(3, 1);
