@@ -77,7 +77,7 @@ pub struct TrackedSessions {
 /// - No output needs to wait for an earlier one to complete. Outputs that depend on durability are
 ///   withheld until [`CoreInput::Flushed`] or the matching [`DiskCompletion`](ox_zab::DiskCompletion) arrives.
 /// - [`CoreInput::Flushed`] must cover only durable records, and must eventually follow every
-///   [`CoreOutput::Append`]. Nothing commits without it.
+///   [`CoreOutput::Append`].
 /// - A [`ClientId`](ox_session::ClientId) must not be reused before [`CoreOutput::Release`]. That
 ///   follows [`CoreInput::Disconnected`], which must be sent for every connection.
 /// - Monotonic time must not decrease.

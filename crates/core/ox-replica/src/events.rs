@@ -403,9 +403,9 @@ impl OutputQueue {
         }
     }
 
-    /// Returns the memory used by the withheld output.
-    pub(crate) fn held_bytes(&self) -> usize {
-        self.held.as_ref().map_or(0, HeldOutput::bytes)
+    /// Returns whether withheld output has been dropped because there was too much.
+    pub(crate) fn is_held_output_full(&self) -> bool {
+        self.held.as_ref().is_some_and(HeldOutput::is_full)
     }
 
     /// Starts sending a snapshot of the current database to a learner.

@@ -6,6 +6,9 @@ use ox_session::ClientId;
 
 use crate::events::ResponseInfo;
 
+/// The maximum size of the buffered responses and watch events.
+const MAX_BUFFERED_BYTES: usize = 64 << 20;
+
 /// The output that is withheld until the next leader is established.
 #[derive(Debug, Default)]
 pub(crate) struct HeldOutput {
@@ -31,6 +34,9 @@ impl HeldOutput {
         info: Option<ResponseInfo>,
         write: impl FnOnce(&mut Vec<u8>),
     ) {
+        if self.is_full() {
+            return;
+        }
         let held = self.clients.entry(client).or_default();
         if held.closes {
             return;
@@ -52,11 +58,27 @@ impl HeldOutput {
         self.clients.remove(&client);
     }
 
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
+    /// Returns whether output is being dropped, so that no connection can resume.
+    pub(crate) fn is_full(&self) -> bool {
+        MAX_BUFFERED_BYTES < self.bytes
     }
 
     pub(crate) fn into_clients(self) -> impl Iterator<Item = (ClientId, HeldFrames)> {
         self.clients.into_iter()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn buffering_stops_at_the_limit() {
+        let mut held = HeldOutput::default();
+        for client in 0..100 {
+            held.push(ClientId(client), None, |out| out.resize(1 << 20, 0));
+        }
+        assert!(held.is_full());
+        assert_eq!(held.into_clients().count(), MAX_BUFFERED_BYTES >> 20);
     }
 }

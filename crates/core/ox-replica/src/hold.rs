@@ -27,9 +27,6 @@ const MAX_HOLD_MS: i64 = 2000;
 /// cannot rejoin, so its clients are better served elsewhere.
 const MAX_DISK_WAIT_MS: i64 = 1000;
 
-/// The maximum size of the buffered responses and watch events.
-const MAX_BUFFERED_BYTES: usize = 64 << 20;
-
 /// The connections that wait for the next leader.
 #[derive(Debug)]
 pub(crate) struct ConnectionHold {
@@ -100,7 +97,7 @@ impl ConnectionHold {
     /// Returns the reason for giving up, if there is one.
     pub(crate) fn check_limits(&mut self, context: &EventContext<'_>) -> Option<CloseReason> {
         let now = context.now.monotonic_ms;
-        if MAX_BUFFERED_BYTES < context.effects.held_bytes() {
+        if context.effects.is_held_output_full() {
             return Some(CloseReason::BufferFull);
         }
         if now < self.next_check {
@@ -135,12 +132,18 @@ impl ConnectionHold {
     }
 
     /// Returns why the connections cannot resume under the leader of `epoch`, if they cannot.
-    pub(crate) fn obstacle(&self, context: &EventContext<'_>, epoch: u32) -> Option<CloseReason> {
+    pub(crate) fn close_reason(
+        &self,
+        context: &EventContext<'_>,
+        epoch: u32,
+    ) -> Option<CloseReason> {
         let is_planted = is_enabled(Mutant::H06) && epoch < self.epoch;
         if epoch != self.epoch && !is_planted {
             Some(CloseReason::OtherEpoch)
         } else if !context.peer.may_serve_reads() {
             Some(CloseReason::DataReplaced)
+        } else if context.effects.is_held_output_full() {
+            Some(CloseReason::BufferFull)
         } else {
             None
         }

@@ -203,12 +203,18 @@ impl LeaderRole {
     ) {
         let (session, now) = (pending_connect.session, context.now.monotonic_ms);
         if context.peer.is_standalone() {
-            let is_open = self.tracker.touch_session(session, Some(timeout_ms), now);
+            let is_open = self.renew_session(session, timeout_ms, now);
             return context.complete_reconnection(pending_connect, is_open);
         }
         (context.clients).begin_reconnection(session, pending_connect.client);
         let requester = Requester::Local(pending_connect);
         self.move_session(context, session, timeout_ms, requester);
+    }
+
+    /// Restarts a session's timeout with the value that its connection has negotiated. Returns
+    /// false if the session has expired.
+    pub(crate) fn renew_session(&mut self, session: SessionId, timeout_ms: i32, now: i64) -> bool {
+        self.tracker.touch_session(session, Some(timeout_ms), now)
     }
 
     fn add_local_barrier(&mut self, context: &mut EventContext<'_>, barrier: LocalBarrier) {

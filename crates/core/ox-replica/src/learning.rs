@@ -73,9 +73,8 @@ impl LearnerRole {
         }
     }
 
-    /// Advances the last zxid to the start of the epoch if a client has seen a zxid in between, from
-    /// the idle leader or before a restore. A serving learner has applied all earlier epochs, so it
-    /// is as current as the leader, which accepts that client.
+    /// Advances the last zxid to the start of the epoch, if that admits a client that has `seen` a
+    /// higher zxid. This is safe because a serving learner has applied all earlier epochs.
     pub(crate) fn advance_to_epoch_start(&self, context: &mut EventContext<'_>, seen: Zxid) {
         let tree = &mut context.database.tree;
         if tree.last_zxid() < seen && seen <= self.epoch_start {

@@ -49,11 +49,6 @@ impl SessionActivity {
     pub(crate) fn record(&mut self, at_ms: i64) {
         self.latest = self.latest.max(at_ms);
     }
-
-    /// Returns the time of the latest activity, unless a leader is known to have received it.
-    pub(crate) fn unconfirmed(&self) -> Option<i64> {
-        (self.confirmed < self.latest).then_some(self.latest)
-    }
 }
 
 impl Default for QuorumLease {

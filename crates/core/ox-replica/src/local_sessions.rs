@@ -1,8 +1,8 @@
 //! Local sessions, which exist on one server only.
 //!
 //! Invariant: a local session is created and closed without a transaction, and is removed from this
-//! tracker as soon as it is upgraded. It ends when its server changes role, and cannot move to
-//! another server. Source: `LocalSessionTracker.java`, `UpgradeableSessionTracker.java`,
+//! tracker as soon as it is upgraded. It survives a leader change only while connections are
+//! held, and cannot move to another server. Source: `LocalSessionTracker.java`, `UpgradeableSessionTracker.java`,
 //! `QuorumZooKeeperServer.checkUpgradeSession`; client-protocol.md 11.5, quorum.md 10.4.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use ox_session::SessionTracker;
 
 use crate::settings::{LocalSessions, ProcessorSettings};
 
-/// Tracks the local sessions that were created since the server last changed its role.
+/// Tracks the local sessions of this server.
 #[derive(Debug)]
 pub(crate) struct LocalSessionTracker(SessionTracker);
 

@@ -247,14 +247,13 @@ impl ServerRole {
         requests: Vec<ClientRequest>,
     ) {
         let (now, state) = (context.now.monotonic_ms, context.clients.get(client));
-        let (Some(session), unconfirmed) = (state.session, state.activity.unconfirmed()) else {
+        let (Some(session), timeout_ms) = (state.session, state.timeout_ms) else {
             return;
         };
-        // Local sessions did not expire during the hold, and could not be renewed.
-        if !context.touch_local_session(session, now)
-            && let Some(at_ms) = unconfirmed
-        {
-            self.touch_session(context, session, at_ms);
+        // The new leader knows only the timeout with which the session was created.
+        self.touch_session(context, session, now);
+        if let Self::Leader(leading) = self {
+            leading.renew_session(session, timeout_ms, now);
         }
         context.lease.probe_by(now);
         self.on_requests(context, client, requests);
@@ -271,12 +270,12 @@ impl ServerRole {
         let Self::Idle(idle) = self else {
             panic!("cannot enter {mode} mode while another role is active");
         };
-        let obstacle = idle.hold.as_ref().and_then(|hold| match mode {
+        let close_reason = idle.hold.as_ref().and_then(|hold| match mode {
             ServerMode::ReadOnly => Some(CloseReason::Timeout),
             ServerMode::Leader if !context.settings.leader_serves => Some(CloseReason::NotServing),
-            _ => hold.obstacle(context, epoch),
+            _ => hold.close_reason(context, epoch),
         });
-        if let Some(reason) = obstacle {
+        if let Some(reason) = close_reason {
             idle.abandon_hold(context, reason);
         }
         context.effects.push_mode_change(Some(mode), epoch);
@@ -355,6 +354,9 @@ impl ServerRole {
         let (mut is_touched, mut may_write) = (false, None);
         for request in requests {
             if !is_touched && !self.touch_session(context, session, context.now.monotonic_ms) {
+                // The session may still exist in the next epoch, but this request is lost.
+                let state = context.clients.get(client);
+                state.close_on_leader_change = Some(CloseReason::SessionChanged);
                 return;
             }
             may_write = may_write.filter(|_| is_touched);

@@ -107,7 +107,7 @@ impl LogHistory {
         self.evict_old_entries();
     }
 
-    /// Returns whether so many entries are waiting for the local disk that commits must wait too.
+    /// Returns whether so many entries are waiting for the local disk that no more may commit here.
     pub(crate) fn is_backlogged(&self) -> bool {
         self.flushed < self.committed
             && (self.bytes > 2 * Self::MAX_CACHED_BYTES

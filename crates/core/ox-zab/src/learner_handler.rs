@@ -77,6 +77,8 @@ pub(crate) struct LearnerHandler {
     pub(crate) echoed_round: u64,
     /// The newest notice about a moved session that the learner has echoed.
     pub(crate) echoed_notice: u64,
+    /// The number of the learner's session revalidations that have no response yet.
+    pub(crate) revalidations: usize,
 }
 
 impl LearnerHandler {
@@ -96,6 +98,7 @@ impl LearnerHandler {
             has_signals: false,
             echoed_round: 0,
             echoed_notice: 0,
+            revalidations: 0,
         }
     }
 

@@ -81,11 +81,6 @@ pub(crate) fn probe_request(server: ServerId) -> QuorumPacket {
     QuorumPacket::with_data(PacketType::Revalidate, QuorumPacket::NO_ZXID, data)
 }
 
-/// Returns the response to the probe of `server`.
-pub(crate) fn probe_response(server: ServerId) -> QuorumPacket {
-    revalidation_response(SessionId(probe_session(server)), false)
-}
-
 /// Returns a leader's response to REVALIDATE.
 pub fn revalidation_response(session: SessionId, is_valid: bool) -> QuorumPacket {
     let data = [&session.0.to_be_bytes()[..], &[is_valid.into()]].concat();

@@ -88,7 +88,7 @@ impl LeaderRole {
     ) {
         let now = context.now.monotonic_ms;
         let mut previous = PreviousOwner::Informed;
-        if self.tracker.touch_session(session, Some(timeout_ms), now) {
+        if self.renew_session(session, timeout_ms, now) {
             let owner = match requester {
                 Requester::Learner(link) => Some(link),
                 Requester::Local(_) => None,

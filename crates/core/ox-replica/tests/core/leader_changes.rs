@@ -4,6 +4,7 @@
 
 use ox_proto::{ConnectRequest, PeerState, ServerId, SessionId};
 use ox_replica::{CloseReason, LocalSessions, ProcessorSettings, ServerMode};
+use ox_session::derive_session_password;
 use ox_zab::{TransferError, TransferTarget};
 
 use crate::ensemble::{MemberId, TestEnsemble};
@@ -157,6 +158,42 @@ fn stale_write_of_a_moved_session_is_never_resent() {
     assert_eq!(close_reasons(&mut e, 1), [CloseReason::SessionChanged]);
     assert_eq!(e.modes()[1], Some(ServerMode::Leader));
     assert!(e.member(2).database.tree.get_node("/orphan").is_none());
+}
+
+#[test]
+fn new_leader_learns_a_renegotiated_timeout() {
+    // Server 2 becomes the leader.
+    for sid in [1, 2] {
+        let mut e = TestEnsemble::keeping_connections(3, 0, test_settings());
+        let session = connect(&mut e, sid, 2000);
+        e.advance_time(600);
+        let request = ConnectRequest {
+            timeout_ms: 20_000,
+            ..connect_request(session, &derive_session_password(session))
+        };
+        e.with_member_and_deliver(sid, |s| s.send_connect(2, request));
+        e.take_transcript();
+        e.set_reachable(3, false);
+        e.advance_time(6000);
+        e.assert_transcript(&[]);
+    }
+}
+
+#[test]
+fn connection_that_lost_a_request_to_an_uncommitted_expiry_is_closed() {
+    let mut e = TestEnsemble::keeping_connections(3, 0, test_settings());
+    connect(&mut e, 3, 2000);
+    // During the last step of a transfer, the session expires and its client wakes up.
+    e.advance_time(2700);
+    e.set_disk_sync_enabled(1, false);
+    let target = TransferTarget::Server(ServerId(1));
+    e.with_member_and_deliver(3, |s| s.transfer_leadership(target))
+        .expect("server 1 is a follower");
+    e.advance_time(250);
+    e.with_member_and_deliver(3, |s| s.send(1, &[create_request("/a")]));
+    e.set_disk_sync_enabled(1, true);
+    e.assert_transcript(&["3/1: close"]);
+    assert_eq!(close_reasons(&mut e, 3), [CloseReason::SessionChanged]);
 }
 
 #[test]

@@ -432,6 +432,7 @@ impl ClientConnection {
             return Ok(());
         }
         while 0 < client.outstanding_requests() && !client.is_closing() {
+            self.flush().await?;
             client.wait_for_wake().await;
         }
         self.flush().await?;

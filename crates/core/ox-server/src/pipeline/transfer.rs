@@ -61,10 +61,7 @@ pub(crate) async fn transfer_leadership(
     let leader = outcome
         .map_err(|_| TransferError::ElectionTimeout)?
         .ok_or(TransferError::NotLeader)??;
-    tracing::info!(
-        sid = leader.0,
-        "transferred leadership in {} ms",
-        started.elapsed().as_millis()
-    );
+    let elapsed_ms = started.elapsed().as_millis();
+    tracing::info!(sid = leader.0, elapsed_ms, "transferred leadership");
     Ok(leader)
 }

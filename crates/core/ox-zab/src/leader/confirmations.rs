@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{PacketType, QuorumPacket, SessionId, Zxid};
 
@@ -16,7 +17,9 @@ use crate::context::RoleContext;
 use crate::event::LinkId;
 use crate::learner_handler::HandlerState;
 use crate::output::ProcessorAction;
-use crate::signal::{Signal, probe_response};
+use crate::signal::{
+    Signal, is_probe_from, is_probe_session, leading_session, revalidation_response,
+};
 
 /// The confirmation rounds of a leader, and the responses that wait for them.
 #[derive(Clone, Debug, Default, Hash)]
@@ -26,11 +29,22 @@ pub(super) struct Confirmations {
     /// The highest round that some response waits for.
     needed: u64,
     barriers: VecDeque<Barrier>,
-    /// Pending probes with their rounds. They do not wait for commits. A probe without a link is
-    /// this server's own.
-    probes: VecDeque<(u64, Option<LinkId>)>,
+    /// Pending probes, which do not wait for commits.
+    probes: VecDeque<Probe>,
     /// The number of the last notice about a moved session.
     notices: u64,
+}
+
+/// The maximum number of pending probes. Further ones are treated as ordinary revalidations.
+const MAX_PROBES: usize = 4096;
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Probe {
+    round: u64,
+    /// The learner's connection and the session in its request, or `None` for this server's probe.
+    from: Option<(LinkId, SessionId)>,
+    /// Whether an observer master has relayed it.
+    is_relayed: bool,
 }
 
 /// A `sync` or a session revalidation.
@@ -66,18 +80,72 @@ impl Leader {
         self.advance_confirmations(cx);
     }
 
-    /// Queues the response to a probe from the learner on `link`, or from this server.
-    pub(crate) fn add_probe(&mut self, cx: &mut RoleContext<'_>, link: Option<LinkId>) {
-        // A learner sends one probe at a time.
-        if self.confirmations.probes.iter().any(|it| it.1 == link) {
-            return;
+    /// Handles REVALIDATE, which is either a probe or a request for the request processor.
+    pub(super) fn on_revalidate(&mut self, cx: &mut RoleContext<'_>, link: LinkId, data: Bytes) {
+        let has_room = self.confirmations.probes.len() < MAX_PROBES;
+        let handler = self.handler_mut(link);
+        let is_relayed = !is_probe_from(handler.server, &data);
+        // An observer master expects the responses for its observers in request order.
+        let may_overtake = !is_relayed || handler.revalidations == 0;
+        match leading_session(&data).filter(|&session| is_probe_session(session)) {
+            Some(session) if has_room && may_overtake => {
+                self.add_probe(cx, Some((link, session)), is_relayed);
+            }
+            _ => {
+                handler.revalidations += 1;
+                cx.push_output(ProcessorAction::Revalidate { link, data });
+            }
         }
+    }
+
+    /// Queues this server's own probe.
+    pub(crate) fn add_local_probe(&mut self, cx: &mut RoleContext<'_>) {
+        self.add_probe(cx, None, false);
+    }
+
+    fn add_probe(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        from: Option<(LinkId, SessionId)>,
+        is_relayed: bool,
+    ) {
         let round = match is_enabled(Mutant::H02) {
             true => 0,
             false => self.request_round(),
         };
-        self.confirmations.probes.push_back((round, link));
+        self.confirmations.probes.push_back(Probe {
+            round,
+            from,
+            is_relayed,
+        });
         self.advance_confirmations(cx);
+    }
+
+    fn answer_probe(&self, cx: &mut RoleContext<'_>, probe: Probe) {
+        match probe.from {
+            Some((link, session)) => {
+                self.handlers
+                    .send(cx, link, revalidation_response(session, false));
+            }
+            None => cx.push_output(ProcessorAction::Confirmed),
+        }
+    }
+
+    /// Answers the relayed probes on `link`. They all arrived before the revalidation that is about
+    /// to be answered, so its confirmation covers them.
+    fn on_revalidation_confirmed(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        let mut probes = std::mem::take(&mut self.confirmations.probes);
+        probes.retain(|&probe| {
+            let is_earlier = probe.is_relayed && probe.from.is_some_and(|from| from.0 == link);
+            if is_earlier {
+                self.answer_probe(cx, probe);
+            }
+            !is_earlier
+        });
+        self.confirmations.probes = probes;
+        if let Some(handler) = self.handlers.get_mut(link) {
+            handler.revalidations = handler.revalidations.saturating_sub(1);
+        }
     }
 
     /// Returns the number of a round that has not been sent yet.
@@ -118,13 +186,9 @@ impl Leader {
             }
         }
         let (confirmed, committed) = (self.confirmations.confirmed, self.broadcast.committed());
-        while let Some((_, link)) = (self.confirmations.probes).pop_front_if(|it| it.0 <= confirmed)
+        while let Some(probe) = (self.confirmations.probes).pop_front_if(|it| it.round <= confirmed)
         {
-            match link.map(|link| (link, self.handlers.get(link))) {
-                None => cx.push_output(ProcessorAction::Confirmed),
-                Some((link, Some(handler))) => cx.send(link, probe_response(handler.server)),
-                Some((_, None)) => {}
-            }
+            self.answer_probe(cx, probe);
         }
         self.release_barriers(cx, |it| it.round <= confirmed && it.after <= committed);
     }
@@ -134,7 +198,8 @@ impl Leader {
         let Confirmations {
             sent, confirmed, ..
         } = self.confirmations;
-        if confirmed < sent && self.handler_mut(link).votes {
+        let handler = self.handler_mut(link);
+        if confirmed < sent && handler.votes && handler.echoed_round < sent {
             self.send_signal(cx, link, Signal::Round(sent).to_packet());
         }
     }
@@ -160,7 +225,12 @@ impl Leader {
     fn release_barriers(&mut self, cx: &mut RoleContext<'_>, is_ready: impl Fn(&Barrier) -> bool) {
         while let Some(barrier) = self.confirmations.barriers.pop_front_if(|it| is_ready(it)) {
             match barrier.response {
-                Some((link, packet)) => self.handlers.send(cx, link, packet),
+                Some((link, packet)) => {
+                    if packet.r#type == PacketType::Revalidate {
+                        self.on_revalidation_confirmed(cx, link);
+                    }
+                    self.handlers.send(cx, link, packet);
+                }
                 None => cx.push_output(ProcessorAction::Synced),
             }
         }

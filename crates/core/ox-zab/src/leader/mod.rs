@@ -37,7 +37,7 @@ use crate::history::LogHistory;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerHandlers};
 use crate::output::ProcessorAction;
 use crate::quorum::{AckTracker, RequiredQuorums};
-use crate::signal::{Signal, is_probe_from};
+use crate::signal::Signal;
 
 pub(crate) use self::step_down::StepDownReason;
 pub use self::transfer::{TransferError, TransferTarget};
@@ -383,17 +383,12 @@ impl Leader {
                     self.on_echo(cx, link, signal);
                 }
             }
-            PacketType::Revalidate if is_serving && is_probe_from(handler.server, &data) => {
-                self.add_probe(cx, Some(link));
-            }
             PacketType::Request if is_serving => cx.push_output(ProcessorAction::Request {
                 link,
                 data,
                 ids: packet.authinfo.unwrap_or_default(),
             }),
-            PacketType::Revalidate if is_serving => {
-                cx.push_output(ProcessorAction::Revalidate { link, data });
-            }
+            PacketType::Revalidate if is_serving => self.on_revalidate(cx, link, data),
             other => tracing::warn!(
                 sid = handler.server.0,
                 "ignoring unexpected {} packet from learner",

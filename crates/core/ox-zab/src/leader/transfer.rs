@@ -40,7 +40,7 @@ pub enum TransferError {
     UnsuitableTarget(ServerId),
     #[error("too few voters are synchronized with the leader")]
     NoSuccessor,
-    #[error("the new leader did not catch up within 1 s; the leader is unchanged")]
+    #[error("the target follower did not catch up within 1 s; the leader is unchanged")]
     CatchUpTimeout,
     #[error("timed out waiting for the election of the new leader")]
     ElectionTimeout,

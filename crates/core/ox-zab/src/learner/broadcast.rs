@@ -187,6 +187,9 @@ impl Learner {
                 }
             }
         }
+        if cx.history.is_backlogged() {
+            return Err(DisconnectReason::SlowDisk);
+        }
         self.serve_if_ready(cx);
         Ok(())
     }

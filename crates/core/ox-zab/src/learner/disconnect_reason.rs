@@ -13,6 +13,8 @@ pub(crate) enum DisconnectReason {
     Lost,
     #[error("the leader is unresponsive to a quorum of the voters")]
     Unresponsive,
+    #[error("too many committed transactions are waiting for the local disk")]
+    SlowDisk,
     #[error("the leader's epoch {0:#x} is lower than the local accepted epoch")]
     OldEpoch(u32),
     /// A TRUNC failed. The next synchronization will request a snapshot.

@@ -1,7 +1,7 @@
 //! Detects a frozen or powered-off leader before `syncLimit` expires.
 //!
 //! A learner that misses several beacons suspects its leader and tells the other voters. It leaves
-//! only when a quorum of voters has given up on that leader, so one bad link deposes nobody. Silence
+//! only when a quorum of voters has given up on that leader, so one bad link causes no election. Silence
 //! is counted in timer expirations, not in elapsed time, so a learner that was itself starved of CPU
 //! reads its socket before it suspects anyone.
 

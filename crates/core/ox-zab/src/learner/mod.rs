@@ -263,7 +263,7 @@ impl Learner {
         self.link.is_none()
     }
 
-    /// Sends a probe, which an observer master does not route because it is intercepted first.
+    /// Sends this server's probe to the leader.
     pub(crate) fn send_probe(&self, cx: &mut RoleContext<'_>) {
         self.send(cx, probe_request(cx.settings.own));
     }

@@ -152,7 +152,7 @@ impl Peer {
     /// Only one probe may be outstanding. An Apache ZooKeeper leader proves only the receipt.
     pub fn send_probe(&mut self, now: i64) {
         match self.split_role_and_context(now) {
-            (RoleState::Leading(leader), mut cx) => leader.add_probe(&mut cx, None),
+            (RoleState::Leading(leader), mut cx) => leader.add_local_probe(&mut cx),
             (RoleState::Learning(learner), mut cx) => learner.send_probe(&mut cx),
             _ => {}
         }
