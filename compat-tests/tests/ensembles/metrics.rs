@@ -1,7 +1,11 @@
 //! Evaluates every expression in `docs/monitoring`, and those of common ZooKeeper dashboards and
 //! alerts, with a real Prometheus against Oxkeeper's and Apache's metrics.
 //!
-//! `fixtures/metrics` has metrics recorded from Apache ZooKeeper leaders.
+//! `fixtures/metrics` has metrics recorded from Apache ZooKeeper leaders. The modules test
+//! individual metrics and the server log.
+
+mod metric_values;
+mod server_log;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -90,6 +94,30 @@ fn main() -> ExitCode {
             (
                 "a_slow_request_is_logged_with_its_stage",
                 slow_request_is_logged_with_its_stages,
+            ),
+            (
+                "subtree_figures_are_exact",
+                metric_values::subtree_figures_are_exact,
+            ),
+            (
+                "namespace_traffic_follows_acls",
+                metric_values::namespace_traffic_follows_acls,
+            ),
+            (
+                "counters_follow_apache_definitions",
+                metric_values::counters_follow_apache_definitions,
+            ),
+            (
+                "json_log_goes_to_a_file_that_is_reopened",
+                server_log::json_log_goes_to_a_file_that_is_reopened,
+            ),
+            (
+                "blocked_stdout_does_not_stop_the_server",
+                server_log::blocked_stdout_does_not_stop_the_server,
+            ),
+            (
+                "proxy_protocol_header_is_named",
+                server_log::proxy_protocol_header_is_named,
             ),
         ],
     )
