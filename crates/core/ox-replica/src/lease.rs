@@ -93,12 +93,8 @@ impl QuorumLease {
             return i64::MAX;
         };
         let timeout = i64::from(client.timeout_ms);
-        let active = match is_enabled(Mutant::H04) {
-            true => activity.latest,
-            false => activity.confirmed,
-        };
         // While probes are answered, a silent client keeps its connection until its session expires.
-        let under_this_leader = (active + timeout * 2 / 3).max(contact + timeout / 3);
+        let under_this_leader = (activity.confirmed + timeout * 2 / 3).max(contact + timeout / 3);
         under_this_leader.min(contact + original * 2 / 3)
     }
 }

@@ -182,7 +182,6 @@ mutants! {
     H01 "sync is answered without confirming leadership" by "P7",
     H02 "a leader answers probes without confirming its leadership" by "P22",
     H03 "connections stay open when no quorum confirms their sessions" by "P22",
-    H04 "session activity extends a lease before a leader has received it" by "P22",
     H05 "responses and events are sent before the next leader is established" by "P8 P14",
     H06 "requests are resent after rejoining the same epoch" by "P3 P4",
     H07 "a logged session move is ignored" by "P4",

@@ -161,6 +161,26 @@ fn stale_write_of_a_moved_session_is_never_resent() {
 }
 
 #[test]
+fn error_for_a_reused_cxid_does_not_answer_a_held_request() {
+    let mut e = start_ensemble();
+    let session = e.member(1).session_id(1);
+    e.with_member_and_deliver(2, |s| s.reattach_session(2, session));
+    e.take_transcript();
+    // Both connections send xid 1. Only the stale one reaches the leader, which rejects it.
+    e.set_reachable(2, false);
+    e.with_member_and_deliver(2, |s| {
+        s.send(2, &[create_request("/new"), create_request("/b")])
+    });
+    e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/stale")]));
+    e.assert_transcript(&["1/1: close"]);
+    e.set_reachable(3, false);
+    e.set_reachable(2, true);
+    e.advance_time(1000);
+    e.assert_transcript(&["2/2: close"]);
+    assert!(e.member(1).database.tree.get_node("/b").is_none());
+}
+
+#[test]
 fn new_leader_learns_a_renegotiated_timeout() {
     // Server 2 becomes the leader.
     for sid in [1, 2] {

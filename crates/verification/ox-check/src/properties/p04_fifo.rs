@@ -1,6 +1,7 @@
 //! P4: responses on a connection arrive in request order, with none skipped. A session's writes
 //! have zxids in the order they were sent, and no write commits after an earlier one on the same
-//! connection was lost.
+//! connection was lost. With `quorum_sync`, no write commits after a later sync of its session has
+//! completed, even on another connection.
 //!
 //! Source: client-protocol.md 3.4.
 
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 use crate::context::{CheckContext, ReceivedMessage, operations_with_ids};
 use crate::history::OpId;
 use crate::report::{CheckReport, ConsistencyProperty};
-use crate::request::{Request, error};
+use crate::request::{Request, RequestOutcome, error};
 use crate::txn::TxnChange;
 
 pub(crate) fn check_fifo_order(context: &CheckContext<'_>, report: &mut CheckReport) {
@@ -72,6 +73,9 @@ fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
             positions[id.index()].get_or_insert((txn.zxid, is_undecodable));
         }
     }
+    if context.options.quorum_sync {
+        check_writes_before_syncs(context, &positions, report);
+    }
     let mut last: BTreeMap<i64, (i64, OpId)> = BTreeMap::new();
     let mut missing = BTreeMap::new();
     for (id, write) in
@@ -97,6 +101,32 @@ fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
             report.add_violation(ConsistencyProperty::Fifo, &[earlier, id], text);
         }
         last.insert(write.session, (zxid, id));
+    }
+}
+
+/// Checks that a sync reflects each earlier write of its session that is in the log. A client that
+/// has lost a connection relies on this to find out whether a write happened.
+fn check_writes_before_syncs(
+    context: &CheckContext<'_>,
+    positions: &[Option<(i64, bool)>],
+    report: &mut CheckReport,
+) {
+    let mut newest: BTreeMap<i64, (i64, OpId)> = BTreeMap::new();
+    for (id, operation) in operations_with_ids(context.history) {
+        match (&operation.request, positions[id.index()]) {
+            (Request::CloseSession, _) => {}
+            (_, Some((zxid, false))) => _ = newest.insert(operation.session, (zxid, id)),
+            (Request::Sync { .. }, _) if matches!(operation.outcome, RequestOutcome::Ok(_)) => {
+                let late = newest
+                    .get(&operation.session)
+                    .filter(|it| operation.zxid < it.0);
+                if let Some(&(zxid, write)) = late {
+                    let text = format!("{zxid:#x} was committed after a later sync completed");
+                    report.add_violation(ConsistencyProperty::Fifo, &[write, id], text);
+                }
+            }
+            _ => {}
+        }
     }
 }
 

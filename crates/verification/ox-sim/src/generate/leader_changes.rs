@@ -94,11 +94,17 @@ fn add_session_move(random: &mut SeededRng, plan: &mut SimulationPlan, change_at
         data: data.to_owned(),
         mode: ZnodeMode::EphemeralSequential,
     };
+    let next = match random.chance_percent(50) {
+        true => create("current"),
+        false => ClientOp::Sync {
+            path: "/".to_owned(),
+        },
+    };
     let sent_at = at + random.next_in_range(-plan.setup.latency.1, 1000);
     for (at, op) in [
         (sent_at, create("stale")),
         (at + 2000, ClientOp::Reconnect),
-        (at + 3000, create("current")),
+        (at + 3000, next),
     ] {
         plan.ops.push(ScheduledOp { at, client, op });
     }
