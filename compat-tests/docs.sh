@@ -12,6 +12,7 @@ heading() { # table
     local line apps="\`APP=\` | Version | Apache | Steps passed"
     case $1 in
     apps) line="$apps | Stall (s): application leader killed | ZooKeeper leader killed | All servers restarted" ;;
+    apps-follower) line="$apps | Stall (s): ZooKeeper leader killed | Job restarts | Checkpoints" ;;
     apps-moved) line="$apps | Stall (s): migration | Rollback | Written without loss" ;;
     apps-kraft) line="$apps | Stall (s): until KRaft leads | ZooKeeper leader killed | Finalization" ;;
     *) line="Client | Version | Source | Passed/failed/skipped on Oxkeeper | On Apache ${APACHE:-3.10.0} | Failed only on Oxkeeper | Failed on both" ;;
@@ -39,7 +40,7 @@ table() { # table
 }
 
 if [ -z "$file" ]; then
-    for name in apps apps-moved apps-kraft; do
+    for name in apps apps-follower apps-moved apps-kraft; do
         [ ! -d "$results/$name" ] || printf '\n%s\n' "$(table $name)"
     done
     printf '\nTwo figures are: on Oxkeeper / on Apache.\n'
@@ -47,7 +48,7 @@ if [ -z "$file" ]; then
 fi
 
 [ -d "$results" ] || { echo "no results in $results: make compat, or make compat-apps"; exit 1; }
-for name in matrix peers apps apps-moved apps-kraft; do
+for name in matrix peers apps apps-follower apps-moved apps-kraft; do
     [ -d "$results/$name" ] || { echo "no results of $name: its table stays as it is"; continue; }
     TABLE=$(table $name) awk -v name=$name '
         $0 == "<!-- end " name " -->" { inside = 0 }

@@ -61,6 +61,11 @@ public abstract class Driver {
         require(!leader().equals(name), name + " still leads");
     }
 
+    /** Returns how often the application has restarted the job that the load observes. */
+    int restarts() {
+        throw new AssertionError("this driver does not count restarts");
+    }
+
     /** Throws unless all that was acknowledged is there. Returns what the pieces of work are called. */
     abstract String verify(List<Integer> works, List<String> changes) throws Exception;
 
@@ -93,6 +98,9 @@ public abstract class Driver {
             case "replaced" -> replaced(words[1]);
             case "leader" -> {
                 return leader();
+            }
+            case "restarts" -> {
+                return restarts();
             }
             case "done" -> {
                 return done();

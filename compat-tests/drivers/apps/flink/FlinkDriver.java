@@ -17,6 +17,7 @@ final class FlinkDriver extends Driver {
     private JobID job;
     private long checkpoint;
     private long restoredAt;
+    private volatile int restarts;
 
     @Override
     void connect() throws Exception {
@@ -51,11 +52,17 @@ final class FlinkDriver extends Driver {
         long at = latest.at("/restored/restore_timestamp").asLong();
         if (restoredAt < at) {
             restoredAt = at;
+            restarts++;
             check(checkpoint <= latest.at("/restored/id").asLong(), "checkpoint " + checkpoint + " is lost: " + latest);
         }
         long completed = latest.at("/completed/id").asLong();
         require(Math.max(checkpoint, latest.at("/restored/id").asLong()) < completed, "no checkpoint after " + checkpoint);
         checkpoint = completed;
+    }
+
+    @Override
+    int restarts() {
+        return restarts;
     }
 
     @Override

@@ -40,6 +40,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         faults::run_standard_faults,
     ),
     new_scenario(
+        "flink-follower",
+        &FLINK_APP,
+        ResultTable::Follower,
+        faults::run_flink_on_follower,
+    ),
+    new_scenario(
         "hbase",
         &HBASE_APP,
         ResultTable::Faults,
@@ -160,7 +166,7 @@ impl Scenario {
     /// only on Apache ZooKeeper.
     pub(crate) fn initial_server_kinds(&self) -> Vec<ServerKind> {
         match self.table {
-            ResultTable::Faults | ResultTable::Kraft => {
+            ResultTable::Faults | ResultTable::Follower | ResultTable::Kraft => {
                 vec![ServerKind::Oxkeeper, ServerKind::reference()]
             }
             ResultTable::Moves => vec![ServerKind::reference()],
@@ -171,6 +177,7 @@ impl Scenario {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ResultTable {
     Faults,
+    Follower,
     Moves,
     Kraft,
 }
@@ -180,6 +187,7 @@ impl ResultTable {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Faults => "apps",
+            Self::Follower => "apps-follower",
             Self::Moves => "apps-moved",
             Self::Kraft => "apps-kraft",
         }

@@ -118,10 +118,17 @@ pub(crate) fn run(run: &mut ScenarioRun) -> Result<(), SkipReason> {
 
     let lock = creation_zxid(ensemble, LOCK_PATH);
     let mut outlives = |what: &str, fault: fn(&mut Ensemble) -> Result<(), SkipReason>| {
+        let address = servers::owner_address(ensemble, LOCK_PATH);
         let killed = Instant::now();
         fault(ensemble)?;
-        // The active service reconnects and finds that it still holds the lock.
-        assert_eq!(second.wait_for_line("ACTIVE"), ["NEUTRAL"]);
+        ensemble.wait_until_all_serving();
+        if servers::owner_address(ensemble, LOCK_PATH) == address {
+            let lines = second.unread_lines();
+            assert!(lines.is_empty(), "the connection was kept: {lines:?}");
+        } else {
+            // The active service has reconnected and finds that it still holds the lock.
+            assert_eq!(second.wait_for_line("ACTIVE"), ["NEUTRAL"]);
+        }
         let stall = killed.elapsed();
         assert_candidate_is_active(ensemble, "second");
         assert_eq!(

@@ -4,6 +4,7 @@
 use std::net::Ipv4Addr;
 
 use compat_tests::ensemble::HostNamespace;
+use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
 use crate::run::ScenarioRun;
@@ -34,6 +35,30 @@ pub(crate) fn run_faults_with_extra_steps(
     extra_steps(run);
     run.stop_and_verify_workload();
     run.check_servers_have_same_data();
+    Ok(())
+}
+
+/// Kills ZooKeeper's leader while Flink is connected to a follower. Flink restarts its jobs after any
+/// disconnect, which Oxkeeper must avoid.
+pub(crate) fn run_flink_on_follower(run: &mut ScenarioRun) -> Result<(), SkipReason> {
+    run.ensemble.start_all()?;
+    let follower = run.ensemble.learner_ids()[0];
+    run.processes
+        .set_variable("servers", run.ensemble.client_address(follower));
+    run.start_application()?;
+    let leader = run.ensemble.wait_for_leader();
+    assert_ne!(leader, follower, "the leader changed during startup");
+    let stall = run.inject_fault(servers::kill_leader)?;
+    run.steps
+        .report_stall("ZooKeeper's leader is killed", stall);
+    run.trigger_zookeeper_operation();
+    let restarts = run.retry_command("restarts");
+    run.steps.report_count("job restarts", &restarts);
+    if run.ensemble.server_kind(follower) == ServerKind::Oxkeeper {
+        assert_eq!(restarts, "0", "job restarts");
+    }
+    let checkpoints = run.retry_command("done");
+    run.steps.report_count("checkpoints", &checkpoints);
     Ok(())
 }
 

@@ -66,6 +66,21 @@ pub(crate) fn check_sessions_connected(
     }
 }
 
+/// Waits until the session that owns an ephemeral znode is connected, and returns the client's
+/// address. The address changes when the client reconnects.
+#[track_caller]
+pub(crate) fn owner_address(ensemble: &Ensemble, path: &str) -> String {
+    let (_, stat) = with_client(ensemble, |client| client.get(path)).expect("the znode exists");
+    let session = format!("sid={:#x},", stat.ephemeral_owner);
+    wait_for("the owner's connection", || {
+        ensemble.active_members().into_iter().find_map(|sid| {
+            let connections = ensemble.send_four_letter_word(sid, "cons");
+            let line = connections.lines().find(|line| line.contains(&session))?;
+            Some(line.split_once('[')?.0.to_owned())
+        })
+    })
+}
+
 /// Asserts that all servers report the same tree digest for a common, recent zxid.
 ///
 /// Comparing digests needs no read permission and tolerates concurrent writes.

@@ -20,7 +20,7 @@ pub(crate) struct StepReporter {
     kind: ServerKind,
     started: Instant,
     done: usize,
-    stalls: Vec<String>,
+    measurements: Vec<String>,
     /// A text summary of the workload operations that the application under test acknowledged.
     pub(crate) work: String,
 }
@@ -33,7 +33,7 @@ impl StepReporter {
             kind,
             started: Instant::now(),
             done: 0,
-            stalls: Vec::new(),
+            measurements: Vec::new(),
             work: String::new(),
         }
     }
@@ -50,7 +50,13 @@ impl StepReporter {
     pub(crate) fn report_stall(&mut self, description: &str, stall: Duration) {
         let seconds = format!("{:.1}", stall.as_secs_f64());
         self.report_step(&format!("{description}; longest stall {seconds} s"));
-        self.stalls.push(seconds);
+        self.measurements.push(seconds);
+    }
+
+    /// Reports a count, and records it as the next column of the results table.
+    pub(crate) fn report_count(&mut self, description: &str, count: &str) {
+        print_line(format!("       {description}: {count}"));
+        self.measurements.push(count.to_owned());
     }
 
     /// Saves this run's results, and writes the results table row that combines the runs on both
@@ -66,7 +72,7 @@ impl StepReporter {
             true => self.done.to_string(),
             false => format!("FAILED after {}", self.done),
         }];
-        cells.extend(self.stalls.clone());
+        cells.extend(self.measurements.clone());
         if *table == ResultTable::Moves {
             cells.push(self.work.clone());
         }
