@@ -1,0 +1,20 @@
+# Sourced by fetch.sh: the clients that the suite `failover` needs. The suite `matrix` also uses them.
+# shellcheck shell=bash disable=SC2154 # here, cache and log are fetch.sh's
+jars Curator 5.9.0 pom-curator.xml clients/curator-5.9.0 curator.version
+
+go_client() {
+    local want
+    want=$(cat "$here/drivers/go/go.mod" "$here/drivers/go/go.sum")
+    filled clients/go "$want" && return
+    command -v go >/dev/null || { missing go-zookeeper/zk "no go in PATH"; return; }
+    echo "fetch: go-zookeeper/zk"
+    mkdir -p "$cache/clients/go"
+    if (cd "$here/drivers/go" && GOMODCACHE=$cache/clients/go GOFLAGS=-modcacherw go mod download) \
+        >>"$log" 2>&1; then
+        stamp clients/go "$want"
+    else
+        missing go-zookeeper/zk "go mod download failed"
+    fi
+}
+
+go_client

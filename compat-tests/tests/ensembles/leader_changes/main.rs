@@ -1,0 +1,85 @@
+//! Tests what clients observe when the leader changes, is cut off, or has a hung disk.
+//!
+//! Source: `docs/internals/leader-changes.md`.
+
+mod cluster;
+mod hung_disk;
+mod kept_connections;
+mod mixed;
+mod partitions;
+mod relay;
+mod session;
+mod stall;
+mod writer;
+
+use std::process::ExitCode;
+
+use compat_tests::server::ServerKind;
+use compat_tests::suite::{self, ConcurrentTest, SkipReason};
+
+use crate::stall::{Attempt, repeat_after_stall};
+
+type Scenario = fn() -> Attempt;
+
+/// The scenarios that start a new ensemble for each attempt.
+const SCENARIOS: [(&str, Scenario); 11] = [
+    (
+        "sync_on_deposed_leader_returns_no_stale_data",
+        partitions::sync_on_deposed_leader,
+    ),
+    (
+        "pings_renew_session_under_next_leader",
+        kept_connections::pings_renew_session,
+    ),
+    (
+        "partitioned_member_disconnects_before_expiry",
+        partitions::disconnect_precedes_expiry,
+    ),
+    (
+        "unreachable_leader_is_passed_over",
+        partitions::unreachable_leader,
+    ),
+    (
+        "watches_credentials_and_ephemerals_survive_kill",
+        kept_connections::connection_state_survives_kill,
+    ),
+    (
+        "pipelined_writes_complete_once_across_kill",
+        kept_connections::writes_across_kill,
+    ),
+    (
+        "pipelined_writes_complete_once_across_sigterm",
+        kept_connections::writes_across_sigterm,
+    ),
+    (
+        "stopping_member_answers_requests_in_flight",
+        kept_connections::shutdown_answers_requests,
+    ),
+    (
+        "connections_close_if_keeping_is_disabled",
+        kept_connections::disabled_by_configuration,
+    ),
+    ("hung_leader_disk_delays_only_snapshots", hung_disk::leader),
+    (
+        "hung_follower_disk_delays_only_snapshots",
+        hung_disk::follower,
+    ),
+];
+
+fn main() -> ExitCode {
+    let mut tests = vec![oxkeeper_test("mixed_ensemble_with_apache", mixed::run)];
+    let repeated = |(name, scenario)| oxkeeper_test(name, move || repeat_after_stall(scenario));
+    tests.extend(SCENARIOS.map(repeated));
+    suite::run_concurrently("leader_changes", 3, &tests)
+}
+
+fn oxkeeper_test(
+    name: &str,
+    test: impl Fn() -> Result<(), SkipReason> + Sync + 'static,
+) -> (String, ConcurrentTest) {
+    let run = move || match ServerKind::under_test() {
+        ServerKind::Oxkeeper => test(),
+        ServerKind::Apache(_) => Err(SkipReason("Apache ZooKeeper lacks this feature".into())),
+    };
+    (name.to_owned(), Box::new(run))
+}

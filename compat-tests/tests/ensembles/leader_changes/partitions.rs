@@ -1,0 +1,83 @@
+//! Tests members whose connections to the quorum port fail.
+
+use compat_tests::ensemble::{MemberRole, wait_for};
+use compat_tests::server::ServerKind;
+use compat_tests::wire::{JuteWriter, op};
+
+use crate::cluster::{Cluster, SHORT_TICK};
+use crate::relay::Direction;
+use crate::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body};
+use crate::stall::{Attempt, assume, poll};
+
+/// A lock holder's session is much shorter than `syncLimit`, and its follower still answers pings.
+pub(crate) fn disconnect_precedes_expiry() -> Attempt {
+    let cluster = Cluster::start(&SHORT_TICK)?;
+    let (leader, [follower, _]) = cluster.roles();
+    let mut rival = Session::open(&cluster, leader);
+    let mut holder = Session::with_timeout(&cluster, follower, 5000);
+    holder.create("/lock", EPHEMERAL_FLAG)?;
+    let relay = cluster.relay(follower, leader);
+    relay.block(Direction::ToLeader);
+    relay.block(Direction::ToLearner);
+    poll("the disconnect", || {
+        assume(cluster.roles().0 == leader, "an extra election")?;
+        holder.send(op::PING, &JuteWriter::new());
+        let is_closed = holder.try_receive().is_none();
+        let is_locked = rival.sync_and_stat("/lock")?.is_some();
+        assume(is_locked, "the lock was released before the disconnect")?;
+        Ok(is_closed)
+    })?;
+    let reason = holder.close_reason();
+    assume(reason == "no_quorum", &format!("closed for {reason}"))?;
+    poll("the lock to be released", || {
+        Ok(rival.sync_and_stat("/lock")?.is_none())
+    })
+}
+
+/// The followers elect another leader while the old one is unaware of the partition.
+pub(crate) fn sync_on_deposed_leader() -> Attempt {
+    let cluster = Cluster::start(&[("tickTime", "500"), ("syncLimit", "16")])?;
+    let (deposed, followers) = cluster.roles();
+    let mut reader = Session::open(&cluster, deposed);
+    let path = reader.create("/value", 0)?;
+    for sid in followers {
+        cluster.relay(sid, deposed).sever();
+    }
+    let leader = wait_for("another leader", || {
+        let leads = |sid: &_| cluster.ensemble.query_role(*sid) == Some(MemberRole::Leader);
+        followers.into_iter().find(leads)
+    });
+    let latest = Session::open(&cluster, leader).set(&path)?;
+
+    let read = path_body(&path).write_bool(false);
+    reader.send(op::EXISTS, &read);
+    reader.send(op::SYNC, &path_body(&path));
+    reader.send(op::EXISTS, &read);
+    let is_stale = parse_stat(&reader.receive()?).version < latest.version;
+    assume(is_stale, "the old leader had already stepped down")?;
+    // The old leader either closes the connection, or joins the new leader and then responds.
+    if let Some(reply) = reader.try_receive().and_then(|_| reader.try_receive()) {
+        assert_eq!(parse_stat(&reply).version, latest.version, "stale read");
+    }
+    Ok(())
+}
+
+/// Member 3 wins every election in which it takes part, but its quorum port is unreachable.
+pub(crate) fn unreachable_leader() -> Attempt {
+    let mut cluster = Cluster::configure([ServerKind::Oxkeeper; 3], &[("tickTime", "500")]);
+    let relays = [1, 2].map(|sid| cluster.relay(sid, 3));
+    for relay in &relays {
+        relay.sever();
+    }
+    cluster.ensemble.start(3)?;
+    cluster.ensemble.start(2)?;
+    wait_for("member 2 to elect member 3", || {
+        (0 < relays[1].rejected_connections()).then_some(())
+    });
+    cluster.ensemble.start(1)?;
+    cluster.ensemble.wait_until_serving(1);
+    Session::open(&cluster, 1).create("/written", 0)?;
+    let log = cluster.ensemble.read_log(3);
+    let has_yielded = log.contains("letting the other voters elect a leader");
+    assume(has_yielded, "member 3 missed the election")
+}

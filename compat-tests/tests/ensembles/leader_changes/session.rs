@@ -1,0 +1,206 @@
+//! A client that never reconnects, and finds out why its connection was closed.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
+use std::panic::Location;
+use std::time::{Duration, Instant};
+
+use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId, wait_for};
+use compat_tests::http;
+use compat_tests::server::ServerKind;
+use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, Stat, create_request_body, op};
+
+use crate::cluster::Cluster;
+use crate::stall::{Attempt, Inconclusive};
+
+pub(crate) const LONG_TIMEOUT_MS: i32 = 120_000;
+pub(crate) const EPHEMERAL_FLAG: i32 = 1;
+
+const KEPT_METRIC: &str = "zk_ext_leader_change_kept_connections_total";
+const CLOSED_METRIC: &str = "zk_ext_leader_change_closed_connections_total";
+
+/// The reasons for which a stall can make a correct member close a connection. A prospective
+/// leader that loses its followers reloads its data if the next leader truncates its log.
+const STALL_REASONS: [&str; 4] = ["timeout", "other_epoch", "no_quorum", "data_replaced"];
+
+pub(crate) struct Session {
+    pub(crate) client: Client,
+    sid: ServerId,
+    /// The member's metrics port. An Apache member has none.
+    metrics_port: Option<u16>,
+    /// The member's counters before this session was opened.
+    baseline: BTreeMap<String, u64>,
+    /// The xids of the unanswered requests.
+    pending: VecDeque<i32>,
+    last_sent: Instant,
+    longest_silence: Duration,
+}
+
+impl Session {
+    pub(crate) fn open(cluster: &Cluster, sid: ServerId) -> Self {
+        Self::with_timeout(cluster, sid, LONG_TIMEOUT_MS)
+    }
+
+    pub(crate) fn with_timeout(cluster: &Cluster, sid: ServerId, timeout_ms: i32) -> Self {
+        let is_oxkeeper = cluster.ensemble.server_kind(sid) == ServerKind::Oxkeeper;
+        let metrics_port = is_oxkeeper.then(|| cluster.metrics_port(sid));
+        let baseline = metrics_port.map(read_counters).unwrap_or_default();
+        let address = cluster.ensemble.client_address(sid);
+        let (last_sent, client) = wait_for("a session", || {
+            let sent = Instant::now();
+            let client = Client::handshake(address, 0, &[0; 16], timeout_ms).ok()?;
+            Some((sent, client))
+        });
+        assert_eq!(client.timeout_ms, timeout_ms);
+        Self {
+            client,
+            sid,
+            metrics_port,
+            baseline,
+            pending: VecDeque::new(),
+            last_sent,
+            longest_silence: Duration::ZERO,
+        }
+    }
+
+    pub(crate) fn send(&mut self, opcode: i32, body: &JuteWriter) {
+        let xid = self.client.send(opcode, body);
+        self.pending
+            .push_back(if opcode == op::PING { -2 } else { xid });
+        self.longest_silence = self.longest_silence.max(self.last_sent.elapsed());
+        self.last_sent = Instant::now();
+    }
+
+    /// Returns the response to the oldest request, or `None` if the connection is closed.
+    #[track_caller]
+    pub(crate) fn try_receive(&mut self) -> Option<Reply> {
+        match self.client.receive_reply_with_timeout(ENSEMBLE_TIMEOUT) {
+            Ok(reply) => {
+                assert_eq!(Some(reply.xid), self.pending.pop_front(), "response order");
+                Some(reply)
+            }
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+            Err(error) => panic!("no response from server {}: {error}", self.sid),
+        }
+    }
+
+    /// Returns the response to the oldest request.
+    ///
+    /// # Panics
+    /// Panics if the connection was closed for a reason that a stall cannot explain.
+    #[track_caller]
+    pub(crate) fn receive(&mut self) -> Attempt<Reply> {
+        const SESSION_EXPIRED: i32 = -112;
+        let reply = self.try_receive();
+        if let Some(reply) = reply.filter(|it| it.error != SESSION_EXPIRED) {
+            return Ok(reply);
+        }
+        let sid = self.sid;
+        let reason = if self.may_have_expired() {
+            "the session was idle for too long".to_owned()
+        } else if self.metrics_port.is_none() {
+            "Apache ZooKeeper lost its leader".to_owned()
+        } else {
+            let reason = self.close_reason();
+            let is_stall = STALL_REASONS.contains(&reason.as_str());
+            assert!(is_stall, "server {sid} closed the connection: {reason}");
+            reason
+        };
+        Err(Inconclusive::Stalled(format!(
+            "{}: server {sid} closed the connection: {reason}",
+            Location::caller()
+        )))
+    }
+
+    /// Returns whether this client has ever been silent for half of its session timeout.
+    fn may_have_expired(&self) -> bool {
+        let timeout = Duration::from_millis(self.client.timeout_ms.unsigned_abs().into());
+        timeout / 2 < self.longest_silence.max(self.last_sent.elapsed())
+    }
+
+    /// Sends a request, and asserts that it succeeds.
+    #[track_caller]
+    pub(crate) fn call(&mut self, opcode: i32, body: &JuteWriter) -> Attempt<Reply> {
+        self.send(opcode, body);
+        let reply = self.receive()?;
+        assert_eq!(reply.error, 0, "opcode {opcode} on server {}", self.sid);
+        Ok(reply)
+    }
+
+    #[track_caller]
+    pub(crate) fn create(&mut self, path: &str, flags: i32) -> Attempt<String> {
+        let reply = self.call(op::CREATE, &create_request_body(path, b"", flags))?;
+        Ok(JuteReader(&reply.body).read_string())
+    }
+
+    #[track_caller]
+    pub(crate) fn set(&mut self, path: &str) -> Attempt<Stat> {
+        Ok(parse_stat(&self.call(op::SET_DATA, &set_body(path))?))
+    }
+
+    /// Returns the latest stat of a znode, if it exists.
+    #[track_caller]
+    pub(crate) fn sync_and_stat(&mut self, path: &str) -> Attempt<Option<Stat>> {
+        const NO_NODE: i32 = -101;
+        self.call(op::SYNC, &path_body(path))?;
+        self.send(op::EXISTS, &path_body(path).write_bool(false));
+        let reply = self.receive()?;
+        Ok((reply.error != NO_NODE).then(|| parse_stat(&reply)))
+    }
+
+    /// Waits until the member has counted a closed connection, and returns the reason.
+    #[track_caller]
+    pub(crate) fn close_reason(&self) -> String {
+        let series = self.wait_for_increase(CLOSED_METRIC);
+        let reason = series.split('"').nth(1);
+        reason.expect("the series has a label").to_owned()
+    }
+
+    /// Waits until the member has counted a kept connection.
+    #[track_caller]
+    pub(crate) fn assert_counted_as_kept(&self) {
+        self.wait_for_increase(KEPT_METRIC);
+    }
+
+    #[track_caller]
+    fn wait_for_increase(&self, metric: &str) -> String {
+        let port = self.metrics_port.expect("the member runs Oxkeeper");
+        wait_for(&format!("server {} to increase {metric}", self.sid), || {
+            let mut counters = read_counters(port).into_iter();
+            let increased = counters
+                .find(|(name, value)| name.starts_with(metric) && self.baseline[name] < *value);
+            increased.map(|(name, _)| name)
+        })
+    }
+}
+
+fn read_counters(port: u16) -> BTreeMap<String, u64> {
+    // The metrics port can open after the client port.
+    wait_for("the metrics port", || {
+        std::net::TcpStream::connect(http::loopback_address(port)).ok()
+    });
+    let text = http::send(port, "GET", "/metrics").body;
+    let samples = text.lines().filter_map(|line| line.split_once(' '));
+    samples
+        .filter(|(name, _)| name.starts_with(KEPT_METRIC) || name.starts_with(CLOSED_METRIC))
+        .map(|(name, value)| {
+            let count = value.trim_end_matches(".0").parse();
+            (name.to_owned(), count.expect("parse the counter"))
+        })
+        .collect()
+}
+
+pub(crate) fn path_body(path: &str) -> JuteWriter {
+    JuteWriter::new().write_string(path)
+}
+
+/// Returns an unconditional setData request, which increments the version each time it is applied.
+pub(crate) fn set_body(path: &str) -> JuteWriter {
+    path_body(path).write_buffer(Some(b"data")).write_int(-1)
+}
+
+#[track_caller]
+pub(crate) fn parse_stat(reply: &Reply) -> Stat {
+    assert_eq!(reply.error, 0, "response {}", reply.xid);
+    JuteReader(&reply.body).read_stat()
+}
