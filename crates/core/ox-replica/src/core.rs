@@ -170,6 +170,7 @@ impl Core {
         database: &mut Database,
         action: impl FnOnce(&mut ServerRole, &mut EventContext<'_>),
     ) {
+        self.peer.set_wall_time(now.wall_ms);
         let mut turn = EventContext {
             now,
             settings: &self.settings,

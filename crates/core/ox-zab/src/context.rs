@@ -36,6 +36,8 @@ impl PersistedEpochs {
 pub(crate) struct RoleContext<'a> {
     /// The current monotonic time, in milliseconds.
     pub(crate) now: i64,
+    /// The current Unix time, in milliseconds.
+    pub(crate) wall_ms: i64,
     /// The Unix time of startup, in milliseconds.
     pub(crate) started_at_ms: i64,
     pub(crate) settings: &'a ZabSettings,

@@ -28,6 +28,8 @@ pub struct LogHistory {
     last: Zxid,
     /// The zxid of the newest entry that is on stable storage.
     flushed: Zxid,
+    /// The memory used by the entries after `flushed`.
+    unflushed_bytes: usize,
     committed: Zxid,
     /// The number of committed entries to keep in memory, subject to `MAX_CACHED_BYTES`.
     keep: usize,
@@ -40,8 +42,12 @@ impl LogHistory {
     /// The maximum size of the committed entries kept in memory.
     const MAX_CACHED_BYTES: usize = 64 << 20;
 
-    /// The maximum number of entries that commit ahead of the local disk.
-    const MAX_BACKLOG_ENTRIES: usize = 250_000;
+    /// The size of the unflushed entries above which commits wait for the local disk. The log's
+    /// queue holds a second copy of them.
+    const MAX_BACKLOG_BYTES: usize = 32 << 20;
+
+    /// The approximate memory used by an unflushed entry in addition to its payload.
+    const ENTRY_OVERHEAD_BYTES: usize = 128;
 
     /// Creates the in-memory view of a durable transaction log that ends at `last`, with no entries
     /// cached. `keep` is the number of committed entries to cache.
@@ -52,6 +58,7 @@ impl LogHistory {
             bytes: 0,
             last,
             flushed: last,
+            unflushed_bytes: 0,
             committed: last,
             keep,
             is_ahead: false,
@@ -76,6 +83,7 @@ impl LogHistory {
             "log order: {zxid} after {}",
             self.last
         );
+        self.unflushed_bytes += Self::entry_size(&payload);
         self.push(zxid, payload);
     }
 
@@ -85,7 +93,7 @@ impl LogHistory {
     /// Panics if `zxid` does not follow the last entry.
     pub(crate) fn append_in_memory(&mut self, zxid: Zxid, payload: Bytes) {
         self.append(zxid, payload);
-        self.flushed = zxid;
+        self.mark_flushed(zxid);
         self.is_ahead = true;
     }
 
@@ -103,15 +111,25 @@ impl LogHistory {
     /// Records that the log is durable up to `zxid`.
     pub(crate) fn mark_flushed(&mut self, zxid: Zxid) {
         // A flush may still be reported for entries that have since been truncated.
-        self.flushed = self.flushed.max(zxid.min(self.last));
+        let flushed = self.flushed.max(zxid.min(self.last));
+        self.unflushed_bytes -= self.unflushed_size_up_to(flushed);
+        self.flushed = flushed;
         self.evict_old_entries();
     }
 
-    /// Returns whether so many entries are waiting for the local disk that no more may commit here.
+    fn unflushed_size_up_to(&self, zxid: Zxid) -> usize {
+        let entries = self.entries_after(self.flushed);
+        let entries = entries.take_while(|entry| entry.zxid <= zxid);
+        entries.map(|entry| Self::entry_size(&entry.payload)).sum()
+    }
+
+    fn entry_size(payload: &[u8]) -> usize {
+        payload.len() + Self::ENTRY_OVERHEAD_BYTES
+    }
+
+    /// Returns whether so many entries are unflushed that commits must wait for the local disk.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.flushed < self.committed
-            && (self.bytes > 2 * Self::MAX_CACHED_BYTES
-                || self.entries.len() > self.keep.saturating_add(Self::MAX_BACKLOG_ENTRIES))
+        Self::MAX_BACKLOG_BYTES < self.unflushed_bytes
     }
 
     /// Marks all entries up to and including `zxid` as committed.
@@ -141,6 +159,7 @@ impl LogHistory {
         }
         self.last = self.entries.back().map_or(self.base, |newest| newest.zxid);
         self.flushed = self.flushed.min(self.last);
+        self.unflushed_bytes = self.unflushed_size_up_to(self.last);
         self.committed = self.committed.min(self.last);
     }
 
@@ -302,14 +321,15 @@ mod tests {
     #[test]
     fn backlog_of_a_hung_disk_is_bounded() {
         let mut history = build_history(0, [1]);
-        history.commit_up_to(Zxid::new(1, 1));
-        assert!(!history.is_backlogged());
         let payload = Bytes::from(vec![0; 1 << 20]);
-        for counter in 2..=130 {
+        for counter in 2..=33 {
+            assert!(!history.is_backlogged());
             history.append(Zxid::new(1, counter), payload.clone());
         }
         assert!(history.is_backlogged());
-        history.mark_flushed(Zxid::new(1, 1));
+        history.mark_flushed(Zxid::new(1, 2));
         assert!(!history.is_backlogged());
+        history.truncate(Zxid::new(1, 2));
+        assert_eq!(history.unflushed_bytes, 0);
     }
 }

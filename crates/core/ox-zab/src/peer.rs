@@ -139,6 +139,8 @@ pub struct Peer {
     /// Selects the server that this peer connects to when it is an observer.
     masters: MasterSelector,
     guard: RecoveryTracker,
+    /// The current Unix time, in milliseconds.
+    wall_ms: i64,
     outputs: VecDeque<PeerOutput>,
 }
 
@@ -210,6 +212,7 @@ impl Peer {
             pending_links: PendingLinks::default(),
             masters,
             guard: RecoveryTracker::default(),
+            wall_ms: 0,
             outputs: VecDeque::new(),
         }
     }
@@ -262,6 +265,11 @@ impl Peer {
             }
             _ => self.start_election_if_ready(now),
         }
+    }
+
+    /// Sets the Unix time in milliseconds, for the timestamp of a transfer's last transaction.
+    pub fn set_wall_time(&mut self, wall_ms: i64) {
+        self.wall_ms = wall_ms;
     }
 
     /// Handles one input event. `now` is in monotonic milliseconds.
@@ -521,6 +529,7 @@ impl Peer {
     fn split_role_and_context(&mut self, now: i64) -> (&mut RoleState, RoleContext<'_>) {
         let context = RoleContext {
             now,
+            wall_ms: self.wall_ms,
             started_at_ms: self.guard.started_at_ms(),
             settings: &self.settings,
             configs: &mut self.configs,

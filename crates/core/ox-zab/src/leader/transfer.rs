@@ -1,8 +1,8 @@
 //! Transfers leadership to a follower.
 //!
 //! The leader keeps serving until a suitable follower has echoed a new round and caught up. It then
-//! stops accepting requests, sends one last transaction to that follower only, and steps down when
-//! it is acknowledged. The follower has the highest zxid, so it wins an ordinary election, also
+//! stops accepting requests, sends one last transaction to the candidates without logging it, and
+//! steps down when it is acknowledged. A candidate has the highest zxid, so it wins an ordinary election, also
 //! among Apache ZooKeeper voters. Safety does not depend on which server wins.
 
 use ox_proto::{PacketType, QuorumPacket, ServerId, SessionId, Zxid};
@@ -23,7 +23,7 @@ const LAST_ACK_TIMEOUT_MS: i64 = 500;
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
 pub enum TransferTarget {
     Server(ServerId),
-    /// The first follower that has caught up.
+    /// Any follower.
     Any,
     /// The same, provided that the followers form a quorum without this server.
     AnyBeforeShutdown,
@@ -142,7 +142,7 @@ impl Leader {
                 });
                 match ready.first().zip(self.next_zxid()) {
                     Some((&link, zxid)) if !self.is_reconfiguring() => {
-                        self.send_last_txn(cx, link, zxid);
+                        self.send_last_txn(cx, target, link, zxid);
                     }
                     _ if deadline <= cx.now => {
                         tracing::warn!("abandoning the leadership transfer: no follower caught up");
@@ -162,17 +162,26 @@ impl Leader {
         }
     }
 
-    fn send_last_txn(&mut self, cx: &mut RoleContext<'_>, link: LinkId, zxid: Zxid) {
+    /// Sends the last transaction to every follower that may be the successor, and waits for the
+    /// one on `link`. If a quorum logs it, no member has to discard it later.
+    fn send_last_txn(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        target: TransferTarget,
+        link: LinkId,
+        zxid: Zxid,
+    ) {
+        tracing::info!("transferring leadership");
         let mut payload = Vec::new();
-        let wall_ms = cx.started_at_ms.saturating_add(cx.now);
-        no_op_txn(SessionId::NONE, zxid, wall_ms).encode(&mut payload);
-        let handler = self.handler_mut(link);
-        tracing::info!(sid = handler.server.0, "transferring leadership");
-        handler.on_proposal_sent(zxid, cx.now);
-        cx.send(
-            link,
-            QuorumPacket::with_data(PacketType::Proposal, zxid, payload),
-        );
+        no_op_txn(SessionId::NONE, zxid, cx.wall_ms).encode(&mut payload);
+        let proposal = QuorumPacket::with_data(PacketType::Proposal, zxid, payload);
+        for candidate in self
+            .handlers
+            .links_matching(|it| is_candidate(cx, it, target))
+        {
+            self.handler_mut(candidate).on_proposal_sent(zxid, cx.now);
+            cx.send(candidate, proposal.clone());
+        }
         self.transfer = Some(Transfer {
             phase: TransferPhase::Finishing { link, zxid },
             deadline: cx.now.saturating_add(LAST_ACK_TIMEOUT_MS),

@@ -2,8 +2,8 @@
 //! serve clients.
 //!
 //! Invariants: proposals are acknowledged only after NEWLEADER (ZOOKEEPER-4685), individually and
-//! in order, once they are durable. A transaction is applied when it is committed; a
-//! reconfiguration must also be durable locally. Source: `Follower.java`, `Observer.java`; quorum.md 9.
+//! in order, once they are durable. A transaction is applied when it is committed. It must
+//! also be durable locally if it is a reconfiguration, or if the log is backlogged. Source: `Follower.java`, `Observer.java`; quorum.md 9.
 
 use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
@@ -144,6 +144,7 @@ impl Learner {
 
     /// Handles a flush of the local log.
     pub(super) fn on_flushed(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
+        self.backlogged_since = None;
         if self.phase == LearnerPhase::Serving || is_enabled(Mutant::M09) {
             self.send_pending_acks(cx);
         }
@@ -165,8 +166,17 @@ impl Learner {
         cx: &mut RoleContext<'_>,
     ) -> Result<(), DisconnectReason> {
         let flushed = cx.history.flushed_zxid();
+        let is_backlogged = cx.history.is_backlogged();
+        // A leader disconnects a follower with a hung disk, but gets no ACKs from an observer.
+        if is_backlogged
+            && cx.settings.sync_timeout_ms() < cx.now - *self.backlogged_since.get_or_insert(cx.now)
+        {
+            return Err(DisconnectReason::SlowDisk);
+        }
         let is_ready = |step: &mut PendingAction| match step {
-            PendingAction::Commit(commit) => commit.designated.is_none() || commit.zxid <= flushed,
+            PendingAction::Commit(commit) => {
+                commit.zxid <= flushed || commit.designated.is_none() && !is_backlogged
+            }
             PendingAction::Synced | PendingAction::Revalidated(_) => true,
         };
         while let Some(step) = self.steps.pop_front_if(is_ready) {
@@ -186,9 +196,6 @@ impl Learner {
                     }
                 }
             }
-        }
-        if cx.history.is_backlogged() {
-            return Err(DisconnectReason::SlowDisk);
         }
         self.serve_if_ready(cx);
         Ok(())

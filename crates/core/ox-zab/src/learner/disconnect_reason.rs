@@ -13,7 +13,7 @@ pub(crate) enum DisconnectReason {
     Lost,
     #[error("the leader is unresponsive to a quorum of the voters")]
     Unresponsive,
-    #[error("too many committed transactions are waiting for the local disk")]
+    #[error("the local transaction log was not synced within syncLimit")]
     SlowDisk,
     #[error("the leader's epoch {0:#x} is lower than the local accepted epoch")]
     OldEpoch(u32),

@@ -101,8 +101,10 @@ pub(crate) struct Learner {
     outstanding: VecDeque<Zxid>,
     /// Reconfigurations that have not been activated yet.
     reconfigs: PendingReconfigs,
-    /// Commits and responses behind a reconfiguration that is waiting for the local disk.
+    /// Commits and responses that are waiting for the local disk.
     steps: VecDeque<PendingAction>,
+    /// When the log became backlogged, unless it has been flushed since.
+    backlogged_since: Option<i64>,
     /// The highest zxid that this leader has reported as committed.
     confirmed: Zxid,
     /// Whether the database came from a fuzzy snapshot, which may include transactions whose
@@ -173,6 +175,7 @@ impl Learner {
             outstanding: VecDeque::new(),
             reconfigs: PendingReconfigs::new(vote.leader),
             steps: VecDeque::new(),
+            backlogged_since: None,
             confirmed: Zxid::ZERO,
             is_fuzzy: false,
             serves_from: None,
