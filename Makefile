@@ -111,6 +111,15 @@ compat-apps: quick ## run real applications on Oxkeeper and Apache ensembles (ab
 	    cargo test --locked -p compat-tests --test apps 2>&1 | tee $(RESULTS)
 	@compat-tests/summary.sh $(RESULTS)
 
+.PHONY: compat-failover
+compat-failover: ROUNDS := 100
+compat-failover: quick ## measure the effect of leader changes on real clients, with Oxkeeper and Apache; ROUNDS=100
+	compat-tests/fetch.sh failover
+	for server in oxkeeper apache; do \
+	    OX_SERVER=$$server OX_LEADER_CHANGES=$(ROUNDS) cargo test --locked -p compat-tests --test failover; \
+	done 2>&1 | tee $(RESULTS)
+	@compat-tests/summary.sh $(RESULTS)
+
 .PHONY: differential
 differential: SEEDS := 2000
 differential: quick fetch ## compare Oxkeeper with Apache on random requests; SEEDS=2000, SEED=n, MODE=ensemble, APACHE=3.10.0

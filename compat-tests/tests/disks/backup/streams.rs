@@ -53,7 +53,7 @@ pub(crate) fn backups_round_trip() -> Result<(), SkipReason> {
     }
     // The data directory of a crashed Helm chart pod has these files.
     run(
-        "mkdir new && touch new/{myid,oxkeeper.members,oxkeeper.token}",
+        "mkdir new && touch new/{myid,oxkeeper.addresses,oxkeeper.members,oxkeeper.token}",
         "",
     );
     run(

@@ -21,7 +21,7 @@ use crate::new_file::AtomicFileWriter;
 
 /// The file names that may already exist in the target directory. These are the auxiliary files of
 /// a `dataDir` and the entries of a newly created volume. A trailing `*` matches any suffix.
-const ALLOWED_EXISTING_FILE_NAMES: [&str; 11] = [
+const ALLOWED_EXISTING_FILE_NAMES: [&str; 12] = [
     VERSION_DIR_NAME,
     STAGING_DIR,
     "before*",
@@ -30,6 +30,7 @@ const ALLOWED_EXISTING_FILE_NAMES: [&str; 11] = [
     "lost+found",
     "myid",
     "oxkeeper-backup.*",
+    "oxkeeper.addresses",
     "oxkeeper.members",
     "oxkeeper.token",
     "zookeeper_server.pid",
