@@ -7,7 +7,7 @@ use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 
 use crate::fetch_metric;
 
-pub(crate) const QUOTA_EXCEEDED: i32 = -125;
+pub(crate) const BAD_ARGUMENTS: i32 = -8;
 
 /// A value of which two exceed a limit of 1 MiB.
 fn large_value() -> Vec<u8> {
@@ -39,7 +39,7 @@ pub(crate) fn leader_rejects_growth_until_data_is_deleted() -> Result<(), SkipRe
     assert_eq!(alarm(), 0.0);
     writer.create("/b", &large_value(), 0);
     assert_eq!(alarm(), 1.0);
-    assert_eq!(try_create(&mut writer, "/c", 0), QUOTA_EXCEEDED);
+    assert_eq!(try_create(&mut writer, "/c", 0), BAD_ARGUMENTS);
     wait_for_log("memory alarm raised");
     wait_for_log(&format!(
         "memoryLimitInMb count=1 last_session={:#x}",
@@ -81,7 +81,7 @@ pub(crate) fn data_above_the_memory_limit_is_loaded() -> Result<(), SkipReason> 
         .start()?;
     let mut client = Client::connect(server.address());
     assert!(client.get("/c").is_some());
-    assert_eq!(try_create(&mut client, "/d", 0), QUOTA_EXCEEDED);
+    assert_eq!(try_create(&mut client, "/d", 0), BAD_ARGUMENTS);
     assert_eq!(alarms.map(|name| fetch_metric(&server, name)), [1.0; 2]);
     wait_for("the disk alarm in the log", || {
         server

@@ -12,7 +12,7 @@ use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::Signal;
 
 use crate::fetch_metric;
-use crate::overload::{QUOTA_EXCEEDED, try_create};
+use crate::overload::{BAD_ARGUMENTS, try_create};
 
 const RELOADED: &str = "SIGHUP: configuration reloaded";
 const EPHEMERAL: i32 = 1;
@@ -67,7 +67,7 @@ pub(crate) fn sighup_applies_limits_and_log_level() -> Result<(), SkipReason> {
     assert!(send_word(&server, "conf").contains("maxSessionTimeout=80000\n"));
     assert!(send_word(&server, "ruok").contains("not in the whitelist"));
     assert_eq!(try_create(&mut client, "/a", EPHEMERAL), 0);
-    assert_eq!(try_create(&mut client, "/b", EPHEMERAL), QUOTA_EXCEEDED);
+    assert_eq!(try_create(&mut client, "/b", EPHEMERAL), BAD_ARGUMENTS);
 
     let exists = JuteWriter::new().write_string("/slow").write_bool(false);
     for _ in 0..500 {

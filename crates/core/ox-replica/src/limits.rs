@@ -1,19 +1,19 @@
 //! Enforces the memory limit and the per-session limits.
 //!
 //! Invariant: a rejected write becomes an error transaction, so learners apply the leader's decision
-//! whatever their own limits are. Every limit fails with `QuotaExceeded`, because clients cannot
-//! handle an unknown error code.
+//! whatever their own limits are. Every limit fails with `BadArguments`, which all clients know.
+//! Clients that predate `QuotaExceeded` lose their session when they receive it.
 
 use ox_proto::{Acl, ErrorCode, SessionId};
 use ox_session::{ClientId, WatchKind};
-use ox_state::{Database, Limit};
-use ox_tree::acl_memory_bytes;
+use ox_state::{Database, Limit, ResourceLimits};
+use ox_tree::{DataTree, acl_memory_bytes};
 
-/// The size up to which an ACL can be set despite the memory limit, so that an operator can lock out
-/// a runaway client.
+/// The size up to which an ACL can be set until the tree exceeds the memory limit by a tenth, so that
+/// an operator can lock out a runaway client.
 const MAX_EXEMPT_ACL_BYTES: usize = 2048;
 
-/// The reason why a write failed with `QuotaExceeded`.
+/// The limit or quota that rejected a write.
 #[derive(Debug)]
 pub(crate) enum WriteRejection {
     Limit(Limit),
@@ -22,6 +22,13 @@ pub(crate) enum WriteRejection {
 }
 
 impl WriteRejection {
+    pub(crate) fn error_code(&self) -> ErrorCode {
+        match self {
+            Self::Limit(_) => ErrorCode::BadArguments,
+            Self::Quota(_) => ErrorCode::QuotaExceeded,
+        }
+    }
+
     /// Adds the rejection to the statistics of `database`.
     #[cold]
     pub(crate) fn record(self, database: &mut Database, session: SessionId) {
@@ -34,8 +41,18 @@ impl WriteRejection {
 }
 
 /// Returns whether replacing the ACL `old` with `new` is subject to the memory limit.
-pub(crate) fn is_acl_growth(old: &[Acl], new: &[Acl]) -> bool {
-    acl_memory_bytes(new) > acl_memory_bytes(old).max(MAX_EXEMPT_ACL_BYTES)
+pub(crate) fn is_acl_growth(
+    limits: &ResourceLimits,
+    tree: &DataTree,
+    old: &[Acl],
+    new: &[Acl],
+) -> bool {
+    let has_margin = |limit: usize| tree.memory_bytes() < limit.saturating_add(limit / 10);
+    let exempt_bytes = match limits.memory_bytes.is_none_or(has_margin) {
+        true => MAX_EXEMPT_ACL_BYTES,
+        false => 0,
+    };
+    acl_memory_bytes(new) > acl_memory_bytes(old).max(exempt_bytes)
 }
 
 /// Adds a watch, unless the session has reached its limit.
@@ -50,7 +67,7 @@ pub(crate) fn try_add_watch(
         && database.watches.would_exceed(limit, client, path, kind)
     {
         database.rejections.record(Limit::Watches, session);
-        return Err(ErrorCode::QuotaExceeded);
+        return Err(ErrorCode::BadArguments);
     }
     database.watches.add_watch(client, path, kind);
     Ok(())

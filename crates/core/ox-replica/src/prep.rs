@@ -384,7 +384,7 @@ impl TxnPreparer {
         let acl = self.resolve_acl(cx, acl)?;
         let mut node = self.node_if_permitted(cx, &path, Acl::ADMIN)?;
         let version = check_version(version, node.stat.aversion)?;
-        if is_acl_growth(&node.acl, &acl) {
+        if is_acl_growth(cx.limits, cx.tree, &node.acl, &acl) {
             self.check_memory(cx)?;
         }
         node.stat.aversion = version;
@@ -596,8 +596,7 @@ impl TxnPreparer {
 
     #[cold]
     fn reject(&mut self, rejection: WriteRejection) -> ErrorCode {
-        self.rejection = Some(rejection);
-        ErrorCode::QuotaExceeded
+        self.rejection.insert(rejection).error_code()
     }
 
     #[inline]

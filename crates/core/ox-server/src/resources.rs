@@ -47,6 +47,16 @@ fn default_memory_limit(available: u64) -> u64 {
     limit.clamp(available * 2 / 5, available * 3 / 4)
 }
 
+/// Returns how many bytes a leader queues for one learner: an eighth of the available memory, between
+/// 64 and 256 MiB. The lower bound exceeds what `LogHistory` keeps in memory, which a synchronization
+/// queues at once.
+pub(crate) fn learner_queue_limit(available: u64, max_record: usize) -> usize {
+    let share = usize::try_from(available / 8).unwrap_or(usize::MAX);
+    share
+        .max(max_record.saturating_mul(4))
+        .clamp(64 << 20, 256 << 20)
+}
+
 /// Returns the free space below which the alarm is raised by default. `next_files` is the space
 /// that the next snapshot and logs need.
 fn default_disk_threshold(volume_size: u64, next_files: u64) -> u64 {
@@ -188,6 +198,14 @@ mod tests {
     fn default_memory_limit_leaves_a_reserve() {
         let limit = |mib: u64| default_memory_limit(mib * MIB) / MIB;
         assert_eq!([256, 512, 1024, 16_384].map(limit), [102, 256, 768, 12_288]);
+    }
+
+    #[test]
+    fn learner_queue_limit_scales_with_memory_and_record_size() {
+        let limit =
+            |(mib, record): (u64, usize)| learner_queue_limit(mib * MIB, record << 20) >> 20;
+        let limits = [(256, 1), (1024, 1), (16_384, 1), (256, 50)].map(limit);
+        assert_eq!(limits, [64, 128, 256, 200]);
     }
 
     #[test]

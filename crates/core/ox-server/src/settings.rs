@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ox_config::{Config, EnsembleSettings, SnapshotCompression};
+use ox_metrics::process;
 use ox_net::AddressFamilies;
 use ox_proto::{ServerId, TxnRecord};
 use ox_replica::{AuthSettings, LocalSessions, ProcessorSettings, ReaperSettings};
@@ -20,6 +21,7 @@ use ox_zab_net::{ElectionSettings, LinkSettings};
 
 use crate::clients::table::ConnectionLimits;
 use crate::clock::duration_ms;
+use crate::resources;
 use crate::security::QuorumCredentials;
 
 /// The server ID that a standalone server embeds in its session IDs.
@@ -234,6 +236,7 @@ pub(crate) fn link_settings(
         families,
         read_timeout: settings.init_limit.to_duration(),
         max_length: store.max_record,
+        max_queued_bytes: resources::learner_queue_limit(process::memory_limit(), store.max_record),
         connect_budget: settings.learner.connect_limit.to_duration(),
         connect_pause: settings.learner.connect_delay,
         sasl: credentials.sasl.clone(),

@@ -48,6 +48,9 @@ pub struct LinkSettings {
     /// for client requests. A lower limit could prevent this server from following a leader that
     /// other servers can follow.
     pub max_length: usize,
+    /// The number of bytes queued for one peer above which its connection is closed. A learner that
+    /// is further behind should resynchronize.
+    pub max_queued_bytes: usize,
     /// The address families to listen on.
     pub families: AddressFamilies,
     /// The total time allowed for all attempts to connect to a leader.
@@ -167,10 +170,7 @@ impl<E: From<LinkEvent> + Send + 'static> LearnerTransport<E> {
         route: Option<MemberRoute>,
         sink: Box<dyn SnapshotSink>,
     ) -> QuorumLink {
-        let shared = SharedLinkState::new(
-            self.mesh.stop.child_token(),
-            self.mesh.settings.read_timeout,
-        );
+        let shared = SharedLinkState::new(self.mesh.stop.child_token(), &self.mesh.settings);
         let mesh = Arc::clone(&self.mesh);
         self.mesh.tasks.spawn(dial::run_leader_connection(
             mesh,

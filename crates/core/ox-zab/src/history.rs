@@ -40,7 +40,7 @@ pub struct LogHistory {
 
 impl LogHistory {
     /// The maximum size of the committed entries kept in memory.
-    const MAX_CACHED_BYTES: usize = 64 << 20;
+    const MAX_CACHED_BYTES: usize = 16 << 20;
 
     /// The size of the unflushed entries above which commits wait for the local disk. The log's
     /// queue holds a second copy of them.

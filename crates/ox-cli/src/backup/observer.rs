@@ -90,6 +90,8 @@ pub(super) async fn sync_from_leader(
     on_transaction: &mut TransactionCallback<'_>,
 ) -> Result<(SyncOutcome, u32), CallerError> {
     let settings = LinkSettings {
+        // This observer sends only handshake packets and pings.
+        max_queued_bytes: 1 << 20,
         read_timeout: READ_TIMEOUT,
         max_length: TxnRecord::MAX_LEN,
         families: AddressFamilies::Both,

@@ -207,7 +207,7 @@ fn on_accepted<E>(
         tracing::warn!(%from, "closing a learner connection: too many learners");
         return;
     }
-    let shared = SharedLinkState::new(mesh.stop.child_token(), mesh.settings.read_timeout);
+    let shared = SharedLinkState::new(mesh.stop.child_token(), &mesh.settings);
     let mesh = Arc::clone(mesh);
     mesh.tasks.clone().spawn(async move {
         let work = async {

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::outbound::{MAX_QUEUED_BYTES, SendQueue, Source};
+use super::LinkSettings;
+use super::outbound::{SendQueue, Source};
 
 /// Identifies a connection between a leader and a learner. IDs are never reused within a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -39,15 +40,15 @@ pub(super) struct SharedLinkState {
 }
 
 impl SharedLinkState {
-    pub(super) fn new(dropped: CancellationToken, read_timeout: Duration) -> Arc<Self> {
+    pub(super) fn new(dropped: CancellationToken, settings: &LinkSettings) -> Arc<Self> {
         let shared = Self {
             id: LinkId::next(),
-            outbound: SendQueue::new(MAX_QUEUED_BYTES),
+            outbound: SendQueue::new(settings.max_queued_bytes),
             read_timeout: AtomicU64::new(0),
             streamed: Mutex::new(None),
             dropped,
         };
-        shared.set_read_timeout(read_timeout);
+        shared.set_read_timeout(settings.read_timeout);
         Arc::new(shared)
     }
 

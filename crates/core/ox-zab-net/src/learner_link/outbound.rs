@@ -12,10 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum number of bytes queued for one peer. This is enough for a full synchronization and
-/// the proposals that follow it. A learner that is further behind should resynchronize.
-pub(super) const MAX_QUEUED_BYTES: usize = 256 << 20;
-
 /// The maximum size in bytes of one write buffer. It is limited because larger buffers would be
 /// expensive to grow.
 const MAX_BATCH_BYTES: usize = 1 << 20;
@@ -200,7 +196,7 @@ mod tests {
 
     #[tokio::test]
     async fn writes_are_batched_and_sources_keep_order() {
-        let outbound = SendQueue::new(MAX_QUEUED_BYTES);
+        let outbound = SendQueue::new(100);
         outbound.enqueue_with(|out| out.push(1));
         outbound.enqueue_with(|out| out.push(2));
         outbound.append_source(Box::new(EmptySource));
@@ -216,7 +212,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_flush_wakes_the_writer() {
-        let outbound = SendQueue::new(MAX_QUEUED_BYTES);
+        let outbound = SendQueue::new(100);
         let mut next = std::pin::pin!(outbound.next());
         let waker = std::task::Waker::noop();
         let mut cx = std::task::Context::from_waker(waker);

@@ -23,6 +23,7 @@ fn test_link_settings() -> LinkSettings {
         families: AddressFamilies::Both,
         read_timeout: TEST_TIMEOUT,
         max_length: MAX_PACKET_LENGTH,
+        max_queued_bytes: 256 << 20,
         connect_budget: 100 * TEST_TIMEOUT,
         connect_pause: Duration::from_millis(1),
         sasl: None,

@@ -145,12 +145,15 @@ impl ApiError {
                 StatusCode::CONFLICT,
                 "Version conflict; the znode was modified by another client",
             ),
-            ErrorCode::BadArguments => (StatusCode::BAD_REQUEST, "Invalid znode path"),
+            ErrorCode::BadArguments => (
+                StatusCode::BAD_REQUEST,
+                "Invalid znode path, or the memory limit is reached",
+            ),
             ErrorCode::NoChildrenForEphemerals => (
                 StatusCode::CONFLICT,
                 "Ephemeral znodes cannot have children",
             ),
-            ErrorCode::QuotaExceeded => (StatusCode::CONFLICT, "Quota or memory limit exceeded"),
+            ErrorCode::QuotaExceeded => (StatusCode::CONFLICT, "Quota exceeded"),
             ErrorCode::InvalidAcl => (StatusCode::BAD_REQUEST, "Invalid ACL"),
             _ => {
                 let reason = format!("Request for {path} failed with ZooKeeper error {error:?}");

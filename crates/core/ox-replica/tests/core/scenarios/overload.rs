@@ -7,7 +7,7 @@ use ox_replica::Limit;
 
 use crate::server::*;
 
-const REJECTED: &str = "!QuotaExceeded";
+const REJECTED: &str = "!BadArguments";
 
 /// Sends `requests` as one batch, and returns whether a limit has rejected each one.
 fn rejections(server: &mut TestServer, client: u32, requests: &[Request]) -> Vec<bool> {
@@ -75,6 +75,17 @@ fn memory_limit_rejects_only_growth_until_data_is_deleted() {
     ];
     assert_eq!(rejections(&mut server, 2, &others), [false; 4]);
     assert_eq!(rejections(&mut server, 1, &growing[..3]), [false; 3]);
+}
+
+#[test]
+fn acl_cannot_grow_far_above_the_memory_limit() {
+    let mut server = TestServer::new();
+    server.connect(1);
+    let setup = [create_request("/a"), set_acl_request(3)];
+    assert_eq!(rejections(&mut server, 1, &setup), [false; 2]);
+    server.database.limits.memory_bytes = Some(server.database.tree.memory_bytes() / 2);
+    let requests = [set_acl_request(4), set_acl_request(2)];
+    assert_eq!(rejections(&mut server, 1, &requests), [true, false]);
 }
 
 #[test]

@@ -10,7 +10,11 @@ use crate::learner_link::run::{run_receive_loop, run_send_loop};
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn new_shared_state() -> Arc<SharedLinkState> {
-    SharedLinkState::new(CancellationToken::new(), LINK_TIMEOUT)
+    let settings = LinkSettings {
+        read_timeout: LINK_TIMEOUT,
+        ..test_link_settings()
+    };
+    SharedLinkState::new(CancellationToken::new(), &settings)
 }
 
 /// Receives data from a peer that never disconnects, until the local side closes the connection.
