@@ -517,3 +517,32 @@ pub(crate) fn commands_work_in_a_mixed_ensemble() -> Result<(), SkipReason> {
     cluster(&["transfer-leader", &config]).assert_failure("the leader, member 2");
     Ok(())
 }
+
+pub(crate) fn denial_records_are_short_and_counted() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("audit.enable", "true")
+        .with_property("zookeeper.log.dir", &home.path().display().to_string())
+        .start()?;
+    let file = home.path().join("credentials").display().to_string();
+    fs::write(&file, "u".repeat(60_000) + ":password").expect("write the file");
+    let address = server.address().to_string();
+    for _ in 0..15 {
+        cluster(&["kill-session", &address, "0x1", "--digest-auth-file", &file])
+            .assert_failure("permission denied");
+    }
+    let count = |line: &str| match line.split('\t').find_map(|it| it.strip_prefix("count=")) {
+        Some(count) => count.parse().unwrap_or(0),
+        None => usize::from(line.contains("killSession")),
+    };
+    let audit = wait_for("all denials in the audit log", || {
+        let log = fs::read_to_string(home.path().join("zookeeper_audit.log")).ok()?;
+        (log.lines().map(count).sum::<usize>() == 15).then_some(log)
+    });
+    let log = wait_for("a denial in the server log", || {
+        Some(server.read_log()).filter(|log| log.contains("killSession failed"))
+    });
+    assert!(!(audit + &log).contains(&"u".repeat(201)));
+    server.terminate();
+    Ok(())
+}

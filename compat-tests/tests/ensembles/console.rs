@@ -93,6 +93,10 @@ fn main() -> ExitCode {
                 cluster_commands::commands_work_with_only_a_tls_port,
             ),
             (
+                "cluster::denial_records_are_short_and_counted",
+                cluster_commands::denial_records_are_short_and_counted,
+            ),
+            (
                 "cluster::commands_work_in_a_mixed_ensemble",
                 cluster_commands::commands_work_in_a_mixed_ensemble,
             ),

@@ -33,6 +33,8 @@ pub struct AdminAuditEntry {
     pub operation: &'static str,
     /// The session or member that the operation applies to.
     pub target: Option<String>,
+    /// The number of attempts that the entry stands for, if it is the latest of a series.
+    pub count: Option<u64>,
     pub succeeded: bool,
 }
 
@@ -104,6 +106,7 @@ pub(super) fn write_audit_line(
             write_field(out, "ip", java_host_address(entry.address));
             write_field(out, "operation", entry.operation);
             write_optional_field(out, "target", entry.target.as_ref());
+            write_optional_field(out, "count", entry.count);
             write_result(out, outcome);
         }
         AuditLogEvent::Change(audited, address) => {

@@ -4,9 +4,8 @@
 //! JSON. Invariant: every command but `status` needs a valid proof or a superuser identity. The
 //! caller's address and `skipACL` grant nothing.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use ox_net::LogRateLimiter;
 use ox_proto::SessionId;
 use ox_replica::AuditClient;
 use ox_server::service::{AdminAuditEntry, ControlRequest};
@@ -93,8 +92,6 @@ impl ClusterService {
         self: &Arc<Self>,
         request: &ControlRequest,
     ) -> Result<Value, Rejection> {
-        static DENIAL_LOG_LIMITER: LazyLock<LogRateLimiter> =
-            LazyLock::new(LogRateLimiter::default);
         let (proof, text) = request
             .body
             .split_first_chunk()
@@ -122,21 +119,39 @@ impl ClusterService {
             .user_names(),
         };
         let client = request.address;
-        match &outcome {
-            Ok(_) => tracing::info!(%client, user, target, "{operation} succeeded"),
-            Err(error) if verdict.is_ok() || DENIAL_LOG_LIMITER.record_event().is_some() => {
-                tracing::warn!(%client, user, target, "{operation} failed: {error}");
-            }
-            Err(_) => {}
-        }
-        self.context.audit_admin_operation(AdminAuditEntry {
+        let entry = AdminAuditEntry {
             user,
             address: client.ip(),
             operation,
             target,
+            count: None,
             succeeded: outcome.is_ok(),
-        });
+        };
+        if verdict.is_err() {
+            self.record_denial(self.denials.on_denial(entry));
+            return outcome;
+        }
+        let AdminAuditEntry { user, target, .. } = &entry;
+        match &outcome {
+            Ok(_) => tracing::info!(%client, user, target, "{operation} succeeded"),
+            Err(error) => tracing::warn!(%client, user, target, "{operation} failed: {error}"),
+        }
+        self.context.audit_admin_operation(entry);
         outcome
+    }
+
+    /// Logs and audits a denial, if the limiter has released one.
+    pub(super) fn record_denial(&self, entry: Option<AdminAuditEntry>) {
+        let Some(entry) = entry else { return };
+        tracing::warn!(
+            client = %entry.address,
+            user = entry.user,
+            target = entry.target,
+            count = entry.count,
+            "{} failed: permission denied",
+            entry.operation
+        );
+        self.context.audit_admin_operation(entry);
     }
 
     /// Authorizes a caller that has no token.

@@ -6,6 +6,7 @@
 
 mod client;
 mod control;
+mod denials;
 mod fsync;
 pub(crate) mod locks;
 mod member;
@@ -26,6 +27,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use crate::prometheus::certificates::CertificateMonitor;
+use denials::DenialLimiter;
 use fsync::FsyncSampler;
 use member::MemberRequest;
 
@@ -46,7 +48,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// must not exhaust the local ports.
 const QUERY_SPACING: Duration = Duration::from_millis(50);
 
-/// The interval of the periodic work: sampling fsync latency and retrying the token file.
+/// The interval of the periodic work: sampling fsync latency, recording counted denials and
+/// checking the token file.
 const TICK: Duration = Duration::from_secs(5);
 
 /// Executes cluster commands on one server.
@@ -57,6 +60,7 @@ pub(crate) struct ClusterService {
     /// The port of this server's console, if it has one.
     console_port: Option<u16>,
     token: AdminToken,
+    denials: DenialLimiter,
     fsyncs: FsyncSampler,
     /// The earliest time of the next query to all members.
     next_query: Mutex<Instant>,
@@ -89,6 +93,7 @@ impl ClusterService {
             certificates,
             console_port,
             token: token_file.token().clone(),
+            denials: DenialLimiter::default(),
             fsyncs: FsyncSampler::default(),
             next_query: Mutex::new(Instant::now()),
             latest_status: Mutex::default(),
@@ -109,9 +114,11 @@ impl ClusterService {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             while stop.run_until_cancelled(ticks.tick()).await.is_some() {
                 running.fsyncs.record(running.fsync_totals());
+                running.record_denial(running.denials.on_tick());
                 token_file.ensure_written().await;
             }
             running.context.control.clear_handler();
+            running.record_denial(running.denials.on_tick());
             running.context.members.clear_handler();
             drop(token_file);
         });
