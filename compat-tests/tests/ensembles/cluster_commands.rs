@@ -546,3 +546,21 @@ pub(crate) fn denial_records_are_short_and_counted() -> Result<(), SkipReason> {
     server.terminate();
     Ok(())
 }
+
+pub(crate) fn status_names_members_with_unknown_client_ports() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let ports = [(); 5].map(|()| ReservedPort::reserve());
+    let [client, a, b, c, d] = ports.each_ref().map(ReservedPort::number);
+    let text = format!(
+        "dataDir={}\nclientPortAddress=127.0.0.1\nclientPort={client}\ninitLimit=10\nsyncLimit=5\n\
+         server.1=127.0.0.1:{a}:{b}\nserver.2=127.0.0.1:{c}:{d}\n",
+        home.path().display()
+    );
+    let config = config_path(home.path());
+    fs::write(&config, text).expect("write the file");
+    fs::write(home.path().join("myid"), "1").expect("write the file");
+    let run = cluster(&["status", &config]);
+    run.assert_failure("are unknown, so they were not contacted: server.2.");
+    assert!(!run.stderr.contains("responded"), "{run:?}");
+    Ok(())
+}

@@ -97,6 +97,10 @@ fn main() -> ExitCode {
                 cluster_commands::denial_records_are_short_and_counted,
             ),
             (
+                "cluster::status_names_members_with_unknown_client_ports",
+                cluster_commands::status_names_members_with_unknown_client_ports,
+            ),
+            (
                 "cluster::commands_work_in_a_mixed_ensemble",
                 cluster_commands::commands_work_in_a_mixed_ensemble,
             ),

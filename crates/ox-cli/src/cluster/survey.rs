@@ -66,7 +66,10 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
     if let Probe::Failed(reason) = &first
         && probes.values().all(|it| matches!(it, Probe::Failed(_)))
     {
-        return Err(format!("{reason}; no other member responded"));
+        return Err(format!(
+            "{reason}{}",
+            describe_silent_peers(&status, own_id, &probes)
+        ));
     }
     // A member that is cut off knows less than one that has a leader.
     for probe in probes.values() {
@@ -90,6 +93,29 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
     }
     status.assess();
     Ok((status, warnings))
+}
+
+/// Explains why none of the other members provided a status.
+fn describe_silent_peers(
+    status: &ClusterStatus,
+    own_id: Option<i64>,
+    probes: &BTreeMap<Option<i64>, Probe>,
+) -> String {
+    let ids = status.members.iter().map(|member| member.id);
+    let skipped = ids.filter(|id| *id != own_id && !probes.contains_key(id));
+    let skipped: Vec<_> = skipped.flatten().map(|id| format!("server.{id}")).collect();
+    let mut text = String::new();
+    if !probes.is_empty() {
+        text += "; no other member responded";
+    }
+    if !skipped.is_empty() {
+        text += &format!(
+            "; the client ports of these members are unknown, so they were not contacted: {}. \
+             Name one of them instead, or append ;PORT to their server.N lines",
+            skipped.join(", ")
+        );
+    }
+    text
 }
 
 async fn probe(target: &Target) -> Probe {
