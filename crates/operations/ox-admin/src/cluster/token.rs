@@ -96,15 +96,17 @@ impl TokenFile {
         &self.token
     }
 
-    /// Writes the file unless an earlier attempt has succeeded. A failure is logged once.
+    /// Writes the file unless it was written earlier and still exists. Only the first of a series
+    /// of failures is logged.
     pub(super) async fn ensure_written(&mut self) {
-        if self.is_written {
-            return;
-        }
-        let (token, path) = (self.token.clone(), self.path.clone());
-        let written = spawn_blocking(move || token.write(&path)).await;
+        let (token, path, is_written) = (self.token.clone(), self.path.clone(), self.is_written);
+        let written = spawn_blocking(move || match is_written && path.exists() {
+            true => Ok(()),
+            false => token.write(&path),
+        });
+        let written = written.await;
         match written.unwrap_or_else(|error| Err(error.into())) {
-            Ok(()) => self.is_written = true,
+            Ok(()) => (self.is_written, self.has_warned) = (true, false),
             Err(error) if !self.has_warned => {
                 self.has_warned = true;
                 tracing::warn!(
@@ -155,6 +157,15 @@ mod tests {
         assert_eq!(AdminToken::read(&path).unwrap().0, file.token.0);
         drop(file);
         assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn deleted_file_is_rewritten() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut file = TokenFile::create(dir.path()).await;
+        fs::remove_file(&file.path).unwrap();
+        file.ensure_written().await;
+        assert_eq!(AdminToken::read(&file.path).unwrap().0, file.token.0);
     }
 
     #[tokio::test]
