@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
@@ -351,7 +351,8 @@ pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReas
     };
 
     kill(&[]).assert_failure("permission denied");
-    kill(&["--digest-auth-file", &file("wrong", "ann:wrong")]).assert_failure("permission denied");
+    kill(&["--digest-auth-file", &file("wrong", "ann:wrong")])
+        .assert_failure("does not match the server's superDigest");
     kill(&[&sasl_login("guess")]).assert_failure("authentication failed");
     wait_for_audit_line(
         home.path(),
@@ -479,6 +480,11 @@ pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
     let sessions = cluster(&["sessions", &config]);
     assert_eq!(sessions.code, Some(0), "{sessions:?}");
     cluster(&["sessions", &server.address().to_string()]).assert_failure("requires TLS");
+    let plain = cluster(&["status", &server.address().to_string()]);
+    assert!(
+        plain.code == Some(1) && !plain.stderr.contains("append true"),
+        "{plain:?}"
+    );
     server.terminate();
     Ok(())
 }
@@ -562,5 +568,12 @@ pub(crate) fn status_names_members_with_unknown_client_ports() -> Result<(), Ski
     let run = cluster(&["status", &config]);
     run.assert_failure("are unknown, so they were not contacted: server.2.");
     assert!(!run.stderr.contains("responded"), "{run:?}");
+    Ok(())
+}
+
+pub(crate) fn timeout_suggests_the_client_port() -> Result<(), SkipReason> {
+    let silent = TcpListener::bind("127.0.0.1:0").expect("bind a port");
+    let address = silent.local_addr().expect("a bound socket").to_string();
+    cluster(&["status", &address]).assert_failure("Check that this is the client port");
     Ok(())
 }

@@ -101,6 +101,10 @@ fn main() -> ExitCode {
                 cluster_commands::status_names_members_with_unknown_client_ports,
             ),
             (
+                "cluster::timeout_suggests_the_client_port",
+                cluster_commands::timeout_suggests_the_client_port,
+            ),
+            (
                 "cluster::commands_work_in_a_mixed_ensemble",
                 cluster_commands::commands_work_in_a_mixed_ensemble,
             ),

@@ -115,8 +115,7 @@ async fn copy_response(
         match &chunk[..read] {
             [] => return response.flush(),
             alert if alert.starts_with(TLS_ALERT) => {
-                let text = "the port requires TLS: append true to the command, or set \
-                 -Dzookeeper.client.secure=true";
+                let text = "the port requires TLS: set -Dzookeeper.client.secure=true";
                 return Err(io::Error::other(text));
             }
             chunk => response.write_all(chunk)?,

@@ -122,7 +122,10 @@ async fn probe(target: &Target) -> Probe {
     // Apache ZooKeeper would log a control connection as an error, so ask for the version first.
     let response = match target.send_word("srvr").await {
         Ok(response) => response,
-        Err(error) => return Probe::Failed(format!("{}: {error}", target.endpoint)),
+        Err(error) => {
+            let cause = target.suggest_cause(&error);
+            return Probe::Failed(format!("{}: {error}{cause}", target.endpoint));
+        }
     };
     let mut member = parse_srvr(&response);
     member.address = Some(target.endpoint.to_string());

@@ -27,6 +27,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of the response to a four-letter word.
 const MAX_WORD_RESPONSE_BYTES: usize = 256 << 10;
 
+const WRONG_DIGEST_ADVICE: &str =
+    "The digest user name or password does not match the server's superDigest";
+
 #[derive(clap::Args)]
 pub(crate) struct TargetArgs {
     /// Any member: its zoo.cfg, or the HOST:PORT of its client port
@@ -53,6 +56,8 @@ pub(super) struct Target {
     credentials: Credentials,
     /// Advice for a caller who is denied.
     advice: String,
+    /// Whether the caller chose the port, which may therefore not be a client port.
+    is_port_explicit: bool,
 }
 
 impl Target {
@@ -71,7 +76,8 @@ impl Target {
                 .to_owned()
         });
         let mut membership = None;
-        let endpoint = if Path::new(member).is_file() {
+        let is_config_file = Path::new(member).is_file();
+        let endpoint = if is_config_file {
             let server = ConfigSources::from_process(sources.flags.clone(), vec![member.clone()]);
             let found = ServerEndpoint::from_sources(&server);
             let found = found.map_err(|errors| format_config_errors(&errors))?;
@@ -103,9 +109,15 @@ impl Target {
             let invalid = || format!("{member}: expected a zoo.cfg file or HOST:PORT");
             Endpoint::parse(member).ok_or_else(invalid)?
         };
+        let has_data_dir = data_dir.is_ok();
         let (token, advice) = match data_dir.map(|dir| read_token(&dir)) {
             Ok(found) => found,
             Err(advice) => (None, advice),
+        };
+        let advice = match (digests.is_empty(), has_data_dir) {
+            (true, _) => advice,
+            (false, false) => WRONG_DIGEST_ADVICE.to_owned(),
+            (false, true) => format!("{WRONG_DIGEST_ADVICE}. {advice}"),
         };
         let sasl = match &client.sasl {
             SaslIdentity::Known(credentials) if token.is_none() => Some(credentials.clone()),
@@ -121,6 +133,7 @@ impl Target {
                 sasl,
             },
             advice,
+            is_port_explicit: !is_config_file,
         })
     }
 
@@ -129,6 +142,7 @@ impl Target {
         let mut peer = self.clone();
         peer.endpoint = endpoint;
         peer.credentials.token = None;
+        peer.is_port_explicit = false;
         peer
     }
 
@@ -158,13 +172,32 @@ impl Target {
         result.map_err(|error| {
             let advice = match &error {
                 CallError::Denied(_) => format!(". {}", self.advice),
-                CallError::Io(_) if is_change && is_connected => {
-                    ". The change may have been applied".to_owned()
+                CallError::Io(error) if is_change && is_connected => {
+                    let cause = match error.kind() {
+                        ErrorKind::TimedOut => self.suggest_cause(error),
+                        _ => "",
+                    };
+                    format!(". The change may have been applied{cause}")
                 }
-                CallError::Io(_) | CallError::Unsupported | CallError::Failed(_) => String::new(),
+                CallError::Io(error) => self.suggest_cause(error).to_owned(),
+                CallError::Unsupported | CallError::Failed(_) => String::new(),
             };
             format!("{}: {error}{advice}", self.endpoint)
         })
+    }
+
+    /// Returns a sentence to append to a connection error, or an empty string.
+    pub(super) fn suggest_cause(&self, error: &io::Error) -> &'static str {
+        match error.kind() {
+            ErrorKind::TimedOut if self.is_port_explicit => {
+                ". Check that this is the client port, not the quorum or election port"
+            }
+            ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::NotConnected => {
+                ". The server has probably reached a connection limit: raise maxCnxns or \
+                 maxClientCnxns in its zoo.cfg, and send it SIGHUP"
+            }
+            _ => "",
+        }
     }
 
     pub(super) async fn send_word(&self, word: &str) -> io::Result<String> {

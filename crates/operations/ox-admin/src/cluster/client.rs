@@ -42,8 +42,9 @@ pub struct Credentials {
 pub enum CallError {
     /// The peer did not accept the control connection. The command was not sent.
     #[error(
-        "the server closed the connection: it is not an Oxkeeper server with cluster commands, it \
-         requires TLS, or it has reached a connection limit"
+        "the server closed the connection: this is not the client port of an Oxkeeper server with \
+         cluster commands, the port requires TLS, or the server has reached maxCnxns or \
+         maxClientCnxns"
     )]
     Unsupported,
     /// The credentials do not authorize the command.
@@ -67,9 +68,12 @@ pub async fn send_command<T: Response>(
     credentials: &Credentials,
     command: &Command,
 ) -> Result<T, CallError> {
-    stream.write_all(&ControlEndpoint::MAGIC).await?;
-    stream.flush().await?;
-    let challenge = match read_frame(stream, MAX_CHALLENGE_BYTES).await {
+    let greeting = async {
+        stream.write_all(&ControlEndpoint::MAGIC).await?;
+        stream.flush().await?;
+        read_frame(stream, MAX_CHALLENGE_BYTES).await
+    };
+    let challenge = match greeting.await {
         Ok(challenge) => challenge,
         // A TLS alert explains why the server rejected the client certificate.
         Err(error) if error.get_ref().is_some_and(|it| it.is::<rustls::Error>()) => {
