@@ -8,6 +8,9 @@ use ox_toolkit::text::escape_for_display;
 /// The width above which a cell does not widen its column.
 const MAX_COLUMN_WIDTH: usize = 80;
 
+/// The request rate below which too few requests are sampled for current path shares.
+const MIN_RATE_FOR_PATH_SHARES: f64 = 100.0;
+
 pub(super) fn format_status(status: &ClusterStatus) -> String {
     let now = jiff::Timestamp::now().as_millisecond();
     let row = |member: &MemberStatus| {
@@ -121,6 +124,14 @@ pub(super) fn format_top(top: &TopReport) -> String {
     });
     let paths = top.paths.iter();
     let paths = paths.map(|it| [it.path.clone(), format!("{:.0}%", it.share * 100.0)]);
+    let path_note = match top.requests_per_second < MIN_RATE_FOR_PATH_SHARES
+        && !top.paths.is_empty()
+    {
+        true => {
+            "The request rate is low: these shares reflect few samples, or load that has ended.\n"
+        }
+        false => "",
+    };
     let subtrees = top.subtrees.iter();
     let subtrees = subtrees.map(|it| {
         [
@@ -141,7 +152,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
         format!("Requests per second: {:.0}\n", top.requests_per_second),
         format_table(heads, clients),
         format_table(["HOST", "CONNS", "REQUESTS/S"], hosts),
-        format_table(["PATH", "RECENT REQUESTS"], paths),
+        format_table(["PATH", "RECENT REQUESTS"], paths) + path_note,
         format_table(["SUBTREE", "ZNODES", "SIZE"], subtrees),
     ]
     .join("\n")
@@ -208,7 +219,24 @@ fn format_duration(millis: i64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ox_admin::cluster::PathActivity;
+
     use super::*;
+
+    #[test]
+    fn path_shares_are_labelled_at_low_request_rates() {
+        let is_labelled = |requests_per_second| {
+            let path = "/hot".to_owned();
+            let top = TopReport {
+                requests_per_second,
+                paths: vec![PathActivity { path, share: 1.0 }],
+                ..TopReport::default()
+            };
+            format_top(&top).contains("few samples")
+        };
+        assert!(is_labelled(3.0));
+        assert!(!is_labelled(5000.0));
+    }
 
     #[test]
     fn cells_are_aligned_and_escaped() {
