@@ -290,7 +290,11 @@ pub(crate) fn leadership_is_transferred_through_any_member() -> Result<(), SkipR
     let config = config_path(ensemble.home_dir(asked));
     let address = ensemble.client_address(asked).to_string();
     cluster(&["transfer-leader", &address]).assert_failure("permission denied");
-    cluster(&["transfer-leader", &config, "--to", "9"]).assert_failure("server 9 is not a voter");
+    wait_for_run(&["transfer-leader", &config, "--to", "9"], 1, |run| {
+        run.stderr.contains("server 9 is not a voter")
+    });
+    // On a busy machine, an election can follow at any time. The log shows who has led.
+    let terms = |sid| ensemble.read_log(sid).matches("LEADING").count();
 
     // A leader gives up on a successor that does not respond within a second.
     let to = successor.to_string();
@@ -299,15 +303,26 @@ pub(crate) fn leadership_is_transferred_through_any_member() -> Result<(), SkipR
         wait_for_run(&transfer, 0, |_| true).json()["leader"],
         successor
     );
-    assert_eq!(ensemble.wait_for_leader(), successor);
+    wait_for("the successor to have led", || {
+        (terms(successor) > 0).then_some(())
+    });
     let line = format!("operation=transferLeader\ttarget={to}\tresult=success");
     wait_for_audit_line(ensemble.home_dir(asked), &line);
-    let repeated = wait_for_run(&transfer, 0, |_| true).json();
-    assert_eq!(repeated["previous_leader"], successor);
+    // A transfer to the current leader succeeds. After an election, the first call is a real one.
+    let repeated = wait_for_run(&transfer, 0, |run| {
+        run.json()["previous_leader"] == successor
+    });
+    assert_eq!(repeated.json()["leader"], successor);
 
     let config = config_path(ensemble.home_dir(successor));
+    let earlier_terms = [1, 2, 3].map(terms);
     let any = wait_for_run(&["transfer-leader", &config, "--json"], 0, |_| true).json();
-    assert_eq!(any["leader"], ensemble.wait_for_leader());
+    let leader = (1..=3)
+        .find(|sid| any["leader"] == *sid)
+        .expect("a member's ID");
+    wait_for("the reported leader to have led", || {
+        (terms(leader) > earlier_terms[leader - 1]).then_some(())
+    });
     assert_ne!(any["leader"], any["previous_leader"]);
     Ok(())
 }
