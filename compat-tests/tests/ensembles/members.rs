@@ -491,7 +491,8 @@ fn read_only_member_rejects_writes() -> Result<(), SkipReason> {
 
 fn leader_loss_closes_connections() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = start(&three_voter_ensemble_builder(), home.path())?;
+    let plan = three_voter_ensemble_builder().with_config("keepConnectionsOnLeaderChange", "false");
+    let mut ensemble = start(&plan, home.path())?;
     let leader = ensemble.wait_for_leader();
     let mut clients: Vec<Client> = ensemble
         .learner_ids()
