@@ -592,3 +592,29 @@ pub(crate) fn timeout_suggests_the_client_port() -> Result<(), SkipReason> {
     cluster(&["status", &address]).assert_failure("Check that this is the client port");
     Ok(())
 }
+
+pub(crate) fn kill_session_needs_only_one_free_connection() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("maxSessionTimeout", "600000")
+        .with_config("maxCnxns", "2")
+        .start()?;
+    let config = config_path(home.path());
+    // The server may not have released the slot of an earlier connection yet.
+    let occupy_slot = || {
+        wait_for("a free connection", || {
+            Client::handshake(server.address(), 0, &[0; 16], 600_000).ok()
+        })
+    };
+    let (mut victim, other) = (occupy_slot(), occupy_slot());
+    cluster(&["status", &config]).assert_failure("maxCnxns");
+    drop(other);
+    let id = describe_client(&mut victim).0;
+    let killed = wait_for("a free connection", || {
+        Some(cluster(&["kill-session", &config, &id]))
+            .filter(|run| !run.stderr.contains("maxCnxns"))
+    });
+    assert_eq!(killed.code, Some(0), "{killed:?}");
+    server.terminate();
+    Ok(())
+}

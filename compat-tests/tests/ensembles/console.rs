@@ -105,6 +105,10 @@ fn main() -> ExitCode {
                 cluster_commands::timeout_suggests_the_client_port,
             ),
             (
+                "cluster::kill_session_needs_only_one_free_connection",
+                cluster_commands::kill_session_needs_only_one_free_connection,
+            ),
+            (
                 "cluster::commands_work_in_a_mixed_ensemble",
                 cluster_commands::commands_work_in_a_mixed_ensemble,
             ),

@@ -67,7 +67,26 @@ impl ConnectionTable {
         port: ClientPortKind,
         address: SocketAddr,
     ) -> Result<Arc<ClientHandle>, RejectReason> {
-        let ConnectionLimits { per_address, total } = *self.limits.lock();
+        let limits = *self.limits.lock();
+        self.admit_within(limits, port, address)
+    }
+
+    /// Admits an administrative command's internal connection, regardless of the limits.
+    pub(crate) fn admit_exempt_connection(&self, address: SocketAddr) -> Arc<ClientHandle> {
+        let unlimited = ConnectionLimits {
+            per_address: 0,
+            total: 0,
+        };
+        let client = self.admit_within(unlimited, ClientPortKind::Plain, address);
+        client.expect("only a limit rejects a connection")
+    }
+
+    fn admit_within(
+        &self,
+        ConnectionLimits { per_address, total }: ConnectionLimits,
+        port: ClientPortKind,
+        address: SocketAddr,
+    ) -> Result<Arc<ClientHandle>, RejectReason> {
         let mut table = self.table.lock();
         let open = *table.open.entry(port).or_default();
         if total > 0 && open >= total {

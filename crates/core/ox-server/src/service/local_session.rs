@@ -57,7 +57,10 @@ pub(super) async fn execute_in_temporary_session(
     op: OpCode,
     record: Vec<u8>,
 ) -> Result<Vec<u8>, RequestError> {
-    let session = LocalSession::admit(context, processor_tx, address, ids)?;
+    let table = &context.clients.table;
+    let client = table.admit_connection(ClientPortKind::Plain, address);
+    let client = client.map_err(|_| RequestError::TooManyConnections)?;
+    let session = LocalSession::new(context, processor_tx, client, ids);
     let (reply, response) = oneshot::channel();
     // A separate task closes the session even if the caller is cancelled.
     tokio::spawn(session.run(op, record, reply));
@@ -65,7 +68,7 @@ pub(super) async fn execute_in_temporary_session(
 }
 
 /// Attaches to an existing session and closes it, as its own client would. Returns `false` if the
-/// session does not exist.
+/// session does not exist. The caller must have authorized this; no connection limit applies.
 pub(super) async fn close_session(
     context: &Arc<ServerContext>,
     processor_tx: &mpsc::Sender<CoreMessage>,
@@ -80,7 +83,8 @@ pub(super) async fn close_session(
     let ids: Arc<[Id]> = schemes.map(|scheme| Id::new(scheme, "")).collect();
     let mut attempt = 1;
     loop {
-        let local = LocalSession::admit(context, processor_tx, address, Arc::clone(&ids))?;
+        let client = context.clients.table.admit_exempt_connection(address);
+        let local = LocalSession::new(context, processor_tx, client, Arc::clone(&ids));
         // A separate task releases the connection even if the caller is cancelled.
         let closing = tokio::spawn(async move {
             let closed = timeout(REQUEST_TIMEOUT, local.attach_and_close(session)).await;
@@ -105,20 +109,18 @@ struct LocalSession {
 }
 
 impl LocalSession {
-    fn admit(
+    fn new(
         context: &Arc<ServerContext>,
         processor_tx: &mpsc::Sender<CoreMessage>,
-        address: SocketAddr,
+        client: Arc<ClientHandle>,
         ids: Arc<[Id]>,
-    ) -> Result<Self, RequestError> {
-        let table = &context.clients.table;
-        let client = table.admit_connection(ClientPortKind::Plain, address);
-        Ok(Self {
-            client: client.map_err(|_| RequestError::TooManyConnections)?,
+    ) -> Self {
+        Self {
+            client,
             context: Arc::clone(context),
             core: processor_tx.clone(),
             ids,
-        })
+        }
     }
 
     async fn run(
