@@ -112,6 +112,10 @@ fn main() -> ExitCode {
                 server_log::json_log_goes_to_a_file_that_is_reopened,
             ),
             (
+                "log_file_that_is_stdout_has_no_duplicates",
+                server_log::log_file_that_is_stdout_has_no_duplicates,
+            ),
+            (
                 "blocked_stdout_does_not_stop_the_server",
                 server_log::blocked_stdout_does_not_stop_the_server,
             ),

@@ -46,6 +46,21 @@ pub(crate) fn json_log_goes_to_a_file_that_is_reopened() -> Result<(), SkipReaso
     Ok(())
 }
 
+pub(crate) fn log_file_that_is_stdout_has_no_duplicates() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_env_var("ZOO_LOG4J_PROP", "INFO,ROLLINGFILE")
+        .with_env_var("ZOO_LOG_DIR", ".")
+        .with_wrapper(&["sh", "-c", "exec \"$@\" >> zookeeper.log", "sh"])
+        .start()?;
+    server.terminate();
+    let log = fs::read_to_string(home.path().join("zookeeper.log")).expect("read the file");
+    for text in ["Exiting JVM with code 0", "is also standard output"] {
+        assert_eq!(log.matches(text).count(), 1, "{log}");
+    }
+    Ok(())
+}
+
 pub(crate) fn blocked_stdout_does_not_stop_the_server() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let path = home.path().join("pipe");

@@ -1,6 +1,9 @@
 //! Sets up the server log: its level, its format and its outputs.
 
+use std::fs::{self, File};
 use std::io::{self, Write};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -49,11 +52,10 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
         stdout.write_all(lines).and_then(|()| stdout.flush())
     });
     let stdout = stdout.inspect_err(|error| eprintln!("cannot start the log thread: {error}"));
-    let (file, failure) = match settings
-        .file
-        .as_deref()
-        .map(|it| (it, start_file_output(it)))
-    {
+    let path = settings.file.as_deref();
+    let duplicate = path.filter(|path| is_standard_output(path).unwrap_or(false));
+    let path = path.filter(|_| duplicate.is_none());
+    let (file, failure) = match path.map(|it| (it, start_file_output(it))) {
         Some((_, Ok(file))) => (Some(file), None),
         Some((path, Err(error))) => (None, Some((path, error))),
         None => (None, None),
@@ -78,7 +80,19 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
         let path = path.display();
         tracing::warn!("cannot open the log file {path}, logging only to standard output: {error}");
     }
+    if let Some(path) = duplicate {
+        tracing::info!(
+            "the log file {} is also standard output: writing each line once, without rotation",
+            path.display()
+        );
+    }
     LogFilter(handle)
+}
+
+fn is_standard_output(path: &Path) -> io::Result<bool> {
+    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?).metadata()?;
+    let file = fs::metadata(path)?;
+    Ok((file.dev(), file.ino()) == (stdout.dev(), stdout.ino()))
 }
 
 fn start_file_output(path: &Path) -> io::Result<Arc<LogOutput>> {
