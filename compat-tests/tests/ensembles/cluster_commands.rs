@@ -415,9 +415,15 @@ pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path()).start()?;
     let request = |body: &[u8]| JuteWriter::new().write_long(0).write_raw(body).into_frame();
     let unknown = [&[0; 32][..], br#"{"command": "none"}"#].concat();
+    let auth_header = JuteWriter::new().write_int(-4).write_int(100);
+    let long_scheme = auth_header
+        .write_int(0)
+        .write_string(&"s".repeat(60_000))
+        .write_string("");
     for (input, expected) in [
         (i32::MAX.to_be_bytes().to_vec(), ""),
         (JuteWriter::new().write_int(0).into_frame(), ""),
+        (long_scheme.into_frame(), ""),
         (request(b"short"), "truncated"),
         (request(&unknown), "unsupported control request"),
     ] {
@@ -435,6 +441,10 @@ pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason
         let response = String::from_utf8_lossy(&response);
         assert!(response.contains(expected), "{response}");
     }
+    let log = wait_for("the failure in the server log", || {
+        Some(server.read_log()).filter(|log| log.contains("authentication failed"))
+    });
+    assert!(!log.contains(&"s".repeat(101)));
     assert_eq!(
         cluster(&["sessions", &config_path(home.path())]).code,
         Some(0)

@@ -21,7 +21,7 @@ use crate::clients::client::ClientHandle;
 use crate::context::ServerContext;
 use crate::security::random_nonce;
 
-/// The maximum number of bytes of a mismatched ensemble name that are written to the log.
+/// The maximum number of bytes of a scheme or an ensemble name that are written to the log.
 const MAX_LOGGED_NAME_LEN: usize = 100;
 
 /// Verifies a client's credentials and sends the responses.
@@ -85,6 +85,7 @@ impl Authenticator {
         }
         self.context.metrics.auth_failed_count.add(1);
         let scheme = packet.scheme.as_deref().unwrap_or_default();
+        let scheme = &scheme[..scheme.floor_char_boundary(MAX_LOGGED_NAME_LEN)];
         tracing::warn!(client = %self.client.address, scheme, "authentication failed");
         self.send_reply(xid, ErrorCode::AuthFailed, |_| {});
         self.client.close();
