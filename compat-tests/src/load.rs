@@ -1,4 +1,4 @@
-//! Pipelined writers that run until the server dies, and the check of what must survive.
+//! Pipelined writers that run until the server dies or they are stopped, and the check of what must survive.
 //!
 //! Each writer sends a fixed sequence of writes under its own parent znode, over one connection.
 //! Writes are applied in order, so after a crash the subtree must match a prefix of the sequence
@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 
 use crate::wire::{Client, JuteReader, JuteWriter, op};
@@ -19,7 +19,13 @@ const MAX_REQUESTS_IN_FLIGHT: usize = 32;
 /// A set of client threads that generate write load.
 pub struct WriteLoad {
     writers: Vec<JoinHandle<WriterProgress>>,
-    acknowledged: Arc<AtomicUsize>,
+    shared: Arc<SharedLoadState>,
+}
+
+#[derive(Default)]
+struct SharedLoadState {
+    acknowledged: AtomicUsize,
+    stop: AtomicBool,
 }
 
 /// The progress of one writer thread: how many of its requests were sent and acknowledged before it
@@ -96,13 +102,13 @@ impl WriteLoad {
         connected_writers: Vec<Result<(Client, WriterProgress), WriterProgress>>,
         window: usize,
     ) -> Self {
-        let total = Arc::<AtomicUsize>::default();
+        let shared = Arc::<SharedLoadState>::default();
         let spawn = |connected_writers| {
-            let total = Arc::clone(&total);
+            let shared = Arc::clone(&shared);
             thread::spawn(move || match connected_writers {
                 Ok((mut client, written)) => {
                     let mut written: WriterProgress = written;
-                    written.write(&mut client, window, usize::MAX, &total);
+                    written.write(&mut client, window, usize::MAX, &shared);
                     written
                 }
                 Err(written) => written,
@@ -110,13 +116,19 @@ impl WriteLoad {
         };
         Self {
             writers: connected_writers.into_iter().map(spawn).collect(),
-            acknowledged: total,
+            shared,
         }
     }
 
     /// Returns the number of writes acknowledged so far.
     pub fn acknowledged_count(&self) -> usize {
-        self.acknowledged.load(Ordering::Relaxed)
+        self.shared.acknowledged.load(Ordering::Relaxed)
+    }
+
+    /// Stops the writers that are still connected, and returns the progress of all.
+    pub fn stop_writers(self) -> Vec<WriterProgress> {
+        self.shared.stop.store(true, Ordering::Relaxed);
+        self.join_writers()
     }
 
     /// Waits until every writer has lost its connection, and returns their progress. The caller
@@ -215,7 +227,7 @@ impl WriterProgress {
     pub fn write_sequentially(address: SocketAddr, run_id: usize, writes: usize) -> Self {
         match WriteLoad::connect_writer(address, Self::new(format!("/load-{run_id}"))) {
             Ok((mut client, mut written)) => {
-                written.write(&mut client, 1, writes, &AtomicUsize::new(0));
+                written.write(&mut client, 1, writes, &SharedLoadState::default());
                 written
             }
             Err(written) => written,
@@ -231,15 +243,16 @@ impl WriterProgress {
         Ok(())
     }
 
-    /// Sends writes until the connection breaks, or until `max_writes` writes are acknowledged.
+    /// Sends writes until the connection breaks, the load is stopped, or `max_writes` writes are
+    /// acknowledged.
     fn write(
         &mut self,
         client: &mut Client,
         window: usize,
         max_writes: usize,
-        total: &AtomicUsize,
+        shared: &SharedLoadState,
     ) {
-        while self.acknowledged < max_writes {
+        while self.acknowledged < max_writes && !shared.stop.load(Ordering::Relaxed) {
             while self.sent < max_writes.min(self.acknowledged + window) {
                 let (opcode, body) = build_request(&self.subtree, self.sent);
                 client.send(opcode, &body);
@@ -254,7 +267,7 @@ impl WriterProgress {
                 self.acknowledged, self.subtree
             );
             self.acknowledged += 1;
-            total.fetch_add(1, Ordering::Relaxed);
+            shared.acknowledged.fetch_add(1, Ordering::Relaxed);
             self.zxid = reply.zxid;
         }
     }

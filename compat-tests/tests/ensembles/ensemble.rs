@@ -222,16 +222,14 @@ fn check_leader_failover(voters: usize) -> Result<(), SkipReason> {
         });
         ensemble.kill(leader);
         let killed = Instant::now();
-        let zxid = wait_for_first_write(
-            &ensemble.client_addresses(),
-            &format!("/round-{round}"),
-            killed,
-        );
+        let servers = ensemble.client_addresses();
+        wait_for_first_write(&servers, &format!("/round-{round}"), killed);
         times.push(killed.elapsed());
         let written: Vec<WriterProgress> = loads
             .into_iter()
-            .flat_map(WriteLoad::join_writers)
+            .flat_map(WriteLoad::stop_writers)
             .collect();
+        let zxid = wait_for_first_write(&servers, &format!("/stopped-{round}"), killed);
         let seen = written.iter().map(|written| written.zxid).max();
         assert!(
             seen < Some(zxid),
