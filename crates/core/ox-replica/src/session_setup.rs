@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{ConnectRequest, Id, SessionId};
 use ox_session::{ClientId, derive_session_password};
 use ox_zab::is_probe_session;
@@ -81,7 +80,7 @@ impl ServerRole {
             learning.advance_to_epoch_start(context, request.last_zxid_seen);
         }
         let last = context.database.tree.last_zxid();
-        if request.last_zxid_seen > last && !is_enabled(Mutant::M20) {
+        if request.last_zxid_seen > last {
             tracing::warn!(
                 session = %request.session_id,
                 "Refusing session request for client as it has seen zxid {} our last zxid is \

@@ -99,7 +99,6 @@ mutants! {
     ///
     /// Modeled on the Apache ZooKeeper bug ZOOKEEPER-3642.
     M19 "a snapshot from the leader is not persisted before subsequent transactions" by "Z P8",
-    M20 "a server accepts a client that has seen a later zxid" by "P5",
     M21 "a watch event is sent after responses that reflect the change" by "P13",
     M22 "closeSession misses ephemeral znodes whose creation was still uncommitted" by "P10",
     M23 "corruption in the synced part of the log is treated as the end of the log" by "Z P8",
