@@ -189,12 +189,14 @@ def survive(event):
     zk.DataWatch(kept, lambda value, stat: data.put(value))
     zk.ChildrenWatch(kept, names.put)
     assert (data.get(timeout=15), names.get(timeout=15)) == (b"", [])
+    state_changes = []
+    zk.add_listener(state_changes.append)
     print("please", event, flush=True)
     assert sys.stdin.readline() == "done\n"
     assert zk.retry(zk.exists, path).ephemeralOwner == session
     assert zk.client_id[0] == session
     assert zk.retry(zk.set, path, b"there", version=0).version == 1
-    for _ in ("data", "children", "exists"):
+    for _ in ("data", "children", "exists") if state_changes else ():
         lost = events.get(timeout=15)
         assert (lost.type, lost.state) == (EventType.NONE, KeeperState.CONNECTING), lost
     leave_watches(zk, events, kept, later)

@@ -167,6 +167,7 @@ pub(crate) fn zab_settings(config: &Config, store: &StoreSettings, seed: u64) ->
             max_wait_for_epoch_ms: leader.max_time_to_wait_for_epoch.map(duration_ms),
             max_concurrent_snap_syncs: saturating_usize(leader.max_concurrent_snap_syncs),
             max_concurrent_diff_syncs: saturating_usize(leader.max_concurrent_diff_syncs),
+            max_buffered_bytes: learner_queue_limit(store),
             ..LeaderSettings::default()
         },
         observers: ObserverSettings {
@@ -236,12 +237,16 @@ pub(crate) fn link_settings(
         families,
         read_timeout: settings.init_limit.to_duration(),
         max_length: store.max_record,
-        max_queued_bytes: resources::learner_queue_limit(process::memory_limit(), store.max_record),
+        max_queued_bytes: learner_queue_limit(store),
         connect_budget: settings.learner.connect_limit.to_duration(),
         connect_pause: settings.learner.connect_delay,
         sasl: credentials.sasl.clone(),
         tls: credentials.tls.clone(),
     }
+}
+
+fn learner_queue_limit(store: &StoreSettings) -> usize {
+    resources::learner_queue_limit(process::memory_limit(), store.max_record)
 }
 
 fn saturating_usize(number: u32) -> usize {

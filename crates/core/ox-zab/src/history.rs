@@ -46,6 +46,10 @@ impl LogHistory {
     /// queue holds a second copy of them.
     const MAX_BACKLOG_BYTES: usize = 32 << 20;
 
+    /// The size of the unflushed entries above which a learner leaves its leader. It is not lower,
+    /// because a leader may send this much at once after a synchronization.
+    const MAX_UNFLUSHED_BYTES: usize = 256 << 20;
+
     /// The approximate memory used by an unflushed entry in addition to its payload.
     const ENTRY_OVERHEAD_BYTES: usize = 128;
 
@@ -132,6 +136,11 @@ impl LogHistory {
         Self::MAX_BACKLOG_BYTES < self.unflushed_bytes
     }
 
+    /// Returns whether so many entries are unflushed that a learner must stop receiving more.
+    pub(crate) fn is_full(&self) -> bool {
+        Self::MAX_UNFLUSHED_BYTES < self.unflushed_bytes
+    }
+
     /// Marks all entries up to and including `zxid` as committed.
     pub(crate) fn commit_up_to(&mut self, zxid: Zxid) {
         self.committed = self.committed.max(zxid);
@@ -163,7 +172,7 @@ impl LogHistory {
         self.committed = self.committed.min(self.last);
     }
 
-    /// Drops the last entry. Used only to inject the bug [`Mutant::M12`] for mutation testing.
+    /// Drops the last entry. Used only to inject the bug `Mutant::M12` for mutation testing.
     pub(crate) fn drop_last_entry(&mut self) {
         if let Some(lost) = self.entries.pop_back() {
             self.bytes -= lost.payload.len();
@@ -331,5 +340,10 @@ mod tests {
         assert!(!history.is_backlogged());
         history.truncate(Zxid::new(1, 2));
         assert_eq!(history.unflushed_bytes, 0);
+        for counter in 3..=258 {
+            assert!(!history.is_full());
+            history.append(Zxid::new(1, counter), payload.clone());
+        }
+        assert!(history.is_full());
     }
 }

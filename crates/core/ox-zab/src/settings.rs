@@ -43,6 +43,9 @@ pub struct LeaderSettings {
     pub max_concurrent_diff_syncs: usize,
     /// The zxid counter at which the leader transfers leadership to start a new epoch.
     pub transfer_at_counter: u32,
+    /// The maximum number of bytes that are buffered for a learner until UPTODATE is sent. The
+    /// connection's send queue must be able to hold this much.
+    pub max_buffered_bytes: usize,
 }
 
 impl Default for LeaderSettings {
@@ -53,6 +56,7 @@ impl Default for LeaderSettings {
             max_concurrent_snap_syncs: 10,
             max_concurrent_diff_syncs: 100,
             transfer_at_counter: u32::MAX - (1 << 24),
+            max_buffered_bytes: 256 << 20,
         }
     }
 }

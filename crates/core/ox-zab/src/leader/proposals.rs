@@ -20,11 +20,6 @@ use crate::learner_handler::build_commit_packet;
 use crate::output::ProcessorAction;
 use crate::quorum::AckTracker;
 
-/// The maximum number of bytes that are buffered for a learner until UPTODATE is sent. The
-/// connection's send queue cannot hold more than this. The limit also catches a learner that keeps
-/// sending packets but never acknowledges NEWLEADER, which the read timeout does not detect.
-const MAX_BUFFERED_BYTES: usize = 256 << 20;
-
 impl Leader {
     /// Returns the zxid of the next proposal, or `None` if the leader accepts no requests or the
     /// epoch's counter is exhausted.
@@ -123,11 +118,14 @@ impl Leader {
         successor.unwrap_or(self.own)
     }
 
-    /// Disconnects learners whose buffered packets exceed [`MAX_BUFFERED_BYTES`].
+    /// Disconnects learners whose buffered packets exceed the limit. This also catches a learner
+    /// that keeps sending packets but never acknowledges NEWLEADER, which the read timeout does not
+    /// detect.
     fn drop_lagging_learners(&mut self, cx: &mut RoleContext<'_>) {
+        let limit = cx.settings.leader.max_buffered_bytes;
         for link in self
             .handlers
-            .links_matching(|handler| MAX_BUFFERED_BYTES < handler.buffered_memory())
+            .links_matching(|handler| limit < handler.buffered_memory())
         {
             self.drop_link(
                 cx,

@@ -168,9 +168,10 @@ impl Learner {
         let flushed = cx.history.flushed_zxid();
         let is_backlogged = cx.history.is_backlogged();
         // A leader disconnects a follower with a hung disk, but gets no ACKs from an observer.
-        if is_backlogged
-            && cx.settings.sync_timeout_ms() < cx.now - *self.backlogged_since.get_or_insert(cx.now)
-        {
+        let is_hung = is_backlogged
+            && cx.settings.sync_timeout_ms()
+                < cx.now - *self.backlogged_since.get_or_insert(cx.now);
+        if is_hung || cx.history.is_full() {
             return Err(DisconnectReason::SlowDisk);
         }
         let is_ready = |step: &mut PendingAction| match step {

@@ -13,7 +13,7 @@ pub(crate) enum DisconnectReason {
     Lost,
     #[error("the leader is unresponsive to a quorum of the voters")]
     Unresponsive,
-    #[error("the local transaction log was not synced within syncLimit")]
+    #[error("the local transaction log is too slow to keep up with the leader")]
     SlowDisk,
     #[error("the leader's epoch {0:#x} is lower than the local accepted epoch")]
     OldEpoch(u32),
