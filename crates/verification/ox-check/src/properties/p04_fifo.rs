@@ -95,6 +95,10 @@ fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
             let text = format!("{zxid:#x} was committed although an earlier write was lost");
             report.add_violation(ConsistencyProperty::Fifo, &[*first, id], text);
         }
+        // An abandoned request of that kind may arrive after the session has moved.
+        if is_undecodable && write.returned.is_none() {
+            continue;
+        }
         let (before, earlier) = last.get(&write.session).copied().unwrap_or((0, id));
         if zxid < before {
             let text = format!("{zxid:#x} was sent after {before:#x}");
@@ -201,6 +205,30 @@ mod tests {
         builder.commit_txn(1, lost, TxnChange::Error(error::SESSION_MOVED));
         builder.commit_txn(1, lost + 1, TxnChange::Error(error::MARSHALLING_ERROR));
         builder.assert_valid();
+    }
+
+    #[test]
+    fn only_an_undecodable_request_may_follow_writes_of_the_next_connection() {
+        for is_undecodable in [true, false] {
+            let mut builder = HistoryBuilder::new();
+            let a = builder.connect(1);
+            let request = match is_undecodable {
+                true => Request::OtherWrite,
+                false => create_request("/x"),
+            };
+            let (delayed, xid) = (builder.send(a, request), builder.xid);
+            let at = builder.advance_clock(1);
+            builder.history.record_disconnection(a, at);
+            let b = builder.connect(1);
+            builder.write(b, create_request("/y"));
+            if is_undecodable {
+                builder.commit_txn(1, xid, TxnChange::Error(error::MARSHALLING_ERROR));
+                builder.assert_valid();
+            } else {
+                builder.commit_write(delayed);
+                builder.assert_violates(ConsistencyProperty::Fifo);
+            }
+        }
     }
 
     #[test]
