@@ -167,7 +167,7 @@ pub(crate) fn zab_settings(config: &Config, store: &StoreSettings, seed: u64) ->
             max_wait_for_epoch_ms: leader.max_time_to_wait_for_epoch.map(duration_ms),
             max_concurrent_snap_syncs: saturating_usize(leader.max_concurrent_snap_syncs),
             max_concurrent_diff_syncs: saturating_usize(leader.max_concurrent_diff_syncs),
-            max_buffered_bytes: learner_queue_limit(store),
+            max_buffered_bytes: learner_queue_limit(config),
             ..LeaderSettings::default()
         },
         observers: ObserverSettings {
@@ -227,6 +227,7 @@ pub(crate) fn election_settings(
 
 /// Returns the settings for connections between a leader and its learners.
 pub(crate) fn link_settings(
+    config: &Config,
     ensemble: &EnsembleSettings,
     families: AddressFamilies,
     credentials: &QuorumCredentials,
@@ -237,7 +238,7 @@ pub(crate) fn link_settings(
         families,
         read_timeout: settings.init_limit.to_duration(),
         max_length: store.max_record,
-        max_queued_bytes: learner_queue_limit(store),
+        max_queued_bytes: learner_queue_limit(config),
         connect_budget: settings.learner.connect_limit.to_duration(),
         connect_pause: settings.learner.connect_delay,
         sasl: credentials.sasl.clone(),
@@ -245,8 +246,8 @@ pub(crate) fn link_settings(
     }
 }
 
-fn learner_queue_limit(store: &StoreSettings) -> usize {
-    resources::learner_queue_limit(process::memory_limit(), store.max_record)
+fn learner_queue_limit(config: &Config) -> usize {
+    resources::learner_queue_limit(process::memory_limit(), config.limits.max_record_size())
 }
 
 fn saturating_usize(number: u32) -> usize {

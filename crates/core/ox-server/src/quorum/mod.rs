@@ -155,7 +155,13 @@ impl QuorumTransport {
         let moves = election.watch_moves();
         election.restore_sightings(address_file::load(data_dir).await);
         let (events, arrived) = mpsc::channel(EVENT_CHANNEL_CAPACITY);
-        let links = settings::link_settings(ensemble, families, credentials, &storage.settings);
+        let links = settings::link_settings(
+            &context.config,
+            ensemble,
+            families,
+            credentials,
+            &storage.settings,
+        );
         let learner = LearnerTransport::new(links, events.clone());
         learner.accept_learners(listener);
         let observer_port = settings.observer_master.as_ref().map(|master| master.port);
