@@ -145,7 +145,12 @@ impl ServerSupervisor {
         let drain = async {
             let leave = async {
                 lifecycle.leave.cancelled().await;
-                hand_over(&self.to_core, &self.status).await;
+                // A transfer would create the epoch's only log, and so make an idle ensemble depend
+                // on logs that Apache ZooKeeper would not have written.
+                let last_zxid = self.storage.database.read().tree.last_zxid();
+                if last_zxid.counter() > 0 {
+                    hand_over(&self.to_core, &self.status).await;
+                }
             };
             lifecycle.stop.run_until_cancelled(leave).await;
             lifecycle.stop.cancel();
