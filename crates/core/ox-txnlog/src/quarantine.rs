@@ -14,7 +14,7 @@ use ox_proto::Zxid;
 
 use crate::DataDirs;
 use crate::dirs::{VERSION_DIR_NAME, create_dir_durably};
-use crate::disk::{Disk, OpenMode};
+use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::{IoContext, IoFailure};
 use crate::format::{
     LOG_DBID, LOG_MAGIC, encode_file_header, list_log_files, log_name, parse_snapshot_name,
@@ -44,7 +44,7 @@ pub enum QuarantineReason {
     Snap,
     /// The records were removed by a log truncation.
     Trunc,
-    /// The log was truncated at a torn write, and the discarded part contained valid records.
+    /// The data was truncated from the end of a log because it looked like a torn write.
     Torn,
     /// A restore replaced the snapshots and logs.
     Restore,
@@ -196,18 +196,18 @@ pub fn preserve_all_files(dirs: &DataDirs, reason: QuarantineReason) -> Result<(
     entry.sync_dirs_and_log_warning("the replaced history")
 }
 
-/// Copies a log file into a new quarantine subdirectory. This is called before the log is truncated
-/// at a torn write that is followed by valid records.
-pub(crate) fn preserve_torn_log(dirs: &DataDirs, log: &Path) -> Result<(), IoFailure> {
+/// Copies the header of `log`, and its data from `offset` on, into a new quarantine entry. This is
+/// called before the log is truncated at `offset`.
+pub(crate) fn preserve_log_tail(dirs: &DataDirs, log: &Path, offset: u64) -> Result<(), IoFailure> {
     let entry = QuarantineEntry::with_next_number(dirs, QuarantineReason::Torn)?;
     entry.create_directories()?;
     let copy = entry.dirs.log.join(log.file_name().unwrap_or_default());
-    if let Err(error) = copy_file(dirs.disk(), log, &copy) {
+    if let Err(error) = copy_log_tail(dirs.disk(), log, offset, &copy) {
         // The original is still complete, and a partial copy would occupy a full disk.
         let _ = entry.delete();
         return Err(error).io_context("quarantine", log);
     }
-    entry.sync_dirs_and_log_warning("a copy of the torn log")
+    entry.sync_dirs_and_log_warning("the torn end of the log")
 }
 
 impl QuarantineEntry {
@@ -472,18 +472,38 @@ fn link_or_copy(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), IoFailure
 fn copy_file(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     let source = disk.open(from, OpenMode::Read)?;
     let target = disk.create_with_permissions_of(to, from)?;
-    let (mut buffer, mut offset) = (vec![0; CHUNK_BYTES], 0);
+    let length = copy_sparse(&*source, 0, &*target, 0)?;
+    target.set_length(length)?;
+    target.sync_all()
+}
+
+fn copy_log_tail(disk: &dyn Disk, from: &Path, offset: u64, to: &Path) -> io::Result<()> {
+    let source = disk.open(from, OpenMode::Read)?;
+    let target = disk.create_with_permissions_of(to, from)?;
+    let header = encode_file_header(LOG_MAGIC, LOG_DBID);
+    target.write_at([&header, &[]], 0)?;
+    copy_sparse(&*source, offset, &*target, header.len() as u64)?;
+    target.sync_all()
+}
+
+/// Copies `source` from the offset `from` to its end into `target` at the offset `to`, and returns
+/// the number of bytes read. Trailing zeros, such as preallocated space, are not written.
+fn copy_sparse(
+    source: &dyn DiskFile,
+    from: u64,
+    target: &dyn DiskFile,
+    to: u64,
+) -> io::Result<u64> {
+    let (mut buffer, mut copied) = (vec![0; CHUNK_BYTES], 0);
     loop {
-        match source.read_at(&mut buffer, offset)? {
-            0 => return target.set_length(offset).and_then(|()| target.sync_all()),
-            count => {
-                // Preallocated space stays sparse.
-                if buffer[..count].iter().any(|&byte| byte != 0) {
-                    target.write_at([&buffer[..count], &[]], offset)?;
-                }
-                offset += count as u64;
-            }
+        let count = source.read_at(&mut buffer, from + copied)?;
+        if count == 0 {
+            return Ok(copied);
         }
+        if let Some(last) = buffer[..count].iter().rposition(|&byte| byte != 0) {
+            target.write_at([&buffer[..=last], &[]], to + copied)?;
+        }
+        copied += count as u64;
     }
 }
 

@@ -218,9 +218,9 @@ pub(crate) fn scan_logs(
     }
     // Truncate only after validation, so that rejected logs are left unchanged.
     for (action, tail) in tails {
-        // Corruption can look like a torn write, so the later records may have been acknowledged.
-        if action.skips_records {
-            match crate::quarantine::preserve_torn_log(dirs, &tail.path) {
+        // Corruption can look like a torn write, so the discarded data may have been acknowledged.
+        if action.discards_data && !is_enabled(Mutant::D12) {
+            match crate::quarantine::preserve_log_tail(dirs, &tail.path, tail.offset) {
                 Err(error) if !action.must_truncate => {
                     tracing::warn!(%error, "cannot quarantine a torn log; leaving it unchanged");
                     continue;
@@ -228,7 +228,7 @@ pub(crate) fn scan_logs(
                 preserved => preserved?,
             }
         }
-        if action.must_truncate || action.skips_records {
+        if action.must_truncate || action.discards_data {
             let (path, length) = (tail.path, tail.offset);
             FileOperation::Truncate { path, length }.execute_durably(disk)?;
         }
@@ -273,9 +273,9 @@ struct LogTail {
 struct TailAction {
     /// Whether the data must be removed, because a server would reject it once a later log exists.
     must_truncate: bool,
-    /// Whether valid records follow the invalid data. They are quarantined, because a purge would
-    /// eventually delete them.
-    skips_records: bool,
+    /// Whether nonzero data is truncated, or valid records follow it, which a purge would
+    /// eventually delete. Both are quarantined first.
+    discards_data: bool,
 }
 
 struct LogReplayer<'a> {
@@ -557,7 +557,7 @@ impl LogReplayer<'_> {
             // truncated.
             return Ok(TailAction {
                 must_truncate: tail.is_ours,
-                skips_records: false,
+                discards_data: false,
             });
         };
         let mut after = None;
@@ -585,9 +585,10 @@ impl LogReplayer<'_> {
             damage: tail.damage,
             after,
         });
+        let must_truncate = tail.damage.is_fatal_in_apache() || tail.is_ours;
         Ok(TailAction {
-            must_truncate: tail.damage.is_fatal_in_apache() || tail.is_ours,
-            skips_records: after.is_some(),
+            must_truncate,
+            discards_data: must_truncate || after.is_some(),
         })
     }
 }

@@ -178,6 +178,7 @@ mutants! {
     D09 "a repairing member votes for any candidate" by "P8",
     D10 "a member whose newest log is missing votes with its remaining history" by "P8",
     D11 "a member with data follows an empty leader" by "P8",
+    D12 "a torn log is truncated without a copy" by "P8",
     H01 "sync is answered without confirming leadership" by "P7",
     H02 "a leader answers probes without confirming its leadership" by "P22",
     H03 "connections stay open when no quorum confirms their sessions" by "P22",

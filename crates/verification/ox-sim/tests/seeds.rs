@@ -47,22 +47,6 @@ fn regression_cases_pass_and_cover_their_target_branch() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "F1: the acknowledged znode")]
-fn corrupt_last_record_is_quarantined() {
-    let stored: RegressionCase =
-        serde_json::from_str(include_str!("corrupt-last-record.json")).unwrap();
-    let mut plan = stored.plan;
-    // The seed decides which bit is flipped.
-    for _ in 0..200 {
-        if let Some(failure) = run(&plan).failure {
-            panic!("{failure}");
-        }
-        plan.seed += 1;
-    }
-}
-
 #[test]
 fn history_missing_half_of_its_transactions_is_rejected() {
     assert!(
