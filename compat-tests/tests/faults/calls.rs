@@ -109,8 +109,11 @@ const EPOCH_FILE_SYSCALL_FAULTS: [(&str, &str, &[&str]); 8] = [
     ("currentEpoch.tmp", "rename", &["EIO"]),
 ];
 
-/// Injects system call failures into one ensemble member, beginning at startup. In every other
-/// round, all three members restart, which begins a new epoch.
+/// The number of injections per ensemble. Every restart writes a snapshot of the growing tree, so
+/// one ensemble for all of them would need gigabytes.
+const ROUNDS_PER_ENSEMBLE: usize = 34;
+
+/// Injects system call failures into one ensemble member, beginning at startup.
 pub(crate) fn fail_syscalls_in_member() -> Result<(), SkipReason> {
     require_strace()?;
     let mut random = seeded_rng();
@@ -124,10 +127,29 @@ pub(crate) fn fail_syscalls_in_member() -> Result<(), SkipReason> {
     let planned = plan.len();
     plan.shuffle(&mut random);
     plan.truncate(count_from_env("OX_MEMBER_INJECTIONS", 4));
+    let mut counts = ExitCounts::default();
+    for injections in plan.chunks(ROUNDS_PER_ENSEMBLE) {
+        inject_into_new_ensemble(injections, &mut random, &mut counts)?;
+    }
+    print_line(format!(
+        "   {} of {planned} failures injected into a member ({} in log syncs), 0 failed \
+         restarts; exit statuses: {:?}",
+        plan.len(),
+        counts.syncs,
+        counts.exits
+    ));
+    Ok(())
+}
+
+/// Starts an ensemble and injects each failure into a random member. In every other round, all
+/// three members restart, which begins a new epoch.
+fn inject_into_new_ensemble(
+    plan: &[FaultInjection],
+    random: &mut rand::rngs::StdRng,
+    counts: &mut ExitCounts,
+) -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut loaded = EnsembleUnderLoad::start(&three_voter_ensemble_builder(), home.path())?;
-    let mut exits: BTreeMap<String, usize> = BTreeMap::new();
-    let mut syncs = 0;
     let binary = oxkeeper_binary().canonicalize().expect("the binary");
     for (round, injection) in plan.iter().enumerate() {
         loaded.run_writes(5);
@@ -169,7 +191,7 @@ pub(crate) fn fail_syscalls_in_member() -> Result<(), SkipReason> {
         assert!(!log.contains("panicked"), "{injection}:\n{log}");
         let trace = SyscallTrace::read(&out, pid);
         if trace.has_failed_log_sync() {
-            syncs += 1;
+            counts.syncs += 1;
             let code = status.and_then(|status| status.code());
             let is_preempted = status.is_none() && !must_exit;
             // A failure during startup has a different exit code.
@@ -181,17 +203,12 @@ pub(crate) fn fail_syscalls_in_member() -> Result<(), SkipReason> {
             assert!(again.is_empty(), "{injection}: {again:#?}");
         }
         let end = status.map_or("kept running".to_owned(), |status| status.to_string());
-        *exits.entry(end).or_default() += 1;
+        *counts.exits.entry(end).or_default() += 1;
         std::fs::remove_file(&out).expect("remove the file");
         loaded.ensemble.start(sid)?;
         loaded.wait_for_recovery();
     }
-    let done = plan.len();
-    print_line(format!(
-        "   {done} of {planned} failures injected into a member ({syncs} in log syncs), 0 \
-         failed restarts; exit statuses: {exits:?}"
-    ));
-    loaded.stop_and_verify(done, "failing calls of a member")?;
+    loaded.stop_and_verify(plan.len(), "failing calls of a member")?;
     Ok(())
 }
 
