@@ -343,7 +343,10 @@ impl Peer {
             }
             PeerInput::SnapshotReceived { .. } => self.needs_reload = true,
             PeerInput::Flushed(zxid) => self.history.mark_flushed(zxid),
-            PeerInput::Done(done) => self.on_disk_completion(now, done),
+            PeerInput::Done(done) => {
+                self.on_disk_completion(now, done);
+                self.announce_stored_cluster_id(now);
+            }
             PeerInput::Accepted { .. }
             | PeerInput::AcceptedObserver { .. }
             | PeerInput::Dialed { .. }

@@ -65,6 +65,9 @@ pub(super) struct RecoveryTracker {
     excluded: Option<RefusalReason>,
     /// Whether this process has been part of an established quorum.
     has_served: bool,
+    /// Whether this member has assigned a cluster ID and is still storing it. Peers are not told
+    /// yet: after a crash, the voters could assign another ID and exclude an observer that has it.
+    is_storing_cluster_id: bool,
 }
 
 /// The recovery state, epoch and last zxid that a connected peer has reported in its election
@@ -293,8 +296,12 @@ impl Peer {
             None if is_repairing && (defers || is_enabled(Mutant::D09)) => (0, Zxid::ZERO),
             None => (-1, Vote::NO_DATABASE_ZXID),
         };
+        let mut advertised = status;
+        if self.guard.is_storing_cluster_id {
+            advertised.lineage.cluster = ClusterId::default();
+        }
         let constraints = VotingConstraints {
-            status,
+            status: advertised,
             rank,
             is_electable: !defers && (status.state.is_complete() || is_enabled(Mutant::D02)),
             refused_candidates: others()
@@ -688,6 +695,7 @@ impl Peer {
             let cluster = known.find(|id| id.is_assigned());
             metadata.lineage.cluster = cluster.unwrap_or(ClusterId::new(random));
             tracing::info!("assigned cluster ID {}", metadata.lineage.cluster);
+            self.guard.is_storing_cluster_id = true;
         }
         let terms = &mut metadata.lineage.terms;
         if terms[0].epoch() != epoch {
@@ -696,12 +704,23 @@ impl Peer {
             terms[0] = Zxid(Zxid::new(epoch, 0).0 | number.cast_signed());
         }
         self.store_metadata(now, metadata);
+        if self.guard.is_storing_cluster_id {
+            return;
+        }
         for (id, lineage) in lineages {
             // Release 6a9a9e0 reports only the cluster ID.
             let is_behind = lineage.terms[0] != Zxid::ZERO && lineage != metadata.lineage;
             if is_behind || lineage.cluster != metadata.lineage.cluster {
                 self.election.send_status(id);
             }
+        }
+    }
+
+    /// Announces a newly assigned cluster ID once all disk requests have completed.
+    pub(super) fn announce_stored_cluster_id(&mut self, now: i64) {
+        if self.disk_requests == 0 && std::mem::take(&mut self.guard.is_storing_cluster_id) {
+            self.update_voting_constraints(now);
+            self.assign_cluster_id(now);
         }
     }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ox_proto::ServerId;
 
 use super::*;
+use crate::election::ElectionOutput;
 use crate::event::DiskRequest;
 use crate::testing::config_with_voters;
 
@@ -93,4 +94,26 @@ fn zk1277_counter_rollover_starts_new_epoch() {
         ]
     );
     assert_eq!(only.propose_and_commit(), Zxid::new(2, 1));
+}
+
+#[test]
+fn cluster_id_is_announced_only_after_it_is_stored() {
+    let announced = |only: &mut SingleVoterEnsemble| {
+        only.peer.election.send_status(ServerId(2));
+        match only.peer.election.poll_output() {
+            Some(ElectionOutput::Send { notification, .. }) => {
+                notification.data.unwrap().lineage.cluster
+            }
+            other => panic!("expected a notification: {other:?}"),
+        }
+    };
+    let mut only = SingleVoterEnsemble::start();
+    let zxid = only.peer.next_zxid().unwrap();
+    only.peer.propose(0, zxid, Bytes::from_static(b"txn"));
+    only.peer.handle_input(0, PeerInput::Flushed(zxid));
+    let assigned = only.peer.data_report().cluster;
+    assert!(assigned.is_assigned());
+    assert!(!announced(&mut only).is_assigned());
+    only.process_outputs();
+    assert_eq!(announced(&mut only), assigned);
 }
