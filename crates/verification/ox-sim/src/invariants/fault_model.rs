@@ -193,9 +193,7 @@ impl ZabInvariantChecker {
     /// Returns whether the ensemble tolerates an undetected data loss on this server. This requires
     /// a quorum of intact peers that have the server's log records and its accepted epoch.
     pub(crate) fn tolerates_silent_loss(&self, node_index: NodeIndex) -> bool {
-        // If its configuration file is read-only, a former sole voter reverts to that role.
-        let alone = BTreeSet::from([server_id_for_node(node_index)]);
-        if self.configs.values().any(|it| contains_quorum(it, &alone)) {
+        if self.could_revive_old_config(node_index) {
             return false;
         }
         let own = &self.views[node_index];
@@ -208,6 +206,24 @@ impl ZabInvariantChecker {
                 && own.accepted <= view.accepted
                 && newest.all(|zxid| view.contains_record(*zxid))
                 && lost.clone().all(|zxid| view.contains_record(*zxid))
+        })
+    }
+
+    /// Returns whether this server, if it forgot its reconfigurations, would form a quorum of an
+    /// earlier configuration, alone or with the servers that have not seen a later one. It reverts
+    /// to that configuration if its configuration file is read-only.
+    fn could_revive_old_config(&self, node_index: NodeIndex) -> bool {
+        let newest = self.config_version();
+        let mut configs = self.configs.values().chain([&self.initial]);
+        configs.any(|config| {
+            let is_unaware = |other: &NodeIndex| {
+                let member = &self.members[*other];
+                let known = member.proposed.iter().chain([&member.active]);
+                config.version < newest && known.map(|it| it.version).max() <= Some(config.version)
+            };
+            let unaware = (0..self.members.len()).filter(is_unaware);
+            let servers = unaware.chain([node_index]).map(server_id_for_node);
+            contains_quorum(config, &servers.collect())
         })
     }
 

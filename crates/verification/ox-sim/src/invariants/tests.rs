@@ -212,8 +212,23 @@ fn silent_loss_is_excluded_only_on_a_former_sole_voter() {
     let mut checks = make_three_voter_checker();
     checks.configs.insert(1, config_with_voters(1, &[0]));
     checks.configs.insert(2, config_with_voters(2, &[0, 1, 2]));
+    for member in &mut checks.members {
+        member.active = Arc::clone(&checks.configs[&2]);
+    }
     assert!(!checks.tolerates_silent_loss(0));
     assert!(checks.tolerates_silent_loss(1));
+}
+
+#[test]
+fn silent_loss_is_excluded_only_while_a_removed_voter_has_the_old_configuration() {
+    let mut checks = make_three_voter_checker();
+    let next = config_with_voters(1, &[0]);
+    checks.configs.insert(1, Arc::clone(&next));
+    checks.members[0].active = Arc::clone(&next);
+    checks.members[2].active = Arc::clone(&next);
+    assert!(!checks.tolerates_silent_loss(2));
+    checks.members[1].active = next;
+    assert!(checks.tolerates_silent_loss(2));
 }
 
 #[test]

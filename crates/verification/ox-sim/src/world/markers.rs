@@ -6,13 +6,13 @@
 //! modifies a directory, and at the end.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::Path;
 
 use ox_check::History;
 
 use super::Simulation;
 use crate::client::SimClient;
-use crate::disk::SimDisk;
 use crate::node::{NEAR_OVERFLOW_ZNODE_PATH, is_quarantined};
 use crate::plan::{ClientOp, ZnodeMode};
 use crate::random::SeededRng;
@@ -61,21 +61,33 @@ impl MarkerZnodeTracker {
     }
 }
 
-/// Returns the paths of the marker znodes (written to detect data loss) that appear in the files
-/// selected by `predicate`.
-fn find_markers_on_disk(disk: &SimDisk, predicate: impl Fn(&Path) -> bool) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    disk.for_each_data_file(|path, bytes| {
-        if predicate(path) {
-            let names = bytes
-                .stored_prefix()
-                .windows(MARKER_ZNODE_PREFIX.len() + MARKER_DIGITS);
-            let names = names
-                .filter(|name| name[1] == b'@' && name.starts_with(MARKER_ZNODE_PREFIX.as_bytes()));
-            found.extend(names.map(|name| String::from_utf8_lossy(name).into_owned()));
-        }
-    });
-    found
+/// Returns the paths of the marker znodes (written to detect data loss) that appear in `files`.
+/// Temporary files, such as a partly received snapshot, do not count because startup deletes them.
+fn find_markers<'a>(files: impl IntoIterator<Item = (&'a Path, &'a [u8])>) -> BTreeSet<String> {
+    let is_temporary = |path: &Path| {
+        let name = path.file_name().unwrap_or_default();
+        name.as_encoded_bytes().starts_with(b"tmp.")
+    };
+    let files = files.into_iter().filter(|(path, _)| !is_temporary(path));
+    files
+        .flat_map(|(_, bytes)| bytes.windows(MARKER_ZNODE_PREFIX.len() + MARKER_DIGITS))
+        .filter(|name| name[1] == b'@' && name.starts_with(MARKER_ZNODE_PREFIX.as_bytes()))
+        .map(|name| String::from_utf8_lossy(name).into_owned())
+        .collect()
+}
+
+/// Returns the marker znodes in the files that form a member's current history. A crash during a
+/// snapshot transfer can leave files of the replaced history, which are recognized by their copy in
+/// the quarantine.
+fn find_current_markers(files: &[(&Path, &[u8])]) -> BTreeSet<String> {
+    let is_replaced = |path: &Path, bytes: &[u8]| {
+        let is_entry = |name: &OsStr| name.as_encoded_bytes().ends_with(b"-snap");
+        files.iter().any(|&(copy, content)| {
+            copy.iter().any(is_entry) && copy.file_name() == path.file_name() && content == bytes
+        })
+    };
+    let files = files.iter().copied();
+    find_markers(files.filter(|&(path, bytes)| !is_quarantined(path) && !is_replaced(path, bytes)))
 }
 
 impl Simulation {
@@ -136,9 +148,10 @@ impl Simulation {
     /// Returns the marker znodes (written to detect data loss) that are present in a member's data
     /// files and whose creation was acknowledged. Quarantined files are excluded.
     pub(super) fn marker_znodes_stored_on_member(&self, node_index: usize) -> BTreeSet<String> {
-        let stored =
-            find_markers_on_disk(&self.nodes[node_index].disk, |path| !is_quarantined(path));
-        &stored & &self.markers.acknowledged_paths()
+        let files = self.nodes[node_index].disk.copy_data_files();
+        let files = files.iter();
+        let files = Vec::from_iter(files.map(|(path, bytes)| (&**path, bytes.stored_prefix())));
+        &find_current_markers(&files) & &self.markers.acknowledged_paths()
     }
 
     pub(super) fn check_markers_exist(&self) -> Result<(), String> {
@@ -176,10 +189,46 @@ impl Simulation {
     }
 
     fn stored_markers(&self) -> BTreeSet<String> {
-        let on_disks = self
-            .nodes
-            .iter()
-            .map(|node| find_markers_on_disk(&node.disk, |_| true));
-        on_disks.flatten().collect()
+        let mut found = BTreeSet::new();
+        for node in &self.nodes {
+            node.disk.for_each_data_file(|path, bytes| {
+                found.extend(find_markers([(path, bytes.stored_prefix())]));
+            });
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn file(path: &'static str, content: &'static str) -> (&'static Path, &'static [u8]) {
+        (Path::new(path), content.as_bytes())
+    }
+
+    #[test]
+    fn temporary_files_are_not_copies() {
+        let files = [
+            file("/data/tmp.snapshot.5", "/@marker-0001"),
+            file("/data/snapshot.3", "/@marker-0002"),
+        ];
+        assert_eq!(Vec::from_iter(find_markers(files)), ["/@marker-0002"]);
+    }
+
+    #[test]
+    fn only_files_replaced_by_a_snapshot_are_left_out_of_the_current_history() {
+        let files = [
+            file("/data/log.1", "/@marker-0001"),
+            file("/data/oxkeeper.quarantine/1-snap/log.1", "/@marker-0001"),
+            file("/data/log.2", "/@marker-0002"),
+            file("/data/oxkeeper.quarantine/1-snap/log.2", "/@marker-0009"),
+            file("/data/log.3", "/@marker-0003"),
+            file("/data/oxkeeper.quarantine/2-trunc/log.3", "/@marker-0003"),
+        ];
+        assert_eq!(
+            Vec::from_iter(find_current_markers(&files)),
+            ["/@marker-0002", "/@marker-0003"]
+        );
     }
 }

@@ -130,7 +130,11 @@ impl Simulation {
             }
             OperatorError::Edited => {
                 let is_small = setup.server_count() == 3 && setup.standalone_txns > 0;
-                is_small && checks.is_intact(node_index) && checks.tolerates_silent_loss(node_index)
+                // Without a cluster ID, digests of earlier epochs may be Apache's and prove nothing.
+                is_small
+                    && self.nodes[node_index].has_cluster_id(&self.env)
+                    && checks.is_intact(node_index)
+                    && checks.tolerates_silent_loss(node_index)
             }
             OperatorError::Standalone(_) => false,
         };
