@@ -393,6 +393,15 @@ impl Ensemble {
         Some(i64::from_str_radix(hex.trim(), 16).expect("parse a hexadecimal number"))
     }
 
+    /// Waits until every member has stored the cluster ID in both of its metadata files.
+    #[track_caller]
+    pub fn wait_for_cluster_id(&self) {
+        for sid in self.server_ids() {
+            let id_file = self.data_dir(sid).join("oxkeeper.ensemble");
+            wait_for("the cluster ID", || id_file.exists().then_some(()));
+        }
+    }
+
     /// Waits until all active members have the same last zxid. There must be no concurrent writes.
     #[track_caller]
     pub fn wait_for_same_zxid(&self) -> i64 {

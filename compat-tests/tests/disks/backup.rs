@@ -423,12 +423,7 @@ fn unrestored_member_is_refused() -> Result<(), SkipReason> {
     let leader = ensemble.wait_for_leader();
     let mut client = Client::connect(ensemble.client_address(leader));
     client.create("/kept", b"", 0);
-    wait_for("the cluster ID", || {
-        ensemble
-            .read_log(leader)
-            .contains("assigned cluster ID")
-            .then_some(())
-    });
+    ensemble.wait_for_cluster_id();
     let file = home.path().join("backup.tar").display().to_string();
     expect_success(&[
         "backup",

@@ -93,7 +93,7 @@ fn start_three_members(work_dir: &Path, name: &str) -> Result<(Ensemble, Vec<Str
     ensemble.start_all()?;
     let written = create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), name);
     ensemble.wait_for_same_zxid();
-    wait_for_cluster_id(&ensemble);
+    ensemble.wait_for_cluster_id();
     Ok((ensemble, written))
 }
 
@@ -168,16 +168,6 @@ fn wait_for_log(ensemble: &Ensemble, sid: ServerId, expected_text: &str) {
     wait_for(expected_text, || {
         ensemble.read_log(sid).contains(expected_text).then_some(())
     });
-}
-
-/// Waits until every member has stored the cluster ID in both of its metadata files. A member
-/// stores the ID only after the leader has logged it.
-#[track_caller]
-fn wait_for_cluster_id(ensemble: &Ensemble) {
-    for sid in ensemble.server_ids() {
-        let id_file = ensemble.data_dir(sid).join("oxkeeper.ensemble");
-        wait_for("the cluster ID", || id_file.exists().then_some(()));
-    }
 }
 
 /// Tests restarting a follower with a data directory from another ensemble that has much higher
@@ -269,7 +259,7 @@ fn start_three_members_with_log_dirs(
     ensemble.start_all()?;
     let written = create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), name);
     ensemble.wait_for_same_zxid();
-    wait_for_cluster_id(&ensemble);
+    ensemble.wait_for_cluster_id();
     stop_all(&mut ensemble);
     Ok((ensemble, written))
 }
@@ -671,7 +661,7 @@ fn quarantine_directory_growth_is_bounded() -> Result<(), SkipReason> {
     let mut client = Client::connect(ensemble.client_address(ensemble.wait_for_leader()));
     client.create("/hot", b"", 0);
     client.close();
-    wait_for_cluster_id(&ensemble);
+    ensemble.wait_for_cluster_id();
     stop_all(&mut ensemble);
     ensemble.start_all()?;
     let follower = ensemble.learner_ids()[0];

@@ -23,6 +23,8 @@ use crate::format::{
 use crate::meta;
 use crate::reader::LogReader;
 use crate::replay::ReplayOptions;
+use crate::scan::find_data_end;
+use crate::step::FileOperation;
 use crate::sync_marker;
 
 /// The name of the directory that holds quarantined files.
@@ -196,16 +198,25 @@ pub fn preserve_all_files(dirs: &DataDirs, reason: QuarantineReason) -> Result<(
     entry.sync_dirs_and_log_warning("the replaced history")
 }
 
-/// Copies the header of `log`, and its data from `offset` on, into a new quarantine entry. This is
+/// Copies the data of `log` from `offset` on into a log file in a new quarantine entry. This is
 /// called before the log is truncated at `offset`.
 pub(crate) fn preserve_log_tail(dirs: &DataDirs, log: &Path, offset: u64) -> Result<(), IoFailure> {
+    let disk = dirs.disk();
+    // On a full disk, the preallocated space makes room for the copy.
+    let file = disk.open(log, OpenMode::Read).io_context("open", log)?;
+    let length = find_data_end(&*file, offset).io_context("read", log)?;
+    let path = log.to_path_buf();
+    FileOperation::Truncate { path, length }.execute_durably(disk)?;
+
     let entry = QuarantineEntry::with_next_number(dirs, QuarantineReason::Torn)?;
-    entry.create_directories()?;
     let copy = entry.dirs.log.join(log.file_name().unwrap_or_default());
-    if let Err(error) = copy_log_tail(dirs.disk(), log, offset, &copy) {
+    let copied = entry
+        .create_directories()
+        .and_then(|()| copy_log_tail(disk, log, offset, &copy).io_context("quarantine", log));
+    if copied.is_err() {
         // The original is still complete, and a partial copy would occupy a full disk.
         let _ = entry.delete();
-        return Err(error).io_context("quarantine", log);
+        return copied;
     }
     entry.sync_dirs_and_log_warning("the torn end of the log")
 }
@@ -487,7 +498,7 @@ fn copy_log_tail(disk: &dyn Disk, from: &Path, offset: u64, to: &Path) -> io::Re
 }
 
 /// Copies `source` from the offset `from` to its end into `target` at the offset `to`, and returns
-/// the number of bytes read. Trailing zeros, such as preallocated space, are not written.
+/// the number of bytes read. Chunks of zeros, such as preallocated space, are not written.
 fn copy_sparse(
     source: &dyn DiskFile,
     from: u64,
@@ -500,8 +511,8 @@ fn copy_sparse(
         if count == 0 {
             return Ok(copied);
         }
-        if let Some(last) = buffer[..count].iter().rposition(|&byte| byte != 0) {
-            target.write_at([&buffer[..=last], &[]], to + copied)?;
+        if buffer[..count].iter().any(|&byte| byte != 0) {
+            target.write_at([&buffer[..count], &[]], to + copied)?;
         }
         copied += count as u64;
     }

@@ -222,7 +222,7 @@ pub(crate) fn scan_logs(
         if action.discards_data && !is_enabled(Mutant::D12) {
             match crate::quarantine::preserve_log_tail(dirs, &tail.path, tail.offset) {
                 Err(error) if !action.must_truncate => {
-                    tracing::warn!(%error, "cannot quarantine a torn log; leaving it unchanged");
+                    tracing::warn!(%error, "cannot quarantine a torn log; leaving its records in place");
                     continue;
                 }
                 preserved => preserved?,
@@ -273,8 +273,7 @@ struct LogTail {
 struct TailAction {
     /// Whether the data must be removed, because a server would reject it once a later log exists.
     must_truncate: bool,
-    /// Whether nonzero data is truncated, or valid records follow it, which a purge would
-    /// eventually delete. Both are quarantined first.
+    /// Whether the data must be quarantined, because truncation or a later purge would delete it.
     discards_data: bool,
 }
 

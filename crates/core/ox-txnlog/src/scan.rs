@@ -35,6 +35,18 @@ pub(crate) fn find_nonzero(file: &dyn DiskFile, start: u64) -> io::Result<Option
     }
 }
 
+/// Returns the offset after the last nonzero byte, or `start` if only zeros follow it.
+pub(crate) fn find_data_end(file: &dyn DiskFile, start: u64) -> io::Result<u64> {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    let mut end = start;
+    while let Some(at) = find_nonzero(file, end)? {
+        let length = read_fully_at(file, &mut chunk, at)?;
+        let last = chunk[..length].iter().rposition(|&byte| byte != 0);
+        end = at + last.unwrap_or(0) as u64 + 1;
+    }
+    Ok(end)
+}
+
 /// Returns whether part of the byte range `start..end` may have been copied before the server wrote
 /// it. A file is copied in chunks, each at a different time, so a chunk that was read too early
 /// ends in zeros even if later chunks do not.

@@ -10,6 +10,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use ox_check::History;
+use ox_txnlog::{parse_log_name, parse_snapshot_name};
 
 use super::Simulation;
 use crate::client::SimClient;
@@ -76,18 +77,28 @@ fn find_markers<'a>(files: impl IntoIterator<Item = (&'a Path, &'a [u8])>) -> BT
         .collect()
 }
 
-/// Returns the marker znodes in the files that form a member's current history. A crash during a
-/// snapshot transfer can leave files of the replaced history, which are recognized by their copy in
-/// the quarantine.
+/// Returns the marker znodes in the files that form a member's current history. A crash after a
+/// leader's snapshot was installed can leave older files, which are recognized by their copy in the
+/// quarantine.
 fn find_current_markers(files: &[(&Path, &[u8])]) -> BTreeSet<String> {
-    let is_replaced = |path: &Path, bytes: &[u8]| {
+    let has_copy = |path: &Path, bytes: &[u8]| {
         let is_entry = |name: &OsStr| name.as_encoded_bytes().ends_with(b"-snap");
         files.iter().any(|&(copy, content)| {
             copy.iter().any(is_entry) && copy.file_name() == path.file_name() && content == bytes
         })
     };
-    let files = files.iter().copied();
-    find_markers(files.filter(|&(path, bytes)| !is_quarantined(path) && !is_replaced(path, bytes)))
+    let snapshot_zxid = |path: &Path| Some(parse_snapshot_name(path.file_name()?)?.0);
+    let live = || files.iter().filter(|(path, _)| !is_quarantined(path));
+    let installed = live()
+        .filter(|(path, bytes)| !has_copy(path, bytes))
+        .filter_map(|(path, _)| snapshot_zxid(path))
+        .max();
+    let is_replaced = |path: &Path, bytes| {
+        let zxid = snapshot_zxid(path).or_else(|| parse_log_name(path.file_name()?));
+        zxid < installed && has_copy(path, bytes)
+    };
+    let current = live().filter(|(path, bytes)| !is_replaced(path, bytes));
+    find_markers(current.copied())
 }
 
 impl Simulation {
@@ -219,6 +230,7 @@ mod tests {
     #[test]
     fn only_files_replaced_by_a_snapshot_are_left_out_of_the_current_history() {
         let files = [
+            file("/data/snapshot.9", ""),
             file("/data/log.1", "/@marker-0001"),
             file("/data/oxkeeper.quarantine/1-snap/log.1", "/@marker-0001"),
             file("/data/log.2", "/@marker-0002"),
@@ -230,5 +242,7 @@ mod tests {
             Vec::from_iter(find_current_markers(&files)),
             ["/@marker-0002", "/@marker-0003"]
         );
+        // The crash came before the snapshot was installed.
+        assert_eq!(find_current_markers(&files[1..]).len(), 3);
     }
 }

@@ -130,7 +130,7 @@ impl Simulation {
             }
             OperatorError::Edited => {
                 let is_small = setup.server_count() == 3 && setup.standalone_txns > 0;
-                // Without a cluster ID, digests of earlier epochs may be Apache's and prove nothing.
+                // Without a cluster ID, digests of earlier epochs are inconclusive.
                 is_small
                     && self.nodes[node_index].has_cluster_id(&self.env)
                     && checks.is_intact(node_index)
