@@ -481,12 +481,13 @@ impl Peer {
     /// Steps down if a member has accepted a higher epoch, unless that member also has transactions
     /// that no quorum has acknowledged.
     fn yield_to_higher_epoch(&mut self, now: i64) {
-        let higher_accepted_epoch = match &mut self.state {
-            RoleState::Leading(leader) => leader.take_higher_accepted_epoch(),
-            _ => None,
+        let introduction = self.state.leader_mut().and_then(Leader::take_introduction);
+        let Some((server, higher_epoch)) = introduction else {
+            return;
         };
-        if let Some((server, epoch)) = higher_accepted_epoch
-            && self.may_step_down_for(server)
+        let claim = self.take_claim(server);
+        if let Some(epoch) = higher_epoch
+            && self.may_step_down_for(server, claim)
         {
             self.min_epoch = self.min_epoch.max(epoch);
             self.step_down(now, &StepDownReason::HigherAcceptedEpoch(epoch));

@@ -45,6 +45,7 @@ impl Leader {
         } = registration;
         self.handlers.on_registered(link, registration);
         self.absent.on_connected(server);
+        self.introduction = Some((server, None));
         self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
         let is_member = cx.configs.contains(server);
@@ -58,7 +59,7 @@ impl Leader {
                 self.handlers.announce_epoch(cx, link, self.epoch);
             }
             if self.is_serving() && self.epoch < accepted && is_member && is_plausible {
-                self.higher_accepted_epoch = Some((server, accepted));
+                self.introduction = Some((server, Some(accepted)));
             }
             return;
         }

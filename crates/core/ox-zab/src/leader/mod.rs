@@ -74,9 +74,9 @@ pub(crate) struct Leader {
     epoch: u32,
     /// This server's current epoch and last zxid when it was elected.
     summary: (i64, Zxid),
-    /// The ID and accepted epoch of a member that cannot follow this leader because it has accepted
-    /// a higher epoch.
-    higher_accepted_epoch: Option<(ServerId, u32)>,
+    /// The learner that has just connected. Its accepted epoch is included if it is a member that
+    /// cannot follow this leader because that epoch is higher.
+    introduction: Option<(ServerId, Option<u32>)>,
     handlers: LearnerHandlers,
     broadcast: BroadcastState,
     /// The reconfiguration that has been proposed and not committed.
@@ -110,7 +110,7 @@ impl Leader {
             highest_accepted: cx.epochs.accepted.max(min_epoch),
             epoch: 0,
             summary: (cx.epochs.encoded_current_epoch(), cx.history.last_zxid()),
-            higher_accepted_epoch: None,
+            introduction: None,
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own, quorums.clone(), cx.history.last_zxid()),
             reconfig: None,
@@ -157,7 +157,7 @@ impl Leader {
             highest_accepted: last_zxid.epoch(),
             epoch: last_zxid.epoch(),
             summary: (last_zxid.epoch().into(), last_zxid),
-            higher_accepted_epoch: None,
+            introduction: None,
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own_id, quorums.clone(), last_zxid),
             reconfig: None,
@@ -275,10 +275,10 @@ impl Leader {
         self.stage == LeaderStage::Serving
     }
 
-    /// Returns and clears the ID and accepted epoch of a member whose epoch is higher than this
-    /// leader's. Returns `None` if no such member was recorded.
-    pub(crate) fn take_higher_accepted_epoch(&mut self) -> Option<(ServerId, u32)> {
-        self.higher_accepted_epoch.take()
+    /// Returns and clears the learner that has just connected, with its accepted epoch if it is a
+    /// member and that epoch is higher than this leader's.
+    pub(crate) fn take_introduction(&mut self) -> Option<(ServerId, Option<u32>)> {
+        self.introduction.take()
     }
 
     /// Returns this leader's epoch, once it has been chosen.

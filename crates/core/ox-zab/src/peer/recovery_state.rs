@@ -724,17 +724,22 @@ impl Peer {
         }
     }
 
+    /// Returns and clears the epoch and zxid of a peer's last vote for itself. A vote applies to one
+    /// connection only: the next may come from a new process with other data, before its vote does.
+    pub(super) fn take_claim(&mut self, server: ServerId) -> Option<(i64, Zxid)> {
+        self.guard.peers.get_mut(&server)?.claim.take()
+    }
+
     /// Returns whether the leader should step down for a member that has accepted a later epoch.
     /// Returns `false` if that member would then win the election with transactions that no quorum
     /// of this ensemble has acknowledged.
-    pub(super) fn may_step_down_for(&self, server: ServerId) -> bool {
+    pub(super) fn may_step_down_for(&self, server: ServerId, claim: Option<(i64, Zxid)>) -> bool {
         let RoleState::Leading(leader) = &self.state else {
             return false;
         };
         let ours = (i64::from(leader.epoch()), leader.last_proposed());
-        let record = self.guard.peers.get(&server);
         let state = self.peer_data_status(server).map(|status| status.state);
-        match record.and_then(|record| record.claim) {
+        match claim {
             _ if self.data_status().is_empty() || is_enabled(Mutant::D04) => true,
             _ if state.is_some_and(|state| !state.is_complete()) => true,
             Some(claim) => claim <= ours,
