@@ -48,6 +48,11 @@ impl ZabInvariantChecker {
         self.views[node_index].is_intact()
     }
 
+    /// Returns whether any server has another ensemble's directory.
+    pub(crate) fn has_foreign_directory(&self) -> bool {
+        self.views.iter().any(|view| view.is_foreign)
+    }
+
     /// Returns whether a server is a voter in the newest active configuration.
     pub(crate) fn is_voter(&self, node_index: NodeIndex) -> bool {
         self.config_before(Zxid(i64::MAX))

@@ -116,9 +116,11 @@ impl Simulation {
                 checks.tolerates_silent_loss(node_index)
             }
             // Without its metadata, a foreign or incomplete directory is trusted like one written
-            // by Apache ZooKeeper.
+            // by Apache ZooKeeper, and a leader cannot recognize a foreign follower.
             OperatorError::NoMetadata => {
-                is_trusted(node_index) && checks.tolerates_silent_loss(node_index)
+                is_trusted(node_index)
+                    && !checks.has_foreign_directory()
+                    && checks.tolerates_silent_loss(node_index)
             }
             OperatorError::CopyOf(other) => {
                 is_trusted(other) && checks.tolerates_silent_loss(node_index)
