@@ -193,7 +193,11 @@ impl Peer {
     pub(super) fn drain_election_outputs(&mut self, now: i64) {
         while let Some(output) = self.election.poll_output() {
             match output {
-                ElectionOutput::Send { to, notification } => {
+                ElectionOutput::Send {
+                    to,
+                    mut notification,
+                } => {
+                    self.withhold_unstored_cluster_id(to, &mut notification);
                     let notify = NetworkAction::Notify { to, notification };
                     self.split_role_and_context(now).1.push_output(notify);
                 }

@@ -65,8 +65,7 @@ pub(super) struct RecoveryTracker {
     excluded: Option<RefusalReason>,
     /// Whether this process has been part of an established quorum.
     has_served: bool,
-    /// Whether this member has assigned a cluster ID and is still storing it. Peers are not told
-    /// yet: after a crash, the voters could assign another ID and exclude an observer that has it.
+    /// Whether this member has assigned a cluster ID and is still storing it.
     is_storing_cluster_id: bool,
 }
 
@@ -293,12 +292,8 @@ impl Peer {
             None if is_repairing && (defers || is_enabled(Mutant::D09)) => (0, Zxid::ZERO),
             None => (-1, Vote::NO_DATABASE_ZXID),
         };
-        let mut advertised = status;
-        if self.guard.is_storing_cluster_id {
-            advertised.lineage.cluster = ClusterId::default();
-        }
         let constraints = VotingConstraints {
-            status: advertised,
+            status,
             rank,
             is_electable: !defers && (status.state.is_complete() || is_enabled(Mutant::D02)),
             refused_candidates: others()
@@ -701,9 +696,6 @@ impl Peer {
             terms[0] = Zxid(Zxid::new(epoch, 0).0 | number.cast_signed());
         }
         self.store_metadata(now, metadata);
-        if self.guard.is_storing_cluster_id {
-            return;
-        }
         for (id, lineage) in lineages {
             // Release 6a9a9e0 reports only the cluster ID.
             let is_behind = lineage.terms[0] != Zxid::ZERO && lineage != metadata.lineage;
@@ -713,10 +705,21 @@ impl Peer {
         }
     }
 
-    /// Announces a newly assigned cluster ID once all disk requests have completed.
+    /// Removes a cluster ID that is not stored yet from a notification to a non-voter. After a
+    /// crash, the voters could assign another ID and exclude an observer that has the first. Voters
+    /// are told at once, because a reconfiguration may remove this leader.
+    pub(super) fn withhold_unstored_cluster_id(&self, to: ServerId, vote: &mut Notification) {
+        if self.guard.is_storing_cluster_id
+            && !self.configs.committed().is_voter(to)
+            && let Some(status) = &mut vote.data
+        {
+            status.lineage.cluster = ClusterId::default();
+        }
+    }
+
+    /// Sends a newly assigned cluster ID to non-voters once all disk requests have completed.
     pub(super) fn announce_stored_cluster_id(&mut self, now: i64) {
         if self.disk_requests == 0 && std::mem::take(&mut self.guard.is_storing_cluster_id) {
-            self.update_voting_constraints(now);
             self.assign_cluster_id(now);
         }
     }

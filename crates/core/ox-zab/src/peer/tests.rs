@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ox_proto::ServerId;
 
 use super::*;
-use crate::election::ElectionOutput;
 use crate::event::DiskRequest;
+use crate::output::NetworkAction;
 use crate::testing::config_with_voters;
 
 /// The only voter of an ensemble, with a disk that completes requests immediately.
@@ -97,11 +97,12 @@ fn zk1277_counter_rollover_starts_new_epoch() {
 }
 
 #[test]
-fn cluster_id_is_announced_only_after_it_is_stored() {
-    let announced = |only: &mut SingleVoterEnsemble| {
-        only.peer.election.send_status(ServerId(2));
-        match only.peer.election.poll_output() {
-            Some(ElectionOutput::Send { notification, .. }) => {
+fn cluster_id_is_withheld_only_from_non_voters_until_it_is_stored() {
+    let announced = |only: &mut SingleVoterEnsemble, to| {
+        only.peer.election.send_status(ServerId(to));
+        only.peer.drain_election_outputs(0);
+        match only.peer.outputs.pop_back() {
+            Some(PeerOutput::Network(NetworkAction::Notify { notification, .. })) => {
                 notification.data.unwrap().lineage.cluster
             }
             other => panic!("expected a notification: {other:?}"),
@@ -111,9 +112,9 @@ fn cluster_id_is_announced_only_after_it_is_stored() {
     let zxid = only.peer.next_zxid().unwrap();
     only.peer.propose(0, zxid, Bytes::from_static(b"txn"));
     only.peer.handle_input(0, PeerInput::Flushed(zxid));
-    let assigned = only.peer.data_report().cluster;
+    let assigned = announced(&mut only, 1);
     assert!(assigned.is_assigned());
-    assert!(!announced(&mut only).is_assigned());
+    assert!(!announced(&mut only, 2).is_assigned());
     only.process_outputs();
-    assert_eq!(announced(&mut only), assigned);
+    assert_eq!(announced(&mut only, 2), assigned);
 }
