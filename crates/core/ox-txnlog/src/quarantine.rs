@@ -202,7 +202,7 @@ pub fn preserve_all_files(dirs: &DataDirs, reason: QuarantineReason) -> Result<(
 /// called before the log is truncated at `offset`.
 pub(crate) fn preserve_log_tail(dirs: &DataDirs, log: &Path, offset: u64) -> Result<(), IoFailure> {
     let disk = dirs.disk();
-    // On a full disk, the preallocated space makes room for the copy.
+    // Release the preallocated space first, so that the copy fits on a full disk.
     let file = disk.open(log, OpenMode::Read).io_context("open", log)?;
     let length = find_data_end(&*file, offset).io_context("read", log)?;
     let path = log.to_path_buf();

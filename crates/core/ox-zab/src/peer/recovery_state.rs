@@ -705,9 +705,9 @@ impl Peer {
         }
     }
 
-    /// Removes a cluster ID that is not stored yet from a notification to a non-voter. After a
-    /// crash, the voters could assign another ID and exclude an observer that has the first. Voters
-    /// are told at once, because a reconfiguration may remove this leader.
+    /// Omits the cluster ID from a notification to a non-voter until the ID is durable. If this
+    /// leader crashed first, the voters could assign another ID and reject the observer. Voters
+    /// receive the ID immediately, because a reconfiguration may remove this leader.
     pub(super) fn withhold_unstored_cluster_id(&self, to: ServerId, vote: &mut Notification) {
         if self.guard.is_storing_cluster_id
             && !self.configs.committed().is_voter(to)
@@ -724,8 +724,8 @@ impl Peer {
         }
     }
 
-    /// Returns and clears the epoch and zxid of a peer's last vote for itself. A vote applies to one
-    /// connection only: the next may come from a new process with other data, before its vote does.
+    /// Returns and clears the epoch and zxid of a peer's last vote for itself. Each vote is used
+    /// once, because a restarted peer with different data can connect before its new vote arrives.
     pub(super) fn take_claim(&mut self, server: ServerId) -> Option<(i64, Zxid)> {
         self.guard.peers.get_mut(&server)?.claim.take()
     }
