@@ -130,7 +130,11 @@ impl LearnerHandlers {
                 to
             }
             SyncPlan::Snap => {
-                let zxid = target.last_processed;
+                // An empty learner must stay empty, so that it still yields to a member with data.
+                let zxid = match newest.max(last_zxid) {
+                    Zxid::ZERO => Zxid::ZERO,
+                    _ => target.last_processed,
+                };
                 tracing::info!(
                     sid = server.0,
                     "Synchronizing with learner: sending SNAP {zxid} (the learner's last \

@@ -47,22 +47,6 @@ fn regression_cases_pass_and_cover_their_target_branch() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "which predates the ensemble")]
-fn voter_with_a_snapshot_of_an_empty_tree_yields_to_standalone_data() {
-    let stored: RegressionCase =
-        serde_json::from_str(include_str!("snapshot-of-empty-tree.json")).unwrap();
-    let mut plan = stored.plan;
-    // The seed decides the order of the elections.
-    for _ in 0..200 {
-        if let Some(failure) = run(&plan).failure {
-            panic!("{failure}");
-        }
-        plan.seed += 1;
-    }
-}
-
 #[test]
 fn history_missing_half_of_its_transactions_is_rejected() {
     assert!(

@@ -246,17 +246,11 @@ impl Peer {
         standing: PeerElectionStatus,
     ) -> Result<AllowedSyncModes, RefusalReason> {
         let ours = self.data_status();
-        // Empty voters yield only to a voter, and the local data may be just a snapshot of their
-        // empty tree, which never gets a cluster ID.
-        let may_be_empty = ours.tip.zxid.counter() == 0
-            && !ours.lineage.cluster.is_assigned()
-            && !self.configs.required_quorums().is_voter(self.settings.own);
         match check_admission(&ours, self.peer_data_status(server), standing) {
-            Err(RefusalReason::Empty) if may_be_empty => Ok(AllowedSyncModes::Snapshot),
             // After an epoch without transactions, local snapshots are named after that epoch.
             // Replay would skip the leader's standalone writes, whose zxids are lower.
             Ok(AllowedSyncModes::Any)
-                if (ours.is_empty() || may_be_empty)
+                if ours.is_empty()
                     && self.epochs.current > Some(0)
                     && (self.peer_data_status(server))
                         .is_some_and(|it| it.lineage.fork.is_some()) =>
