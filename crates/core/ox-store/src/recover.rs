@@ -107,11 +107,11 @@ impl RecoveryPlan {
         write_snapshot(dirs, settings, self.state)?;
         let files = EpochFiles::open(dirs);
         let current = files
-            .read_unvalidated(EpochKind::Current)
+            .read_unvalidated(EpochKind::Current)?
             .max(self.tip.zxid.epoch());
         files.store_epoch(
             EpochKind::Accepted,
-            files.highest_stored_epoch().max(current),
+            files.highest_stored_epoch()?.max(current),
         )?;
         files.store_epoch(EpochKind::Current, current)?;
         let cluster = new_cluster_id(settings);

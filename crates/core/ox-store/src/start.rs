@@ -84,7 +84,7 @@ impl DataDirInspection {
         Ok(Self {
             stored,
             missing: detect_missing_log(dirs)?,
-            current_epoch: EpochFiles::open(dirs).read_unvalidated(EpochKind::Current),
+            current_epoch: EpochFiles::open(dirs).read_unvalidated(EpochKind::Current)?,
         })
     }
 
@@ -280,7 +280,7 @@ fn persist_startup_state(
     facts: &DataDirObservations,
     metadata: DataDirMetadata,
 ) -> Result<(), IoFailure> {
-    let epoch = EpochFiles::open(dirs).highest_stored_epoch();
+    let epoch = EpochFiles::open(dirs).highest_stored_epoch()?;
     let mut record = MetadataRecord {
         metadata,
         epoch,
@@ -326,7 +326,7 @@ fn advance_standalone_epoch(
 ) -> Result<LoadedDatabase, StartError> {
     let files = EpochFiles::open(dirs);
     let highest = files
-        .highest_stored_epoch()
+        .highest_stored_epoch()?
         .max(loaded.state.tree.last_zxid().epoch());
     let epoch = min_recovery_epoch(settings.now_ms).max(highest.saturating_add(1));
     if i32::try_from(epoch).is_err() {

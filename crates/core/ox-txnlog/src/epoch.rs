@@ -170,17 +170,23 @@ impl EpochFiles {
         })
     }
 
-    /// Returns a stored epoch without validating it; 0 if the file is absent or unreadable.
-    pub fn read_unvalidated(&self, name: EpochKind) -> u32 {
-        let stored = self.read(name.file_name()).ok().flatten();
-        stored.and_then(|it| it.try_into().ok()).unwrap_or(0)
+    /// Returns a stored epoch without comparing it with the data; 0 if the file is absent or corrupt.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read, because a later read may succeed.
+    pub fn read_unvalidated(&self, name: EpochKind) -> Result<u32, IoFailure> {
+        match self.read(name.file_name()) {
+            Ok(Some(epoch)) => Ok(epoch.try_into().unwrap_or(0)),
+            Err(EpochError::Io(failure)) => Err(failure),
+            _ => Ok(0),
+        }
     }
 
     /// Returns the higher of the accepted and the current epoch. Both are read with
     /// [`read_unvalidated`](Self::read_unvalidated).
-    pub fn highest_stored_epoch(&self) -> u32 {
-        let accepted = self.read_unvalidated(EpochKind::Accepted);
-        accepted.max(self.read_unvalidated(EpochKind::Current))
+    pub fn highest_stored_epoch(&self) -> Result<u32, IoFailure> {
+        let accepted = self.read_unvalidated(EpochKind::Accepted)?;
+        Ok(accepted.max(self.read_unvalidated(EpochKind::Current)?))
     }
 
     /// Durably stores an epoch. The current epoch must not be stored until all data received during

@@ -66,7 +66,7 @@ pub fn read(dirs: &DataDirs) -> Result<StoredMetadata, IoFailure> {
         Some(current) if !files.are_newer_than(current.as_ref().ok()) => {
             current.map_err(|problem| format!("{} {problem}", path.display()))
         }
-        _ => files.to_metadata_record(dirs),
+        _ => files.to_metadata_record(dirs, EpochFiles::open(dirs).highest_stored_epoch()?),
     };
     let mut fenced = MetadataRecord::default();
     fenced.metadata.state = CORRUPT_STATE;
@@ -85,7 +85,7 @@ pub fn write(
 ) -> Result<(), IoFailure> {
     let record = MetadataRecord {
         metadata,
-        epoch: EpochFiles::open(dirs).highest_stored_epoch(),
+        epoch: EpochFiles::open(dirs).highest_stored_epoch()?,
         stopped_at,
     };
     write_record(dirs, &record, metadata.state)

@@ -244,3 +244,19 @@ fn partially_written_epoch_is_never_visible() {
     assert_eq!(test_dir.read_file_content("tmp.epoch.currentEpoch"), None);
     assert_eq!(epochs.load(zxid_in_epoch(3)).unwrap().current, Some(3));
 }
+
+#[test]
+fn unreadable_epoch_file_is_not_treated_as_absent() {
+    let test_dir = TestDir::new();
+    let (files, path) = (
+        test_dir.open_epoch_files(),
+        test_dir.dirs.snap.join(CURRENT_FILE),
+    );
+    assert_eq!(files.highest_stored_epoch().unwrap(), 0);
+    fs::write(&path, "x").unwrap();
+    assert_eq!(files.highest_stored_epoch().unwrap(), 0);
+    fs::remove_file(&path).unwrap();
+    fs::create_dir(&path).unwrap();
+    let error = files.highest_stored_epoch().unwrap_err().to_string();
+    assert!(error.contains(CURRENT_FILE), "{error}");
+}

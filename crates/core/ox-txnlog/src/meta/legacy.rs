@@ -13,7 +13,7 @@ use super::{
     write_or_delete_file,
 };
 use crate::error::IoFailure;
-use crate::{DataDirs, EpochFiles, RESTORE_MARKER_FILE};
+use crate::{DataDirs, RESTORE_MARKER_FILE};
 
 const CLUSTER_FILE: &str = "oxkeeper.ensemble";
 /// The name of the marker file that prevents a server running an earlier Oxkeeper release (commit
@@ -74,7 +74,11 @@ impl LegacyMetadataFiles {
 
     /// Converts the legacy files to a metadata record. On failure, the error message names the
     /// corrupt file.
-    pub(super) fn to_metadata_record(&self, dirs: &DataDirs) -> Result<MetadataRecord, String> {
+    pub(super) fn to_metadata_record(
+        &self,
+        dirs: &DataDirs,
+        epoch: u32,
+    ) -> Result<MetadataRecord, String> {
         let mut metadata = DataDirMetadata::default();
         let text = self.cluster.as_deref().unwrap_or_default();
         if self.cluster.is_some() {
@@ -110,7 +114,7 @@ impl LegacyMetadataFiles {
         let stopped = self.stopped.as_deref().and_then(parse_hex_numbers);
         Ok(MetadataRecord {
             metadata,
-            epoch: EpochFiles::open(dirs).highest_stored_epoch(),
+            epoch,
             stopped_at: self.restored_zxid().or(stopped.map(|[zxid]| Zxid(zxid))),
         })
     }
