@@ -181,15 +181,18 @@ impl Peer {
         epoch == current || self.guard.startup.metadata.lineage.cluster.is_assigned()
     }
 
-    /// Returns whether the digests of `epoch` were computed by the current leader, and that leader
-    /// has none of Apache ZooKeeper's digest bugs. Only such leaders report their terms.
+    /// Returns whether the leader of `epoch` is known to have none of Apache ZooKeeper's digest
+    /// bugs. Only such leaders record and report their terms.
     pub fn has_exact_digests(&self, epoch: u32) -> bool {
         let (RoleState::Learning(learner), Some(admitted)) = (&self.state, self.guard.admitted)
         else {
             return false;
         };
-        learner.epoch() == epoch
-            && (admitted.status).is_some_and(|status| status.lineage.terms[0] != Zxid::ZERO)
+        let terms = admitted.status.unwrap_or_default().lineage.terms;
+        let is_exact = |term: &Zxid| learner.epoch() == epoch || term.epoch() == epoch;
+        terms
+            .iter()
+            .any(|term| *term != Zxid::ZERO && is_exact(term))
     }
 
     /// Handles a committed transaction whose digest differs from the tree's.

@@ -274,6 +274,8 @@ impl ZabInvariantChecker {
         let view = &mut self.views[node_index];
         // Recovery syncs all the data that it loads.
         view.durable = last_zxid;
+        // A mismatch during replay is inconclusive, because the snapshot may be fuzzy.
+        view.edited = view.edited.and(Some(last_zxid));
         view.applied = Zxid::ZERO;
         (view.accepted, view.current) = now;
     }
