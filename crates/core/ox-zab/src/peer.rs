@@ -6,6 +6,7 @@
 //! of the history (ZOOKEEPER-2845). Source: `QuorumPeer.java`; quorum.md 3.6 and 3.7.
 
 mod accessors;
+mod higher_epoch;
 mod looking;
 mod pending_links;
 mod recovery_state;
@@ -333,6 +334,7 @@ impl Peer {
                 ref notification,
             } => {
                 self.record_peer_data_status(now, from, notification);
+                self.yield_to_voter(now, from, notification);
                 self.election.on_notification(now, from, notification);
                 self.drain_election_outputs(now);
             }
@@ -475,22 +477,6 @@ impl Peer {
         self.on_disconnecting_from_leader(now, leader, reason);
         if matches!(self.state, RoleState::Learning(_)) {
             self.end_role(now);
-        }
-    }
-
-    /// Steps down if a member has accepted a higher epoch, unless that member also has transactions
-    /// that no quorum has acknowledged.
-    fn yield_to_higher_epoch(&mut self, now: i64) {
-        let introduction = self.state.leader_mut().and_then(Leader::take_introduction);
-        let Some((server, higher_epoch)) = introduction else {
-            return;
-        };
-        let claim = self.take_claim(server);
-        if let Some(epoch) = higher_epoch
-            && self.may_step_down_for(server, claim)
-        {
-            self.min_epoch = self.min_epoch.max(epoch);
-            self.step_down(now, &StepDownReason::HigherAcceptedEpoch(epoch));
         }
     }
 

@@ -57,6 +57,7 @@ scenarios! {
     leader_synchronizes_late_learners,
     leader_that_exits_during_the_dial_is_abandoned,
     leader_yields_only_after_a_new_vote,
+    leader_yields_to_one_of_two_members,
     leader_yields_to_higher_accepted_epoch,
     learner_disconnects_on_protocol_violation,
     no_proposals_before_newleader_quorum,

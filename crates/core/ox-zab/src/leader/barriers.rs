@@ -45,7 +45,7 @@ impl Leader {
         } = registration;
         self.handlers.on_registered(link, registration);
         self.absent.on_connected(server);
-        self.introduction = Some((server, None));
+        self.higher_epochs.remove(&server);
         self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
         let is_member = cx.configs.contains(server);
@@ -59,7 +59,7 @@ impl Leader {
                 self.handlers.announce_epoch(cx, link, self.epoch);
             }
             if self.is_serving() && self.epoch < accepted && is_member && is_plausible {
-                self.introduction = Some((server, Some(accepted)));
+                self.higher_epochs.insert(server, accepted);
             }
             return;
         }

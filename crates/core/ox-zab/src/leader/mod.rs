@@ -23,6 +23,7 @@ mod proposals;
 mod step_down;
 mod transfer;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
@@ -74,9 +75,8 @@ pub(crate) struct Leader {
     epoch: u32,
     /// This server's current epoch and last zxid when it was elected.
     summary: (i64, Zxid),
-    /// The learner that has just connected. Its accepted epoch is included if it is a member that
-    /// cannot follow this leader because that epoch is higher.
-    introduction: Option<(ServerId, Option<u32>)>,
+    /// The members that cannot follow this leader, and the higher epochs that they have accepted.
+    higher_epochs: BTreeMap<ServerId, u32>,
     handlers: LearnerHandlers,
     broadcast: BroadcastState,
     /// The reconfiguration that has been proposed and not committed.
@@ -110,7 +110,7 @@ impl Leader {
             highest_accepted: cx.epochs.accepted.max(min_epoch),
             epoch: 0,
             summary: (cx.epochs.encoded_current_epoch(), cx.history.last_zxid()),
-            introduction: None,
+            higher_epochs: BTreeMap::new(),
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own, quorums.clone(), cx.history.last_zxid()),
             reconfig: None,
@@ -157,7 +157,7 @@ impl Leader {
             highest_accepted: last_zxid.epoch(),
             epoch: last_zxid.epoch(),
             summary: (last_zxid.epoch().into(), last_zxid),
-            introduction: None,
+            higher_epochs: BTreeMap::new(),
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own_id, quorums.clone(), last_zxid),
             reconfig: None,
@@ -275,10 +275,10 @@ impl Leader {
         self.stage == LeaderStage::Serving
     }
 
-    /// Returns and clears the learner that has just connected, with its accepted epoch if it is a
-    /// member and that epoch is higher than this leader's.
-    pub(crate) fn take_introduction(&mut self) -> Option<(ServerId, Option<u32>)> {
-        self.introduction.take()
+    /// Returns and clears the higher epoch of the first such member that matches `filter`.
+    pub(crate) fn take_higher_epoch(&mut self, filter: impl Fn(ServerId) -> bool) -> Option<u32> {
+        let server = self.higher_epochs.keys().copied().find(|&id| filter(id))?;
+        self.higher_epochs.remove(&server)
     }
 
     /// Returns this leader's epoch, once it has been chosen.

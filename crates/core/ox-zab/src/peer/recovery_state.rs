@@ -69,15 +69,13 @@ pub(super) struct RecoveryTracker {
     is_storing_cluster_id: bool,
 }
 
-/// The recovery state, epoch and last zxid that a connected peer has reported in its election
+/// The recovery state that a connected peer has reported in its election
 /// notifications.
 #[derive(Clone, Debug, Default, Hash)]
 struct PeerRecord {
     /// The recovery state, cluster ID and last transaction of the peer's data, or `None` for an
     /// Apache ZooKeeper peer, which does not report them.
     status: Option<DataStatus>,
-    /// The epoch and zxid in the peer's last vote for itself.
-    claim: Option<(i64, Zxid)>,
     /// The most recently logged reason for refusing to vote for or follow this peer, kept to avoid
     /// duplicate log messages.
     logged: Option<RefusalReason>,
@@ -321,9 +319,6 @@ impl Peer {
         record.status = notification.data;
         let is_candidate =
             notification.state == Some(PeerState::Looking) && notification.leader == from;
-        if is_candidate {
-            record.claim = Some((notification.peer_epoch, notification.zxid));
-        }
         self.on_leader_status(now, from, notification);
         self.revoke_outdated_authoritative_state(now);
         if is_candidate && self.configs.committed().voting_weight(from) > 0 {
@@ -718,29 +713,6 @@ impl Peer {
     pub(super) fn announce_stored_cluster_id(&mut self, now: i64) {
         if self.disk_requests == 0 && std::mem::take(&mut self.guard.is_storing_cluster_id) {
             self.assign_cluster_id(now);
-        }
-    }
-
-    /// Returns and clears the epoch and zxid of a peer's last vote for itself. Each vote is used
-    /// once, because a restarted peer with different data can connect before its new vote arrives.
-    pub(super) fn take_claim(&mut self, server: ServerId) -> Option<(i64, Zxid)> {
-        self.guard.peers.get_mut(&server)?.claim.take()
-    }
-
-    /// Returns whether the leader should step down for a member that has accepted a later epoch.
-    /// Returns `false` if that member would then win the election with transactions that no quorum
-    /// of this ensemble has acknowledged.
-    pub(super) fn may_step_down_for(&self, server: ServerId, claim: Option<(i64, Zxid)>) -> bool {
-        let RoleState::Leading(leader) = &self.state else {
-            return false;
-        };
-        let ours = (i64::from(leader.epoch()), leader.last_proposed());
-        let state = self.peer_data_status(server).map(|status| status.state);
-        match claim {
-            _ if self.data_status().is_empty() || is_enabled(Mutant::D04) => true,
-            _ if state.is_some_and(|state| !state.is_complete()) => true,
-            Some(claim) => claim <= ours,
-            None => !self.configs.required_quorums().is_voter(server),
         }
     }
 
