@@ -81,10 +81,13 @@ impl DataDirInspection {
                 return Err(StartError::LogsPredateRestore(dirs.log.clone()));
             }
         }
+        let epochs = EpochFiles::open(dirs);
+        // An unreadable file must stop a recovery before it changes anything.
+        epochs.read_unvalidated(EpochKind::Accepted)?;
         Ok(Self {
             stored,
             missing: detect_missing_log(dirs)?,
-            current_epoch: EpochFiles::open(dirs).read_unvalidated(EpochKind::Current)?,
+            current_epoch: epochs.read_unvalidated(EpochKind::Current)?,
         })
     }
 

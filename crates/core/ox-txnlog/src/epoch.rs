@@ -184,6 +184,9 @@ impl EpochFiles {
 
     /// Returns the higher of the accepted and the current epoch. Both are read with
     /// [`read_unvalidated`](Self::read_unvalidated).
+    ///
+    /// # Errors
+    /// Returns an error if a file cannot be read.
     pub fn highest_stored_epoch(&self) -> Result<u32, IoFailure> {
         let accepted = self.read_unvalidated(EpochKind::Accepted)?;
         Ok(accepted.max(self.read_unvalidated(EpochKind::Current)?))

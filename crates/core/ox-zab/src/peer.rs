@@ -6,7 +6,6 @@
 //! of the history (ZOOKEEPER-2845). Source: `QuorumPeer.java`; quorum.md 3.6 and 3.7.
 
 mod accessors;
-mod higher_epoch;
 mod looking;
 mod pending_links;
 mod recovery_state;
@@ -334,7 +333,6 @@ impl Peer {
                 ref notification,
             } => {
                 self.record_peer_data_status(now, from, notification);
-                self.yield_to_voter(now, from, notification);
                 self.election.on_notification(now, from, notification);
                 self.drain_election_outputs(now);
             }
@@ -434,7 +432,6 @@ impl Peer {
             return self.step_down(now, &reason);
         }
         self.publish_role_once_serving(now);
-        self.yield_to_higher_epoch(now);
         if is_timeout || is_first_write {
             self.assign_cluster_id(now);
         }
@@ -481,6 +478,9 @@ impl Peer {
     }
 
     fn step_down(&mut self, now: i64, reason: &StepDownReason) {
+        if let StepDownReason::HigherAcceptedEpoch(epoch) = *reason {
+            self.min_epoch = self.min_epoch.max(epoch);
+        }
         match reason {
             StepDownReason::Transferred => tracing::info!("stepping down as leader: {reason}"),
             _ => tracing::warn!("stepping down as leader: {reason}"),

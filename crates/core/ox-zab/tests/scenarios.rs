@@ -64,6 +64,7 @@ scenarios! {
     non_member_does_not_affect_leader,
     observer_applies_reconfig_as_transaction,
     observer_receives_inform,
+    observer_of_an_empty_tree_follows_an_empty_leader,
     observer_runs_without_log,
     server_without_vote_receives_snapshot,
     snapshot_being_stored_counts_as_data,
@@ -164,12 +165,13 @@ fn format_zxid(zxid: Zxid) -> String {
 }
 
 /// Parses the optional recovery status at the end of a vote in a test script. For example, `data 7`
-/// denotes a healthy member with cluster ID 7.
+/// denotes a healthy member with cluster ID 7, and `empty` a member without data.
 fn parse_data_status(words: &[&str]) -> Option<DataStatus> {
     let mut data = DataStatus::default();
     data.tip.zxid = Zxid(1);
     data.lineage.cluster.ensemble = match *words {
         [] => return None,
+        ["empty"] => return Some(DataStatus::default()),
         ["data", name] => parse_number(name),
         ref other => panic!("unknown command: {other:?}"),
     };

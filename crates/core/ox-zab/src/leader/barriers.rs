@@ -45,7 +45,6 @@ impl Leader {
         } = registration;
         self.handlers.on_registered(link, registration);
         self.absent.on_connected(server);
-        self.higher_epochs.remove(&server);
         self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
         let is_member = cx.configs.contains(server);
@@ -59,7 +58,10 @@ impl Leader {
                 self.handlers.announce_epoch(cx, link, self.epoch);
             }
             if self.is_serving() && self.epoch < accepted && is_member && is_plausible {
-                self.higher_epochs.insert(server, accepted);
+                let may_win = cx.history.last_zxid() != Zxid::ZERO
+                    && cx.configs.required_quorums().is_voter(server)
+                    && !is_enabled(Mutant::D04);
+                self.higher_epochs.on_connected(server, accepted, may_win);
             }
             return;
         }

@@ -18,18 +18,19 @@
 mod absent_voters;
 mod barriers;
 mod confirmations;
+mod higher_epochs;
 mod liveness;
 mod proposals;
 mod step_down;
 mod transfer;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 
 use self::absent_voters::AbsentVoters;
 use self::confirmations::Confirmations;
+use self::higher_epochs::HigherEpochs;
 use self::transfer::Transfer;
 use crate::broadcast::BroadcastState;
 use crate::context::RoleContext;
@@ -75,8 +76,7 @@ pub(crate) struct Leader {
     epoch: u32,
     /// This server's current epoch and last zxid when it was elected.
     summary: (i64, Zxid),
-    /// The members that cannot follow this leader, and the higher epochs that they have accepted.
-    higher_epochs: BTreeMap<ServerId, u32>,
+    higher_epochs: HigherEpochs,
     handlers: LearnerHandlers,
     broadcast: BroadcastState,
     /// The reconfiguration that has been proposed and not committed.
@@ -110,7 +110,7 @@ impl Leader {
             highest_accepted: cx.epochs.accepted.max(min_epoch),
             epoch: 0,
             summary: (cx.epochs.encoded_current_epoch(), cx.history.last_zxid()),
-            higher_epochs: BTreeMap::new(),
+            higher_epochs: HigherEpochs::default(),
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own, quorums.clone(), cx.history.last_zxid()),
             reconfig: None,
@@ -157,7 +157,7 @@ impl Leader {
             highest_accepted: last_zxid.epoch(),
             epoch: last_zxid.epoch(),
             summary: (last_zxid.epoch().into(), last_zxid),
-            higher_epochs: BTreeMap::new(),
+            higher_epochs: HigherEpochs::default(),
             handlers: LearnerHandlers::default(),
             broadcast: BroadcastState::new(own_id, quorums.clone(), last_zxid),
             reconfig: None,
@@ -188,6 +188,9 @@ impl Leader {
         input: PeerInput,
     ) -> Result<(), StepDownReason> {
         self.dispatch_input(cx, input)?;
+        if let Some(epoch) = self.higher_epochs.step_down_for {
+            return Err(StepDownReason::HigherAcceptedEpoch(epoch));
+        }
         self.advance_transfer(cx)
     }
 
@@ -198,6 +201,8 @@ impl Leader {
     ) -> Result<(), StepDownReason> {
         match input {
             PeerInput::Notification { from, notification } => {
+                let ours = (self.epoch.into(), self.last_proposed());
+                self.higher_epochs.on_vote(from, &notification, ours);
                 return self.on_notification(cx, from, &notification);
             }
             PeerInput::PeerDisconnected { .. } => return self.check_quorum_possible(cx),
@@ -273,12 +278,6 @@ impl Leader {
 
     pub(crate) fn is_serving(&self) -> bool {
         self.stage == LeaderStage::Serving
-    }
-
-    /// Returns and clears the higher epoch of the first such member that matches `filter`.
-    pub(crate) fn take_higher_epoch(&mut self, filter: impl Fn(ServerId) -> bool) -> Option<u32> {
-        let server = self.higher_epochs.keys().copied().find(|&id| filter(id))?;
-        self.higher_epochs.remove(&server)
     }
 
     /// Returns this leader's epoch, once it has been chosen.

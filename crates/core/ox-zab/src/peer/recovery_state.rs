@@ -69,8 +69,7 @@ pub(super) struct RecoveryTracker {
     is_storing_cluster_id: bool,
 }
 
-/// The recovery state that a connected peer has reported in its election
-/// notifications.
+/// The recovery state that a connected peer has reported in its election notifications.
 #[derive(Clone, Debug, Default, Hash)]
 struct PeerRecord {
     /// The recovery state, cluster ID and last transaction of the peer's data, or `None` for an
@@ -247,11 +246,17 @@ impl Peer {
         standing: PeerElectionStatus,
     ) -> Result<AllowedSyncModes, RefusalReason> {
         let ours = self.data_status();
+        // Empty voters yield only to a voter. The local data may be just their empty tree, which
+        // never gets a cluster ID: Apache ZooKeeper labels its snapshot with the start of the epoch.
+        let may_be_empty = ours.tip.zxid.counter() == 0
+            && !ours.lineage.cluster.is_assigned()
+            && !self.configs.required_quorums().is_voter(self.settings.own);
         match check_admission(&ours, self.peer_data_status(server), standing) {
+            Err(RefusalReason::Empty) if may_be_empty => Ok(AllowedSyncModes::Snapshot),
             // After an epoch without transactions, local snapshots are named after that epoch.
             // Replay would skip the leader's standalone writes, whose zxids are lower.
             Ok(AllowedSyncModes::Any)
-                if ours.is_empty()
+                if (ours.is_empty() || may_be_empty)
                     && self.epochs.current > Some(0)
                     && (self.peer_data_status(server))
                         .is_some_and(|it| it.lineage.fork.is_some()) =>
@@ -780,8 +785,7 @@ impl Peer {
     /// higher than the leader's epoch.
     ///
     /// This is allowed if the epoch belongs to another cluster, or if this server is not a voter. A
-    /// non-voter has no other way to rejoin, because a leader steps down only for a voter with a
-    /// higher epoch.
+    /// leader ignores the higher epoch of a server that is not in its configuration.
     fn may_reset_accepted_epoch(&self, leader: &DataStatus) -> bool {
         let DataDirMetadata { lineage, state } = self.guard.startup.metadata;
         let is_foreign = lineage.cluster.conflicts_with(leader.lineage.cluster);

@@ -19,7 +19,7 @@ pub(super) fn check_epoch_files(
 ) -> Result<bool, IoFailure> {
     let current = dirs.snap.join("currentEpoch");
     let accepted = dirs.snap.join("acceptedEpoch");
-    // A standalone server has neither file, and does not read them.
+    // A standalone server has neither file.
     if !current.exists() && !accepted.exists() {
         return Ok(true);
     }
