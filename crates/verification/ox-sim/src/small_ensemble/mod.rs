@@ -271,7 +271,7 @@ impl SmallEnsembleSim {
         if leaders != 1 {
             return Err(format!("liveness: {leaders} leaders"));
         }
-        if digests.len() != 1 {
+        if !have_same_data(&digests) {
             return Err(format!("P17: final digests differ: {digests:?}"));
         }
         let waits = self
@@ -408,5 +408,25 @@ impl SmallEnsembleSim {
     fn peer_state(&self, node_index: NodeIndex) -> Option<PeerState> {
         let process = self.servers[node_index].process.as_ref()?;
         Some(process.core.peer().state())
+    }
+}
+
+/// Returns whether trees with these last zxids and digests hold the same data. A zxid with counter 0
+/// labels a snapshot from the start of an epoch, and is not a transaction.
+fn have_same_data(trees: &BTreeSet<(Zxid, i64)>) -> bool {
+    let digests: BTreeSet<i64> = trees.iter().map(|tree| tree.1).collect();
+    digests.len() == 1 && trees.iter().filter(|tree| tree.0.counter() != 0).count() <= 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_start_of_an_epoch_may_differ_from_the_last_zxid() {
+        let is_same_as =
+            |zxid, digest| have_same_data(&[(Zxid::new(1, 5), 7), (zxid, digest)].into());
+        assert!(is_same_as(Zxid::new(1, 5), 7) && is_same_as(Zxid::new(2, 0), 7));
+        assert!(!is_same_as(Zxid::new(2, 0), 8) && !is_same_as(Zxid::new(1, 4), 7));
     }
 }
