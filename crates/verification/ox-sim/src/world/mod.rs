@@ -6,6 +6,7 @@ mod markers;
 mod operator_actions;
 mod operator_errors;
 mod recovery;
+mod removed_servers;
 mod stalled_reconfig;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -560,7 +561,9 @@ impl Simulation {
     /// that may be waiting for an operator to repair them.
     fn servers_expected_to_serve(&self) -> impl Iterator<Item = usize> {
         let core = self.plan.healing.core.iter().copied();
-        core.filter(|node_index| !self.may_wait_for_repair(*node_index))
+        core.filter(|&node_index| {
+            !self.may_wait_for_repair(node_index) && !self.is_stranded(node_index)
+        })
     }
 
     /// Returns whether all servers that are expected to serve clients are serving under the same

@@ -1,0 +1,56 @@
+//! Recognizes a removed server that cannot find the ensemble.
+//!
+//! The simulated operator restarts a removed server with its initial configuration file. As in
+//! Apache ZooKeeper, it rejoins only through a server in that file.
+
+use std::collections::BTreeSet;
+
+use ox_proto::ServerId;
+
+use super::Simulation;
+use crate::node::server_id_for_node;
+
+impl Simulation {
+    /// Returns whether a server knows only servers that were removed and do not serve, itself
+    /// included.
+    pub(super) fn is_stranded(&self, node_index: usize) -> bool {
+        let node = &self.nodes[node_index];
+        let Some(process) = node.process.as_ref().filter(|_| !node.is_serving()) else {
+            return false;
+        };
+        let peer = process.core().peer();
+        let known = (peer.config().members.keys()).chain(peer.last_seen_config().members.keys());
+        let serving = self.nodes.iter().filter(|node| node.is_serving());
+        let serving = serving.map(|node| server_id_for_node(node.node_index));
+        let members = self.env.invariants.members();
+        has_no_contact(
+            server_id_for_node(node_index),
+            known.copied(),
+            members.chain(serving),
+        )
+    }
+}
+
+/// Returns whether neither `own` nor any of the servers that it knows is in `reachable`.
+fn has_no_contact(
+    own: ServerId,
+    known: impl Iterator<Item = ServerId>,
+    reachable: impl Iterator<Item = ServerId>,
+) -> bool {
+    let reachable: BTreeSet<ServerId> = reachable.collect();
+    known.chain([own]).all(|id| !reachable.contains(&id))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_and_servers_that_know_one_must_still_serve() {
+        let is_exempt = |reachable: i64| {
+            let known = [2, 3].map(ServerId).into_iter();
+            has_no_contact(ServerId(1), known, [ServerId(reachable)].into_iter())
+        };
+        assert_eq!([1, 3, 4].map(is_exempt), [false, false, true]);
+    }
+}
