@@ -59,11 +59,6 @@ impl ZabInvariantChecker {
             .is_voter(server_id_for_node(node_index))
     }
 
-    /// Returns the members of the newest active configuration.
-    pub(crate) fn members(&self) -> impl Iterator<Item = ServerId> {
-        self.config_before(Zxid(i64::MAX)).members.keys().copied()
-    }
-
     /// Returns the version of the newest active configuration.
     pub(crate) fn config_version(&self) -> i64 {
         self.config_before(Zxid(i64::MAX)).version

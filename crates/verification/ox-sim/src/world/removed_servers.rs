@@ -1,7 +1,8 @@
 //! Recognizes a removed server that cannot find the ensemble.
 //!
 //! The simulated operator restarts a removed server with its initial configuration file. As in
-//! Apache ZooKeeper, it rejoins only through a server in that file.
+//! Apache ZooKeeper, it rejoins only through a server in that file, because voters do not connect
+//! to a server that has no vote.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use super::Simulation;
 use crate::node::server_id_for_node;
 
 impl Simulation {
-    /// Returns whether a server knows only servers that were removed and do not serve, itself
+    /// Returns whether a server knows only servers that have no vote and do not serve, itself
     /// included.
     pub(super) fn is_stranded(&self, node_index: usize) -> bool {
         let node = &self.nodes[node_index];
@@ -20,13 +21,12 @@ impl Simulation {
         };
         let peer = process.core().peer();
         let known = (peer.config().members.keys()).chain(peer.last_seen_config().members.keys());
-        let serving = self.nodes.iter().filter(|node| node.is_serving());
-        let serving = serving.map(|node| server_id_for_node(node.node_index));
-        let members = self.env.invariants.members();
+        let reachable = (self.nodes.iter())
+            .filter(|node| node.is_serving() || self.env.invariants.is_voter(node.node_index));
         has_no_contact(
             server_id_for_node(node_index),
             known.copied(),
-            members.chain(serving),
+            reachable.map(|node| server_id_for_node(node.node_index)),
         )
     }
 }
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn members_and_servers_that_know_one_must_still_serve() {
+    fn voters_and_servers_that_know_one_must_still_serve() {
         let is_exempt = |reachable: i64| {
             let known = [2, 3].map(ServerId).into_iter();
             has_no_contact(ServerId(1), known, [ServerId(reachable)].into_iter())
