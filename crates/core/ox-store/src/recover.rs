@@ -90,7 +90,7 @@ impl RecoveryPlan {
     /// cluster ID. The directories must be locked.
     ///
     /// # Errors
-    /// Returns an error if a file cannot be written.
+    /// Returns an error if an epoch file cannot be read, or a file cannot be written.
     pub fn apply(self, dirs: &DataDirs, settings: &StoreSettings) -> Result<ClusterId, StartError> {
         quarantine::retain_superseded_entries(dirs)?;
         if self.survey.is_repairing() && self.quarantined.is_some() {

@@ -55,8 +55,9 @@ pub(crate) struct DirectoryModel {
     /// Whether a data file is corrupt. The server detects the corruption only when it reads the
     /// file.
     is_corrupt: bool,
-    /// Whether an injected fault has corrupted or edited a file, or deleted the snapshots of this server. The
-    /// affected files may have been quarantined since then.
+    /// Whether an injected fault has corrupted or edited a file or deleted the snapshots of this
+    /// server, or its log mixes the records of two ensembles. The affected files may have been
+    /// quarantined since then.
     is_destroyed: bool,
     /// Whether the files were copied since the last start. A server does not detect that a copy
     /// lacks its newest log.
@@ -212,6 +213,8 @@ impl ZabInvariantChecker {
             ));
         }
         view.log.insert(zxid);
+        // The record's digest is that of another tree, so the log fails its check at startup.
+        view.is_destroyed |= view.is_foreign;
     }
 
     pub(crate) fn on_flush(&mut self, node_index: NodeIndex, zxid: Zxid) {

@@ -96,6 +96,18 @@ fn snapshot_at_counter_zero_covers_earlier_records_only_in_a_new_epoch() {
 }
 
 #[test]
+fn foreign_directories_need_a_backup_only_if_all_have_logged_our_records() {
+    let mut checks = make_three_voter_checker();
+    for node_index in 0..3 {
+        checks.record_foreign_directory(node_index);
+    }
+    append_and_flush(&mut checks, &[0, 1], SECOND_ZXID, OpCode::Create);
+    assert!(!checks.needs_restore_from_backup());
+    append_and_flush(&mut checks, &[2], SECOND_ZXID, OpCode::Create);
+    assert!(checks.needs_restore_from_backup());
+}
+
+#[test]
 fn tampered_tree_is_reported_at_the_first_write_with_a_digest() {
     let mut checks = make_three_voter_checker();
     checks.record_tree_tampering(2);
