@@ -213,8 +213,11 @@ impl ZabInvariantChecker {
             ));
         }
         view.log.insert(zxid);
-        // The record's digest is that of another tree, so the log fails its check at startup.
-        view.is_destroyed |= view.is_foreign;
+        let is_ours = |view: &DirectoryModel| !view.is_foreign && view.log.contains(&zxid);
+        if view.is_foreign && self.views.iter().any(is_ours) {
+            // The record's digest is that of another tree, so the log fails its check at startup.
+            self.record_unloadable_history(node_index);
+        }
     }
 
     pub(crate) fn on_flush(&mut self, node_index: NodeIndex, zxid: Zxid) {

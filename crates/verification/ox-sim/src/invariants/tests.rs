@@ -96,15 +96,13 @@ fn snapshot_at_counter_zero_covers_earlier_records_only_in_a_new_epoch() {
 }
 
 #[test]
-fn foreign_directories_need_a_backup_only_if_all_have_logged_our_records() {
+fn foreign_directory_is_unloadable_only_after_logging_another_history() {
     let mut checks = make_three_voter_checker();
-    for node_index in 0..3 {
-        checks.record_foreign_directory(node_index);
-    }
-    append_and_flush(&mut checks, &[0, 1], SECOND_ZXID, OpCode::Create);
-    assert!(!checks.needs_restore_from_backup());
+    checks.record_foreign_directory(2);
     append_and_flush(&mut checks, &[2], SECOND_ZXID, OpCode::Create);
-    assert!(checks.needs_restore_from_backup());
+    assert!(!checks.views[2].is_destroyed);
+    append_and_flush(&mut checks, &[0, 2], THIRD_ZXID, OpCode::Create);
+    assert!(checks.views[2].is_destroyed);
 }
 
 #[test]

@@ -412,10 +412,10 @@ impl SmallEnsembleSim {
 }
 
 /// Returns whether trees with these last zxids and digests hold the same data. A zxid with counter 0
-/// labels a snapshot from the start of an epoch, and is not a transaction.
+/// labels a snapshot from the start of an epoch, so it may exceed the last transaction's zxid.
 fn have_same_data(trees: &BTreeSet<(Zxid, i64)>) -> bool {
     let digests: BTreeSet<i64> = trees.iter().map(|tree| tree.1).collect();
-    digests.len() == 1 && trees.iter().filter(|tree| tree.0.counter() != 0).count() <= 1
+    digests.len() == 1 && trees.iter().skip(1).all(|tree| tree.0.counter() == 0)
 }
 
 #[cfg(test)]
@@ -428,5 +428,6 @@ mod tests {
             |zxid, digest| have_same_data(&[(Zxid::new(1, 5), 7), (zxid, digest)].into());
         assert!(is_same_as(Zxid::new(1, 5), 7) && is_same_as(Zxid::new(2, 0), 7));
         assert!(!is_same_as(Zxid::new(2, 0), 8) && !is_same_as(Zxid::new(1, 4), 7));
+        assert!(!is_same_as(Zxid::new(1, 0), 7));
     }
 }

@@ -2,11 +2,11 @@
 
 mod faults;
 mod final_checks;
+mod leader_discovery;
 mod markers;
 mod operator_actions;
 mod operator_errors;
 mod recovery;
-mod removed_servers;
 mod stalled_reconfig;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -562,7 +562,7 @@ impl Simulation {
     fn servers_expected_to_serve(&self) -> impl Iterator<Item = usize> {
         let core = self.plan.healing.core.iter().copied();
         core.filter(|&node_index| {
-            !self.may_wait_for_repair(node_index) && !self.is_stranded(node_index)
+            !self.may_wait_for_repair(node_index) && !self.cannot_discover_leader(node_index)
         })
     }
 

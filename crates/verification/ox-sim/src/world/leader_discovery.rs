@@ -1,4 +1,4 @@
-//! Recognizes a removed server that cannot find the ensemble.
+//! Recognizes a server without a vote that cannot find the leader.
 //!
 //! The simulated operator restarts a removed server with its initial configuration file. As in
 //! Apache ZooKeeper, it rejoins only through a server in that file, because voters do not connect
@@ -14,7 +14,7 @@ use crate::node::server_id_for_node;
 impl Simulation {
     /// Returns whether a server knows only servers that have no vote and do not serve, itself
     /// included.
-    pub(super) fn is_stranded(&self, node_index: usize) -> bool {
+    pub(super) fn cannot_discover_leader(&self, node_index: usize) -> bool {
         let node = &self.nodes[node_index];
         let Some(process) = node.process.as_ref().filter(|_| !node.is_serving()) else {
             return false;
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_and_servers_that_know_one_must_still_serve() {
+    fn voter_or_server_with_a_reachable_peer_is_not_exempt() {
         let is_exempt = |reachable: i64| {
             let known = [2, 3].map(ServerId).into_iter();
             has_no_contact(ServerId(1), known, [ServerId(reachable)].into_iter())
