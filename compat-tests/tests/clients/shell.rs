@@ -265,11 +265,13 @@ fn masked_output(output: &Output, server: &Server, input: &ShellInput) -> Comman
     let text =
         |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&server.connect_string(), "<server>");
     let mut out = text(&output.stdout);
-    let typed = matches!(input, ShellInput::Typed(_));
-    if !typed {
-        out = out
-            .replacen("Connecting to <server>\n", "", 1)
-            .replacen(CONNECTED_EVENT, "", 1);
+    match input {
+        ShellInput::Once(_) => {
+            out = out
+                .replacen("Connecting to <server>\n", "", 1)
+                .replacen(CONNECTED_EVENT, "", 1);
+        }
+        ShellInput::Typed(_) => out = normalize_reconnection(&out),
     }
     CommandOutput {
         out: out.lines().map(mask_volatile_values).collect(),
@@ -287,6 +289,21 @@ fn masked_output(output: &Output, server: &Server, input: &ShellInput) -> Comman
 
 const CONNECTED_EVENT: &str =
     "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:None path:null zxid: -1\n";
+
+/// Rewrites the output after `close` and `connect` as if the session had connected before the next
+/// prompt. Both shells connect in the background, so the prompt and the event appear in any order.
+fn normalize_reconnection(out: &str) -> String {
+    let closed_prompt = out.rfind("(CLOSED) ");
+    let prompt_end = closed_prompt.and_then(|at| Some(at + out[at..].find("] ")? + "] ".len()));
+    let (before, after) = out.split_at(prompt_end.unwrap_or(out.len()));
+    if !after.contains(CONNECTED_EVENT) {
+        return out.to_owned();
+    }
+    let after = after
+        .replacen(CONNECTED_EVENT, "", 1)
+        .replace("(CONNECTING)", "(CONNECTED)");
+    format!("{before}{CONNECTED_EVENT}{after}")
+}
 
 fn mask_volatile_values(line: &str) -> String {
     for field in ["cZxid = ", "mZxid = ", "pZxid = ", "ctime = ", "mtime = "] {

@@ -38,7 +38,7 @@ fn rolling_migration_and_rollback_lose_no_writes() -> Result<(), SkipReason> {
         .with_config("snapCount", "3000");
     let mut ensemble = plan.write_configs(home.path());
     ensemble.start_all()?;
-    let recording = RecordedWorkload::start(
+    let mut recording = RecordedWorkload::start(
         &ensemble.client_addresses(),
         0,
         WRITER_COUNT,
@@ -46,6 +46,7 @@ fn rolling_migration_and_rollback_lose_no_writes() -> Result<(), SkipReason> {
     );
     for _ in 0..rounds {
         for kind in [ServerKind::under_test(), ServerKind::reference()] {
+            recording.save_logged_txns(&ensemble);
             let mut left = ensemble.server_ids();
             while !left.is_empty() {
                 wait_for_writes(&recording);

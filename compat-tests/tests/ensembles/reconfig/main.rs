@@ -95,7 +95,7 @@ fn check_ensemble_grows_and_shrinks(kinds: &[ServerKind]) -> Result<(), SkipReas
             ensemble_builder_with_one_initial_voter(kinds).write_configs(home.path());
         ensemble.start(1)?;
         ensemble.wait_until_serving(1);
-        let recording = RecordedWorkload::start(
+        let mut recording = RecordedWorkload::start(
             &ensemble.client_addresses(),
             round,
             WRITER_COUNT,
@@ -109,6 +109,8 @@ fn check_ensemble_grows_and_shrinks(kinds: &[ServerKind]) -> Result<(), SkipReas
         add_members(&mut ensemble, &[4, 5])?;
         wait_for_writes(&recording);
         let leader = ensemble.wait_for_leader();
+        // Only server 1 has logged the first transactions, and it may rejoin with a SNAP sync.
+        recording.save_logged_txns(&ensemble);
         ensemble.kill(leader);
         wait_for_writes(&recording);
         ensemble.start(leader)?;
