@@ -693,10 +693,20 @@ impl Peer {
             terms[0] = Zxid(Zxid::new(epoch, 0).0 | number.cast_signed());
         }
         self.store_metadata(now, metadata);
-        for (id, lineage) in lineages {
+        for (&id, &lineage) in &lineages {
             // Release 6a9a9e0 reports only the cluster ID.
             let is_behind = lineage.terms[0] != Zxid::ZERO && lineage != metadata.lineage;
             if is_behind || lineage.cluster != metadata.lineage.cluster {
+                self.election.send_status(id);
+            }
+        }
+        // Observers behind an observer master need the ID too. If a reconfiguration made them the
+        // only voters, they would otherwise assign a second one.
+        let config = self.configs.committed();
+        for (&id, record) in &self.guard.peers {
+            let lacks_id = (record.status).is_some_and(|it| !it.lineage.cluster.is_assigned());
+            let is_observer = config.members.contains_key(&id) && !config.is_voter(id);
+            if lacks_id && is_observer && !lineages.contains_key(&id) {
                 self.election.send_status(id);
             }
         }
