@@ -69,8 +69,14 @@ pub fn next_metadata(current: DataDirMetadata, event: RecoveryEvent) -> DataDirM
             lineage.restored_at = lineage.restored_at.max(restored_at);
             state
         }
+        // A competing recovery advances its time when it completes, which may be after this member
+        // has dropped its mark.
+        (Forked, RecoveryEvent::Outvoted { restored_at, .. }) => {
+            lineage.restored_at = lineage.restored_at.max(restored_at);
+            state
+        }
         (Unverified | Forked | Authoritative(_), RecoveryEvent::DataSuspect)
-        | (Healthy | Unverified | Forked, RecoveryEvent::Outvoted { .. }) => state,
+        | (Healthy | Unverified, RecoveryEvent::Outvoted { .. }) => state,
     };
     DataDirMetadata { lineage, state }
 }

@@ -6,7 +6,7 @@
 
 use ox_proto::{
     ClusterId, DataDirMetadata, DataLineage, DataState, DataStatus, LastZxidAndDigest,
-    UnreplicatedRange, Zxid,
+    RecoveryCommand, UnreplicatedRange, Zxid,
 };
 use ox_zab::recovery::{
     AllowedSyncModes, DataDirObservations, PeerElectionStatus, RecoveryEvent, RefusalReason,
@@ -74,6 +74,16 @@ fn state_transitions_match_table() {
         let after = DataState::ALL
             .map(|state| state_letter(next_metadata(stored_metadata(state), event).state));
         assert_eq!(String::from_iter(after), expected, "{event:?}");
+    }
+}
+
+#[test]
+fn outvoted_member_keeps_the_latest_recovery_time() {
+    let mut metadata = stored_metadata(DataState::Authoritative(RecoveryCommand::Recover));
+    for (restored_at, expected) in [(5, 5), (8, 8), (6, 8)] {
+        let tip = tip_in_epoch_1(9, 9);
+        metadata = next_metadata(metadata, RecoveryEvent::Outvoted { tip, restored_at });
+        assert_eq!(metadata.lineage.restored_at, expected);
     }
 }
 
