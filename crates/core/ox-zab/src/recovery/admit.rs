@@ -202,9 +202,17 @@ fn allowed_sync_modes(local_status: &DataStatus, peer_status: &DataStatus) -> Al
             && last.epoch() <= fork.tip.zxid.epoch()
             && !fork.tip.is_consistent_with(local_status.tip)
     });
+    // Data without a cluster ID may be another ensemble's. After a DIFF it would carry the leader's
+    // ID and latest transactions, which other members take as proof that it contains their history.
+    let is_unidentified = peer_status.lineage.cluster.is_assigned()
+        && !local_status.lineage.cluster.is_assigned()
+        && Zxid::ZERO < last
+        && last < peer_status.tip.zxid;
     let is_special = |state| !matches!(state, DataState::Healthy | DataState::Recovering(_));
-    let is_ordinary =
-        !is_special(local_status.state) && !is_special(peer_status.state) && !overlaps_fork;
+    let is_ordinary = !is_special(local_status.state)
+        && !is_special(peer_status.state)
+        && !overlaps_fork
+        && !is_unidentified;
     match is_ordinary
         || local_status.tip.is_consistent_with(peer_status.tip)
             && local_status.state != DataState::Unverified
