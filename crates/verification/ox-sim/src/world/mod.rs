@@ -302,7 +302,7 @@ impl Simulation {
         self.check_expired_sessions();
         match self.env.invariants.first_violation() {
             Some(what) => Err(format!("at {} us: {what}", self.env.now)),
-            None => Ok(()),
+            None => self.check_serving_restrictions(),
         }
     }
 

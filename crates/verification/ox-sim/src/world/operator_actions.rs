@@ -40,7 +40,6 @@ impl Simulation {
                 .trace
                 .record_line(self.env.now, || format!("drill: {action:?}"));
             self.perform_action(action)?;
-            self.check_serving_restrictions()?;
         }
         self.env
             .trace
@@ -50,7 +49,6 @@ impl Simulation {
         }
         self.start_all();
         self.recover_quorum()?;
-        self.check_serving_restrictions()?;
         self.repair_members()?;
         if !self.env.invariants.is_suspended() {
             self.env.count_fault("drill within the fault model");
@@ -126,7 +124,7 @@ impl Simulation {
 
     /// Checks that no member serves clients while the state of its data directory forbids it.
     /// Members that run with `--repair-from-peers` are exempt.
-    fn check_serving_restrictions(&mut self) -> Result<(), String> {
+    pub(super) fn check_serving_restrictions(&mut self) -> Result<(), String> {
         let mut adopted = Vec::new();
         for (&node_index, hold) in &self.holds {
             let node = &self.nodes[node_index];
