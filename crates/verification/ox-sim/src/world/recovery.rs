@@ -3,7 +3,10 @@
 
 use std::cmp::Reverse;
 
+use ox_proto::{DataState, RecoveryCommand};
+
 use super::Simulation;
+use super::operator_actions::ServingRestriction;
 use crate::plan::{OperatorError, ShutdownKind};
 
 /// How long the simulated operator waits for a member to start serving clients, in virtual
@@ -92,6 +95,12 @@ impl Simulation {
             for node_index in 0..self.nodes.len() {
                 self.nodes[node_index].repairs = node_index != source_node;
                 self.start(node_index);
+            }
+        } else if let Some(ServingRestriction::Fenced) = self.holds.get(&source_node) {
+            // An interrupted command may already have replaced the corrupt metadata.
+            let state = self.nodes[source_node].stored_metadata(&self.env).state;
+            if state == DataState::Authoritative(RecoveryCommand::Recover) {
+                self.holds.remove(&source_node);
             }
         }
         result.is_ok()
