@@ -4,7 +4,8 @@
 //! `FileTxnSnapLog.restore`; storage.md 8.
 
 use ox_proto::{
-    ClusterId, DataDirMetadata, DataLossKind, DataState, FenceReason, LastZxidAndDigest, Txn, Zxid,
+    ClusterId, DataDirMetadata, DataLineage, DataLossKind, DataState, FenceReason,
+    LastZxidAndDigest, Txn, Zxid,
 };
 use ox_state::DatabaseState;
 use ox_txnlog::meta::{self, MetadataRecord, StoredMetadata};
@@ -248,12 +249,22 @@ fn start_member(
     let is_initialized = dirs.take_initialize_marker()?;
     let is_new = found.snapshot.is_none() && facts.tip.zxid == Zxid::ZERO;
     let is_new = is_new && metadata.state == DataState::Healthy && !is_initialized;
-    let may_begin = !is_new || member.may_start_empty;
+    // A member that starts empty writes a snapshot before it joins an ensemble. No missing log
+    // reveals the loss of the snapshots if nothing was logged after the leader's snapshot.
+    let has_joined = metadata.lineage != DataLineage::default();
+    let may_begin = !is_new || member.may_start_empty && !has_joined;
     let epochs = match may_begin {
         true => EpochFiles::open(dirs).load(facts.tip.zxid)?,
         false => load_epochs_for_empty_server(dirs)?,
     };
-    if !may_begin {
+    if !may_begin && member.may_start_empty {
+        tracing::warn!(
+            "no snapshot found in {}, but this server has been a member of an ensemble: it has no \
+             vote until it has been synchronized. If the other members have no leader, restore \
+             the snapshot, or run 'oxkeeper recover' on a member that has data",
+            dirs.snap.display()
+        );
+    } else if !may_begin {
         tracing::warn!(
             "no data found and zookeeper.db.autocreate is false: this server has no vote \
              until it has been synchronized; to bootstrap a new ensemble, create a file \

@@ -363,6 +363,17 @@ fn empty_member_votes_only_with_autocreate() {
     assert_eq!(started.epochs.unwrap().current, Some(0));
 }
 
+#[test]
+fn member_that_lost_its_only_snapshot_does_not_vote() {
+    let member = TestMember::new();
+    member.start().unwrap();
+    let mut metadata = ox_proto::DataDirMetadata::default();
+    metadata.lineage.cluster = ox_proto::ClusterId::new(7);
+    ox_txnlog::meta::write(&member.open_data_dirs(), metadata, None).unwrap();
+    assert_cannot_vote(&member.start().unwrap());
+    assert_cannot_vote(&member.start().unwrap());
+}
+
 /// Checks that the tree digest detects lost records at the end of an epoch. If those records are
 /// zeroed, the log appears to end normally, so nothing else reveals the loss.
 #[test]
