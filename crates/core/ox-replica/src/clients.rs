@@ -5,6 +5,7 @@
 //! client-protocol.md 2.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::BuildHasher as _;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -214,8 +215,9 @@ impl ClientTable {
 /// a server can allocate between two restarts.
 const SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK: i64 = 1 << 32;
 
-/// A bit mask for the part of the last zxid that is added to [`SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK`]. The sum is the
-/// number of session IDs to skip after the clock has gone backwards.
+/// A bit mask for the hash of the last zxid, which is added to
+/// [`SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK`]. The sum is the number of session IDs to skip after
+/// the clock has gone backwards.
 ///
 /// Session IDs are derived from the clock, so skipping IDs is like advancing the clock. The mask
 /// keeps this advance below five hours.
@@ -224,8 +226,9 @@ const SESSION_ID_OFFSET_ZXID_MASK: i64 = (1 << 40) - 1;
 /// Returns the first session ID to allocate, which is normally derived from the clock.
 ///
 /// If that ID does not exceed this server's newest stored session ID, allocation starts well above
-/// the stored ID instead. The gap depends on the last zxid. It therefore differs between restarts,
-/// because every new session advances the zxid.
+/// the stored ID instead. The gap is a hash of the last zxid, so it differs between restarts,
+/// because every new session advances the zxid. Without the hash, one gap could equal the sum of
+/// earlier gaps, and allocation would resume at the ID of a closed session.
 pub(crate) fn compute_first_session_id(
     settings: &ProcessorSettings,
     database: &Database,
@@ -237,8 +240,10 @@ pub(crate) fn compute_first_session_id(
     match newest {
         Some(newest) if start <= newest && is_enabled(Mutant::S08) => next_session_id(newest),
         Some(newest) if start <= newest => {
-            let skipped = SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK
-                + (database.tree.last_zxid().0 & SESSION_ID_OFFSET_ZXID_MASK);
+            let hasher = foldhash::quality::FixedState::default();
+            let hash = hasher.hash_one(database.tree.last_zxid().0).cast_signed();
+            let skipped =
+                SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK + (hash & SESSION_ID_OFFSET_ZXID_MASK);
             next_session_id(SessionId(newest.0.wrapping_add(skipped)))
         }
         Some(_) | None => start,

@@ -208,7 +208,8 @@ fn session_ids_are_not_reused_after_the_clock_goes_back() {
     let earlier = TestServer::new().connect(1);
     let kept = SessionId(earlier.0 + (3_600_000 << 16));
     let (one, other) = (start(7, kept), start(8, kept));
-    assert!(kept < one && one < other, "{kept} {one} {other}");
+    assert!(kept < one && kept < other, "{kept} {one} {other}");
+    assert!(one.0.abs_diff(other.0) > 1 << 16, "{one} {other}");
     assert_eq!(one.0 >> 56, kept.0 >> 56, "same server ID");
 }
 
