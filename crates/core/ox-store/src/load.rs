@@ -20,6 +20,7 @@ use ox_zab::LogHistory;
 use crate::applier::TxnApplier;
 use crate::digest_check::DigestMismatch;
 use crate::settings::StoreSettings;
+use crate::start_error::is_os_error;
 
 /// An error loading the database.
 #[derive(Debug, thiserror::Error)]
@@ -89,7 +90,7 @@ pub fn load_database(
             SnapshotTreeLoader::new(hash_seed, options).with_max_length(settings.max_record),
         )
     })?;
-    let mut digest = None;
+    let (mut digest, mut read_error) = (None, None);
     let (tree, sessions, snapshot) = match loaded {
         None => (DataTree::new(hash_seed, options), Vec::new(), None),
         Some(loaded) => {
@@ -99,6 +100,7 @@ pub fn load_database(
                     ox_txnlog::error_chain(error)
                 );
             }
+            read_error = loaded.rejected.into_iter().find(is_os_error);
             tracing::info!("Reading snapshot {}", loaded.file.path.display());
             let (mut tree, sessions) = loaded.sink.0.finish()?;
             tree.set_last_zxid(loaded.file.zxid);
@@ -142,10 +144,20 @@ pub fn load_database(
         sessions,
         digests,
     } = state;
-    let replayed = replayed?;
-    let digest_mismatch = match mismatch {
-        Some(mismatch) if !has_diverged => classify_digest_mismatch(mismatch, &replayed)?,
-        _ => None,
+    let checked = replayed.and_then(|replayed| match mismatch {
+        Some(it) if !has_diverged => Ok((classify_digest_mismatch(it, &replayed)?, replayed)),
+        _ => Ok((None, replayed)),
+    });
+    let (digest_mismatch, replayed) = match (checked, read_error) {
+        // The newer snapshot may be intact and need fewer logs, so this does not prove corruption.
+        (Err(error), Some(read_error)) => {
+            tracing::warn!(
+                "cannot fall back to an older snapshot: {}",
+                ox_txnlog::error_chain(&error)
+            );
+            return Err(read_error.into());
+        }
+        (checked, _) => checked?,
     };
     for warning in &replayed.warnings {
         tracing::warn!("{warning}");
