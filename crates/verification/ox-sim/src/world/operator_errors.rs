@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use ox_proto::DataState;
 use ox_txnlog::{parse_log_name, parse_snapshot_name};
 
 use super::Simulation;
@@ -237,6 +238,7 @@ impl Simulation {
     fn modify_data_files(&mut self, node_index: usize, operator_error: &OperatorError) {
         let disk = self.nodes[node_index].disk.clone();
         let log = |path: &Path| parse_log_name(path.file_name().filter(|_| !is_quarantined(path))?);
+        let state = self.nodes[node_index].stored_metadata(&self.env).state;
         let data_loss = match operator_error {
             OperatorError::Wipe => {
                 return self.restore_backup(
@@ -294,15 +296,15 @@ impl Simulation {
                     .filter_map(|path| log(path))
                     .max();
                 disk.delete_files(|path| newest.is_some() && log(path) == newest);
-                DataLoss::Stale
+                log_loss_severity(state)
             }
             OperatorError::NoLogs => {
                 disk.delete_files(|path| log(path).is_some());
-                DataLoss::Stale
+                log_loss_severity(state)
             }
             OperatorError::NoLogDir => {
                 disk.delete_files(|path| path.starts_with(DATA_LOG_DIR) || log(path).is_some());
-                DataLoss::Stale
+                log_loss_severity(state)
             }
             OperatorError::NoSnapshots => {
                 disk.delete_files(|path| {
@@ -361,6 +363,17 @@ impl Simulation {
     }
 }
 
+/// Returns the severity of losing logs from a directory whose stored state is `state`.
+///
+/// A forked directory that lacks a log is fenced. A leader's directory is still forked for a moment
+/// after a quorum has received its standalone writes.
+fn log_loss_severity(state: DataState) -> DataLoss {
+    match state {
+        DataState::Forked => DataLoss::Unusable,
+        _ => DataLoss::Stale,
+    }
+}
+
 /// Returns the label under which an operator error is counted in the fault statistics.
 fn statistics_label(operator_error: &OperatorError) -> &'static str {
     match operator_error {
@@ -380,5 +393,18 @@ fn statistics_label(operator_error: &OperatorError) -> &'static str {
         }
         OperatorError::NoMetadata => "metadata deleted",
         OperatorError::Standalone(_) => "standalone run",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_forked_member_may_need_repair_after_losing_logs() {
+        for state in DataState::ALL {
+            let must_catch_up = log_loss_severity(state) == DataLoss::Stale;
+            assert_eq!(must_catch_up, state != DataState::Forked, "{state:?}");
+        }
     }
 }
