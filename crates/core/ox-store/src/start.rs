@@ -54,6 +54,7 @@ pub struct DataDirInspection {
     pub stored: StoredMetadata,
     pub missing: Option<MissingLog>,
     current_epoch: u32,
+    has_pending_epoch: bool,
 }
 
 impl DataDirInspection {
@@ -89,6 +90,7 @@ impl DataDirInspection {
             stored,
             missing: detect_missing_log(dirs)?,
             current_epoch: epochs.read_unvalidated(EpochKind::Current)?,
+            has_pending_epoch: epochs.has_pending_current_epoch()?,
         })
     }
 
@@ -105,6 +107,7 @@ impl DataDirInspection {
             stored_epoch: record.epoch,
             stopped_at: record.stopped_at,
             current_epoch: self.current_epoch,
+            has_pending_epoch: self.has_pending_epoch,
             missing_log: self.missing.as_ref().map(|log| log.first),
             tip,
             digest_mismatch,

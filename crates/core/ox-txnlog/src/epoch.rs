@@ -160,6 +160,8 @@ impl EpochFiles {
             self.replace_epoch_file(EpochKind::Accepted, accepted)?;
         }
         match stored_current == Some(current) {
+            // Only the announcement distinguishes a leader's records of epoch 0 from local writes.
+            true if current == 0 && last_zxid > Zxid::ZERO => {}
             // No data of the announced epoch was received, so discard the announcement.
             true => self.remove_pending_epoch_file()?,
             false => self.replace_epoch_file(EpochKind::Current, current)?,
@@ -175,7 +177,19 @@ impl EpochFiles {
     /// # Errors
     /// Returns an error if the file cannot be read, because a later read may succeed.
     pub fn read_unvalidated(&self, name: EpochKind) -> Result<u32, IoFailure> {
-        match self.read(name.file_name()) {
+        self.read_or_zero(name.file_name())
+    }
+
+    /// Returns whether a synchronization with a leader has started but not finished.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
+    pub fn has_pending_current_epoch(&self) -> Result<bool, IoFailure> {
+        Ok(self.read_or_zero(EpochKind::Current.staging_file_name())? > 0)
+    }
+
+    fn read_or_zero(&self, name: &str) -> Result<u32, IoFailure> {
+        match self.read(name) {
             Ok(Some(epoch)) => Ok(epoch.try_into().unwrap_or(0)),
             Err(EpochError::Io(failure)) => Err(failure),
             _ => Ok(0),

@@ -260,3 +260,16 @@ fn unreadable_epoch_file_is_not_treated_as_absent() {
     let error = files.highest_stored_epoch().unwrap_err().to_string();
     assert!(error.contains(CURRENT_FILE), "{error}");
 }
+
+#[test]
+fn announcement_is_kept_while_the_data_is_from_epoch_0() {
+    let test_dir = TestDir::new();
+    let epochs = test_dir.open_epoch_files();
+    epochs.load(Zxid::ZERO).unwrap();
+    epochs.store_epoch(EpochKind::Accepted, 2).unwrap();
+    for (last_zxid, is_kept) in [(Zxid(12), true), (Zxid::ZERO, false)] {
+        epochs.record_pending_current_epoch(2).unwrap();
+        assert_eq!(epochs.load(last_zxid).unwrap().current, Some(0));
+        assert_eq!(epochs.has_pending_current_epoch().unwrap(), is_kept);
+    }
+}

@@ -18,6 +18,8 @@ pub struct DataDirObservations {
     pub stopped_at: Option<Zxid>,
     /// The value in the `currentEpoch` file, or 0 if the file is missing.
     pub current_epoch: u32,
+    /// Whether a synchronization with a leader has started but not finished.
+    pub has_pending_epoch: bool,
     /// The first zxid of the newest log, if that log is missing.
     pub missing_log: Option<Zxid>,
     /// The last zxid and tree digest of the data that could be loaded.
@@ -37,8 +39,10 @@ pub fn classify_data_dir(observations: &DataDirObservations) -> DataDirMetadata 
     if observations.is_stale() {
         state = DataState::Healthy;
     }
-    // Only a standalone server writes in epoch 0, and it may have been Apache's.
-    let is_standalone = last > Zxid::ZERO && last.epoch() == 0 && observations.current_epoch == 0;
+    // Only a standalone server writes in epoch 0, and it may have been Apache's. A member
+    // has the same zxids if it was interrupted while receiving those writes from a leader.
+    let has_joined = observations.current_epoch > 0 || observations.has_pending_epoch;
+    let is_standalone = last > Zxid::ZERO && last.epoch() == 0 && !has_joined;
     let mut since = lineage.fork.map_or(Zxid::ZERO, |fork| fork.since);
     if state == DataState::Healthy && is_standalone {
         (state, since) = (DataState::Forked, Zxid::ZERO);

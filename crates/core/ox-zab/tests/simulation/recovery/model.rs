@@ -55,6 +55,7 @@ impl SimulatedMember {
             stored_epoch: self.epoch,
             stopped_at: self.acked_up_to,
             current_epoch: self.epoch,
+            has_pending_epoch: false,
             missing_log,
             tip: self.data_status().tip,
             digest_mismatch: false,

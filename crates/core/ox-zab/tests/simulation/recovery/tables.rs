@@ -111,6 +111,7 @@ fn data_dir_classification_matches_table() {
                 stored_epoch: 1,
                 stopped_at,
                 current_epoch,
+                has_pending_epoch: false,
                 missing_log,
                 tip: tip_in_epoch_1(9, 9),
                 digest_mismatch,
