@@ -298,6 +298,16 @@ impl Learner {
         self.serves
     }
 
+    /// Returns whether synchronization has yet to start, and may use a DIFF.
+    pub(crate) fn is_awaiting_diff(&self) -> bool {
+        use LearnerPhase::{Accepting, AwaitingSync, BackingOff, Dialing, Registering};
+        self.transfer == AllowedSyncModes::Any
+            && matches!(
+                self.phase,
+                BackingOff | Dialing | Registering | Accepting | AwaitingSync
+            )
+    }
+
     /// Returns the leader's epoch, once it is known.
     pub(crate) fn epoch(&self) -> u32 {
         self.epoch

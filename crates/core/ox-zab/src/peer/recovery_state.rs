@@ -21,7 +21,8 @@ use crate::learner::DisconnectReason;
 use crate::random::SeededRng;
 use crate::recovery::{
     AllowedSyncModes, PeerElectionStatus, RecoveryEvent, RefusalReason, check_admission,
-    has_pending_recovery, min_candidate_rank, min_recovery_epoch, next_metadata,
+    has_pending_recovery, is_unidentified_and_behind, min_candidate_rank, min_recovery_epoch,
+    next_metadata,
 };
 
 /// The maximum number of peers whose reported recovery state is stored. This bounds the memory that
@@ -557,7 +558,7 @@ impl Peer {
     /// leader's cluster ID and recovery history if they changed. Disconnects if the leader has
     /// restarted with different data and the old connection has not timed out yet.
     fn on_leader_status(&mut self, now: i64, from: ServerId, notification: &Notification) {
-        let ours = self.data_status().tip;
+        let ours = self.data_status();
         let (RoleState::Learning(learner), Some(admitted)) =
             (&self.state, &mut self.guard.admitted)
         else {
@@ -574,14 +575,27 @@ impl Peer {
             && before.is_none_or(|before| before.state != status.state);
         let is_replaced = before.is_some() && known != cluster && !is_leading;
         // The leader may have been admitted with a stale status that was resent on connect.
-        let is_other_tree =
-            ours.has_conflicting_digest(status.tip) && !admitted.by_snapshot && !self.needs_reload;
+        let is_other_tree = ours.tip.has_conflicting_digest(status.tip)
+            && !admitted.by_snapshot
+            && !self.needs_reload;
         if known.conflicts_with(cluster) || is_replaced || has_worsened || is_other_tree {
             tracing::warn!(
                 sid = from.0,
                 "disconnecting from the leader because it restarted with a different data \
                  directory or reported a data fault (data state {}, cluster ID {cluster})",
                 status.state.state_and_reason_labels().0
+            );
+            return self.end_role(now);
+        }
+        // A stale status can also hide that this member needs a snapshot.
+        if known.is_assigned()
+            && learner.is_awaiting_diff()
+            && is_unidentified_and_behind(&ours, &status)
+        {
+            tracing::info!(
+                sid = from.0,
+                "reconnecting to the leader to request a snapshot, because the local data has no \
+                 cluster ID"
             );
             return self.end_role(now);
         }

@@ -192,6 +192,21 @@ fn check_history(
     }
 }
 
+/// Returns whether this server has data without a cluster ID, and is behind a peer that has an ID.
+///
+/// Such data may be another ensemble's. After a DIFF it would carry the leader's ID and latest
+/// transactions, which other members take as proof that it contains their history.
+pub(crate) fn is_unidentified_and_behind(
+    local_status: &DataStatus,
+    peer_status: &DataStatus,
+) -> bool {
+    let last = local_status.tip.zxid;
+    peer_status.lineage.cluster.is_assigned()
+        && !local_status.lineage.cluster.is_assigned()
+        && Zxid::ZERO < last
+        && last < peer_status.tip.zxid
+}
+
 /// Returns the synchronization modes that the leader may use for this server. A snapshot is
 /// required if the local zxids may refer to different transactions than the leader's, or if a crash
 /// during a DIFF would leave a local log that the leader no longer accepts.
@@ -202,17 +217,11 @@ fn allowed_sync_modes(local_status: &DataStatus, peer_status: &DataStatus) -> Al
             && last.epoch() <= fork.tip.zxid.epoch()
             && !fork.tip.is_consistent_with(local_status.tip)
     });
-    // Data without a cluster ID may be another ensemble's. After a DIFF it would carry the leader's
-    // ID and latest transactions, which other members take as proof that it contains their history.
-    let is_unidentified = peer_status.lineage.cluster.is_assigned()
-        && !local_status.lineage.cluster.is_assigned()
-        && Zxid::ZERO < last
-        && last < peer_status.tip.zxid;
     let is_special = |state| !matches!(state, DataState::Healthy | DataState::Recovering(_));
     let is_ordinary = !is_special(local_status.state)
         && !is_special(peer_status.state)
         && !overlaps_fork
-        && !is_unidentified;
+        && !is_unidentified_and_behind(local_status, peer_status);
     match is_ordinary
         || local_status.tip.is_consistent_with(peer_status.tip)
             && local_status.state != DataState::Unverified

@@ -15,10 +15,10 @@ mod admit;
 mod classify;
 mod transitions;
 
-pub(crate) use admit::has_pending_recovery;
 pub use admit::{
     AllowedSyncModes, PeerElectionStatus, RefusalReason, check_admission, min_candidate_rank,
 };
+pub(crate) use admit::{has_pending_recovery, is_unidentified_and_behind};
 pub use classify::{DataDirObservations, classify_data_dir};
 pub use transitions::{RecoveryEvent, next_metadata};
 
