@@ -26,6 +26,16 @@ pub fn recover_command(dirs: &DataDirs) -> String {
     }
 }
 
+/// Describes a member that has joined an ensemble but has neither a snapshot nor a log.
+pub fn describe_lost_snapshots(dirs: &DataDirs) -> String {
+    format!(
+        "{}: no snapshot found, although this server has been a member of an ensemble. It has no \
+         vote until a leader has synchronized it. To start an empty ensemble instead, create a \
+         file named \"initialize\" in each data directory",
+        dirs.snap.display()
+    )
+}
+
 /// Returns general recovery instructions for the operator, which apply regardless of the state of
 /// the data.
 pub(crate) fn general_recovery_advice(dirs: &DataDirs, settings: &StoreSettings) -> String {

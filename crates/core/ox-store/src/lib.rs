@@ -24,7 +24,7 @@ mod start;
 mod start_error;
 mod store;
 
-pub use advice::recover_command;
+pub use advice::{describe_lost_snapshots, recover_command};
 pub use config_files::ConfigFiles;
 pub use fallback_configs::load_fallback_configs;
 pub use image::{IncrementalSnapshot, SnapshotProgress};
@@ -35,6 +35,8 @@ pub use search::search_log;
 pub use settings::{MemberSettings, StoreSettings};
 pub use snapshot_receiver::ReceivedSnapshotLoader;
 pub use snapshot_restore::{ReplacementError, ReplacementSnapshot};
-pub use start::{DataDirInspection, StartedStore, start_store, start_store_with_stats};
+pub use start::{
+    DataDirInspection, StartedStore, implies_snapshot, start_store, start_store_with_stats,
+};
 pub use start_error::{StartError, describe_data_state};
 pub use store::{CompletedDiskRequest, DiskError, DiskStore, ReadDatabase};

@@ -152,7 +152,9 @@ pub fn load_database(
         // The newer snapshot may be intact and need fewer logs, so this does not prove corruption.
         (Err(error), Some(read_error)) => {
             tracing::warn!(
-                "cannot fall back to an older snapshot: {}",
+                "cannot fall back to an older snapshot: {}. If the newer snapshot remains \
+                 unreadable, move it out of the data directory, and then repair or recover this \
+                 server (oxkeeper doctor explain LOG-4)",
                 ox_txnlog::error_chain(&error)
             );
             return Err(read_error.into());

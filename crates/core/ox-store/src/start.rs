@@ -252,20 +252,16 @@ fn start_member(
     let is_initialized = dirs.take_initialize_marker()?;
     let is_new = found.snapshot.is_none() && facts.tip.zxid == Zxid::ZERO;
     let is_new = is_new && metadata.state == DataState::Healthy && !is_initialized;
-    // A member that starts empty writes a snapshot before it joins an ensemble. No missing log
-    // reveals the loss of the snapshots if nothing was logged after the leader's snapshot.
-    let has_joined = metadata.lineage != DataLineage::default();
-    let may_begin = !is_new || member.may_start_empty && !has_joined;
+    let may_begin = !is_new || member.may_start_empty && !implies_snapshot(&metadata);
     let epochs = match may_begin {
         true => EpochFiles::open(dirs).load(facts.tip.zxid)?,
         false => load_epochs_for_empty_server(dirs)?,
     };
     if !may_begin && member.may_start_empty {
-        tracing::warn!(
-            "no snapshot found in {}, but this server has been a member of an ensemble: it has no \
-             vote until it has been synchronized. If the other members have no leader, restore \
-             the snapshot, or run 'oxkeeper recover' on a member that has data",
-            dirs.snap.display()
+        tracing::error!(
+            "{}. If no leader is elected: {} (oxkeeper doctor explain LOG-4)",
+            advice::describe_lost_snapshots(dirs),
+            advice::general_recovery_advice(dirs, settings)
         );
     } else if !may_begin {
         tracing::warn!(
@@ -289,6 +285,15 @@ fn start_member(
         may_begin,
         data,
     ))
+}
+
+/// Returns whether a member with this metadata must have a snapshot, because it has joined an
+/// ensemble.
+///
+/// A member that starts empty writes a snapshot before it joins. No missing log reveals the loss of
+/// the snapshots if nothing was logged after the leader's snapshot.
+pub fn implies_snapshot(metadata: &DataDirMetadata) -> bool {
+    metadata.state == DataState::Healthy && metadata.lineage != DataLineage::default()
 }
 
 /// Writes the recovery state that was determined at startup to the metadata file.

@@ -1,12 +1,16 @@
 //! Determines the recovery state in which a server would start, using the server's own startup
 //! code.
 
-use ox_proto::{DataDirMetadata, DataState, FenceReason, LastZxidAndDigest};
-use ox_store::{DataDirInspection, StartError, describe_data_state, recover_command};
+use ox_proto::{DataDirMetadata, DataState, FenceReason, LastZxidAndDigest, Zxid};
+use ox_store::{
+    DataDirInspection, StartError, describe_data_state, describe_lost_snapshots, implies_snapshot,
+    recover_command,
+};
 use ox_txnlog::{DataDirs, IoFailure};
 use ox_zab::recovery::classify_data_dir;
 
 use crate::finding::Finding;
+use crate::id::Id;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
 
@@ -53,6 +57,11 @@ pub(super) fn check_recovery_state(
     let is_foreign = inspection.detect_foreign_logs().is_some();
     let missing = inspection.missing.as_ref();
     let missing = missing.filter(|_| is_foreign || !facts.snapshot_covers_log());
+    let has_no_snapshot = || ox_txnlog::list_snapshots(dirs).is_ok_and(|found| found.is_empty());
+    if is_loadable && tip.zxid == Zxid::ZERO && implies_snapshot(&metadata) && has_no_snapshot() {
+        let found = Finding::new_problem(Id::Log4, describe_lost_snapshots(dirs));
+        report.findings.push(found.with_path(&dirs.snap));
+    }
     let member = match state {
         DataState::Fenced(_) => "A member is fenced",
         DataState::Recovering(_) => "A member cannot be elected until a leader has synchronized it",

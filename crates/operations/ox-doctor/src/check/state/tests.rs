@@ -375,6 +375,23 @@ fn doctor_predicts_how_the_server_starts() {
 }
 
 #[test]
+fn member_that_lost_its_only_snapshot_is_reported() {
+    let snapshot_lost: DataDirMutation = ("only the metadata is left", |it| {
+        let mut metadata = DataDirMetadata::default();
+        metadata.lineage.cluster = ClusterId::new(7);
+        meta::write(&it.dirs, metadata, None).unwrap();
+    });
+    for (mutations, is_reported) in [
+        (&[DIRECTORY_WIPED][..], false),
+        (&[DIRECTORY_WIPED, snapshot_lost], true),
+    ] {
+        let data = DataDirFixture::new(MEMBER_LAYOUT, mutations);
+        let report = check_offline_targets(&[CheckTarget::Directory(data.place)], false, 0);
+        assert_eq!(has_problem(&report, "no vote"), is_reported, "{report:?}");
+    }
+}
+
+#[test]
 fn recover_makes_every_loadable_directory_start() {
     let mut wrong = Vec::new();
     for (layout, mutations) in test_cases() {
