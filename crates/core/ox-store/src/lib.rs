@@ -36,7 +36,7 @@ pub use settings::{MemberSettings, StoreSettings};
 pub use snapshot_receiver::ReceivedSnapshotLoader;
 pub use snapshot_restore::{ReplacementError, ReplacementSnapshot};
 pub use start::{
-    DataDirInspection, StartedStore, implies_snapshot, start_store, start_store_with_stats,
+    DataDirInspection, StartedStore, has_lost_snapshots, start_store, start_store_with_stats,
 };
 pub use start_error::{StartError, describe_data_state};
 pub use store::{CompletedDiskRequest, DiskError, DiskStore, ReadDatabase};

@@ -259,9 +259,8 @@ fn start_member(
     };
     if !may_begin && member.may_start_empty {
         tracing::error!(
-            "{}. If no leader is elected: {} (oxkeeper doctor explain LOG-4)",
-            advice::describe_lost_snapshots(dirs),
-            advice::general_recovery_advice(dirs, settings)
+            "{} (oxkeeper doctor explain LOG-4)",
+            advice::describe_lost_snapshots(dirs)
         );
     } else if !may_begin {
         tracing::warn!(
@@ -292,8 +291,17 @@ fn start_member(
 ///
 /// A member that starts empty writes a snapshot before it joins. No missing log reveals the loss of
 /// the snapshots if nothing was logged after the leader's snapshot.
-pub fn implies_snapshot(metadata: &DataDirMetadata) -> bool {
+fn implies_snapshot(metadata: &DataDirMetadata) -> bool {
     metadata.state == DataState::Healthy && metadata.lineage != DataLineage::default()
+}
+
+/// Returns whether a member would start without a vote because it has lost all its snapshots and
+/// has no log.
+pub fn has_lost_snapshots(dirs: &DataDirs, metadata: &DataDirMetadata) -> bool {
+    implies_snapshot(metadata)
+        && list_snapshot_files(dirs).is_ok_and(|found| found.is_empty())
+        && LogSpan::from_dirs(dirs).is_ok_and(|logs| logs.is_none())
+        && !dirs.has_initialize_marker()
 }
 
 /// Writes the recovery state that was determined at startup to the metadata file.

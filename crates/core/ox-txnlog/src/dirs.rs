@@ -113,9 +113,7 @@ impl DataDirs {
     /// are accepted.
     pub fn take_initialize_marker(&self) -> Result<bool, DirError> {
         let mut found = false;
-        for dir in self.distinct_dirs() {
-            let Some(parent) = dir.parent() else { continue };
-            let path = parent.join(INITIALIZE_FILE);
+        for path in self.initialize_marker_paths() {
             match self.disk.remove(&path) {
                 Ok(()) => found = true,
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -123,6 +121,20 @@ impl DataDirs {
             }
         }
         Ok(found)
+    }
+
+    /// Returns whether the `initialize` marker exists.
+    pub fn has_initialize_marker(&self) -> bool {
+        let paths = self.initialize_marker_paths();
+        paths.iter().any(|path| self.disk.length(path).is_ok())
+    }
+
+    fn initialize_marker_paths(&self) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
+        for dir in self.distinct_dirs() {
+            paths.extend(dir.parent().map(|parent| parent.join(INITIALIZE_FILE)));
+        }
+        paths
     }
 
     /// Returns whether logs and snapshots are in separate directories.

@@ -587,7 +587,8 @@ impl Peer {
             );
             return self.end_role(now);
         }
-        // A stale status can also hide that this member needs a snapshot.
+        // A stale status can also hide that this member needs a snapshot. If the leader was admitted
+        // without an ID, it may have just assigned one, and no learner has it yet.
         if known.is_assigned()
             && learner.is_awaiting_diff()
             && is_unidentified_and_behind(&ours, &status)

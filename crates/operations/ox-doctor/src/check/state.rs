@@ -1,10 +1,10 @@
 //! Determines the recovery state in which a server would start, using the server's own startup
 //! code.
 
-use ox_proto::{DataDirMetadata, DataState, FenceReason, LastZxidAndDigest, Zxid};
+use ox_proto::{DataDirMetadata, DataState, FenceReason, LastZxidAndDigest};
 use ox_store::{
-    DataDirInspection, StartError, describe_data_state, describe_lost_snapshots, implies_snapshot,
-    recover_command,
+    DataDirInspection, StartError, describe_data_state, describe_lost_snapshots,
+    has_lost_snapshots, recover_command,
 };
 use ox_txnlog::{DataDirs, IoFailure};
 use ox_zab::recovery::classify_data_dir;
@@ -57,8 +57,7 @@ pub(super) fn check_recovery_state(
     let is_foreign = inspection.detect_foreign_logs().is_some();
     let missing = inspection.missing.as_ref();
     let missing = missing.filter(|_| is_foreign || !facts.snapshot_covers_log());
-    let has_no_snapshot = || ox_txnlog::list_snapshots(dirs).is_ok_and(|found| found.is_empty());
-    if is_loadable && tip.zxid == Zxid::ZERO && implies_snapshot(&metadata) && has_no_snapshot() {
+    if has_lost_snapshots(dirs, &metadata) {
         let found = Finding::new_problem(Id::Log4, describe_lost_snapshots(dirs));
         report.findings.push(found.with_path(&dirs.snap));
     }

@@ -51,6 +51,13 @@ pub(super) fn plan_snapshot_repair(dirs: &DataDirs) -> Result<RepairPlan, Repair
                     what: "an empty snapshot to replay the logs from".to_owned(),
                 });
             }
+            None if ox_store::has_lost_snapshots(
+                dirs,
+                &ox_txnlog::meta::read(dirs)?.record.metadata,
+            ) =>
+            {
+                return Err(RepairError::Manual(ox_store::describe_lost_snapshots(dirs)));
+            }
             None if files.is_empty() => return Err(RepairError::Healthy(Id::Log4)),
             logs => {
                 let logs = logs.map_or_else(

@@ -381,11 +381,21 @@ fn member_that_lost_its_only_snapshot_is_reported() {
         metadata.lineage.cluster = ClusterId::new(7);
         meta::write(&it.dirs, metadata, None).unwrap();
     });
+    let initialized: DataDirMutation = ("initialized", |it| {
+        fs::write(it.place.data_dir.join("initialize"), "").unwrap()
+    });
     for (mutations, is_reported) in [
-        (&[DIRECTORY_WIPED][..], false),
+        (&[DIRECTORY_WIPED, snapshot_lost, initialized][..], false),
+        (&[DIRECTORY_WIPED], false),
         (&[DIRECTORY_WIPED, snapshot_lost], true),
     ] {
         let data = DataDirFixture::new(MEMBER_LAYOUT, mutations);
+        let repair = RepairPlan::new(Id::Log4, &data.place).err().unwrap();
+        assert_eq!(
+            repair.to_string().contains("no vote"),
+            is_reported,
+            "{repair}"
+        );
         let report = check_offline_targets(&[CheckTarget::Directory(data.place)], false, 0);
         assert_eq!(has_problem(&report, "no vote"), is_reported, "{report:?}");
     }
