@@ -192,10 +192,14 @@ fn check_history(
     }
 }
 
-/// Returns whether this server has data without a cluster ID, and is behind a peer that has an ID.
+/// Returns whether this server has data without a cluster ID, and is at least an epoch behind a
+/// peer that has an ID.
 ///
 /// Such data may be another ensemble's. After a DIFF it would carry the leader's ID and latest
 /// transactions, which other members take as proof that it contains their history.
+///
+/// Within one epoch, a snapshot could discard a proposal that this server has acknowledged and the
+/// leader has yet to commit.
 pub(crate) fn is_unidentified_and_behind(
     local_status: &DataStatus,
     peer_status: &DataStatus,
@@ -204,7 +208,7 @@ pub(crate) fn is_unidentified_and_behind(
     peer_status.lineage.cluster.is_assigned()
         && !local_status.lineage.cluster.is_assigned()
         && Zxid::ZERO < last
-        && last < peer_status.tip.zxid
+        && last.epoch() < peer_status.tip.zxid.epoch()
 }
 
 /// Returns the synchronization modes that the leader may use for this server. A snapshot is
