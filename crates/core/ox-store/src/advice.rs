@@ -29,10 +29,11 @@ pub fn recover_command(dirs: &DataDirs) -> String {
 /// Describes a member that has joined an ensemble but has neither a snapshot nor a log.
 pub fn describe_lost_snapshots(dirs: &DataDirs) -> String {
     format!(
-        "{}: no snapshot found, although this server has been in an ensemble. As a member, it has \
-         no vote until a leader has synchronized it. If no leader is elected, stop all members, run \
-         'oxkeeper recover zoo.cfg --yes' on a member that has data, start that member, and then \
-         the others with --repair-from-peers. If no member has data, create a file named \
+        "{}: no snapshot found, although this server has been in an ensemble. It has no vote in \
+         elections until a leader has synchronized it. If no leader is elected with all members \
+         running, stop them and run 'oxkeeper recover zoo.cfg' on each to compare their last zxids. \
+         Repeat it with --yes on the member with the highest, start that member, and then the \
+         others with --repair-from-peers. If no member has data, create a file named \
          \"initialize\" in each data directory to start an empty ensemble",
         dirs.snap.display()
     )

@@ -50,7 +50,7 @@ fn regression_cases_pass_and_cover_their_target_branch() {
 /// An expected failure, which `docs/internals/reliability.md` lists as a limit.
 #[test]
 #[should_panic(expected = "other_cluster")]
-fn cluster_id_survives_a_reconfiguration_that_overtakes_it() {
+fn reconfiguration_that_overtakes_the_cluster_id_fences_the_others() {
     let stored: RegressionCase =
         serde_json::from_str(include_str!("second-cluster-id.json")).unwrap();
     if let Some(failure) = run(&stored.plan).failure {

@@ -51,11 +51,7 @@ pub(super) fn plan_snapshot_repair(dirs: &DataDirs) -> Result<RepairPlan, Repair
                     what: "an empty snapshot to replay the logs from".to_owned(),
                 });
             }
-            None if ox_store::has_lost_snapshots(
-                dirs,
-                &ox_txnlog::meta::read(dirs)?.record.metadata,
-            ) =>
-            {
+            None if has_lost_only_snapshots(dirs)? => {
                 return Err(RepairError::Manual(ox_store::describe_lost_snapshots(dirs)));
             }
             None if files.is_empty() => return Err(RepairError::Healthy(Id::Log4)),
@@ -89,6 +85,14 @@ pub(super) fn plan_snapshot_repair(dirs: &DataDirs) -> Result<RepairPlan, Repair
         notes: Vec::new(),
         purges: false,
     })
+}
+
+/// Returns whether a member has lost its snapshots. If a log is missing too, that is reported
+/// instead, as LOG-5.
+fn has_lost_only_snapshots(dirs: &DataDirs) -> Result<bool, RepairError> {
+    let metadata = ox_txnlog::meta::read(dirs)?.record.metadata;
+    Ok(ox_txnlog::detect_missing_log(dirs)?.is_none()
+        && ox_store::has_lost_snapshots(dirs, &metadata))
 }
 
 fn ignore_snapshot_item(_: SnapshotItem<'_>) -> Result<(), CallerError> {

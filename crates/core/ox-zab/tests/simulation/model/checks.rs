@@ -357,8 +357,9 @@ impl InvariantChecker {
                 ];
                 let is_named = disk.last_zxid().counter() == 0 && zxid.counter() == 0;
                 // A member that was stopped before it stored the cluster ID requests a snapshot.
-                let is_unidentified =
-                    zxid == Zxid(-2) && !disk.metadata.lineage.cluster.is_assigned();
+                let is_unidentified = zxid == Zxid(-2)
+                    && disk.last_zxid().epoch() < leader_epoch
+                    && !disk.metadata.lineage.cluster.is_assigned();
                 ensure(
                     last.contains(&zxid) || is_named && zxid <= disk.last_zxid() || is_unidentified,
                     || {

@@ -251,6 +251,18 @@ fn admission_of_different_tree_at_same_zxid_matches_table() {
     );
 }
 
+/// Within the leader's epoch, a snapshot could discard an acknowledged proposal.
+#[test]
+fn data_without_a_cluster_id_needs_a_snapshot_only_across_epochs() {
+    let local = build_data_status(DataState::Healthy, 0, tip_in_epoch_1(5, 5));
+    for (epoch, expected) in [(1, AllowedSyncModes::Any), (2, AllowedSyncModes::Snapshot)] {
+        let mut leader = build_data_status(DataState::Healthy, 1, tip_in_epoch_1(9, 9));
+        leader.tip.zxid = Zxid::new(epoch, 9);
+        let admission = check_admission(&local, Some(&leader), PeerElectionStatus::Elected);
+        assert_eq!(admission, Ok(expected), "epoch {epoch}");
+    }
+}
+
 #[test]
 fn empty_member_admits_any_complete_data_and_is_admitted_by_none() {
     let empty = build_data_status(DataState::Healthy, 2, LastZxidAndDigest::default());
