@@ -452,7 +452,10 @@ impl LogReplayer<'_> {
                 last,
             });
         }
-        if !zxid.follows(last) {
+        let begins_epoch = zxid.epoch() != last.epoch();
+        // No digest reveals lost records that only create or close sessions.
+        let lacks_epoch_start = begins_epoch && reader.is_from_oxkeeper && zxid.counter() > 1;
+        if !zxid.follows(last) || lacks_epoch_start {
             let before = self.unexplained.pop();
             return Err(ReplayError::Gap {
                 path: path(),
@@ -462,7 +465,6 @@ impl LogReplayer<'_> {
                 before: before.map(|tail| (tail.path, tail.offset, tail.damage)),
             });
         }
-        let begins_epoch = zxid.epoch() != last.epoch();
         if begins_epoch && reader.is_from_oxkeeper {
             self.check_log_tails_at_epoch_boundary()?;
         }
