@@ -119,8 +119,10 @@ impl LogCursor {
     }
 
     fn is_contiguous_zxid(&self, zxid: Zxid) -> bool {
-        self.last
-            .is_none_or(|last| zxid.follows(last) && (zxid.epoch() == last.epoch() || !self.torn))
+        let is_epoch_start = zxid.counter() <= 1 && !self.torn;
+        self.last.is_none_or(|last| {
+            zxid.follows(last) && (zxid.epoch() == last.epoch() || is_epoch_start)
+        })
     }
 
     /// Advances to the next log. Returns false if there is none.

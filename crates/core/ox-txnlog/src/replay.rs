@@ -453,7 +453,7 @@ impl LogReplayer<'_> {
             });
         }
         let begins_epoch = zxid.epoch() != last.epoch();
-        // No digest reveals lost records that only create or close sessions.
+        // Each epoch starts at counter 1. The digest cannot detect missing session records.
         let lacks_epoch_start = begins_epoch && reader.is_from_oxkeeper && zxid.counter() > 1;
         if !zxid.follows(last) || lacks_epoch_start {
             let before = self.unexplained.pop();

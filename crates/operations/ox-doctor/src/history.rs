@@ -158,7 +158,14 @@ impl LogHistory {
             max_record: TxnRecord::MAX_LEN,
             ..ReplayOptions::default()
         };
-        let replayed = replay_logs(dirs, after_zxid, &options, &mut |_, _, _| Ok(()))?;
+        let replayed = replay_logs(dirs, after_zxid, &options, &mut |_, _, _| Ok(()));
+        // The scan does not detect records that are missing at the start of an epoch.
+        if let Err(ReplayError::Gap { zxid, .. }) = replayed
+            && self.lost.count == 0
+        {
+            *self = Self::read_with_gap(logs, after_zxid, Some(zxid), &mut |_, _| {})?;
+        }
+        let replayed = replayed?;
         let settings = StoreSettings {
             tree: TreeOptions {
                 extended_types: true,

@@ -429,6 +429,32 @@ fn recover_makes_every_loadable_directory_start() {
 }
 
 #[test]
+fn records_after_a_gap_at_the_start_of_an_epoch_are_given_up() {
+    for is_torn in [false, true] {
+        let mut data = DataDirFixture::new(MEMBER_LAYOUT, &[]);
+        data.layout.epoch = 2;
+        data.write_log(&data.dirs, 5, 0);
+        data.set_epochs(2);
+        if is_torn {
+            data.remove_files_with_prefix("oxkeeper.synced");
+            edit_file(data.log_path(5), |bytes| {
+                let end = bytes.iter().rposition(|&byte| byte != 0).unwrap();
+                bytes.truncate(end - 2);
+            });
+        }
+        assert!(data.run_server_startup(true).is_none());
+        let report = data.run_doctor();
+        assert!(
+            has_problem(&report, "intact up to 0x100000009"),
+            "{report:?}"
+        );
+        let shown = data.run_recover().unwrap();
+        assert!(shown.contains("from 0x200000005"), "{shown}");
+        assert!(!data.log_path(5).exists());
+    }
+}
+
+#[test]
 fn recover_reports_and_quarantines_discarded_data() {
     for (mutations, last, lost) in [
         (&[LOG_CORRUPT][..], 7, "Gives up: transaction 0x100000009"),
