@@ -51,8 +51,18 @@ fn regression_cases_pass_and_cover_their_target_branch() {
 #[test]
 #[should_panic(expected = "other_cluster")]
 fn reconfiguration_that_overtakes_the_cluster_id_fences_the_others() {
-    let stored: RegressionCase =
-        serde_json::from_str(include_str!("second-cluster-id.json")).unwrap();
+    run_stored_plan(include_str!("second-cluster-id.json"));
+}
+
+/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
+#[test]
+#[should_panic(expected = "both lead epoch")]
+fn removed_servers_with_their_initial_configuration_elect_a_second_leader() {
+    run_stored_plan(include_str!("removed-servers-restarted.json"));
+}
+
+fn run_stored_plan(json: &str) {
+    let stored: RegressionCase = serde_json::from_str(json).expect("the plan is valid");
     if let Some(failure) = run(&stored.plan).failure {
         panic!("{failure}");
     }
