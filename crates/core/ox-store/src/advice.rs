@@ -32,8 +32,8 @@ pub fn describe_lost_snapshots(dirs: &DataDirs) -> String {
         "{}: no snapshot found, although this server has been in an ensemble. It has no vote in \
          elections until a leader has synchronized it. If no leader is elected with all members \
          running, stop them and run 'oxkeeper recover zoo.cfg' on each to compare their last zxids. \
-         Repeat it with --yes on the member with the highest, start that member, and then the \
-         others with --repair-from-peers. If no member has data, create a file named \
+         Repeat it with --yes on the member with the highest zxid, start that member, and then \
+         the others with --repair-from-peers. If no member has data, create a file named \
          \"initialize\" in each data directory to start an empty ensemble",
         dirs.snap.display()
     )
