@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, Zxid};
+use ox_proto::{ClusterId, EnsembleConfig, PacketType, QuorumPacket, Zxid};
 
 use crate::configs::{ConfigActivation, ConfigState};
 use crate::election::Election;
@@ -40,6 +40,7 @@ pub(crate) struct RoleContext<'a> {
     pub(crate) wall_ms: i64,
     /// The Unix time of startup, in milliseconds.
     pub(crate) started_at_ms: i64,
+    pub(crate) cluster: ClusterId,
     pub(crate) settings: &'a ZabSettings,
     pub(crate) configs: &'a mut ConfigState,
     pub(crate) epochs: PersistedEpochs,

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
-use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
+use ox_proto::{LearnerInfo, MemberRole, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::{LinkId, packet_name};
 use crate::output::NetworkAction;
+use crate::signal::cluster_id_announcement;
 
 /// The maximum number of connections that have not sent FOLLOWERINFO or OBSERVERINFO.
 const MAX_UNIDENTIFIED_LINKS: usize = 64;
@@ -437,6 +438,43 @@ impl LearnerHandlers {
         }
         if by_snapshot {
             cx.send_without_data(link, PacketType::Ping, zxid);
+        }
+    }
+
+    /// Sends a signal to a learner that serves clients. `last` is the zxid of an ordinary PING.
+    pub(crate) fn send_signal(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        link: LinkId,
+        packet: QuorumPacket,
+        last: Zxid,
+    ) {
+        let handler = self.get_mut(link);
+        let Some(handler) = handler.filter(|it| it.state == HandlerState::Serving) else {
+            return;
+        };
+        // Release 6a9a9e0 compares the zxid of its first PING with its log.
+        if !std::mem::replace(&mut handler.has_signals, true) {
+            cx.send_without_data(link, PacketType::Ping, last);
+        }
+        cx.send(link, packet);
+    }
+
+    /// Sends the cluster ID to the followers or the observers, ahead of a reconfiguration.
+    ///
+    /// The election port also carries the ID, but may deliver it later. If the reconfiguration left
+    /// only voters without the ID, they would assign a second one.
+    pub(crate) fn announce_cluster_id(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        role: MemberRole,
+        last: Zxid,
+    ) {
+        if cx.cluster.is_assigned() {
+            let votes = role == MemberRole::Participant;
+            for link in self.links_matching(|handler| handler.votes == votes) {
+                self.send_signal(cx, link, cluster_id_announcement(cx.cluster), last);
+            }
         }
     }
 

@@ -13,7 +13,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ox_proto::{OpCode, PacketType, QuorumPacket, ServerId, Zxid};
+use ox_proto::{MemberRole, OpCode, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::{LinkId, LogSearchResult, PeerInput, packet_name};
@@ -293,6 +293,11 @@ impl ObserverMaster {
         let links = self.handlers.links_matching(|handler| handler.forwards);
         if links.is_empty() {
             return;
+        }
+        if designated_leader.is_some() {
+            let last = self.last_processed_zxid(cx);
+            self.handlers
+                .announce_cluster_id(cx, MemberRole::Observer, last);
         }
         let inform = build_commit_packet(cx, zxid, false, designated_leader);
         for link in links {

@@ -444,6 +444,7 @@ impl Peer {
         if let PeerInput::SnapshotReceived { shared, .. } = &mut input {
             *shared = self.shared_epoch_start().max(*shared);
         }
+        self.adopt_announced_cluster_id(now, &input);
         let (state, mut cx) = self.split_role_and_context(now);
         let RoleState::Learning(learner) = state else {
             return;
@@ -521,6 +522,7 @@ impl Peer {
             now,
             wall_ms: self.wall_ms,
             started_at_ms: self.guard.started_at_ms(),
+            cluster: self.guard.cluster_id(),
             settings: &self.settings,
             configs: &mut self.configs,
             epochs: self.epochs,

@@ -5,8 +5,8 @@
 //! learner probes its leader by revalidating a session that cannot exist.
 
 use ox_proto::{
-    ErrorCode, ErrorTxn, OpCode, PacketType, QuorumPacket, ServerId, SessionId, Txn, TxnHeader,
-    TxnRecord, Zxid,
+    ClusterId, ErrorCode, ErrorTxn, OpCode, PacketType, QuorumPacket, ServerId, SessionId, Txn,
+    TxnHeader, TxnRecord, Zxid,
 };
 
 /// The cxid of a transaction that changes nothing and answers no request.
@@ -24,6 +24,8 @@ pub(crate) enum Signal {
     SessionMoved(u64),
     /// Announces whether the leader tracks session moves and sends frequent heartbeats.
     Beacon { is_enabled: bool },
+    /// Announces the cluster ID in the packet's data.
+    ClusterId,
 }
 
 impl Signal {
@@ -39,6 +41,7 @@ impl Signal {
             0x83 => Some(Self::Beacon {
                 is_enabled: number == 1,
             }),
+            0x84 => Some(Self::ClusterId),
             _ => None,
         }
     }
@@ -49,10 +52,32 @@ impl Signal {
             Self::Round(number) => (0x81, number),
             Self::SessionMoved(number) => (0x82, number),
             Self::Beacon { is_enabled } => (0x83, is_enabled.into()),
+            Self::ClusterId => (0x84, 0),
         };
         let bits = kind << Self::NUMBER_BITS | number & Self::NUMBER_MASK;
         QuorumPacket::without_data(PacketType::Ping, Zxid(bits.cast_signed()))
     }
+}
+
+/// Returns the PING that announces `cluster`.
+pub(crate) fn cluster_id_announcement(cluster: ClusterId) -> QuorumPacket {
+    let data = [cluster.ensemble, cluster.branch].map(u64::to_be_bytes);
+    let mut packet = Signal::ClusterId.to_packet();
+    packet.data = Some(data.concat().into());
+    packet
+}
+
+/// Returns the cluster ID that `packet` announces, if it is a valid announcement.
+pub(crate) fn announced_cluster_id(packet: &QuorumPacket) -> Option<ClusterId> {
+    if packet.r#type != PacketType::Ping || Signal::from_zxid(packet.zxid)? != Signal::ClusterId {
+        return None;
+    }
+    let (ensemble, rest) = packet.data.as_deref()?.split_first_chunk()?;
+    let cluster = ClusterId {
+        ensemble: u64::from_be_bytes(*ensemble),
+        branch: u64::from_be_bytes(*rest.first_chunk()?),
+    };
+    cluster.is_assigned().then_some(cluster)
 }
 
 fn probe_session(server: ServerId) -> i64 {
@@ -121,11 +146,33 @@ mod tests {
             Signal::SessionMoved(1 << 40),
             Signal::Beacon { is_enabled: true },
             Signal::Beacon { is_enabled: false },
+            Signal::ClusterId,
         ] {
             assert_eq!(Signal::from_zxid(signal.to_packet().zxid), Some(signal));
         }
         for zxid in [0, -1, -2, i64::MAX, i64::MIN] {
             assert_eq!(Signal::from_zxid(Zxid(zxid)), None);
+        }
+    }
+
+    #[test]
+    fn only_a_complete_announcement_yields_a_cluster_id() {
+        let cluster = ClusterId {
+            ensemble: u64::MAX - 1,
+            branch: 7,
+        };
+        let packet = cluster_id_announcement(cluster);
+        assert_eq!(announced_cluster_id(&packet), Some(cluster));
+        let data = packet.data.unwrap();
+        let moved = Signal::SessionMoved(1).to_packet().zxid;
+        for invalid in [
+            QuorumPacket::with_data(PacketType::Ping, packet.zxid, data.slice(..15)),
+            QuorumPacket::with_data(PacketType::Proposal, packet.zxid, data.clone()),
+            QuorumPacket::with_data(PacketType::Ping, moved, data),
+            Signal::ClusterId.to_packet(),
+            cluster_id_announcement(ClusterId::UNASSIGNED),
+        ] {
+            assert_eq!(announced_cluster_id(&invalid), None, "{invalid:?}");
         }
     }
 }

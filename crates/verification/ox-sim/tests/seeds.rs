@@ -35,6 +35,12 @@ fn small_ensembles_keep_their_guarantees_and_recover() {
     }
 }
 
+/// In this seed, the leader's disk fails between searching its log and sending it.
+#[test]
+fn small_ensemble_closes_a_connection_whose_diff_cannot_be_read() {
+    assert_eq!(run_small_ensemble(28_324_518, false).failure, None);
+}
+
 #[test]
 fn regression_cases_pass_and_cover_their_target_branch() {
     let all = RegressionCase::load_all().expect("the stored plans are readable");
@@ -45,27 +51,6 @@ fn regression_cases_pass_and_cover_their_target_branch() {
     };
     let failures: Vec<String> = all.iter().filter_map(check).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "other_cluster")]
-fn reconfiguration_that_overtakes_the_cluster_id_fences_the_others() {
-    run_stored_plan(include_str!("second-cluster-id.json"));
-}
-
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "both lead epoch")]
-fn removed_servers_with_their_initial_configuration_elect_a_second_leader() {
-    run_stored_plan(include_str!("removed-servers-restarted.json"));
-}
-
-fn run_stored_plan(json: &str) {
-    let stored: RegressionCase = serde_json::from_str(json).expect("the plan is valid");
-    if let Some(failure) = run(&stored.plan).failure {
-        panic!("{failure}");
-    }
 }
 
 #[test]

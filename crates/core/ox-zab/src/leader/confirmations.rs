@@ -15,7 +15,6 @@ use ox_proto::{PacketType, QuorumPacket, SessionId, Zxid};
 use super::Leader;
 use crate::context::RoleContext;
 use crate::event::LinkId;
-use crate::learner_handler::HandlerState;
 use crate::output::ProcessorAction;
 use crate::signal::{
     Signal, is_probe_from, is_probe_session, leading_session, revalidation_response,
@@ -164,7 +163,10 @@ impl Leader {
                 self.advance_confirmations(cx);
             }
             Signal::SessionMoved(notice) if notice <= notices => handler.echoed_notice = notice,
-            Signal::Round(_) | Signal::SessionMoved(_) | Signal::Beacon { .. } => {}
+            Signal::Round(_)
+            | Signal::SessionMoved(_)
+            | Signal::Beacon { .. }
+            | Signal::ClusterId => {}
         }
     }
 
@@ -264,15 +266,7 @@ impl Leader {
         link: LinkId,
         packet: QuorumPacket,
     ) {
-        let handler = self.handlers.get_mut(link);
-        let Some(handler) = handler.filter(|it| it.state == HandlerState::Serving) else {
-            return;
-        };
-        // Release 6a9a9e0 compares the zxid of its first PING with its log.
-        if !std::mem::replace(&mut handler.has_signals, true) {
-            let zxid = self.broadcast.last_proposed();
-            cx.send_without_data(link, PacketType::Ping, zxid);
-        }
-        cx.send(link, packet);
+        let last = self.broadcast.last_proposed();
+        self.handlers.send_signal(cx, link, packet, last);
     }
 }

@@ -98,6 +98,8 @@ impl Learner {
                     cx.push_output(ProcessorAction::SessionMoved(session));
                 }
             }
+            // The peer, which owns the metadata, has already handled it.
+            Signal::ClusterId => return,
             Signal::Round(_) => {}
         }
         let echo = QuorumPacket::with_data(PacketType::Ping, packet.zxid, Bytes::new());

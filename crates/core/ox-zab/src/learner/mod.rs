@@ -266,6 +266,11 @@ impl Learner {
         self.link.is_none()
     }
 
+    /// Returns whether `link` is the connection to the leader or observer master.
+    pub(crate) fn is_upstream(&self, link: LinkId) -> bool {
+        self.link == Some(link)
+    }
+
     /// Sends this server's probe to the leader.
     pub(crate) fn send_probe(&self, cx: &mut RoleContext<'_>) {
         self.send(cx, probe_request(cx.settings.own));

@@ -15,7 +15,7 @@ use ox_proto::{
 
 use super::{Peer, RoleState};
 use crate::election::{Vote, VotingConstraints};
-use crate::event::DiskRequest;
+use crate::event::{DiskRequest, PeerInput};
 use crate::leader::StepDownReason;
 use crate::learner::DisconnectReason;
 use crate::random::SeededRng;
@@ -24,6 +24,7 @@ use crate::recovery::{
     has_pending_recovery, is_unidentified_and_behind, min_candidate_rank, min_recovery_epoch,
     next_metadata,
 };
+use crate::signal::announced_cluster_id;
 
 /// The maximum number of peers whose reported recovery state is stored. This bounds the memory that
 /// connections from unknown servers can consume.
@@ -96,6 +97,10 @@ struct AdmittedLeader {
 impl RecoveryTracker {
     pub(super) fn started_at_ms(&self) -> i64 {
         self.startup.now_ms
+    }
+
+    pub(super) fn cluster_id(&self) -> ClusterId {
+        self.startup.metadata.lineage.cluster
     }
 }
 
@@ -604,6 +609,24 @@ impl Peer {
             (admitted.status, admitted.lineage) = (Some(status), status.lineage);
             if learner.is_serving() {
                 self.apply_recovery_event(now, RecoveryEvent::Synchronized(status.lineage));
+            }
+        }
+    }
+
+    /// Adopts the cluster ID if `input` is the leader's announcement of it, and this learner has none.
+    pub(super) fn adopt_announced_cluster_id(&mut self, now: i64, input: &PeerInput) {
+        if let PeerInput::Received { link, packet } = input
+            && let Some(cluster) = announced_cluster_id(packet)
+            && let RoleState::Learning(learner) = &self.state
+            && let Some(admitted) = &mut self.guard.admitted
+            && learner.is_upstream(*link)
+            && !admitted.lineage.cluster.is_assigned()
+        {
+            tracing::info!("received cluster ID {cluster} ahead of a reconfiguration");
+            admitted.lineage.cluster = cluster;
+            // The sender has already received the ACK of NEWLEADER.
+            if self.epochs.current == Some(learner.epoch()) {
+                self.on_epoch_entered(now);
             }
         }
     }

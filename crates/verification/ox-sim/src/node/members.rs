@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ox_proto::{EnsembleConfig, properties};
+use ox_proto::{EnsembleConfig, ServerId, properties};
 use ox_store::ConfigFiles;
 use ox_txnlog::{Disk, OpenMode};
 
@@ -40,8 +40,11 @@ pub(super) fn write_initial_config(
 }
 
 /// Reads the active and the proposed configuration. Falls back to `initial` if the configuration
-/// files are missing or do not list this server. In that case a real server would refuse to start,
-/// and an operator would restore the initial file.
+/// files are missing.
+///
+/// A real server refuses to start if its configuration does not list it. The operator then adds the
+/// server's own line, as for a new server. Restoring `initial` instead could let removed servers
+/// form a quorum of their own.
 pub(super) fn read_ensemble_configs(
     disk: &dyn Disk,
     node_index: NodeIndex,
@@ -51,8 +54,22 @@ pub(super) fn read_ensemble_configs(
     let next = read_text(disk, &files.proposed_config_path());
     let proposed = next.and_then(|text| EnsembleConfig::parse(&text).ok());
     let committed = read_committed_config(disk, &files);
-    let committed = committed.filter(|config| config.members.contains_key(&files.own));
+    let committed = committed.map(|config| with_own_line(config, files.own, initial));
     (committed.unwrap_or(Arc::clone(initial)), proposed)
+}
+
+/// Returns `config` if it lists `own`, and otherwise a static configuration that also lists `own`.
+fn with_own_line(
+    mut config: Arc<EnsembleConfig>,
+    own: ServerId,
+    initial: &EnsembleConfig,
+) -> Arc<EnsembleConfig> {
+    if !config.members.contains_key(&own) {
+        let edited = Arc::make_mut(&mut config);
+        edited.members.insert(own, initial.members[&own].clone());
+        edited.version = initial.version;
+    }
+    config
 }
 
 fn read_committed_config(disk: &dyn Disk, files: &ConfigFiles) -> Option<Arc<EnsembleConfig>> {

@@ -5,18 +5,17 @@ use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
-use ox_proto::{PacketType, QuorumPacket, Zxid};
+use ox_proto::{QuorumPacket, Zxid};
 use ox_replica::{
     Core, CoreInput, CoreOutput, CurrentTime, Database, ProcessorSettings, ServerMode,
 };
 use ox_session::ClientId;
 use ox_store::{
-    CompletedDiskRequest, DiskStore, IncrementalSnapshot, MemberSettings, SnapshotProgress,
-    StoreSettings, search_log, start_store,
+    CompletedDiskRequest, DiskStore, IncrementalSnapshot, LogRangeReader, MemberSettings,
+    SnapshotProgress, StoreSettings, search_log, start_store,
 };
 use ox_tree::TreeOptions;
-use ox_txnlog::{DataDirs, DirLock, LogConfig, LogCursor, replay_logs};
+use ox_txnlog::{DataDirs, DirLock, LogConfig, replay_logs};
 use ox_zab::{
     DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, NetworkAction, Peer,
     PersistedEpochs, ZabSettings,
@@ -551,21 +550,30 @@ impl SmallEnsembleSim {
         }
     }
 
+    /// Sends a range of the log. Like a real server, closes the connection if it cannot be read.
     fn send_log(&mut self, node_index: NodeIndex, link: LinkId, after_zxid: Zxid, end_zxid: Zxid) {
-        let mut packets = Vec::new();
-        if let Some(process) = &self.servers[node_index].process
-            && let Ok(Some(mut cursor)) = LogCursor::open(&process.dirs, after_zxid, 1 << 20)
-        {
-            while let Ok(Some((zxid, payload))) = cursor.next_record() {
-                if after_zxid < zxid && zxid <= end_zxid {
-                    let payload = Bytes::copy_from_slice(payload);
-                    packets.push(QuorumPacket::with_data(PacketType::Proposal, zxid, payload));
-                    packets.push(QuorumPacket::without_data(PacketType::Commit, zxid));
+        let Some(process) = &self.servers[node_index].process else {
+            return;
+        };
+        let max_record = process.settings.max_record;
+        let mut reader = LogRangeReader::new(&process.dirs, max_record, after_zxid, end_zxid);
+        let mut has_more = true;
+        while has_more {
+            let mut chunk = Vec::new();
+            has_more = match reader.read_next_chunk(&mut chunk) {
+                Ok(has_more) => has_more,
+                Err(error) => {
+                    self.trace_line(|| format!("server {node_index} cannot read its log: {error}"));
+                    return self.reset_link(link.0);
                 }
+            };
+            let mut rest = &chunk[..];
+            while let Some((packet, length)) =
+                QuorumPacket::parse(rest, usize::MAX).expect("the reader encodes valid packets")
+            {
+                rest = &rest[length..];
+                self.send(node_index, link, LinkMessage::Packet(packet));
             }
-        }
-        for packet in packets {
-            self.send(node_index, link, LinkMessage::Packet(packet));
         }
     }
 
