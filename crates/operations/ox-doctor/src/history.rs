@@ -146,8 +146,8 @@ impl LogHistory {
     }
 
     /// Replays the scanned logs with the server's startup code. `dirs` must use a dry-run disk,
-    /// which ignores writes. If a digest mismatch shows that records are missing, all later records
-    /// are counted as lost.
+    /// which ignores writes. If the replay shows that records are missing, all later records are
+    /// counted as lost.
     pub(crate) fn replay_logs(
         &mut self,
         dirs: &DataDirs,
@@ -161,7 +161,7 @@ impl LogHistory {
         let replayed = replay_logs(dirs, after_zxid, &options, &mut |_, _, _| Ok(()));
         // The scan does not detect records that are missing at the start of an epoch.
         if let Err(ReplayError::Gap { zxid, .. }) = replayed
-            && self.lost.count == 0
+            && zxid <= self.last
         {
             *self = Self::read_with_gap(logs, after_zxid, Some(zxid), &mut |_, _| {})?;
         }
@@ -344,7 +344,7 @@ impl LogHistory {
 struct ScanState {
     /// The zxid of the snapshot on top of which the logs are replayed.
     after: Zxid,
-    /// The zxid of the first record after a gap that was detected by a digest mismatch.
+    /// The zxid of the first record after a gap that only the replay detects.
     gap_before: Option<Zxid>,
     /// The most recent tree digest read from the logs.
     digest: Option<i64>,

@@ -266,9 +266,9 @@ impl Learner {
         self.link.is_none()
     }
 
-    /// Returns whether `link` is the connection to the leader or observer master.
-    pub(crate) fn is_upstream(&self, link: LinkId) -> bool {
-        self.link == Some(link)
+    /// Returns whether this learner has received UPTODATE over `link`.
+    pub(crate) fn is_up_to_date_over(&self, link: LinkId) -> bool {
+        self.link == Some(link) && self.phase == LearnerPhase::Serving
     }
 
     /// Sends this server's probe to the leader.

@@ -618,16 +618,14 @@ impl Peer {
         if let PeerInput::Received { link, packet } = input
             && let Some(cluster) = announced_cluster_id(packet)
             && let RoleState::Learning(learner) = &self.state
+            && learner.is_up_to_date_over(*link)
+            && !self.guard.cluster_id().is_assigned()
             && let Some(admitted) = &mut self.guard.admitted
-            && learner.is_upstream(*link)
-            && !admitted.lineage.cluster.is_assigned()
         {
             tracing::info!("received cluster ID {cluster} ahead of a reconfiguration");
             admitted.lineage.cluster = cluster;
-            // The sender has already received the ACK of NEWLEADER.
-            if self.epochs.current == Some(learner.epoch()) {
-                self.on_epoch_entered(now);
-            }
+            let event = RecoveryEvent::Synchronized(admitted.lineage);
+            self.apply_recovery_event(now, event);
         }
     }
 
@@ -699,6 +697,7 @@ impl Peer {
         };
         // An empty cluster may still yield to a member with data, and would leave its ID on observers.
         if !leader.is_serving()
+            || leader.successor().is_some()
             || self.configs.has_pending_config()
             || self.data_status().is_empty()
         {

@@ -42,18 +42,20 @@ pub(super) fn write_initial_config(
 /// Reads the active and the proposed configuration. Falls back to `initial` if the configuration
 /// files are missing.
 ///
-/// A real server refuses to start if its configuration does not list it. The operator then adds the
-/// server's own line, as for a new server. Restoring `initial` instead could let removed servers
-/// form a quorum of their own.
+/// A real server refuses to start if its configuration does not list it. The operator then restores
+/// `initial` on a spare server. An original member gets its own line back instead, because removed
+/// members could form a quorum of `initial`.
 pub(super) fn read_ensemble_configs(
     disk: &dyn Disk,
     node_index: NodeIndex,
     initial: &Arc<EnsembleConfig>,
+    is_spare: bool,
 ) -> (Arc<EnsembleConfig>, Option<EnsembleConfig>) {
     let files = config_file_paths(node_index);
     let next = read_text(disk, &files.proposed_config_path());
     let proposed = next.and_then(|text| EnsembleConfig::parse(&text).ok());
     let committed = read_committed_config(disk, &files);
+    let committed = committed.filter(|config| !is_spare || config.members.contains_key(&files.own));
     let committed = committed.map(|config| with_own_line(config, files.own, initial));
     (committed.unwrap_or(Arc::clone(initial)), proposed)
 }

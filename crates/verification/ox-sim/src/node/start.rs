@@ -153,6 +153,9 @@ impl SimNode {
             &self.disk,
             node_index,
             &env.initial_config_for(node_index),
+            !env.config
+                .members
+                .contains_key(&server_id_for_node(node_index)),
         );
         let role = config
             .members

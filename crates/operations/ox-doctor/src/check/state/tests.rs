@@ -429,11 +429,14 @@ fn recover_makes_every_loadable_directory_start() {
 }
 
 #[test]
-fn records_after_a_gap_at_the_start_of_an_epoch_are_given_up() {
-    for is_torn in [false, true] {
+fn records_after_a_gap_at_the_start_of_an_epoch_are_discarded() {
+    for (is_torn, has_later_gap) in [(false, false), (true, false), (false, true)] {
         let mut data = DataDirFixture::new(MEMBER_LAYOUT, &[]);
         data.layout.epoch = 2;
         data.write_log(&data.dirs, 5, 0);
+        if has_later_gap {
+            data.write_log(&data.dirs, 10, 0);
+        }
         data.set_epochs(2);
         if is_torn {
             data.remove_files_with_prefix("oxkeeper.synced");
