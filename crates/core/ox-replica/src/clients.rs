@@ -215,20 +215,23 @@ impl ClientTable {
 /// a server can allocate between two restarts.
 const SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK: i64 = 1 << 32;
 
-/// A bit mask for the hash of the last zxid, which is added to
+/// A bit mask for the hash of the last zxid and the clock, which is added to
 /// [`SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK`]. The sum is the number of session IDs to skip after
 /// the clock has gone backwards.
 ///
 /// Session IDs are derived from the clock, so skipping IDs is like advancing the clock. The mask
 /// keeps this advance below five hours.
-const SESSION_ID_OFFSET_ZXID_MASK: i64 = (1 << 40) - 1;
+const SESSION_ID_GAP_HASH_MASK: i64 = (1 << 40) - 1;
 
 /// Returns the first session ID to allocate, which is normally derived from the clock.
 ///
 /// If that ID does not exceed this server's newest stored session ID, allocation starts well above
-/// the stored ID instead. The gap is a hash of the last zxid, so it differs between restarts,
-/// because every new session advances the zxid. Without the hash, one gap could equal the sum of
-/// earlier gaps, and allocation would resume at the ID of a closed session.
+/// the stored ID instead. The gap is a hash of the last zxid and the clock, because either alone
+/// can repeat: a server starts at the same zxid again if it was restored from a backup or had not
+/// logged its latest sessions. Without the hash, one gap could equal the sum of earlier gaps.
+///
+/// The result exceeds the ID of every stored session of this server. The IDs of closed sessions are
+/// not stored, so reusing one is improbable but not impossible.
 pub(crate) fn compute_first_session_id(
     settings: &ProcessorSettings,
     database: &Database,
@@ -241,9 +244,9 @@ pub(crate) fn compute_first_session_id(
         Some(newest) if start <= newest && is_enabled(Mutant::S08) => next_session_id(newest),
         Some(newest) if start <= newest => {
             let hasher = foldhash::quality::FixedState::default();
-            let hash = hasher.hash_one(database.tree.last_zxid().0).cast_signed();
-            let skipped =
-                SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK + (hash & SESSION_ID_OFFSET_ZXID_MASK);
+            let last_zxid = database.tree.last_zxid();
+            let hash = hasher.hash_one((last_zxid.0, now.wall_ms)).cast_signed();
+            let skipped = SESSION_IDS_TO_SKIP_ON_CLOCK_ROLLBACK + (hash & SESSION_ID_GAP_HASH_MASK);
             next_session_id(SessionId(newest.0.wrapping_add(skipped)))
         }
         Some(_) | None => start,
