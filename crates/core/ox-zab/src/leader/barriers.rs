@@ -117,6 +117,15 @@ impl Leader {
             return self.drop_link(cx, link, "expected a valid ACKEPOCH");
         };
         self.handlers.drop_earlier_links(cx, link);
+        if self.is_finishing_transfer() {
+            // The learner may have logged the transfer's last transaction. The local log lacks it,
+            // so the learner would conclude that its data has diverged. The connection is closed
+            // when this leader steps down.
+            return tracing::info!(
+                sid = self.handler_mut(link).server.0,
+                "not synchronizing with learner: a leadership transfer is about to complete"
+            );
+        }
         if self.stage != LeaderStage::EpochAcks {
             return self.synchronize_learner(cx, link, last);
         }

@@ -4,6 +4,9 @@
 //! stops accepting requests, sends one last transaction to the candidates without logging it, and
 //! steps down when it is acknowledged. A candidate has the highest zxid, so it wins an ordinary election, also
 //! among Apache ZooKeeper voters. Safety does not depend on which server wins.
+//!
+//! Invariant: no learner starts to synchronize after the last transaction has been sent, because
+//! the leader's log no longer contains everything that it has proposed.
 
 use ox_proto::{PacketType, QuorumPacket, ServerId, SessionId, Zxid};
 
@@ -199,8 +202,14 @@ impl Leader {
     /// Returns whether this leader accepts requests. It does not after the last transaction of a
     /// transfer; the members resend them to the next leader.
     pub(super) fn accepts_requests(&self) -> bool {
+        self.is_serving() && !self.is_finishing_transfer()
+    }
+
+    /// Returns whether the last transaction of a transfer has been sent. The leader then steps down
+    /// within [`LAST_ACK_TIMEOUT_MS`].
+    pub(super) fn is_finishing_transfer(&self) -> bool {
         let phase = self.transfer.map(|transfer| transfer.phase);
-        self.is_serving() && !matches!(phase, Some(TransferPhase::Finishing { .. }))
+        matches!(phase, Some(TransferPhase::Finishing { .. }))
     }
 }
 
