@@ -478,8 +478,12 @@ impl Peer {
             return;
         }
         let ours = self.data_status();
-        if refusal == RefusalReason::Empty && ours.state.is_complete() {
-            return; // They are about to yield.
+        // Empty voters yield to a member with data, but only if they can elect it.
+        let (own, config) = (self.settings.own, self.configs.committed());
+        let is_electable =
+            ours.state.is_complete() && config.is_voter(own) && config.voting_weight(own) > 0;
+        if refusal == RefusalReason::Empty && is_electable {
+            return;
         }
         self.guard.excluded = Some(refusal);
         self.log_refusal(leader, refusal);
