@@ -136,6 +136,19 @@ pub enum SnapshotError {
         /// The checksum of the content.
         computed: u32,
     },
+    /// The file starts with a complete older snapshot, which is followed by other data.
+    #[error(
+        "{}: corrupt: the first {offset} bytes were overwritten by an older snapshot (zxid \
+         {last_zxid})",
+        path.display()
+    )]
+    Overwritten {
+        path: PathBuf,
+        /// The uncompressed offset at which the older snapshot ends.
+        offset: u64,
+        /// The last zxid of the older snapshot.
+        last_zxid: Zxid,
+    },
     /// Snapshots exist, but all are corrupt or unreadable.
     #[error("Not able to find valid snapshots in {}: {}", dir.display(), summarize_errors(rejected))]
     NoneValid {

@@ -85,6 +85,7 @@ pub fn snapshot_fault_id(error: &SnapshotError) -> Id {
         | SnapshotError::Image { .. }
         | SnapshotError::RecordTooLarge { .. }
         | SnapshotError::Seal { .. }
+        | SnapshotError::Overwritten { .. }
         | SnapshotError::LogsWithoutSnapshot { .. } => Id::Log4,
     }
 }

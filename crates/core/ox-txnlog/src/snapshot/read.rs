@@ -153,7 +153,20 @@ pub fn load_snapshot(
         .take(MAX_TAIL_LENGTH)
         .read_to_end(&mut window)
         .io_context("read", &file.path)?;
-    content.read_trailing_sections(&window)
+    let end = content.offset + window.len() as u64;
+    let tail = content.read_trailing_sections(&window)?;
+    // An older, shorter snapshot that overwrites the start of the file has valid checksums. Apache
+    // ZooKeeper accepts unknown trailing sections and renamed files, so neither alone is an error.
+    match tail.last_zxid {
+        Some(last_zxid) if last_zxid < file.zxid && content.offset < end => {
+            Err(SnapshotError::Overwritten {
+                path: file.path.clone(),
+                offset: content.offset,
+                last_zxid,
+            })
+        }
+        _ => Ok(tail),
+    }
 }
 
 /// Verifies a snapshot without loading it. The last checksum must be at the end of the file and
