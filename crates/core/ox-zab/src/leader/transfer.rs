@@ -5,7 +5,7 @@
 //! steps down when it is acknowledged. A candidate has the highest zxid, so it wins an ordinary election, also
 //! among Apache ZooKeeper voters. Safety does not depend on which server wins.
 //!
-//! Invariant: no learner starts to synchronize after the last transaction has been sent, because
+//! Invariant: no ACKEPOCH is answered after the last transaction has been sent, because
 //! the leader's log no longer contains everything that it has proposed.
 
 use ox_proto::{PacketType, QuorumPacket, ServerId, SessionId, Zxid};

@@ -495,7 +495,7 @@ impl Peer {
             self.quarantine_local_data(now, leader);
         } else if refusal == RefusalReason::OtherTree {
             self.apply_recovery_event(now, RecoveryEvent::Conflict(ours.tip));
-        } else {
+        } else if refusal != RefusalReason::Empty {
             let theirs = self.peer_data_status(leader).copied().unwrap_or_default();
             let (tip, restored_at) = (ours.tip, theirs.lineage.restored_at);
             self.apply_recovery_event(now, RecoveryEvent::Outvoted { tip, restored_at });
