@@ -38,5 +38,5 @@ pub use snapshot_restore::{ReplacementError, ReplacementSnapshot};
 pub use start::{
     DataDirInspection, StartedStore, has_lost_snapshots, start_store, start_store_with_stats,
 };
-pub use start_error::{StartError, describe_data_state};
+pub use start_error::{StartError, describe_data_state, is_os_error};
 pub use store::{CompletedDiskRequest, DiskError, DiskStore, ReadDatabase};

@@ -100,7 +100,8 @@ pub fn load_database(
                     ox_txnlog::error_chain(error)
                 );
             }
-            read_error = loaded.rejected.into_iter().find(is_os_error);
+            let unreadable = loaded.rejected.into_iter().filter(is_os_error);
+            read_error = unreadable.max_by_key(unreadable_zxid);
             tracing::info!("Reading snapshot {}", loaded.file.path.display());
             let (mut tree, sessions) = loaded.sink.0.finish()?;
             tree.set_last_zxid(loaded.file.zxid);
@@ -151,13 +152,12 @@ pub fn load_database(
     let (digest_mismatch, replayed) = match (checked, read_error) {
         // The newer snapshot may be intact and need fewer logs, so this does not prove corruption.
         (Err(error), Some(read_error)) => {
-            tracing::warn!(
-                "cannot fall back to an older snapshot: {}. If the newer snapshot remains \
-                 unreadable, move it out of the data directory, and then repair or recover this \
-                 server (oxkeeper doctor explain LOG-4)",
-                ox_txnlog::error_chain(&error)
-            );
-            return Err(read_error.into());
+            return Err(refuse_fallback(read_error, &ox_txnlog::error_chain(&error)));
+        }
+        // The newer snapshot may be the only copy of the transactions after the end of the logs.
+        (Ok(_), Some(read_error)) if unreadable_zxid(&read_error) > Some(tree.last_zxid()) => {
+            let reason = format!("it and the logs end at zxid {}", tree.last_zxid());
+            return Err(refuse_fallback(read_error, &reason));
         }
         (checked, _) => checked?,
     };
@@ -248,7 +248,25 @@ pub(crate) fn read_snapshot(
     Ok((state, tail))
 }
 
-/// Logs an error if an unreadable snapshot is newer than the last logged transaction, which means
+/// Returns the zxid in the name of the snapshot that had an I/O error.
+fn unreadable_zxid(error: &SnapshotError) -> Option<Zxid> {
+    let SnapshotError::Io(failure) = error else {
+        return None;
+    };
+    parse_snapshot_name(failure.path.file_name()?).map(|(zxid, _)| zxid)
+}
+
+/// Logs why an older snapshot cannot replace one that had an I/O error, and returns that error.
+fn refuse_fallback(read_error: SnapshotError, reason: &str) -> LoadError {
+    tracing::warn!(
+        "cannot fall back to an older snapshot: {reason}. If the newer snapshot remains \
+         unreadable, move it out of the data directory, and then repair or recover this server \
+         (oxkeeper doctor explain LOG-4)"
+    );
+    read_error.into()
+}
+
+/// Logs an error if a corrupt snapshot is newer than the last logged transaction, which means
 /// that transactions were lost. The snapshot's file name is the only evidence of the loss, because
 /// Apache ZooKeeper does not record how much of its log was fsynced.
 fn report_lost_log_tail(dirs: &DataDirs, last_zxid: Zxid) -> Result<(), SnapshotError> {

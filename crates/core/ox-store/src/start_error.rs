@@ -114,7 +114,7 @@ pub fn describe_data_state(state: DataState) -> &'static str {
 
 /// Returns whether the error came from the operating system. The error variant alone is not enough
 /// to tell, because decompressors also report corrupt data as I/O errors.
-pub(crate) fn is_os_error(error: &SnapshotError) -> bool {
+pub fn is_os_error(error: &SnapshotError) -> bool {
     use std::io::ErrorKind::{InvalidData, InvalidInput, UnexpectedEof};
     matches!(error, SnapshotError::Io(failure)
         if !matches!(failure.source.kind(), InvalidData | InvalidInput | UnexpectedEof))
