@@ -288,6 +288,21 @@ fn corrupt_accepted_epoch_prevents_voting_until_synchronized() {
 }
 
 #[test]
+fn unreadable_snapshot_is_skipped_only_if_the_logs_reach_it() {
+    let mut member = TestMember::with_history();
+    member.set_repair_from_peers(true);
+    // Reading a directory fails with an operating system error, even for root.
+    fs::create_dir(member.data_file_path("snapshot.100000009")).unwrap();
+    assert_eq!(last_zxid_of(&member.start().unwrap()), LAST_ZXID);
+
+    fs::create_dir(member.data_file_path("snapshot.10000000a")).unwrap();
+    let files = member.list_file_names();
+    let message = ox_txnlog::error_chain(&member.start().err().unwrap());
+    assert!(message.contains("snapshot.10000000a"), "{message}");
+    assert_eq!(member.list_file_names(), files);
+}
+
+#[test]
 fn older_snapshot_with_complete_logs_needs_no_repair() {
     let mut member = TestMember::with_history();
     member.set_repair_from_peers(true);

@@ -165,21 +165,7 @@ fn check_snapshots_and_logs(
     if let Some(newest) = &base.newest {
         tree::mark_as_outdated(&mut report.findings, newest, history.last);
     }
-    let is_beyond_logs = |found: &&mut Finding| {
-        found.id == Id::Log4
-            && found.zxid > Some(history.last)
-            && found
-                .path
-                .as_ref()
-                .is_some_and(|path| path.starts_with(&dirs.snap))
-    };
-    for finding in report.findings.iter_mut().filter(is_beyond_logs) {
-        finding.severity = Severity::Problem;
-        finding.what += &format!(
-            ", and the logs end at {}, so later writes are missing",
-            history.last
-        );
-    }
+    base.escalate_snapshots_beyond_logs(dirs, history.last, &mut report.findings);
     if with_digests && let Err(error) = digests::verify_tree_digests(server_dirs, &base, report) {
         report.unchecked.push(error.to_string());
     }

@@ -1,6 +1,7 @@
 //! Finds the snapshot that a server would start from, and reports unreadable snapshots.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use ox_proto::Zxid;
 use ox_toolkit::snapshot::{SnapshotItem, SnapshotItemParser, list_snapshot_files};
@@ -11,7 +12,8 @@ use ox_txnlog::{
 
 use super::digests;
 use super::tree::TreeChecker;
-use crate::finding::Finding;
+use crate::finding::{Finding, Severity};
+use crate::id::Id;
 use crate::progress;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
@@ -30,11 +32,34 @@ pub(super) struct ReplayBase {
     pub(super) digests: BTreeMap<Zxid, i64>,
     /// The nearly exhausted sequence counters in the newest readable snapshot, by path.
     pub(super) counters: BTreeMap<String, i32>,
+    /// The I/O errors of the snapshots that could not be read, by path.
+    pub(super) read_errors: BTreeMap<PathBuf, String>,
 }
 
 impl ReplayBase {
     pub(super) fn zxid(&self) -> Zxid {
         self.newest.as_ref().map_or(Zxid::ZERO, |file| file.zxid)
+    }
+
+    /// Updates the findings about unusable snapshots that are newer than `last`, the end of the logs.
+    pub(super) fn escalate_snapshots_beyond_logs(
+        &self,
+        dirs: &DataDirs,
+        last: Zxid,
+        findings: &mut [Finding],
+    ) {
+        for finding in findings.iter_mut().filter(|it| it.zxid > Some(last)) {
+            let Some(path) = &finding.path else { continue };
+            if let Some(error) = self.read_errors.get(path) {
+                finding.severity = Severity::Problem;
+                finding.what = format!("{error}, and the logs end before this snapshot, at {last}");
+                *finding = finding.clone().into_fatal();
+            } else if finding.id == Id::Log4 && path.starts_with(&dirs.snap) {
+                finding.severity = Severity::Problem;
+                finding.what +=
+                    &format!(", and the logs end at {last}, so later writes are missing");
+            }
+        }
     }
 
     fn record_digest(&mut self, tail: &SnapshotTail) {
@@ -109,6 +134,10 @@ pub(super) fn check_snapshots(
             // The snapshot may have been purged in the meantime.
             Err(_) if !file.path.exists() => {}
             Err(error) => {
+                if ox_store::is_os_error(&error) {
+                    base.read_errors
+                        .insert(file.path.clone(), error.to_string());
+                }
                 let from = newest.iter().map(|path| path.display().to_string());
                 let from: String = from.collect();
                 let what = format!("{error}. The server will start from {from}");

@@ -375,6 +375,20 @@ fn doctor_predicts_how_the_server_starts() {
 }
 
 #[test]
+fn unreadable_snapshot_is_fatal_only_if_it_is_newer_than_the_logs() {
+    for (counter, refuses) in [(9, false), (10, true)] {
+        let data = DataDirFixture::new(MEMBER_LAYOUT, &[]);
+        // Reading a directory fails with an operating system error, even for root.
+        fs::create_dir(data.snapshot_path(counter)).unwrap();
+        let report = data.run_doctor();
+        let predicted = has_problem(&report, "The server refuses to start");
+        assert_eq!(predicted, refuses, "{report:?}");
+        assert_eq!(data.run_server_startup(true).is_none(), refuses);
+        assert_eq!(data.run_server_startup(false).is_none(), refuses);
+    }
+}
+
+#[test]
 fn member_that_lost_its_only_snapshot_is_reported() {
     let snapshot_lost: DataDirMutation = ("only the metadata is left", |it| {
         let mut metadata = DataDirMetadata::default();
