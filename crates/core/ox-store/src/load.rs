@@ -156,7 +156,11 @@ pub fn load_database(
         }
         // The newer snapshot may be the only copy of the transactions after the end of the logs.
         (Ok(_), Some(read_error)) if unreadable_zxid(&read_error) > Some(tree.last_zxid()) => {
-            let reason = format!("it and the logs end at zxid {}", tree.last_zxid());
+            let reason = format!(
+                "the writes after zxid {} are only in the unreadable snapshot. Without it, start a \
+                 member only while the other members have a leader",
+                tree.last_zxid()
+            );
             return Err(refuse_fallback(read_error, &reason));
         }
         (checked, _) => checked?,

@@ -165,7 +165,9 @@ fn check_snapshots_and_logs(
     if let Some(newest) = &base.newest {
         tree::mark_as_outdated(&mut report.findings, newest, history.last);
     }
-    base.escalate_snapshots_beyond_logs(dirs, history.last, &mut report.findings);
+    if base.escalate_snapshots_beyond_logs(dirs, history.last, &mut report.findings) {
+        return Ok(None);
+    }
     if with_digests && let Err(error) = digests::verify_tree_digests(server_dirs, &base, report) {
         report.unchecked.push(error.to_string());
     }

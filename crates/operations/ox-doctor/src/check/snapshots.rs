@@ -1,6 +1,7 @@
 //! Finds the snapshot that a server would start from, and reports unreadable snapshots.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::PathBuf;
 
 use ox_proto::Zxid;
@@ -42,24 +43,31 @@ impl ReplayBase {
     }
 
     /// Updates the findings about unusable snapshots that are newer than `last`, the end of the logs.
+    /// Returns whether one of them had an I/O error, in which case the last zxid is unknown.
     pub(super) fn escalate_snapshots_beyond_logs(
         &self,
         dirs: &DataDirs,
         last: Zxid,
         findings: &mut [Finding],
-    ) {
+    ) -> bool {
+        let mut is_unreadable = false;
         for finding in findings.iter_mut().filter(|it| it.zxid > Some(last)) {
             let Some(path) = &finding.path else { continue };
             if let Some(error) = self.read_errors.get(path) {
                 finding.severity = Severity::Problem;
                 finding.what = format!("{error}, and the logs end before this snapshot, at {last}");
                 *finding = finding.clone().into_fatal();
+                if matches!(finding.id, Id::Dir2 | Id::Fd1) {
+                    finding.what += ", unless the error affects only this command";
+                }
+                is_unreadable = true;
             } else if finding.id == Id::Log4 && path.starts_with(&dirs.snap) {
                 finding.severity = Severity::Problem;
                 finding.what +=
                     &format!(", and the logs end at {last}, so later writes are missing");
             }
         }
+        is_unreadable
     }
 
     fn record_digest(&mut self, tail: &SnapshotTail) {
@@ -132,7 +140,11 @@ pub(super) fn check_snapshots(
         ) {
             Ok(tail) => base.record_digest(&tail),
             // The snapshot may have been purged in the meantime.
-            Err(_) if !file.path.exists() => {}
+            Err(_)
+                if file
+                    .path
+                    .symlink_metadata()
+                    .is_err_and(|it| it.kind() == ErrorKind::NotFound) => {}
             Err(error) => {
                 if ox_store::is_os_error(&error) {
                     base.read_errors
