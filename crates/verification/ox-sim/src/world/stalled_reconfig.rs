@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_observer_is_excused_only_if_no_quorum_can_support_the_candidate() {
+    fn election_is_blocked_only_if_no_quorum_can_support_the_candidate() {
         let (observer, ahead) = ((Observing, 1), (Looking, 3));
         assert!(is_blocked([(Looking, 2), observer, ahead, ahead]));
         assert!(!is_blocked([(Looking, 2), observer, (Looking, 2), ahead]));
