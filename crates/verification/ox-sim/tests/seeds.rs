@@ -53,17 +53,6 @@ fn regression_cases_pass_and_cover_their_target_branch() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "other_cluster")]
-fn cluster_id_survives_a_leader_that_lost_its_metadata() {
-    let stored: RegressionCase =
-        serde_json::from_str(include_str!("leader-without-cluster-id.json")).unwrap();
-    if let Some(failure) = run(&stored.plan).failure {
-        panic!("{failure}");
-    }
-}
-
 #[test]
 fn history_missing_half_of_its_transactions_is_rejected() {
     assert!(

@@ -21,8 +21,8 @@ use crate::learner::DisconnectReason;
 use crate::random::SeededRng;
 use crate::recovery::{
     AllowedSyncModes, PeerElectionStatus, RecoveryEvent, RefusalReason, check_admission,
-    has_pending_recovery, is_unidentified_and_behind, min_candidate_rank, min_recovery_epoch,
-    next_metadata,
+    has_pending_recovery, inherited_cluster_id, is_unidentified_and_behind, min_candidate_rank,
+    min_recovery_epoch, next_metadata,
 };
 use crate::signal::announced_cluster_id;
 
@@ -691,7 +691,7 @@ impl Peer {
 
     /// Assigns the cluster ID once no other leader can assign a different one. This holds in epoch
     /// 1, which has a single leader, or when every voter is following this leader and can store the
-    /// ID.
+    /// ID. An existing ID is taken from the followers as soon as it has a quorum.
     ///
     /// Also records the current leader term in the metadata, and sends the ID and the term to the
     /// learners that lack them.
@@ -718,11 +718,15 @@ impl Peer {
         if !metadata.lineage.cluster.is_assigned() {
             let follows = |id| id == self.settings.own || lineages.contains_key(&id);
             let is_first = leader.epoch() == 1 && !lineages.is_empty();
-            if !is_first && !self.configs.committed().voters().all(follows) {
+            let config = self.configs.committed();
+            let statuses =
+                (lineages.keys()).filter_map(|&id| Some((id, *self.peer_data_status(id)?)));
+            let inherited = inherited_cluster_id(config, self.settings.own, statuses);
+            if inherited.is_none() && !is_first && !config.voters().all(follows) {
                 return;
             }
             let mut known = lineages.values().map(|lineage| lineage.cluster);
-            let cluster = known.find(|id| id.is_assigned());
+            let cluster = inherited.or_else(|| known.find(|id| id.is_assigned()));
             metadata.lineage.cluster = cluster.unwrap_or(ClusterId::new(random));
             tracing::info!("assigned cluster ID {}", metadata.lineage.cluster);
             self.guard.is_storing_cluster_id = true;

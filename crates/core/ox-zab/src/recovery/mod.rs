@@ -13,6 +13,7 @@
 
 mod admit;
 mod classify;
+mod inherit;
 mod transitions;
 
 pub use admit::{
@@ -20,6 +21,7 @@ pub use admit::{
 };
 pub(crate) use admit::{has_pending_recovery, is_unidentified_and_behind};
 pub use classify::{DataDirObservations, classify_data_dir};
+pub use inherit::inherited_cluster_id;
 pub use transitions::{RecoveryEvent, next_metadata};
 
 /// The upper bound on the time-based minimum epoch that [`min_recovery_epoch`] returns. It keeps half of

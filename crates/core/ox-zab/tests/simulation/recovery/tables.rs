@@ -6,12 +6,14 @@
 
 use ox_proto::{
     ClusterId, DataDirMetadata, DataLineage, DataState, DataStatus, LastZxidAndDigest,
-    RecoveryCommand, UnreplicatedRange, Zxid,
+    RecoveryCommand, ServerId, UnreplicatedRange, Zxid,
 };
 use ox_zab::recovery::{
     AllowedSyncModes, DataDirObservations, PeerElectionStatus, RecoveryEvent, RefusalReason,
-    check_admission, classify_data_dir, min_recovery_epoch, next_metadata,
+    check_admission, classify_data_dir, inherited_cluster_id, min_recovery_epoch, next_metadata,
 };
+
+use crate::support::ensemble_config;
 
 const STATE_LETTERS: &str = "HUKLADCIRS";
 
@@ -304,4 +306,33 @@ fn forked_member_refuses_a_peer_at_the_same_zxid_whose_digest_is_unknown() {
     };
     assert_eq!(admit(9), Ok(AllowedSyncModes::Any));
     assert_eq!(admit(0), Err(RefusalReason::OurFork));
+}
+
+#[test]
+fn cluster_id_is_inherited_only_from_a_healthy_quorum_that_agrees() {
+    let inherit = |learners: &[(i64, DataStatus)]| {
+        let learners = learners.iter().map(|&(id, status)| (ServerId(id), status));
+        inherited_cluster_id(&ensemble_config(5, 1), ServerId(1), learners)
+    };
+    let tip = tip_in_epoch_1(9, 9);
+    let [none, ours, foreign] = [0, 7, 8].map(|id| build_data_status(DataState::Healthy, id, tip));
+    let empty = build_data_status(DataState::Healthy, 7, LastZxidAndDigest::default());
+    let expected = Some(ClusterId::new(7));
+    assert_eq!(
+        inherit(&[(2, ours), (3, ours), (4, none), (6, foreign)]),
+        expected
+    );
+    assert_eq!(inherit(&[(2, ours), (3, ours), (4, foreign)]), None);
+    assert_eq!(
+        inherit(&[(2, ours), (3, none), (4, empty), (6, ours)]),
+        None
+    );
+    for state in DataState::ALL {
+        let inherited = inherit(&[(2, ours), (3, build_data_status(state, 7, tip))]);
+        assert_eq!(
+            inherited.is_some(),
+            state == DataState::Healthy,
+            "{state:?}"
+        );
+    }
 }
