@@ -53,8 +53,9 @@ pub enum PeerInput {
     SnapshotReceived {
         /// The connection on which the snapshot was received.
         link: LinkId,
-        /// The zxid of the last local transaction that the received snapshot is known to include.
-        shared: Zxid,
+        /// The zxid of the last local transaction that the received snapshot is known to include,
+        /// or `None` if the snapshot contradicts the local history.
+        shared: Option<Zxid>,
     },
     /// The log is durable up to and including this zxid.
     Flushed(Zxid),

@@ -442,7 +442,7 @@ impl Peer {
     /// leader.
     fn handle_as_learner(&mut self, now: i64, mut input: PeerInput) {
         if let PeerInput::SnapshotReceived { shared, .. } = &mut input {
-            *shared = self.shared_epoch_start().max(*shared);
+            *shared = shared.map(|zxid| self.shared_epoch_start().max(zxid));
         }
         self.adopt_announced_cluster_id(now, &input);
         let (state, mut cx) = self.split_role_and_context(now);

@@ -327,7 +327,7 @@ impl ScenarioRunner {
             },
             ["replaced", show_link] => PeerInput::SnapshotReceived {
                 link: parse_link_id(show_link),
-                shared: Zxid::ZERO,
+                shared: Some(Zxid::ZERO),
             },
             ["flushed", last] => PeerInput::Flushed(parse_zxid(last)),
             ["done", ref done @ ..] => PeerInput::Done(parse_disk_completion(done)),

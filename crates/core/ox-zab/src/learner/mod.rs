@@ -220,7 +220,7 @@ impl Learner {
                 return Err(DisconnectReason::Lost);
             }
             PeerInput::SnapshotReceived { link, shared } if leader == Some(link) => {
-                return self.on_snapshot_received(cx, shared);
+                return self.on_snapshot_received(cx, shared.unwrap_or(Zxid::ZERO));
             }
             PeerInput::SnapshotReceived { .. } => return Err(DisconnectReason::Replaced),
             PeerInput::Flushed(_) => return self.on_flushed(cx),

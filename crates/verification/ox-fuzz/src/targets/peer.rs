@@ -132,7 +132,7 @@ impl<'a> PeerDriver<'a> {
             let input = match event_kind & 1 {
                 0 => PeerInput::SnapshotReceived {
                     link,
-                    shared: Zxid::ZERO,
+                    shared: Some(Zxid::ZERO),
                 },
                 _ => self.close_link(link),
             };

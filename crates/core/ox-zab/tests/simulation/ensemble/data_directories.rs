@@ -5,7 +5,8 @@ use ox_proto::{
     UnreplicatedRange, Zxid,
 };
 use ox_zab::{
-    ElectionTiming, InitialMembership, LogHistory, Peer, PersistedEpochs, ServingRole, StartupState,
+    ElectionTiming, InitialMembership, LogHistory, Peer, PersistedEpochs, QuarantinePolicy,
+    ServingRole, StartupState,
 };
 
 use super::harness::SimulatedEnsemble;
@@ -554,4 +555,35 @@ fn standalone_writes_under_the_same_zxids_are_not_replaced() {
     let third = &world.servers[&ServerId(3)];
     assert_eq!((third.applied.len(), third.quarantined.len()), (1, 0));
     assert_eq!(serving_role(&world, 3), None);
+}
+
+#[test]
+fn leader_without_metadata_regains_the_cluster_id_while_a_voter_is_down() {
+    let mut world = start_ensemble(&[
+        DataDir::new(1, 1, 5).with_cluster_id(OUR_CLUSTER),
+        DataDir::new(2, 1, 5),
+    ]);
+    world.run_for(5000);
+    assert_eq!(world.leader(), Some(ServerId(2)));
+    assert_eq!(world.servers[&ServerId(2)].cluster, OUR_CLUSTER);
+}
+
+#[test]
+fn contradicting_snapshot_quarantines_all_history_despite_a_shared_term() {
+    for (is_foreign, expected) in [
+        (false, QuarantinePolicy::Temporarily),
+        (true, QuarantinePolicy::All),
+    ] {
+        let mut world = start_two_serving_members(1, 600);
+        let mut lagging = DataDir::new(3, 2, 5);
+        lagging.startup.metadata.lineage = world.servers[&ServerId(2)].peer.data_status().lineage;
+        world.add_member(3, lagging.build_peer());
+        world.server_mut(3).receives_foreign_snapshots = is_foreign;
+        world.start(3);
+        world.run_until(20_000, |world| serving_role(world, 3).is_some());
+        assert_eq!(
+            world.servers[&ServerId(3)].quarantine_policy,
+            Some(expected)
+        );
+    }
 }

@@ -12,7 +12,7 @@ use ox_proto::{
 use ox_zab::{
     DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
     LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput, PersistedEpochs, ProcessorAction,
-    ServingRole, ZabSettings,
+    QuarantinePolicy, ServingRole, ZabSettings,
 };
 
 use crate::support::{build_noop_record, default_settings};
@@ -55,6 +55,10 @@ pub(crate) struct SimulatedServer {
     pub(crate) cluster: ClusterId,
     /// The zxids of the transactions that the server has moved out of its log into quarantine.
     pub(crate) quarantined: Vec<Zxid>,
+    /// Whether the snapshots that the server receives contradict its history.
+    pub(crate) receives_foreign_snapshots: bool,
+    /// What the server kept of its history when it last installed a snapshot.
+    pub(crate) quarantine_policy: Option<QuarantinePolicy>,
     /// Whether the server's disk is hung.
     disk_hangs: bool,
     /// The disk requests that are queued while the disk is hung.
@@ -150,6 +154,8 @@ impl SimulatedEnsemble {
             pending_version: 0,
             cluster: ClusterId::UNASSIGNED,
             quarantined: Vec::new(),
+            receives_foreign_snapshots: false,
+            quarantine_policy: None,
             disk_hangs: false,
             queued_requests: Vec::new(),
         };
@@ -268,7 +274,8 @@ impl SimulatedEnsemble {
             }
             ServerEvent::State { link, applied } => {
                 let shared = applied.iter().rfind(|zxid| server.applied.contains(zxid));
-                let shared = shared.copied().unwrap_or_default();
+                let shared = (!server.receives_foreign_snapshots)
+                    .then(|| shared.copied().unwrap_or_default());
                 server.applied = applied;
                 server
                     .peer
@@ -613,7 +620,8 @@ impl SimulatedServer {
                 self.applied.retain(|&zxid| zxid <= to);
                 DiskCompletion::Truncated { last: to }
             }
-            DiskRequest::Install(_) => {
+            DiskRequest::Install(policy) => {
+                self.quarantine_policy = Some(policy);
                 let last = self.applied.last().copied().unwrap_or(Zxid::ZERO);
                 DiskCompletion::Installed {
                     last: last.max(self.snap),

@@ -106,7 +106,7 @@ impl ModelState {
                     let server = &mut self.servers[to];
                     server.database = HashCachingCow::new(snapshot);
                     server.pending.clear();
-                    let shared = Zxid::ZERO;
+                    let shared = Some(Zxid::ZERO);
                     self.handle_input(to, PeerInput::SnapshotReceived { link, shared });
                 }
                 InFlightMessage::End => {
