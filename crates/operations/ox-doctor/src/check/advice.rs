@@ -40,6 +40,15 @@ pub(super) fn recovery_instructions(
     let mut text = format!("Keep {}, which reaches zxid {last}", best.place);
     let mut alternatives = String::new();
     for (other, comparison) in others {
+        if other.last.is_none() {
+            let _ = write!(
+                text,
+                ". {} is empty or cannot be loaded; if it has data, resolve its findings first, \
+                 because that data may be newer",
+                other.place
+            );
+            continue;
+        }
         let loss = describe_data_loss(best, other, comparison);
         let lost = loss.as_deref().unwrap_or("no readable transactions");
         let _ = write!(text, ". {} would lose {lost}", other.place);

@@ -58,7 +58,7 @@ impl ReplayBase {
                 finding.what = format!("{error}, and the logs end before this snapshot, at {last}");
                 *finding = finding.clone().into_fatal();
                 if matches!(finding.id, Id::Dir2 | Id::Fd1) {
-                    finding.what += ", unless the error affects only this command";
+                    finding.what += ", unless it runs with different permissions or limits";
                 }
                 is_unreadable = true;
             } else if finding.id == Id::Log4 && path.starts_with(&dirs.snap) {

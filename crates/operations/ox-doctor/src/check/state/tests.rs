@@ -587,7 +587,14 @@ fn advice_is_given_only_if_there_is_a_problem() {
         it.write_log(&it.dirs, 7, 1);
     });
     let longer: DataDirMutation = ("longer", |it| it.write_log(&it.dirs, 10, 0));
-    let cases: [([&[DataDirMutation]; 3], Option<&str>); 6] = [
+    let unreadable: DataDirMutation = ("unreadable", |it| {
+        fs::create_dir(it.snapshot_path(99)).unwrap()
+    });
+    let cases: [([&[DataDirMutation]; 3], Option<&str>); 7] = [
+        (
+            [&[], &[NEWEST_LOG_DELETED], &[longer, unreadable]],
+            Some("that data may be newer"),
+        ),
         ([&[], &[], &[lagging]], None),
         ([&[], &[], &[DIRECTORY_WIPED]], None),
         (
