@@ -44,9 +44,9 @@ impl DataTree {
         Some(Zxid(latest))
     }
 
-    /// Returns whether `other` has a znode that this tree lacks, although this tree has passed the
-    /// zxid of its creation. Checking the top level is enough, because another ensemble's znodes
-    /// have ancestors from that ensemble.
+    /// Returns whether `other` has a top-level znode, created at or before this tree's last zxid,
+    /// that is missing here or has a different `czxid` or `ctime`. An uncommitted local deletion
+    /// also has this effect. Deeper znodes are skipped to keep the check fast on large trees.
     fn is_contradicted_by(&self, other: &Self) -> bool {
         other.node_by_id(ROOT_ID).child_names().any(|name| {
             let path = format!("/{name}");

@@ -691,7 +691,7 @@ impl Peer {
 
     /// Assigns the cluster ID once no other leader can assign a different one. This holds in epoch
     /// 1, which has a single leader, or when every voter is following this leader and can store the
-    /// ID. An existing ID is taken from the followers as soon as it has a quorum.
+    /// ID. An existing ID is adopted earlier; see [`inherited_cluster_id`].
     ///
     /// Also records the current leader term in the metadata, and sends the ID and the term to the
     /// learners that lack them.
@@ -719,9 +719,8 @@ impl Peer {
             let follows = |id| id == self.settings.own || lineages.contains_key(&id);
             let is_first = leader.epoch() == 1 && !lineages.is_empty();
             let config = self.configs.committed();
-            let statuses =
-                (lineages.keys()).filter_map(|&id| Some((id, *self.peer_data_status(id)?)));
-            let inherited = inherited_cluster_id(config, self.settings.own, statuses);
+            let statuses = (self.guard.peers.iter()).filter_map(|(&id, it)| Some((id, it.status?)));
+            let inherited = inherited_cluster_id(config, self.settings.own, statuses, follows);
             if inherited.is_none() && !is_first && !config.voters().all(follows) {
                 return;
             }

@@ -6,26 +6,29 @@ use ox_proto::{ClusterId, DataState, DataStatus, EnsembleConfig, ServerId};
 
 use crate::quorum::contains_quorum;
 
-/// Returns the cluster ID of the followers, if they agree on it and those that have it form a
-/// quorum with `leader`.
+/// Returns the cluster ID that the leader's followers report, if they form a quorum with it and no
+/// other member reports a different ID. `follows` tells which of the `peers` are its followers.
 ///
-/// Only healthy data counts. An empty or repairing member may still report the ID of the data that
-/// it has given up.
+/// Only healthy data counts. An empty or repairing member may still report the ID of data that was
+/// lost or quarantined.
 pub fn inherited_cluster_id(
     config: &EnsembleConfig,
     leader: ServerId,
-    learners: impl IntoIterator<Item = (ServerId, DataStatus)>,
+    peers: impl IntoIterator<Item = (ServerId, DataStatus)>,
+    follows: impl Fn(ServerId) -> bool,
 ) -> Option<ClusterId> {
     let (mut inherited, mut holders) = (None, BTreeSet::from([leader]));
-    for (id, status) in learners {
+    for (id, status) in peers {
         let cluster = status.lineage.cluster;
         let has_data = status.state == DataState::Healthy && !status.is_empty();
-        if config.is_voter(id) && has_data && cluster.is_assigned() {
+        if config.members.contains_key(&id) && has_data && cluster.is_assigned() {
             if *inherited.get_or_insert(cluster) != cluster {
                 return None;
             }
-            holders.insert(id);
+            if config.is_voter(id) && follows(id) {
+                holders.insert(id);
+            }
         }
     }
-    inherited.filter(|_| contains_quorum(config, &holders))
+    inherited.filter(|_| holders.len() > 1 && contains_quorum(config, &holders))
 }

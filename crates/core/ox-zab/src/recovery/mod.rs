@@ -1,11 +1,12 @@
 //! The recovery model: which data may be served, elected or replaced.
 //!
 //! Zab assumes that a member never forgets what it has acknowledged and never holds another
-//! cluster's history. Disk faults and operator actions break both assumptions. Three pure functions
+//! cluster's history. Disk faults and operator actions break both assumptions. Four pure functions
 //! make every decision that follows from this:
 //!
 //! - [`classify_data_dir()`] derives a server's state from its data directory at startup;
 //! - [`check_admission()`] decides whether it may vote for or follow another server;
+//! - [`inherited_cluster_id()`] decides whether a leader adopts its followers' cluster ID;
 //! - [`next_metadata()`] changes its state when something happens.
 //!
 //! Invariant: no decision depends on timing or on a count of attempts. Where the data does not prove

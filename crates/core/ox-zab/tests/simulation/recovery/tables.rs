@@ -312,19 +312,24 @@ fn forked_member_refuses_a_peer_at_the_same_zxid_whose_digest_is_unknown() {
 fn cluster_id_is_inherited_only_from_a_healthy_quorum_that_agrees() {
     let inherit = |learners: &[(i64, DataStatus)]| {
         let learners = learners.iter().map(|&(id, status)| (ServerId(id), status));
-        inherited_cluster_id(&ensemble_config(5, 1), ServerId(1), learners)
+        inherited_cluster_id(&ensemble_config(5, 1), ServerId(1), learners, |id| {
+            id != ServerId(5)
+        })
     };
     let tip = tip_in_epoch_1(9, 9);
     let [none, ours, foreign] = [0, 7, 8].map(|id| build_data_status(DataState::Healthy, id, tip));
     let empty = build_data_status(DataState::Healthy, 7, LastZxidAndDigest::default());
     let expected = Some(ClusterId::new(7));
     assert_eq!(
-        inherit(&[(2, ours), (3, ours), (4, none), (6, foreign)]),
+        inherit(&[(2, ours), (3, ours), (4, none), (7, foreign)]),
         expected
     );
-    assert_eq!(inherit(&[(2, ours), (3, ours), (4, foreign)]), None);
+    // Voter 5 does not follow, 6 is an observer, and 7 is not a member.
+    for id in 4..=6 {
+        assert_eq!(inherit(&[(2, ours), (3, ours), (id, foreign)]), None);
+    }
     assert_eq!(
-        inherit(&[(2, ours), (3, none), (4, empty), (6, ours)]),
+        inherit(&[(2, ours), (3, none), (4, empty), (5, ours), (6, ours)]),
         None
     );
     for state in DataState::ALL {
