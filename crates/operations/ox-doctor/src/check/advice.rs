@@ -70,7 +70,7 @@ pub(super) fn recovery_instructions(
         text += ". A majority is intact: start it, and the other members with --repair-from-peers. Only \
                  if no leader is elected";
     } else {
-        text += ". To do so";
+        let _ = write!(text, ". To keep {}", best.place);
     }
     format!(
         "{text}, stop all members and run: {} ; then start that member, and then the others with \

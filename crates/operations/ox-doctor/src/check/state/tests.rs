@@ -599,7 +599,7 @@ fn advice_is_given_only_if_there_is_a_problem() {
         ([&[], &[], &[DIRECTORY_WIPED]], None),
         (
             [&[], &[DIRECTORY_WIPED], &[NEWEST_LOG_DELETED]],
-            Some("no readable transactions. To do so"),
+            Some("no readable transactions. To keep"),
         ),
         (
             [&[longer], &[], &[LOG_CORRUPT]],
