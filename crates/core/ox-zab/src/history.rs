@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use ox_proto::Zxid;
+use ox_proto::{TxnRecord, Zxid};
 
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
 pub struct LogEntry {
@@ -179,6 +179,17 @@ impl LogHistory {
         }
     }
 
+    /// Returns the tree digest that the entry `zxid` records, if the entry is cached and has one.
+    pub(crate) fn digest_at(&self, zxid: Zxid) -> Option<i64> {
+        let index = self
+            .entries
+            .binary_search_by_key(&zxid, |it| it.zxid)
+            .ok()?;
+        let payload = &self.entries[index].payload;
+        let record = TxnRecord::decode_shared(payload, payload.len()).ok()?;
+        Some(record.digest?.tree_digest)
+    }
+
     /// Resets the history to a snapshot at `last_zxid`.
     pub(crate) fn reset_to_snapshot(&mut self, last_zxid: Zxid) {
         *self = Self::new(last_zxid, self.keep);
@@ -286,6 +297,33 @@ mod tests {
             ),
             (vec![4, 5], 3)
         );
+    }
+
+    #[test]
+    fn digest_is_known_only_for_cached_entries() {
+        use ox_proto::{ErrorTxn, OpCode, SessionId, Txn, TxnDigest, TxnHeader};
+        let mut history = LogHistory::new(Zxid::ZERO, 2);
+        for zxid in [1, 2, 3].map(Zxid) {
+            let record = TxnRecord {
+                header: TxnHeader {
+                    client_id: SessionId(1),
+                    cxid: 0,
+                    zxid,
+                    time: 0,
+                    op: OpCode::Error,
+                },
+                txn: Txn::Error(ErrorTxn { err: -101 }),
+                digest: Some(TxnDigest {
+                    version: TxnDigest::FORMAT_VERSION,
+                    tree_digest: 10 * zxid.0,
+                }),
+            };
+            let mut payload = Vec::new();
+            record.encode(&mut payload);
+            history.push_recovered_entry(zxid, &payload);
+        }
+        let digests = [1, 2, 3, 4].map(|zxid| history.digest_at(Zxid(zxid)));
+        assert_eq!(digests, [None, Some(20), Some(30), None]);
     }
 
     #[test]

@@ -80,6 +80,9 @@ struct PeerRecord {
     /// The most recently logged reason for refusing to vote for or follow this peer, kept to avoid
     /// duplicate log messages.
     logged: Option<RefusalReason>,
+    /// The cluster ID that the peer reported together with a tree digest from the local history.
+    /// It is recorded only while this member has no ID.
+    verified_cluster: Option<ClusterId>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -322,12 +325,14 @@ impl Peer {
         from: ServerId,
         notification: &Notification,
     ) {
+        let verified_cluster = self.verify_cluster_id(notification);
         let peers = &mut self.guard.peers;
         if self.settings.own == from || peers.len() >= MAX_PEERS && !peers.contains_key(&from) {
             return;
         }
         let record = peers.entry(from).or_default();
         record.status = notification.data;
+        record.verified_cluster = verified_cluster.or(record.verified_cluster);
         let is_candidate =
             notification.state == Some(PeerState::Looking) && notification.leader == from;
         self.on_leader_status(now, from, notification);
@@ -336,6 +341,20 @@ impl Peer {
             self.on_candidate_vote(now, from, notification);
         }
         self.update_voting_constraints(now);
+    }
+
+    /// Returns the cluster ID in a vote, if this member has none and the sender's tree digest is
+    /// part of the local history. A learner's digest does not count, because a snapshot may have
+    /// replaced the data that its ID came with.
+    fn verify_cluster_id(&self, vote: &Notification) -> Option<ClusterId> {
+        if self.guard.cluster_id().is_assigned() || vote.state != Some(PeerState::Looking) {
+            return None;
+        }
+        let DataStatus { lineage, tip, .. } = vote.data?;
+        let is_verified = lineage.cluster.is_assigned()
+            && tip.digest != 0
+            && (tip == self.guard.applied || self.history.digest_at(tip.zxid) == Some(tip.digest));
+        is_verified.then_some(lineage.cluster)
     }
 
     /// Clears the authoritative flag that `oxkeeper recover` set on this member's data, if the flag
@@ -720,12 +739,20 @@ impl Peer {
             let is_first = leader.epoch() == 1 && !lineages.is_empty();
             let config = self.configs.committed();
             let statuses = (self.guard.peers.iter()).filter_map(|(&id, it)| Some((id, it.status?)));
-            let inherited = inherited_cluster_id(config, self.settings.own, statuses, follows);
+            let verified = |id| {
+                let cluster = self.guard.peers.get(&id)?.verified_cluster?;
+                (lineages.get(&id)?.cluster == cluster).then_some(cluster)
+            };
+            let inherited = inherited_cluster_id(config, self.settings.own, statuses, |id| {
+                verified(id).is_some()
+            });
             if inherited.is_none() && !is_first && !config.voters().all(follows) {
                 return;
             }
             let mut known = lineages.values().map(|lineage| lineage.cluster);
-            let cluster = inherited.or_else(|| known.find(|id| id.is_assigned()));
+            let cluster = inherited
+                .or_else(|| config.voters().find_map(verified))
+                .or_else(|| known.find(|id| id.is_assigned()));
             metadata.lineage.cluster = cluster.unwrap_or(ClusterId::new(random));
             tracing::info!("assigned cluster ID {}", metadata.lineage.cluster);
             self.guard.is_storing_cluster_id = true;

@@ -7,7 +7,8 @@ use ox_proto::{ClusterId, DataState, DataStatus, EnsembleConfig, ServerId};
 use crate::quorum::contains_quorum;
 
 /// Returns the cluster ID that the leader's followers report, if they form a quorum with it and no
-/// other member reports a different ID. `follows` tells which of the `peers` are its followers.
+/// other member reports a different ID. `is_verified` tells which of the `peers` follow the leader
+/// and have reported a tree digest from its history.
 ///
 /// Only healthy data counts. An empty or repairing member may still report the ID of data that was
 /// lost or quarantined.
@@ -15,7 +16,7 @@ pub fn inherited_cluster_id(
     config: &EnsembleConfig,
     leader: ServerId,
     peers: impl IntoIterator<Item = (ServerId, DataStatus)>,
-    follows: impl Fn(ServerId) -> bool,
+    is_verified: impl Fn(ServerId) -> bool,
 ) -> Option<ClusterId> {
     let (mut inherited, mut holders) = (None, BTreeSet::from([leader]));
     for (id, status) in peers {
@@ -25,7 +26,7 @@ pub fn inherited_cluster_id(
             if *inherited.get_or_insert(cluster) != cluster {
                 return None;
             }
-            if config.is_voter(id) && follows(id) {
+            if config.is_voter(id) && is_verified(id) {
                 holders.insert(id);
             }
         }

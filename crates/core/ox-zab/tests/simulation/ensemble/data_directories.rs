@@ -557,15 +557,41 @@ fn standalone_writes_under_the_same_zxids_are_not_replaced() {
     assert_eq!(serving_role(&world, 3), None);
 }
 
+/// Starts leader 3, which has no cluster ID and whose digest is 55, with followers given by their
+/// cluster ID, number of transactions and digest. Returns the ID that the leader stores.
+fn cluster_id_adopted_from(followers: &[(ClusterId, u32, i64)]) -> ClusterId {
+    let mut world = SimulatedEnsemble::new([]);
+    let leader = (3, &(ClusterId::UNASSIGNED, 5, 55));
+    let members = (1..).zip(followers).chain([leader]);
+    for (id, &(cluster, entries, digest)) in members.clone() {
+        let mut peer = DataDir::new(id, 1, entries)
+            .with_cluster_id(cluster)
+            .build_peer();
+        peer.on_applied(digest);
+        world.add_member(id, peer);
+    }
+    members.for_each(|(id, _)| world.start(id));
+    world.run_until(5000, |world| world.leader() == Some(ServerId(3)));
+    world.run_for(5000);
+    world.servers[&ServerId(3)].cluster
+}
+
 #[test]
 fn leader_without_metadata_regains_the_cluster_id_while_a_voter_is_down() {
-    let mut world = start_ensemble(&[
-        DataDir::new(1, 1, 5).with_cluster_id(OUR_CLUSTER),
-        DataDir::new(2, 1, 5),
-    ]);
-    world.run_for(5000);
-    assert_eq!(world.leader(), Some(ServerId(2)));
-    assert_eq!(world.servers[&ServerId(2)].cluster, OUR_CLUSTER);
+    assert_eq!(
+        cluster_id_adopted_from(&[(OUR_CLUSTER, 5, 55)]),
+        OUR_CLUSTER
+    );
+}
+
+#[test]
+fn leader_without_metadata_does_not_adopt_a_foreign_cluster_id() {
+    let foreign = (ClusterId::new(8), 3, 99);
+    assert_eq!(cluster_id_adopted_from(&[foreign]), ClusterId::UNASSIGNED);
+    assert_eq!(
+        cluster_id_adopted_from(&[foreign, (OUR_CLUSTER, 5, 55)]),
+        OUR_CLUSTER
+    );
 }
 
 #[test]
