@@ -413,8 +413,6 @@ pub(crate) fn commands_require_the_token_or_a_superuser() -> Result<(), SkipReas
 pub(crate) fn malformed_control_requests_are_rejected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path()).start()?;
-    // Control connections are closed until the cluster service has registered its handler.
-    wait_for_run(&["sessions", &config_path(home.path())], 0, |_| true);
     let request = |body: &[u8]| JuteWriter::new().write_long(0).write_raw(body).into_frame();
     let unknown = [&[0; 32][..], br#"{"command": "none"}"#].concat();
     let auth_header = JuteWriter::new().write_int(-4).write_int(100);

@@ -258,22 +258,14 @@ impl LoadedState {
         let core = tokio::spawn(core.run(messages, reports, incoming));
 
         let (tasks, connections) = (TaskTracker::new(), TaskTracker::new());
-        for (port, listeners) in ports.clients {
+        for (port, listeners) in &ports.clients {
             context
                 .clients
                 .addresses
-                .set_bound_addresses(port, &listeners);
-            for listener in &listeners {
-                log_listener(&context, port, listener);
+                .set_bound_addresses(*port, listeners);
+            for listener in listeners {
+                log_listener(&context, *port, listener);
             }
-            tasks.spawn(listener::run_accept_loop(
-                listeners,
-                port,
-                Arc::clone(&context),
-                to_core.clone(),
-                connections.clone(),
-                stop.clone(),
-            ));
         }
         let mut tls_stores = context.security.tls_stores();
         tls_stores.extend(service.tls_stores());
@@ -284,6 +276,17 @@ impl LoadedState {
             tasks: tasks.clone(),
             stop: stop.clone(),
         });
+        // Accept only after the service has registered its handlers, which the first request may need.
+        for (port, listeners) in ports.clients {
+            tasks.spawn(listener::run_accept_loop(
+                listeners,
+                port,
+                Arc::clone(&context),
+                to_core.clone(),
+                connections.clone(),
+                stop.clone(),
+            ));
+        }
         let reload = Arc::clone(&lifecycle.reload_tls);
         tasks.spawn(tls_reload::run_tls_reloader(
             tls_stores,
