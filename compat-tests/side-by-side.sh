@@ -40,7 +40,7 @@ status=0
 named "$alone" | run_all 1 || status=1
 for output in "$outputs"/*; do
     if grep -q '^error: .* ended with' "$output"; then
-        grep --after-context=3 --max-count=5 'panicked at' "$output" | cut -c -400 || true
+        grep --text --after-context=3 --max-count=5 'panicked at' "$output" | cut -c -400 || true
     fi
 done
 exit $status
