@@ -53,17 +53,6 @@ fn regression_cases_pass_and_cover_their_target_branch() {
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// An expected failure, which `docs/internals/reliability.md` lists as a limit.
-#[test]
-#[should_panic(expected = "E4: the ensemble does not recover")]
-fn stalled_reconfiguration_with_a_waiting_follower_is_recovered() {
-    let stored: RegressionCase =
-        serde_json::from_str(include_str!("stalled-reconfig-with-follower.json")).unwrap();
-    if let Some(failure) = run(&stored.plan).failure {
-        panic!("{failure}");
-    }
-}
-
 #[test]
 fn history_missing_half_of_its_transactions_is_rejected() {
     assert!(

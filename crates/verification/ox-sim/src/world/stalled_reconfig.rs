@@ -49,10 +49,14 @@ fn is_election_blocked(servers: &[ElectionState<'_>]) -> bool {
     let Some(active) = servers.first().map(|it| it.active) else {
         return false;
     };
-    // An observer that has missed the proposal considers the candidate elected, and waits for it.
+    // A learner that has missed the proposal considers the candidate elected, and waits for it.
     let agree = servers.iter().all(|it| {
-        matches!(it.state, PeerState::Looking | PeerState::Observing)
-            && it.active.version == active.version
+        let is_waiting = match it.state {
+            PeerState::Looking | PeerState::Observing => true,
+            PeerState::Following => it.last_seen.version == active.version,
+            PeerState::Leading => false,
+        };
+        is_waiting && it.active.version == active.version
     });
     let candidates = servers.iter().filter(|it| active.is_voter(it.server));
     let Some(best) = candidates.max_by_key(|it| it.position) else {
@@ -73,6 +77,7 @@ mod tests {
     use crate::world::build_ensemble_config;
 
     /// Checks four servers, given as their states and zxids, during a change from one voter to four.
+    /// The change is proposed at zxid 2.
     fn is_blocked(servers: [(PeerState, i64); 4]) -> bool {
         let (active, mut proposed) = (build_ensemble_config(1, 1), build_ensemble_config(4, 0));
         proposed.version = active.version + 1;
@@ -82,10 +87,7 @@ mod tests {
             state,
             position: (Some(1), Zxid(zxid)),
             active: &active,
-            last_seen: match state {
-                Observing => &active,
-                _ => &proposed,
-            },
+            last_seen: if zxid < 2 { &active } else { &proposed },
         });
         is_election_blocked(&servers.collect::<Vec<_>>())
     }
@@ -97,5 +99,14 @@ mod tests {
         assert!(!is_blocked([(Looking, 2), observer, (Looking, 2), ahead]));
         assert!(!is_blocked([(Leading, 2), observer, ahead, ahead]));
         assert!(!is_blocked([(Looking, 2), observer, (Following, 3), ahead]));
+    }
+
+    #[test]
+    fn follower_that_missed_the_proposal_waits_like_an_observer() {
+        let (follower, ahead) = ((Following, 1), (Looking, 3));
+        assert!(is_blocked([(Looking, 2), follower, ahead, ahead]));
+        assert!(!is_blocked([(Looking, 2), follower, (Looking, 2), ahead]));
+        assert!(!is_blocked([(Leading, 2), follower, ahead, ahead]));
+        assert!(!is_blocked([(Looking, 2), (Following, 2), ahead, ahead]));
     }
 }
