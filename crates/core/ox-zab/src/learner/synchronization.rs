@@ -187,12 +187,17 @@ impl Learner {
         Ok(())
     }
 
+    /// Returns whether the leader is writing `epoch`, or was elected with a zxid of that epoch.
+    pub(crate) fn is_leader_log_in_epoch(&self, epoch: u32) -> bool {
+        epoch == self.epoch || epoch == self.leader_last.epoch()
+    }
+
     /// Decides which local transactions, up to `last_zxid`, must be preserved in the quarantine
     /// directory because the leader's snapshot may lack them.
     ///
     /// Comparing zxids is not enough, because members that were rolled back can reuse an epoch. The
     /// zxids of this server's last epoch are comparable if the leader has one of the same
-    /// transactions from that epoch. This proves that the epoch had a single leader.
+    /// transactions from that epoch, or the same term. Either proves that it had a single leader.
     fn choose_quarantine_policy(&self, last_zxid: Zxid) -> QuarantinePolicy {
         let is_comparable = last_zxid.epoch() > 0 && self.shared.epoch() == last_zxid.epoch();
         let contained = match last_zxid.epoch() {

@@ -662,12 +662,16 @@ impl Peer {
 
     /// Returns the starting zxid of the last local transaction's epoch, if this server and the
     /// leader shared that epoch. They shared it if their metadata records the same leader term for
-    /// it. Returns 0 otherwise.
+    /// it, and the leader's log is known to include it. Returns 0 otherwise.
     pub(super) fn shared_epoch_start(&self) -> Zxid {
         let (ours, epoch) = (
             self.guard.startup.metadata.lineage,
             self.history.last_zxid().epoch(),
         );
+        // Metadata outlives a deleted log, so a term alone does not prove that the leader has data.
+        if !matches!(&self.state, RoleState::Learning(it) if it.is_leader_log_in_epoch(epoch)) {
+            return Zxid::ZERO;
+        }
         match self.guard.admitted.and_then(|admitted| admitted.status) {
             Some(theirs) if ours.shares_epoch(&theirs.lineage, epoch) => Zxid::new(epoch, 0),
             _ => Zxid::ZERO,
