@@ -97,6 +97,7 @@ pub(crate) const PROCEDURES: &[RunbookProcedure] = &[
     new_procedure("chop_standalone", |c| chop_txn_logs(c, &STANDALONE_MEMBER), "a").expect_refusal("-", 1, "a"),
     new_procedure("chop_ensemble", |c| chop_txn_logs(c, &VOTER_IDS), "a a a").expect_refusal("- - -", 1, "a"),
     new_procedure("rejoin_after_standalone_writes", rejoin_after_standalone_writes, "ac ac ac").expect_refusal("- ac ac", 1, "ab"),
+    new_procedure("standalone_after_missed_election", standalone_after_missed_election, "a a a").expect_refusal("- a a", 1, "ab"),
 ];
 
 /// Starts a standalone server or an ensemble, and writes the first batch of znodes (`a`).
@@ -543,6 +544,16 @@ fn rejoin_after_standalone_writes(cluster: &mut RunbookCluster) -> StepResult {
     cluster.start(&[2, 3])?;
     cluster.write('c');
     cluster.start(&[1])
+}
+
+/// Runs a member standalone after the others have started a later epoch without any write.
+fn standalone_after_missed_election(cluster: &mut RunbookCluster) -> StepResult {
+    start_with_data(cluster, &VOTER_IDS)?;
+    cluster.stop(&VOTER_IDS);
+    cluster.start_serving(&[2, 3])?;
+    cluster.stop(&[2, 3]);
+    run_standalone(cluster, |cluster| cluster.write('b'))?;
+    cluster.start(&VOTER_IDS)
 }
 
 /// Restores each member's dataDir from a backup taken before the second batch of writes (`b`). The
