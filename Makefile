@@ -113,7 +113,8 @@ compat-apps: quick ## run real applications on Oxkeeper and Apache ensembles (ab
 
 .PHONY: compat-failover
 compat-failover: ROUNDS := 100
-compat-failover: quick ## measure the effect of leader changes on real clients, with Oxkeeper and Apache; ROUNDS=100
+compat-failover: export OXKEEPER_BIN := $(RELEASE)
+compat-failover: build ## measure the effect of leader changes on real clients, with Oxkeeper and Apache; ROUNDS=100
 	compat-tests/fetch.sh failover
 	for server in oxkeeper apache; do \
 	    OX_SERVER=$$server OX_LEADER_CHANGES=$(ROUNDS) cargo test --locked -p compat-tests --test failover; \
