@@ -4,7 +4,7 @@
 . "$(dirname "$0")/common.sh"
 
 tar -xf "$OX_RELEASE/oxkeeper-crates-$version.tar"
-for name in oxkeeper ox-server ox-client; do
+for name in oxkeeper oxkeeper-server ox-client; do
     [ -f "$name-$version.crate" ]
 done
 echo '[patch.crates-io]' >patches.toml

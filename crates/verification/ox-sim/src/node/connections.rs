@@ -1,4 +1,4 @@
-//! A server's client connections. The protocol logic is [`ConnectionState`], as in ox-server; this
+//! A server's client connections. The protocol logic is [`ConnectionState`], as in oxkeeper-server; this
 //! module connects it to the simulated sockets and to the request processor.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,5 @@
 //! A simulated server process. Drives the production request processor in the same way as
-//! `pipeline/core_task.rs` and `storage/log.rs` of ox-server.
+//! `pipeline/core_task.rs` and `storage/log.rs` of oxkeeper-server.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Starts a server process in the same way as `startup.rs` of ox-server.
+//! Starts a server process in the same way as `startup.rs` of oxkeeper-server.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Runs a standalone server inside this process and uses it through `ox-client`.
 //!
-//! Run it with `cargo run -p ox-server --example embedded`.
+//! Run it with `cargo run -p oxkeeper-server --example embedded`.
 
 use std::error::Error;
 use std::io::Write;

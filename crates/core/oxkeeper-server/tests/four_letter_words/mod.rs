@@ -2,7 +2,7 @@
 //! consumers.
 //!
 //! The golden files were captured from one server within a few seconds, so most tests share a
-//! fixture. See `crates/core/ox-server/tests/golden/four-letter-words/README.md`.
+//! fixture. See `crates/core/oxkeeper-server/tests/golden/four-letter-words/README.md`.
 
 mod configuration;
 mod mntr;

@@ -1,0 +1,69 @@
+//! The Oxkeeper server, as a library.
+//!
+//! [`Server::start`] runs a standalone server or an ensemble member on the caller's Tokio runtime.
+//! It installs no signal handlers or log subscriber, changes no resource limits and never exits the
+//! process.
+//!
+//! ```no_run
+//! use ox_server::{ConfigBuilder, Server};
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let server = Server::start(ConfigBuilder::new("/tmp/oxkeeper").build()?).await?;
+//! server.wait_until_ready().await?;
+//! let address = server.client_addr();
+//! server.shutdown().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The AdminServer, the console and the Prometheus endpoint are in `ox-admin`, which attaches to a
+//! server as a [`service::Service`]. `docs/ARCHITECTURE.md` describes the read and write paths.
+
+mod address;
+mod audit;
+mod builder;
+mod clickhouse;
+mod clients;
+mod clock;
+mod connection;
+mod context;
+mod control;
+mod diagnostics;
+mod dry_run;
+mod error;
+pub mod four_letter;
+mod handle;
+mod handler;
+mod listen;
+mod pipeline;
+mod quorum;
+mod reload;
+mod reports;
+mod resources;
+mod rolling_file;
+mod security;
+pub mod service;
+mod settings;
+mod startup;
+mod status;
+mod storage;
+mod supervisor;
+mod throttle;
+
+pub use builder::{BuildError, ConfigBuilder};
+#[doc(hidden)]
+pub use dry_run::dry_run_startup;
+pub use error::{FatalError, PortError, ServeError, ServerStopped};
+pub use handle::Server;
+pub use ox_config as config;
+pub use ox_config::Config;
+#[doc(hidden)]
+pub use ox_metrics::process::DROPPED_LOG_LINES;
+pub use ox_replica::ServerMode;
+pub use reload::ReloadReport;
+#[doc(hidden)]
+pub use resources::tree_memory_limit;
+#[doc(hidden)]
+pub use rolling_file::RollingFile;
+pub use security::QuorumCredentials;
+pub use startup::LoadedServer;
