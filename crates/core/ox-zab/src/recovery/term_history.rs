@@ -46,6 +46,11 @@ impl TermHistory {
         [TermEnd { term, last }].into_iter().chain(older).collect()
     }
 
+    /// Returns whether this history was stored in the newest term of `lineage`.
+    pub(crate) fn is_current(&self, lineage: &DataLineage) -> bool {
+        self.0.first().is_some_and(|it| it.term == lineage.terms[0])
+    }
+
     /// Returns where this history leaves `term`.
     pub(crate) fn end_of(&self, term: Zxid) -> Option<Zxid> {
         let end = self.0.iter().find(|it| it.term == term)?;
@@ -56,7 +61,7 @@ impl TermHistory {
     /// standalone server may have written it. Leaders without writes push that term out of `lineage`.
     pub(crate) fn term_of(&self, lineage: &DataLineage, zxid: Zxid) -> Option<Zxid> {
         let last_forked_epoch = lineage.fork.map_or(0, |fork| fork.tip.zxid.epoch());
-        let is_current = self.0.first().is_some_and(|it| it.term == lineage.terms[0]);
+        let is_current = self.is_current(lineage);
         let older = self.0.iter().filter(|_| is_current).map(|it| it.term);
         let mut terms = lineage.terms.into_iter().chain(older);
         terms.find(|term| term.epoch() == zxid.epoch() && last_forked_epoch < zxid.epoch())

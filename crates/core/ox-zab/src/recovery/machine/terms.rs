@@ -24,8 +24,13 @@ impl Recovery {
     /// Derives the term history of this member, which has just been elected.
     pub(crate) fn extend_term_history(&mut self, view: &MemberView<'_>) {
         let (metadata, last) = (&self.startup.metadata, view.history.last_zxid());
-        if metadata.state == DataState::Healthy {
-            self.leader_terms = self.startup.term_history.up_to(&metadata.lineage, last);
+        let stored = &self.startup.term_history;
+        // Release 0.2 stores no term history, and its restore keeps the term for other data. The
+        // zxid of a restored snapshot is in no log.
+        let may_be_restored =
+            !stored.is_current(&metadata.lineage) && view.history.base_zxid() == last;
+        if metadata.state == DataState::Healthy && !may_be_restored {
+            self.leader_terms = stored.up_to(&metadata.lineage, last);
         }
     }
 
@@ -34,9 +39,9 @@ impl Recovery {
         let (RoleView::Leading { epoch } | RoleView::Learning { epoch, .. }) = view.role else {
             return;
         };
-        let [term, ..] = self.startup.metadata.lineage.terms;
-        let is_stored =
-            (self.startup.term_history.ends().first()).is_some_and(|it| it.term == term);
+        let lineage = &self.startup.metadata.lineage;
+        let [term, ..] = lineage.terms;
+        let is_stored = self.startup.term_history.is_current(lineage);
         if term.epoch() == epoch && !is_stored && !self.leader_terms.ends().is_empty() {
             let history = self.leader_terms.followed_by(term);
             self.startup.term_history = history.clone();

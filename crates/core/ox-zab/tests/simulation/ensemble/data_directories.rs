@@ -22,6 +22,8 @@ struct DataDir {
     epoch: u32,
     /// The number of transactions logged in the current epoch.
     entries: u32,
+    /// True if the transactions are in a snapshot, and not in the log.
+    is_snapshot_only: bool,
     startup: StartupState,
 }
 
@@ -31,6 +33,7 @@ impl DataDir {
             id,
             epoch,
             entries,
+            is_snapshot_only: false,
             startup: StartupState::default(),
         }
     }
@@ -75,6 +78,9 @@ impl DataDir {
             // The records differ between servers, as they would between ensembles.
             let (_, payload) = build_noop_record(zxid, self.id, 1);
             history.push_recovered_entry(zxid, &payload);
+        }
+        if self.is_snapshot_only {
+            history = LogHistory::new(history.last_zxid(), 500);
         }
         let membership = InitialMembership {
             proposed: None,
@@ -654,6 +660,35 @@ fn only_transactions_after_the_end_of_an_old_term_are_quarantined() {
         }));
         world.run_until(5000, |world| world.leader().is_some());
         join_ensemble(&mut world, &with_term(DataDir::new(3, 1, entries), term));
+        world.run_until(20_000, |world| serving_role(world, 3).is_some());
+        assert_eq!(
+            world.servers[&ServerId(3)].quarantine_policy,
+            Some(expected)
+        );
+    }
+}
+
+#[test]
+fn snapshot_that_an_older_release_may_have_restored_ends_no_term() {
+    let term = Zxid::new(1, 77);
+    let with_term = |mut dir: DataDir| {
+        dir.startup.metadata.lineage.terms[0] = term;
+        dir.with_cluster_id(OUR_CLUSTER)
+    };
+    for (has_term_history, expected) in [
+        (false, QuarantinePolicy::All),
+        (true, QuarantinePolicy::UntilPurge),
+    ] {
+        let mut world = start_ensemble(&[1, 2].map(|id| {
+            let mut dir = with_term(DataDir::new(id, 1, 9));
+            dir.is_snapshot_only = true;
+            let last = Zxid::new(1, 0);
+            let stored = has_term_history.then_some(TermEnd { term, last });
+            dir.startup.term_history = stored.into_iter().collect();
+            dir
+        }));
+        world.run_until(5000, |world| world.leader().is_some());
+        join_ensemble(&mut world, &with_term(DataDir::new(3, 1, 5)));
         world.run_until(20_000, |world| serving_role(world, 3).is_some());
         assert_eq!(
             world.servers[&ServerId(3)].quarantine_policy,
