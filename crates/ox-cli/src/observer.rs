@@ -7,6 +7,7 @@
 //! quorum.md 4, 6.3, 6.4 and 14.10.
 
 mod members;
+mod watchdog;
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +22,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 pub(crate) use members::{VotingMembers, read_membership};
+use watchdog::FreezeWatchdog;
 
 /// The timeout for reads from the leader, which may be busy synchronizing other learners.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -62,6 +64,8 @@ pub(crate) struct LeaderConnection {
     /// Proposals that are not yet committed.
     proposed: VecDeque<(TxnRecord, usize)>,
     is_up_to_date: bool,
+    /// Present while the leader may be sending a snapshot.
+    watchdog: Option<FreezeWatchdog>,
 }
 
 impl LeaderConnection {
@@ -117,6 +121,7 @@ impl LeaderConnection {
                         .find(|it| it.r#type == PacketType::LeaderInfo)
                         && let Some((link, name)) = links.remove(&link)
                     {
+                        let watchdog = Some(FreezeWatchdog::start()?);
                         let no_epoch = (-1_i32).to_be_bytes();
                         send(&link, PacketType::AckEpoch, after, Some(&no_epoch));
                         return Ok(Self {
@@ -128,6 +133,7 @@ impl LeaderConnection {
                             packets: VecDeque::new(),
                             proposed: VecDeque::new(),
                             is_up_to_date: false,
+                            watchdog,
                         });
                     }
                 }
@@ -197,6 +203,7 @@ impl LeaderConnection {
         match event {
             LinkEvent::Packets { link, packets } if link == own => self.packets.extend(packets),
             LinkEvent::Snapshot { link, zxid, sink } if link == own => {
+                self.watchdog = None;
                 let sink: Box<dyn Any> = sink;
                 let sink = sink
                     .downcast::<LeaderSnapshotSink>()
@@ -219,6 +226,9 @@ impl LeaderConnection {
     fn on_packet(&mut self, packet: &QuorumPacket) -> Result<Option<LeaderEvent>, CallerError> {
         let data = packet.data.as_deref().unwrap_or_default();
         let committed = |(record, length)| Some(LeaderEvent::Committed(record, length));
+        if matches!(packet.r#type, PacketType::Diff | PacketType::Trunc) {
+            self.watchdog = None;
+        }
         Ok(match packet.r#type {
             PacketType::Diff => Some(LeaderEvent::Diff),
             PacketType::Trunc => Some(LeaderEvent::Trunc(packet.zxid)),

@@ -7,6 +7,7 @@
 //! `F_FULLFSYNC`. `fsync` and `msync` do not flush the drive's cache there, so other crates call
 //! `msync` only if [`Platform::supports_mapped_writes`], and never call `fsync` directly.
 
+use std::any::Any;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -104,6 +105,10 @@ pub trait Platform: Sync {
     /// Arranges for this process to be killed when its current parent exits. On Linux, the exit of
     /// the parent's thread that started this process has the same effect.
     fn kill_on_parent_exit(&self) -> io::Result<()>;
+
+    /// Kills this process after `timeout`, even if it is stopped, unless the returned timer is
+    /// dropped first. Unsupported by the fallback.
+    fn start_kill_timer(&self, timeout: Duration) -> io::Result<Box<dyn Any>>;
 
     /// Raises the soft limit on open files as far as the system allows.
     fn raise_open_file_limit(&self) -> io::Result<()>;

@@ -1,5 +1,6 @@
 //! The implementation for Linux.
 
+use std::any::Any;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -12,6 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use memmap2::{Advice, MmapOptions};
+use nix::sys::signal::{SIGKILL, SigEvent, SigevNotify};
+use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
+use nix::time::ClockId;
 use rustix::fs::{self, AtFlags, CWD, FallocateFlags, XattrFlags};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketType, netdevice};
@@ -116,6 +120,20 @@ impl Platform for Linux {
 
     fn kill_on_parent_exit(&self) -> io::Result<()> {
         Ok(set_parent_process_death_signal(Some(Signal::KILL))?)
+    }
+
+    /// Any other signal would stay pending while the process is stopped.
+    fn start_kill_timer(&self, timeout: Duration) -> io::Result<Box<dyn Any>> {
+        let event = SigEvent::new(SigevNotify::SigevSignal {
+            signal: SIGKILL,
+            si_value: 0,
+        });
+        let mut timer = Timer::new(ClockId::CLOCK_MONOTONIC, event)?;
+        timer.set(
+            Expiration::OneShot(timeout.into()),
+            TimerSetTimeFlags::empty(),
+        )?;
+        Ok(Box::new(timer))
     }
 
     fn raise_open_file_limit(&self) -> io::Result<()> {

@@ -2,6 +2,7 @@
 //!
 //! Invariant: an optimization may be missing, but a safety check either works or returns an error.
 
+use std::any::Any;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -104,6 +105,10 @@ impl Platform for Portable {
 
     /// The hard limit is usually unlimited on macOS, where `setrlimit` may reject a soft limit above
     /// the kernel's own maximum. The limit is halved until it is accepted.
+    fn start_kill_timer(&self, _: Duration) -> io::Result<Box<dyn Any>> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     fn raise_open_file_limit(&self) -> io::Result<()> {
         let mut limit = process::getrlimit(Resource::Nofile);
         let current = limit.current.unwrap_or(u64::MAX);
