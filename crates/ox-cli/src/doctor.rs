@@ -13,6 +13,7 @@ use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::{CheckTarget, ServerDirs};
 use ox_doctor::{Id, check, ensemble};
+use ox_toolkit::output::write_json_line;
 use ox_txnlog::CallerError;
 
 use crate::access::{ClientOptions, format_config_errors};
@@ -54,6 +55,9 @@ enum DoctorCommand {
     Explain {
         /// The fault ID, such as LOG-2
         id: Option<Id>,
+        /// Print one JSON object per fault, with its full explanation
+        #[arg(long)]
+        json: bool,
     },
     /// Repair the data directory of a stopped server
     ///
@@ -131,11 +135,17 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))
         }
-        DoctorCommand::Explain { id: Some(id) } => {
+        DoctorCommand::Explain { id, json: true } => {
+            for id in id.as_ref().map_or(Id::ALL, std::slice::from_ref) {
+                write_json_line(out, &explanation_to_json(*id))?;
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        DoctorCommand::Explain { id: Some(id), .. } => {
             write!(out, "{}", FaultExplanation::for_fault(*id))?;
             Ok(ExitCode::SUCCESS)
         }
-        DoctorCommand::Explain { id: None } => {
+        DoctorCommand::Explain { id: None, .. } => {
             for id in Id::ALL {
                 writeln!(out, "{id:<10}{}", FaultExplanation::for_fault(*id).title)?;
             }
@@ -155,12 +165,21 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
                 return Ok(run_repair(*id, &place, consent, out)?.exit_code());
             }
             let outcome = run_repair(*id, &place, consent, &mut std::io::sink())?;
-            ignore_broken_pipe(ox_toolkit::output::write_json_line(
-                out,
-                &outcome.to_json(*id),
-            ))?;
+            ignore_broken_pipe(write_json_line(out, &outcome.to_json(*id)))?;
             Ok(outcome.exit_code())
         }
+    })
+}
+
+fn explanation_to_json(id: Id) -> serde_json::Value {
+    let fault = FaultExplanation::for_fault(id);
+    serde_json::json!({
+        "id": id.name(),
+        "title": fault.title,
+        "symptoms": fault.symptoms,
+        "cause": fault.cause,
+        "impact": fault.impact,
+        "resolution": fault.resolution,
     })
 }
 

@@ -1,7 +1,7 @@
 //! `oxkeeper log`: inspects and recovers transaction logs.
 
 use std::io::{IsTerminal, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
@@ -10,9 +10,10 @@ use ox_proto::{OpCode, SessionId, Zxid};
 use ox_toolkit::dump::LogDumper;
 use ox_toolkit::filter::{self, TxnFilter};
 use ox_toolkit::logs::LogFilesCursor;
-use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
-use ox_toolkit::recover::recover_log;
+use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome, write_json_line};
+use ox_toolkit::recover::{LogRecoveryOutcome, recover_log};
 use ox_toolkit::{operation, time};
+use serde_json::json;
 
 use crate::data_files::DataFiles;
 use crate::progress::ProgressIndicator;
@@ -37,6 +38,9 @@ enum LogCommand {
         log: PathBuf,
         /// The file to create. To use it, move it over the corrupt log
         new: PathBuf,
+        /// Print the result as one JSON object
+        #[arg(long)]
+        json: bool,
     },
 }
 
@@ -89,14 +93,28 @@ pub(crate) fn run(arguments: &LogArgs) -> ExitCode {
     output::run(|out| match &arguments.command {
         LogCommand::Dump(selection) => dump_logs(selection, out),
         LogCommand::Follow(selection) => follow_logs(selection, out),
-        LogCommand::Recover { log, new } => {
+        LogCommand::Recover { log, new, json } => {
             let recovered = recover_log(log, new)?;
-            writeln!(out, "{recovered}")?;
+            match json {
+                true => write_json_line(out, &recovery_to_json(&recovered, new))?,
+                false => writeln!(out, "{recovered}")?,
+            }
             Ok(match recovered.stopped {
                 Some(_) => ToolOutcome::Bad,
                 None => ToolOutcome::Good,
             })
         }
+    })
+}
+
+fn recovery_to_json(recovered: &LogRecoveryOutcome, file: &Path) -> serde_json::Value {
+    let stopped = recovered.stopped.as_ref();
+    json!({
+        "file": file.to_string_lossy(),
+        "records": recovered.records,
+        "repaired": recovered.repaired,
+        "lastZxid": recovered.last.map(|zxid| zxid.to_string()),
+        "stopped": stopped.map(|it| json!({"offset": it.offset, "reason": it.why, "recordsLeft": it.left})),
     })
 }
 

@@ -7,7 +7,10 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_doctor::target::CheckTarget;
+use ox_toolkit::output::write_json_line;
+use ox_toolkit::text::escape_message;
 use ox_txnlog::RepairRequest;
+use serde_json::json;
 
 use crate::access::format_config_errors;
 use crate::output;
@@ -20,24 +23,37 @@ pub(crate) struct RepairFromPeersArgs {
     /// Withdraw the request. This does not affect a server that has already started with it
     #[arg(long)]
     cancel: bool,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    json: bool,
 }
 
 pub(crate) fn run(arguments: &RepairFromPeersArgs) -> ExitCode {
     output::run(|out| {
         let data_dir = resolve_data_dir(&arguments.target)?;
         let (request, shown) = (RepairRequest::in_data_dir(&data_dir), data_dir.display());
-        if !arguments.cancel {
+        let (result, text) = if !arguments.cancel {
             request.create()?;
-            writeln!(
-                out,
+            let text = format!(
                 "Requested a repair of {shown}. Start or restart the member as usual within one \
                  hour.\nIf its data is corrupt or conflicts with the leader's, it is quarantined \
                  and replaced."
-            )?;
+            );
+            ("requested", text)
         } else if request.remove()? {
-            writeln!(out, "Cancelled the repair request for {shown}.")?;
+            (
+                "cancelled",
+                format!("Cancelled the repair request for {shown}."),
+            )
         } else {
-            writeln!(out, "There is no repair request for {shown}.")?;
+            ("absent", format!("There is no repair request for {shown}."))
+        };
+        match arguments.json {
+            true => write_json_line(
+                out,
+                &json!({"dataDir": shown.to_string(), "result": result}),
+            )?,
+            false => writeln!(out, "{}", escape_message(&text))?,
         }
         Ok(ExitCode::SUCCESS)
     })

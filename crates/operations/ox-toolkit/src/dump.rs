@@ -69,8 +69,9 @@ impl<'a, W: Write> LogDumper<'a, W> {
                     true => Ok(()),
                     false => writeln!(
                         self.out,
-                        "# {}: end of log after {records} records",
-                        format_location(path, *offset)
+                        "# {}: end of log after {}",
+                        format_location(path, *offset),
+                        crate::text::format_count(records, "record")
                     ),
                 }
             }

@@ -15,6 +15,7 @@ use ox_txnlog::{IoFailure, push_entry};
 use crate::file_type::{FileKind, PathError};
 use crate::logs::{CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, is_gap};
 use crate::new_file::AtomicFileWriter;
+use crate::text::format_count;
 
 /// The result of recovering a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -139,7 +140,7 @@ impl LogCopier {
 
 impl fmt::Display for LogRecoveryOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} records were copied", self.records)?;
+        write!(f, "Copied {}", format_count(self.records, "record"))?;
         if let Some(last) = self.last {
             write!(f, ", up to zxid {last}")?;
         }
@@ -154,7 +155,8 @@ impl fmt::Display for LogRecoveryOutcome {
             write!(
                 f,
                 "\nThe copy stopped at offset {offset} of the original log: {why}. Keep the \
-                 original: {left} valid records after that offset were not copied"
+                 original: the copy lacks {} after that offset",
+                format_count(*left, "valid record")
             )?;
         }
         Ok(())
