@@ -10,12 +10,17 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
+use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::backup::{
     BackupArchiveWriter, BackupChainVerifier, BackupDestination, BackupManifest, BackupOutcome,
     BackupSeries, BackupSource, RetentionEvent, SeriesError, SpoolFile, verify_checksums,
 };
+use ox_toolkit::directory::DataDirListing;
+use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
+use ox_toolkit::missing_logs::describe_missing_logs;
 use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome, write_json_line};
 use ox_toolkit::text::escape_message;
+use ox_txnlog::shell_quote;
 use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
@@ -209,7 +214,11 @@ impl BackupRequest<'_> {
             .map(read_base_manifest)
             .transpose()?;
         let _progress = ProgressIndicator::show("backing up");
-        let of_files = |data_dir: &Path, data_log_dir: Option<&Path>| {
+        let of_files = |data_dir: &Path, configured_log_dir: Option<&Path>| {
+            if arguments.data_log_dir.is_none() {
+                require_current_logs(data_dir, configured_log_dir)?;
+            }
+            let data_log_dir = arguments.data_log_dir.as_deref().or(configured_log_dir);
             let source = BackupSource {
                 data_dir: data_dir.to_path_buf(),
                 data_log_dir: data_log_dir.map(Path::to_path_buf),
@@ -238,8 +247,33 @@ impl BackupRequest<'_> {
                     None => of_files(&config.data_dir, Some(&config.data_log_dir)),
                 }
             }
-            _ => of_files(source, arguments.data_log_dir.as_deref()),
+            _ => of_files(source, None),
         }
+    }
+}
+
+/// Fails if a backup of these directories might lack the latest transactions.
+fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), ToolError> {
+    let directory = DataDirListing::open(data_dir, log_dir)?;
+    if log_dir.is_none() {
+        directory.require_latest_state()?;
+    }
+    // Oxkeeper records its newest log next to the snapshots, and the backup checks that record.
+    let is_from_oxkeeper = |dir: &PathBuf| dir.join(LOCK_FILE_NAME).exists();
+    if directory.version_dirs.first().is_some_and(is_from_oxkeeper)
+        && find_apache_server(data_dir).is_none()
+    {
+        return Ok(());
+    }
+    let log_dir = log_dir.unwrap_or(data_dir);
+    match describe_missing_logs(&directory, log_dir)? {
+        None => Ok(()),
+        Some(why) => Err(format!(
+            "{why}, so the backup could lack recent changes. Check dataLogDir, and that its volume \
+             is mounted. If there are no other logs, add --data-log-dir {}",
+            shell_quote(log_dir)
+        )
+        .into()),
     }
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use ox_shell::access::TargetKind;
 use ox_toolkit::directory::{DataDirListing, DirectoryError};
 use ox_toolkit::file_type::FileKind;
+use ox_toolkit::missing_logs::describe_missing_logs;
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
 
@@ -71,7 +72,7 @@ impl DataFiles {
     }
 
     /// Loads the latest state for a comparison, which has no `--data-log-dir` and must not mistake
-    /// an old snapshot for that state. A log directory without logs is reported in the warnings.
+    /// an old snapshot for that state. Logs that may be elsewhere are reported in the warnings.
     pub(crate) fn load_for_comparison(&self) -> Result<RebuiltState, CallerError> {
         let mut state = self
             .load_latest()
@@ -84,16 +85,12 @@ impl DataFiles {
                 .into(),
                 _ => error,
             })?;
-        let Some(dir) = self.logs.as_deref() else {
-            return Ok(state);
-        };
-        // Logs from before `dataLogDir` was set may remain in `dataDir`, so they do not count.
-        let has_logs = DataDirListing::open(dir, None).is_ok_and(|it| !it.logs.is_empty());
-        if !has_logs && !self.list()?.is_unused_since_restore() {
+        if self.data.is_dir()
+            && let Some(why) = describe_missing_logs(&self.list()?, self.log_path())?
+        {
             state.warnings.push(format!(
-                "{} contains no transaction logs, so changes after zxid {} may be missing; check \
-                 dataLogDir in zoo.cfg, and that its volume is mounted",
-                dir.display(),
+                "{why}, so changes after zxid {} may be missing; pass a zoo.cfg with the server's \
+                 dataLogDir, and check that its volume is mounted",
                 state.tree.last_zxid()
             ));
         }

@@ -14,6 +14,7 @@ use ox_toolkit::text::escape_message;
 use ox_txnlog::{CallerError, SnapshotFile};
 
 use crate::data_files::DataFiles;
+use crate::memory_budget::run_within_memory_budget;
 use crate::progress::ProgressIndicator;
 
 #[derive(clap::Args)]
@@ -101,10 +102,11 @@ pub(crate) fn run(arguments: &SnapshotArgs) -> ExitCode {
             Ok(ToolOutcome::Good)
         }
         SnapshotCommand::Compare { left, right, json } => {
-            let (left, right) = (
-                DataFiles::resolve(left, None)?.load_for_comparison()?,
-                DataFiles::resolve(right, None)?.load_for_comparison()?,
-            );
+            let left = DataFiles::resolve(left, None)?;
+            let right = DataFiles::resolve(right, None)?;
+            let (left, right) = run_within_memory_budget(move || {
+                Ok((left.load_for_comparison()?, right.load_for_comparison()?))
+            })?;
             let mut verdict = ToolOutcome::Good;
             for warning in left.warnings.iter().chain(&right.warnings) {
                 eprintln!("{}", escape_message(warning));

@@ -69,6 +69,29 @@ pub fn is_running_with(process: &JavaProcess, config: &Path) -> bool {
     own == file_id(config) && modified.is_some() && modified <= process.started
 }
 
+/// Returns whether `version_dirs` contain the logs of the Apache server whose `dataDir` is among
+/// them. Returns `None` if no such server is running, or if that cannot be determined.
+pub(crate) fn contains_running_server_logs(version_dirs: &[PathBuf]) -> Option<bool> {
+    let given: Vec<_> = version_dirs.iter().filter_map(|dir| file_id(dir)).collect();
+    let processes = ox_platform::current().java_processes()?;
+    processes.iter().find_map(|process| {
+        let is_given =
+            |dir: &Path| file_id(&process.resolve(dir)).is_some_and(|id| given.contains(&id));
+        let configured = configured_dirs(process)?.into_iter();
+        let configured: Vec<_> = configured
+            .map(|dir| is_given(&dir.join(VERSION_DIR_NAME)))
+            .collect();
+        if configured.first() != Some(&true) {
+            return None;
+        }
+        if let Some(log) = process.writable_files.iter().find(|file| is_log(file)) {
+            return Some(log.parent().is_some_and(is_given));
+        }
+        let is_unchanged = find_config_file(process).is_none_or(|it| is_running_with(process, &it));
+        is_unchanged.then_some(!configured.contains(&false))
+    })
+}
+
 /// Returns the IDs of the `version-2` directories that a JVM uses.
 fn used_dirs(process: &JavaProcess) -> Vec<(u64, u64)> {
     let id = |dir: &Path| file_id(&process.resolve(dir));

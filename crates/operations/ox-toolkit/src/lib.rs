@@ -22,6 +22,7 @@ pub mod history;
 pub mod java;
 pub mod json;
 pub mod logs;
+pub mod missing_logs;
 pub mod new_file;
 pub mod operation;
 pub mod output;
