@@ -9,6 +9,14 @@ use ox_zab::StartupState;
 use crate::settings::StoreSettings;
 use crate::start_error::{StartError, describe_data_state};
 
+/// The instructions for a member without a snapshot whose logs start at the beginning of a later
+/// epoch. Earlier epochs may have had transactions, so the logs cannot be replayed.
+pub const LATER_EPOCH_ADVICE: &str = "snapshot.trust.empty would quarantine these logs, because \
+    they begin after the first epoch, as in a ZooKeeper 3.4 ensemble that had several elections \
+    before its first write. If the other members have a leader, run \
+    'oxkeeper repair-from-peers zoo.cfg' and start this member. Otherwise run \
+    'oxkeeper backup zoo.cfg FILE' while 3.4 is running, and restore that backup on every member";
+
 /// Returns the `oxkeeper recover` command line that an operator should run for these data
 /// directories.
 pub fn recover_command(dirs: &DataDirs) -> String {
@@ -87,6 +95,9 @@ pub(crate) fn recovery_advice_for_error(
                     logs.oldest
                 ),
             }
+        }
+        Ok(Some(logs)) if error.is_missing_snapshot() && logs.oldest.counter() == 1 && is_from_apache => {
+            LATER_EPOCH_ADVICE.to_owned()
         }
         _ => general_recovery_advice(dirs, settings),
     }

@@ -27,7 +27,7 @@ mod start_error;
 mod store;
 mod stored_configs;
 
-pub use advice::{describe_lost_snapshots, recover_command, repair_command};
+pub use advice::{LATER_EPOCH_ADVICE, describe_lost_snapshots, recover_command, repair_command};
 pub use config_files::ConfigFiles;
 pub use image::{IncrementalSnapshot, SnapshotProgress};
 pub use load::{LoadError, LoadStats, LoadedDatabase, load_database};

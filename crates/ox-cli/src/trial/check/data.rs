@@ -9,7 +9,7 @@ use ox_config::Config;
 use ox_doctor::DryRunDisk;
 use ox_proto::{Zxid, path};
 use ox_server::ServeError;
-use ox_store::{LoadError, StartError, StartedStore, describe_data_state};
+use ox_store::{LATER_EPOCH_ADVICE, LoadError, StartError, StartedStore, describe_data_state};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_toolkit::text::{escape_for_display, format_count};
@@ -65,7 +65,7 @@ pub(super) fn check(
     let started = match started {
         Ok(started) => started,
         Err(error) => {
-            report.add_blocker(error.format_with_causes(), startup_remedy(&error));
+            report.add_blocker(error.format_with_causes(), startup_remedy(config, &error));
             return Ok(());
         }
     };
@@ -150,15 +150,26 @@ fn report_missing_transactions(
     }
 }
 
-fn startup_remedy(error: &ServeError) -> String {
-    match error {
-        ServeError::Load(StartError::Load(LoadError::TtlNodes(_))) => TTL_REMEDY.to_owned(),
-        ServeError::Load(StartError::Load(LoadError::Snapshot(SnapshotError::LogsWithoutSnapshot { .. }))) => {
-            "if the data comes from ZooKeeper 3.4, start once with snapshot.trust.empty=true; otherwise see \
-             'oxkeeper doctor explain LOG-4'"
-                .to_owned()
+fn startup_remedy(config: &Config, error: &ServeError) -> String {
+    let general = format!("see 'oxkeeper doctor explain {}'", fault_id(error));
+    let ServeError::Load(StartError::Load(error)) = error else {
+        return general;
+    };
+    let logs = DataDirListing::open(&config.data_log_dir, None).ok();
+    let starts_an_epoch =
+        |it: &DataDirListing| it.logs.first().is_some_and(|(_, zxid)| zxid.counter() == 1);
+    match (error, logs.filter(starts_an_epoch)) {
+        (LoadError::TtlNodes(_), _) => TTL_REMEDY.to_owned(),
+        (LoadError::Snapshot(SnapshotError::LogsWithoutSnapshot { .. }), Some(logs)) => {
+            match logs.starts_at_first_txn() || config.ensemble.is_none() {
+                true => format!(
+                    "if the data comes from ZooKeeper 3.4, start once with \
+                     snapshot.trust.empty=true; otherwise {general}"
+                ),
+                false => LATER_EPOCH_ADVICE.to_owned(),
+            }
         }
-        _ => format!("see 'oxkeeper doctor explain {}'", fault_id(error)),
+        _ => general,
     }
 }
 
