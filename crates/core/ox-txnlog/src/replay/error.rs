@@ -72,7 +72,11 @@ pub enum ReplayError {
         found: Option<i32>,
     },
     /// A previously valid part of the log is corrupt.
-    #[error("{}: corrupt at offset {offset}, {damage}; {evidence}", path.display())]
+    #[error(
+        "{}: corrupt at offset {offset}, {damage}; {evidence}{}",
+        path.display(),
+        evidence.truncation_hint(*damage)
+    )]
     Corrupt {
         path: PathBuf,
         /// The offset of the corrupt record.
@@ -164,15 +168,25 @@ pub enum CorruptionEvidence {
     ValidRecordFollows { offset: u64, zxid: Zxid },
 }
 
+impl CorruptionEvidence {
+    /// Returns the remedy for a log that is shorter than its sync marker, if `damage` fits that.
+    fn truncation_hint(self, damage: EntryDefect) -> &'static str {
+        match self {
+            Self::Synced(_) if damage != EntryDefect::Checksum => {
+                " (delete that file if the log was truncated deliberately or copied during shutdown)"
+            }
+            _ => "",
+        }
+    }
+}
+
 impl fmt::Display for CorruptionEvidence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unexplained => write!(f, "acknowledged records may be lost"),
             Self::Synced(offset) => write!(
                 f,
-                "oxkeeper.synced shows that the log was intact up to offset {offset} \
-                 (delete that file if the log was truncated deliberately or copied during \
-                 shutdown)"
+                "oxkeeper.synced shows that the log was intact up to offset {offset}"
             ),
             Self::ValidRecordFollows { offset, zxid } => {
                 write!(f, "a valid record follows at offset {offset}, zxid {zxid}")
