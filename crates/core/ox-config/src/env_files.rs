@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::java_env::{EnvironmentVariables, FLAG_VARIABLES, UNSET_DELIMITER};
 use super::problem::{ConfigProblem, SettingOrigin};
 use super::reader::ConfigReader;
-use super::security_scan::{SecurityScan, is_security_property};
+use super::security_scan::{PropertyDefinitions, SecurityScan, is_security_property};
 use super::{ConfigSources, flags};
 
 /// The result of reading `java.env` and the other environment files that belong to a `zoo.cfg`.
@@ -31,6 +31,25 @@ impl EnvFiles {
     /// Returns what [`ConfigSources::from_process`] finds in the files.
     pub fn inspect(sources: &ConfigSources) -> Self {
         Self::apply(&sources.arguments, &mut EnvironmentVariables::default())
+    }
+
+    /// Returns the system properties that appear in the files, including those that need a shell.
+    #[doc(hidden)]
+    pub fn definitions(&self) -> &PropertyDefinitions {
+        &self.security.definitions
+    }
+
+    /// Returns the files that were searched for system properties.
+    #[doc(hidden)]
+    pub fn scanned_files(&self) -> impl Iterator<Item = &PathBuf> {
+        self.security.scanned.iter()
+    }
+
+    /// Returns a file that could not be searched, unless a launcher has probably loaded it.
+    #[doc(hidden)]
+    pub fn unscanned_file(&self) -> Option<&str> {
+        let file = self.security.missing_file.as_deref();
+        file.filter(|_| !self.has_inherited_flags)
     }
 
     /// Applies the files that belong to the configuration file in `arguments`, unless a script has
@@ -194,11 +213,7 @@ impl EnvFiles {
                 || key.is_some_and(|key| reader.file_settings().contains_key(key))
         };
         let missing = self.security.properties.iter().find(|name| !is_set(name));
-        let unknown = self
-            .security
-            .missing_file
-            .as_ref()
-            .filter(|_| !self.has_inherited_flags);
+        let unknown = self.unscanned_file();
         let detail = missing
             .map(|name| format!(". -D{name} is not in effect"))
             .or_else(|| {

@@ -67,6 +67,8 @@ pub use sections::{
     AuthSettings, ContainerSettings, FourLetterWords, LimitSettings, LogSettings, QuotaSettings,
     SessionSettings, SnapshotCompression, SnapshotSettings, TreeSettings,
 };
+#[doc(hidden)]
+pub use security_scan::PropertyDefinitions;
 
 pub use rates::{RateScope, RequestRate};
 pub use redact::RedactedSettings;

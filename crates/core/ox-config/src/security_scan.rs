@@ -1,20 +1,26 @@
-//! Finds the security properties that a shell script may set, without running or fully parsing it.
+//! Finds the system properties that a shell script may set, without running or fully parsing it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use super::java_env::EnvironmentVariables;
 use super::text;
 
 /// The maximum number of files that are scanned, including sourced ones.
 const MAX_FILES: usize = 32;
 
+/// The values that scripts may give to each system property. `None` is a value that needs a shell.
+pub type PropertyDefinitions = BTreeMap<String, BTreeSet<Option<String>>>;
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SecurityScan {
     /// The server's authentication, authorization and TLS properties that appear in the files.
     pub(crate) properties: BTreeSet<String>,
+    /// All properties that the files may pass to the server.
+    pub(crate) definitions: PropertyDefinitions,
     /// The first file that could not be read or located.
     pub(crate) missing_file: Option<String>,
-    scanned: BTreeSet<PathBuf>,
+    pub(crate) scanned: BTreeSet<PathBuf>,
 }
 
 impl SecurityScan {
@@ -39,6 +45,13 @@ impl SecurityScan {
         };
         let script = String::from_utf8_lossy(&text.bytes).replace("\r\n", "\n");
         self.properties.extend(find_security_properties(&script));
+        // The variables of any other file may be used by the one that loads it.
+        let is_last = EnvironmentVariables::ENV_FILE_NAMES
+            .iter()
+            .any(|name| path.ends_with(name));
+        for (name, value) in find_definitions(&script, is_last) {
+            self.definitions.entry(name).or_default().insert(value);
+        }
         let mut unlocated = None;
         for word in find_sourced_files(&script) {
             let word = word
@@ -80,6 +93,52 @@ fn find_sourced_files(script: &str) -> impl Iterator<Item = String> {
         })
 }
 
+/// Returns the `-D` flags in a script, each with its value if that is a literal. If `is_last` is
+/// set, flags in a variable that neither the script nor `zkServer.sh` uses are omitted.
+fn find_definitions(script: &str, is_last: bool) -> Vec<(String, Option<String>)> {
+    let words = shlex::split(script).unwrap_or_else(|| {
+        let lines = script.lines().filter_map(|line| line.split('#').next());
+        lines
+            .map(|line| line.trim().trim_start_matches("export ").to_owned())
+            .collect()
+    });
+    let is_variable_char = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let assigned = words.iter().map(|word| {
+        let name = word.split_once('=')?.0.trim_end_matches('+');
+        name.chars().all(is_variable_char).then_some(name)
+    });
+    let words: Vec<(&String, Option<&str>)> = words.iter().zip(assigned).collect();
+    let mut used = BTreeSet::from(["SERVER_JVMFLAGS", "JVMFLAGS"]);
+    for (word, variable) in &words {
+        let expanded = word.split('$').skip(1).map(|it| it.trim_start_matches('{'));
+        let expanded = expanded.filter_map(|it| it.split(|c| !is_variable_char(c)).next());
+        used.extend(expanded.filter(|name| Some(*name) != *variable));
+    }
+    let is_used = |name: &str| used.contains(name) || !is_last && name != "CLIENT_JVMFLAGS";
+    let words = words
+        .iter()
+        .filter(|(_, variable)| variable.is_none_or(is_used));
+    let flags = words.flat_map(|(word, _)| word.split_whitespace());
+    flags.filter_map(parse_definition).collect()
+}
+
+/// Parses a `-D` flag that may be surrounded by shell syntax.
+fn parse_definition(text: &str) -> Option<(String, Option<String>)> {
+    let (before, flag) = text.trim_end_matches(';').split_once("-D")?;
+    if !before.is_empty() && !before.ends_with(['=', '"', '\'', '(', '-']) {
+        return None;
+    }
+    let (name, rest) = flag.split_at(flag.find(is_separator).unwrap_or(flag.len()));
+    let value = rest.strip_prefix('=').or(rest.is_empty().then_some(""));
+    let literal = value.filter(|it| !it.contains(['$', '`', '"', '\'', '\\', ')', '}']));
+    Some((name.to_owned(), literal.map(str::to_owned)))
+}
+
+/// Returns whether a character ends a property name.
+fn is_separator(c: char) -> bool {
+    !c.is_ascii_alphanumeric() && !matches!(c, '.' | '_' | '-')
+}
+
 fn find_security_properties(script: &str) -> Vec<String> {
     // Splitting removes the comments. If it fails, all of the text counts.
     let words = shlex::split(script).map(|mut words| {
@@ -93,7 +152,6 @@ fn find_security_properties(script: &str) -> Vec<String> {
         words
     });
     let words = words.unwrap_or_else(|| vec![script.to_owned()]);
-    let is_separator = |c: char| !c.is_ascii_alphanumeric() && !matches!(c, '.' | '_' | '-');
     words
         .iter()
         .flat_map(|word| word.split(is_separator))
@@ -123,4 +181,30 @@ pub(crate) fn is_security_property(name: &str) -> bool {
     let lowercase = name.to_ascii_lowercase();
     PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         && KEYWORDS.iter().any(|keyword| lowercase.contains(keyword))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn definitions_that_can_reach_the_server_are_found() {
+        for (script, expected) in [
+            (
+                "if x; then JVMFLAGS=\"-Da=1 -Db=$B -Dc\"; fi # -Dd",
+                "a=1 b=? c=",
+            ),
+            (
+                "A=-Da=1\nexport SERVER_JVMFLAGS+=\" ${A} ${B:--Db=2}\"",
+                "a=1 b=?",
+            ),
+            ("JAVA_OPTS=\"$JAVA_OPTS -Da\"\nCLIENT_JVMFLAGS=-Db", ""),
+            ("cat <<E\nit's\nE\n# JVMFLAGS=-Da\nJVMFLAGS=-Db=2", "b=2"),
+        ] {
+            let found = find_definitions(script, true).into_iter();
+            let found =
+                found.map(|(name, value)| format!("{name}={}", value.unwrap_or("?".into())));
+            assert_eq!(found.collect::<Vec<_>>().join(" "), expected, "{script}");
+        }
+    }
 }

@@ -6,6 +6,7 @@
 mod data;
 mod host;
 mod jvm;
+mod properties;
 mod report;
 mod source;
 
@@ -75,13 +76,24 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
         .as_ref()
         .is_some_and(|it| is_running_with(it, &path))
         && jvm.has_same_auth_providers(&sources);
-    jvm.add_missing_properties(&path, &mut sources, &mut report);
+    if let Some(process) = &process {
+        let running = jvm.running_properties();
+        properties::check(
+            process,
+            running,
+            &path,
+            &env_files,
+            &mut sources,
+            &mut report,
+        );
+        env_files.unresolved.clear();
+    }
     report.pid = process.as_ref().map(|process| process.pid);
     report.files = [path]
         .into_iter()
         .chain(env_files.applied.clone())
         .collect();
-    for problem in env_files.unresolved.iter().filter(|_| process.is_none()) {
+    for problem in &env_files.unresolved {
         let remedy = "run this check while the server is running, so that its flags can be read";
         report.add_blocker(problem, remedy);
     }

@@ -3,65 +3,13 @@
 //! Invariant: no value of a property or agent option is printed, because it may be a password.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use ox_config::{ConfigSources, ConfigWarning, SettingOrigin, SystemProperty};
 use ox_platform::JavaProcess;
-use ox_proto::properties;
 
 use super::report::Report;
 
 const ORIGIN: SettingOrigin = SettingOrigin::Variable("the running JVM");
-
-/// The prefixes of the properties that affect how a server serves its clients.
-const SERVER_PREFIXES: [&str; 11] = [
-    "zookeeper.",
-    "jute.",
-    "readonlymode.",
-    "java.net.",
-    "java.security.auth.",
-    "java.security.krb5.",
-    "javax.net.ssl.",
-    "com.sun.net.ssl.",
-    "jdk.tls.",
-    "sun.security.krb5.principal",
-    "znode.container.",
-];
-
-/// The prefixes of the properties whose loss affects neither availability nor security. All others
-/// are blockers, so that an unknown property cannot disable authentication.
-const TUNING_PREFIXES: [&str; 19] = [
-    "javax.net.ssl.keyStore",
-    "jdk.tls.ephemeralDHKeySize",
-    "znode.container.",
-    "zookeeper.admin.enableServer",
-    "zookeeper.commitLogCount",
-    "zookeeper.commitProcessor.",
-    "zookeeper.datadir.autocreate",
-    "zookeeper.flushDelay",
-    "zookeeper.fsync.warningthresholdms",
-    "zookeeper.globalOutstandingLimit",
-    "zookeeper.maxBatchSize",
-    "zookeeper.maxGetChildrenResponseCacheSize",
-    "zookeeper.maxResponseCacheSize",
-    "zookeeper.nio.",
-    "zookeeper.preAllocSize",
-    "zookeeper.snapCount",
-    "zookeeper.snapSizeLimitInKb",
-    "zookeeper.snapshotSizeFactor",
-    "zookeeper.watchManagerName",
-];
-
-/// The prefixes of the properties that Apache ZooKeeper's scripts set on their own, or that only its
-/// logging configuration reads.
-const SCRIPT_PREFIXES: [&str; 6] = [
-    "zookeeper.audit.log",
-    "zookeeper.console.threshold",
-    "zookeeper.tracelog.",
-    "zookeeper.log.",
-    "zookeeper.root.logger",
-    "zookeeper.jmx.",
-];
 
 const MONITORING_REMEDY: &str = "move dashboards and alerts to the Prometheus endpoint \
     (metricsProvider.className) or to the four-letter word mntr";
@@ -115,7 +63,7 @@ impl JvmOptions {
         }
     }
 
-    fn running_properties(&self) -> impl Iterator<Item = SystemProperty> {
+    pub(super) fn running_properties(&self) -> impl Iterator<Item = SystemProperty> {
         let properties = self.running.iter().filter_map(|it| it.strip_prefix("-D"));
         properties.map(|text| SystemProperty::parse(text, ORIGIN))
     }
@@ -133,54 +81,6 @@ impl JvmOptions {
                 |it: SystemProperty| it.name == property.name && it.value == property.value;
             !property.name.contains("Provider") || self.running_properties().any(is_same)
         })
-    }
-
-    /// Adds the running JVM's properties that `sources` lacks, and reports those that Oxkeeper
-    /// would have to be given because the file `config` lacks them too.
-    pub(super) fn add_missing_properties(
-        &self,
-        config: &Path,
-        sources: &mut ConfigSources,
-        report: &mut Report,
-    ) {
-        const REMEDY: &str = "add them to SERVER_JVMFLAGS in java.env next to zoo.cfg, or pass \
-            them with -D to both this check and Oxkeeper. If java.env has them but needs a shell, \
-            source it and export SERVER_JVMFLAGS before this check";
-        let missing: Vec<SystemProperty> = self
-            .running_properties()
-            .filter(|property| sources.system_property(&property.name).is_none())
-            .collect();
-        // An unreadable file is reported when the configuration is loaded.
-        let entries = properties::parse(&std::fs::read(config).unwrap_or_default()).entries;
-        let is_in_file = |name: &str| {
-            let key = name.strip_prefix("zookeeper.");
-            entries.iter().any(|entry| Some(entry.key.as_str()) == key)
-        };
-        let has_prefix = |name: &str, list: &[&str]| list.iter().any(|it| name.starts_with(it));
-        let names: BTreeSet<&str> = missing.iter().map(|it| it.name.as_str()).collect();
-        let (tuning, essential): (Vec<&str>, Vec<&str>) = names
-            .into_iter()
-            .filter(|name| {
-                has_prefix(name, &SERVER_PREFIXES) && !has_prefix(name, &SCRIPT_PREFIXES)
-            })
-            .filter(|name| !is_in_file(name))
-            .partition(|name| has_prefix(name, &TUNING_PREFIXES));
-        if !tuning.is_empty() {
-            let what = format!(
-                "this check assumes properties that only the running JVM has: {}",
-                tuning.join(", ")
-            );
-            report.add_warning(what, REMEDY);
-        }
-        if !essential.is_empty() {
-            let what = format!(
-                "Oxkeeper may fail or serve less securely without properties that only the running \
-                 JVM has: {}",
-                essential.join(", ")
-            );
-            report.add_blocker(what, REMEDY);
-        }
-        sources.flags.extend(missing);
     }
 }
 
