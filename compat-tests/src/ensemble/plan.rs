@@ -6,8 +6,10 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use super::{Ensemble, EnsembleMember};
+use crate::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use crate::ports::MemberPorts;
 use crate::server::{ServerKind, ServerSetup};
+use crate::suite::SkipReason;
 
 /// The last octet of an IP address that no host in the test network has.
 const UNUSED_IP_LAST_OCTET: u8 = 253;
@@ -97,6 +99,41 @@ impl EnsembleBuilder {
     pub fn with_property(mut self, name: &str, value: &str) -> Self {
         self.properties.push((name.to_owned(), value.to_owned()));
         self
+    }
+
+    /// Requires TLS and SASL on the quorum ports, with the credentials in `dir`.
+    pub fn with_quorum_tls_and_sasl(mut self, dir: &Path) -> Result<Self, SkipReason> {
+        let authority = CertificateAuthority::new(&dir.join("pki"))?;
+        authority.issue("member", "CN=Member", CertificateValidity::Now);
+        self.lines
+            .extend(authority.config_entries("ssl.quorum", "member", StoreFormat::Pkcs12));
+        for key in [
+            "sslQuorum",
+            "quorum.auth.enableSasl",
+            "quorum.auth.learnerRequireSasl",
+            "quorum.auth.serverRequireSasl",
+        ] {
+            self = self.with_config(key, "true");
+        }
+        let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+        let sections = format!(
+            "QuorumServer {{ {module} user_member=\"secret\"; }};\n\
+             QuorumLearner {{ {module} username=\"member\" password=\"secret\"; }};\n"
+        );
+        let jaas = dir.join("jaas.conf");
+        fs::write(&jaas, sections).expect("write the file");
+        Ok(self
+            .with_property("java.security.auth.login.config", &jaas.to_string_lossy())
+            .with_property("zookeeper.fips-mode", "false"))
+    }
+
+    /// Returns the members' system properties as `-D` flags, separated by spaces.
+    pub fn property_flags(&self) -> String {
+        let flags = self
+            .properties
+            .iter()
+            .map(|(name, value)| format!("-D{name}={value}"));
+        flags.collect::<Vec<_>>().join(" ")
     }
 
     /// Runs each member in one of these network namespaces instead of on loopback.

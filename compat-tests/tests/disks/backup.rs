@@ -17,7 +17,6 @@ use std::time::{Duration, Instant};
 use compat_tests::cache;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::load::WriteLoad;
-use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
@@ -330,42 +329,12 @@ fn check_incremental_backup(kind: ServerKind) -> Result<(), SkipReason> {
 /// ZooKeeper is the leader.
 fn backup_works_with_tls_and_sasl() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let authority = CertificateAuthority::new(&home.path().join("pki"))?;
-    authority.issue("member", "CN=Member", CertificateValidity::Now);
-    let jaas = home.path().join("jaas.conf");
-    let section = |name: &str, options: &str| {
-        let module = "org.apache.zookeeper.server.auth.DigestLoginModule";
-        format!("{name} {{ {module} required {options}; }};\n")
-    };
-    let server = section("QuorumServer", "user_member=\"secret\"");
-    let learner = section("QuorumLearner", "username=\"member\" password=\"secret\"");
-    fs::write(&jaas, server + &learner).expect("write the file");
-    let jaas = jaas.display().to_string();
-    let properties = [
-        ("java.security.auth.login.config", &*jaas),
-        ("zookeeper.fips-mode", "false"),
-        ("zookeeper.ssl.quorum.hostnameVerification", "false"),
-    ];
     let kinds = [
         ServerKind::under_test(),
         ServerKind::under_test(),
         ServerKind::reference(),
     ];
-    let mut plan = EnsembleBuilder::with_voters(&kinds);
-    for (name, value) in properties {
-        plan = plan.with_property(name, value);
-    }
-    for key in [
-        "sslQuorum",
-        "quorum.auth.enableSasl",
-        "quorum.auth.learnerRequireSasl",
-        "quorum.auth.serverRequireSasl",
-    ] {
-        plan = plan.with_config(key, "true");
-    }
-    for (key, value) in authority.config_entries("ssl.quorum", "member", StoreFormat::Pkcs12) {
-        plan = plan.with_config(&key, &value);
-    }
+    let plan = EnsembleBuilder::with_voters(&kinds).with_quorum_tls_and_sasl(home.path())?;
     let mut ensemble = plan.write_configs(&home.path().join("ensemble"));
     ensemble.start_all()?;
     let mut client = Client::connect(ensemble.client_address(1));
@@ -377,12 +346,11 @@ fn backup_works_with_tls_and_sasl() -> Result<(), SkipReason> {
     assert!(refused.contains("pass a member's zoo.cfg"), "{refused}");
 
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
-    let flags = properties.map(|(name, value)| format!("-D{name}={value}"));
     let back_up = |args: &[&str]| {
         let run = Command::new(oxkeeper_binary())
             .args(["backup", &config])
             .args(args)
-            .env("SERVER_JVMFLAGS", flags.join(" "))
+            .env("SERVER_JVMFLAGS", plan.property_flags())
             .output();
         let run = run.expect("run the binary");
         assert!(run.status.success(), "{run:?}");

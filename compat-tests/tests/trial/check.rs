@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
@@ -118,6 +119,56 @@ pub(super) fn edited_configuration_is_not_excused() -> Result<(), SkipReason> {
     let used = listener.local_addr().expect("get the address").port();
     check("#", &format!("clientPort={used}"))
         .expect(3, &["blocker: cannot listen on the client port"]);
+    Ok(())
+}
+
+pub(super) fn script_is_resolved_by_the_running_jvm() -> Result<(), SkipReason> {
+    const DIGEST: &str = "zookeeper.DigestAuthenticationProvider.superDigest";
+    let home = temporary_dir();
+    let dir = home.path();
+    let _server = setup(ServerKind::reference(), dir)
+        .with_property("zookeeper.log.dir", ".")
+        .with_property("jute.maxbuffer", "2000000")
+        .with_property("java.security.krb5.conf", "data/../zoo.cfg")
+        .with_property(DIGEST, "super:c2VjcmV0")
+        .start()?;
+    let check = |script: &str, modified: SystemTime, options: &str| {
+        let path = dir.join("java.env");
+        write_file(
+            &path,
+            &format!("JVMFLAGS=-Djava.security.krb5.conf=zoo.cfg\n{script}\n"),
+        );
+        fs::File::open(path)
+            .and_then(|it| it.set_modified(modified))
+            .expect("set the time");
+        run(dir, &format!("trial check zoo.cfg{options}"))
+    };
+    let (before, after) = (
+        SystemTime::UNIX_EPOCH,
+        SystemTime::now() + Duration::from_secs(60),
+    );
+    let computed = format!(
+        "SERVER_JVMFLAGS=\"-Djute.maxbuffer=2000000 -D{DIGEST}=$(cat secret)\"\n\
+         if [ -f x ]; then JVMFLAGS=-Dzookeeper.ssl.clientAuth=need; fi"
+    );
+    check(&computed, before, "").expect(0, &["start Oxkeeper with zkServer.sh", "\nready"]);
+    let unknown = format!("these are unknown: {DIGEST}, zookeeper.ssl.clientAuth\n");
+    check(&computed, after, "").expect(3, &[&unknown]);
+    check(&computed.replace("SERVER_JVMFLAGS", "OTHER"), before, "").expect(
+        3,
+        &["only the running JVM has: jute.maxbuffer, zookeeper.Digest"],
+    );
+    let different = "blocker: Oxkeeper would use other values than the running JVM for: ";
+    check(&computed.replace("2000000", "3000000"), before, "")
+        .expect(3, &[&format!("{different}jute.maxbuffer\n")]);
+
+    let literal = format!("SERVER_JVMFLAGS='-Djute.maxbuffer=2000000 -D{DIGEST}=super:b3RoZXI='");
+    let text = check(&literal, after, "").expect(3, &[&format!("{different}{DIGEST}\n")]);
+    assert!(!text.contains("super:"), "{text}");
+    check(&literal, after, &format!(" -D{DIGEST}=super:b3RoZXI="))
+        .expect(0, &["warning: Oxkeeper would use other values"]);
+    let literal = literal.replace("b3RoZXI=", "c2VjcmV0");
+    check(&format!("umask 077\n{literal}"), after, "").expect(0, &["\nready"]);
     Ok(())
 }
 

@@ -1,5 +1,7 @@
 //! Tests that the subcommands name servers and credentials in the same way.
 
+use std::fs;
+
 use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
@@ -63,8 +65,31 @@ pub(super) fn targets_are_shared() -> Result<(), SkipReason> {
     run(dir, &format!("history {list} /a")).expect(1, &["reads a server's files"]);
 
     server.terminate();
+    let log = fs::read(dir.join("logs/version-2/log.1")).expect("read the log");
+    fs::write(dir.join("torn"), &log[..100]).expect("write the log");
+    fs::create_dir_all(dir.join("member/version-2")).expect("create the directory");
+    write_file(dir.join("member/myid"), "1\n");
     for (arguments, code, expected) in [
         ("doctor repair LOG-2 zoo.cfg", 0, r#""plan":null"#),
+        ("doctor explain LOG-2", 0, r#""resolution":"1. "#),
+        ("doctor explain", 0, "}\n{"),
+        (
+            "log recover logs/version-2/log.1 log.1",
+            0,
+            r#""stopped":null"#,
+        ),
+        ("log recover torn log.2", 3, r#""recordsLeft":0"#),
+        ("repair-from-peers member", 0, r#""result":"requested""#),
+        (
+            "repair-from-peers member --cancel",
+            0,
+            r#""result":"cancelled""#,
+        ),
+        (
+            "repair-from-peers member --cancel",
+            0,
+            r#""result":"absent""#,
+        ),
         ("recover zoo.cfg", 3, r#""applied":false"#),
         ("recover zoo.cfg --yes", 0, r#""clusterId":"#),
         (

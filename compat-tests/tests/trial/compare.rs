@@ -8,7 +8,9 @@ use compat_tests::suite::SkipReason;
 use compat_tests::txnlog;
 use compat_tests::wire::Client;
 
-use super::{ANN_DIGEST, create_with_acl, run, setup, temporary_dir, write_file};
+use super::{
+    ANN_DIGEST, Run, command_with_mount, create_with_acl, run, setup, temporary_dir, write_file,
+};
 
 pub(super) fn files_are_aligned() -> Result<(), SkipReason> {
     let home = temporary_dir();
@@ -117,12 +119,88 @@ pub(super) fn missing_logs_are_not_equal() -> Result<(), SkipReason> {
         run(dir, "compare copy.cfg copy.cfg").expect(4, &["inconclusive", cause]);
         run(dir, "snapshot compare copy.cfg copy.cfg").expect(3, &[cause]);
         run(dir, "export copy.cfg /").expect(0, &[]);
+        run(dir, "backup copy.cfg stale.tar").expect(1, &[cause]);
     }
+    run(dir, "backup copy.cfg c.tar --data-log-dir logs").expect(0, &[]);
+    run(dir, "compare b.tar c.tar --ignore-stat").expect(0, &["equal"]);
     run(dir, "restore b.tar --to restored").expect(0, &[]);
     write_file(
         dir.join("copy.cfg"),
         &format!("clientPort={}\ndataDir=restored\n", address.port()),
     );
     run(dir, "compare copy.cfg b.tar").expect(0, &["equal"]);
+    Ok(())
+}
+
+pub(super) fn stale_logs_are_detected() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    // A new server has no logs, but nothing is missing.
+    let new = setup(ServerKind::Oxkeeper, &dir.join("new")).start()?;
+    new.terminate();
+    run(dir, "backup new/zoo.cfg new.tar").expect(0, &[]);
+    let apache = setup(ServerKind::reference(), dir).with_config("preAllocSize", "64");
+    let server = apache.start()?;
+    run(dir, "backup zoo.cfg empty.tar").expect(0, &[]);
+
+    let mut client = Client::connect(server.address());
+    client.create("/old", b"", 0);
+    let old_log = fs::read(dir.join("logs/version-2/log.1")).expect("read the log");
+    client.create("/new", b"", 0);
+    server.terminate();
+    // A standalone server takes a snapshot when it starts.
+    let server = apache.start()?;
+    fs::write(dir.join("data/version-2/log.1"), old_log).expect("write the log");
+    let assert_detected = |cause| {
+        run(dir, "compare data data").expect(4, &["inconclusive", cause]);
+        run(dir, "backup data stale.tar").expect(1, &[cause]);
+    };
+    assert_detected("the running server does not write its transaction logs to data");
+    server.terminate();
+    assert_detected("the transaction logs in data end before the snapshot at zxid 0x3");
+    fs::remove_file(dir.join("data/version-2/log.1")).expect("delete the log");
+    run(dir, "compare zoo.cfg zoo.cfg").expect(0, &["equal at zxid 0x3"]);
+    Ok(())
+}
+
+pub(super) fn memory_is_bounded() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let meminfo = fs::read_to_string("/proc/meminfo").expect("read /proc/meminfo");
+    let lines = meminfo
+        .lines()
+        .filter(|line| !line.starts_with("MemAvailable:"));
+    write_file(
+        dir.join("meminfo"),
+        &lines
+            .chain(["MemAvailable: 131072 kB\n"])
+            .collect::<Vec<_>>()
+            .join("\n"),
+    );
+    let mut commands = Vec::new();
+    for arguments in [
+        "snapshot compare zoo.cfg zoo.cfg",
+        "compare zoo.cfg zoo.cfg",
+        "trial check zoo.cfg",
+    ] {
+        commands.push(command_with_mount(
+            dir,
+            "--bind meminfo /proc/meminfo",
+            arguments,
+        )?);
+    }
+    for (megabytes, code, expected) in [(1, 0, ""), (160, 1, "needs more than 64.00 MiB")] {
+        let server = setup(ServerKind::Oxkeeper, dir)
+            .with_config("forceSync", "no")
+            .start()?;
+        let mut client = Client::connect(server.address());
+        for index in 0..megabytes {
+            client.create(&format!("/{megabytes}-{index}"), &vec![b'x'; 1_000_000], 0);
+        }
+        server.terminate();
+        for command in &mut commands {
+            Run::from(command.output().expect("run oxkeeper")).expect(code, &[expected]);
+        }
+    }
     Ok(())
 }

@@ -10,8 +10,9 @@ mod shadow;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use compat_tests::faults::require_root_and_commands;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, TestCase};
+use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::wire::{Client, JuteWriter, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -117,6 +118,42 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "old_3.4_is_shadowed_without_digests",
             shadow::missing_digests_are_reported,
         ),
+        (
+            "shadow_suspends_verification_after_a_known_digest_bug",
+            shadow::known_digest_bug_suspends_verification,
+        ),
+        (
+            "shadow_frozen_during_a_snapshot_transfer_is_killed",
+            shadow::freeze_during_a_snapshot_transfer_is_bounded,
+        ),
+        (
+            "root_shadow_exits_on_a_full_disk",
+            shadow::full_disk_ends_the_shadow,
+        ),
+        (
+            "root_commands_stop_at_half_of_the_available_memory",
+            compare::memory_is_bounded,
+        ),
+        (
+            "stale_logs_are_neither_equal_nor_backed_up",
+            compare::stale_logs_are_detected,
+        ),
+        (
+            "check_uses_the_running_jvm_for_a_script_that_needs_a_shell",
+            check::script_is_resolved_by_the_running_jvm,
+        ),
+        (
+            "old_servers_with_data_are_refused_by_replay",
+            replay::old_servers_with_data_are_refused,
+        ),
+        (
+            "old_3.4_logs_from_a_later_epoch_name_the_remedy",
+            old_versions::later_epoch_names_the_remedy,
+        ),
+        (
+            "old_3.4_ensemble_rolls_back_after_a_create2",
+            old_versions::ensemble_rolls_back_to_3_4,
+        ),
     ])
 }
 
@@ -156,6 +193,36 @@ fn command(dir: &Path, arguments: &str) -> Command {
     let mut command = Command::new(oxkeeper_binary());
     command.current_dir(dir).args(arguments.split(' '));
     command
+}
+
+/// Like [`command`], but in a mount namespace of its own, in which `mount` has run with
+/// `mount_arguments`.
+fn command_with_mount(
+    dir: &Path,
+    mount_arguments: &str,
+    arguments: &str,
+) -> Result<Command, SkipReason> {
+    require_root_and_commands(&["unshare", "mount"])?;
+    let script = format!("mount {mount_arguments} && exec \"$@\"");
+    let wrapper = || {
+        let mut command = Command::new("unshare");
+        command.current_dir(dir).args([
+            "--mount",
+            "--propagation",
+            "private",
+            "sh",
+            "-c",
+            &script,
+            "sh",
+        ]);
+        command
+    };
+    if !wrapper().arg("true").status().is_ok_and(|it| it.success()) {
+        return Err(SkipReason(format!("cannot run mount {mount_arguments}")));
+    }
+    let mut command = wrapper();
+    command.arg(oxkeeper_binary()).args(arguments.split(' '));
+    Ok(command)
 }
 
 fn run(dir: &Path, arguments: &str) -> Run {

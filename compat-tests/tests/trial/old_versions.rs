@@ -1,7 +1,10 @@
 //! Tests offline migrations from the releases before 3.8, and the rollbacks to them.
 
+use std::fs;
+use std::path::Path;
+
 use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
-use compat_tests::ensemble::{ClientPorts, EnsembleBuilder, wait_for};
+use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, create_request_body, op};
@@ -141,4 +144,85 @@ pub(super) fn restore_allows_rollback_to_3_4() -> Result<(), SkipReason> {
     let found = Client::connect(server.address()).get("/new");
     assert_eq!(found.and_then(|(data, _)| data), Some(b"create2".to_vec()));
     Ok(())
+}
+
+fn start_3_4_ensemble(dir: &Path) -> Result<Ensemble, SkipReason> {
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Apache(V3_4_14); 2])
+        .client_ports(ClientPorts::InClientPortKey)
+        .with_config("preAllocSize", "64")
+        .write_configs(dir);
+    ensemble.start_all()?;
+    Ok(ensemble)
+}
+
+fn stop_all(ensemble: &mut Ensemble, next: ServerKind) {
+    for sid in ensemble.server_ids() {
+        ensemble.stop(sid);
+        ensemble.set_kind(sid, next);
+    }
+}
+
+/// Restores `last.tar` on each stopped member, and checks that all of them then serve `/a`.
+fn assert_restored(dir: &Path, ensemble: &mut Ensemble) -> Result<(), SkipReason> {
+    for sid in ensemble.server_ids() {
+        let data = ensemble.home_dir(sid).join("data");
+        fs::remove_dir_all(data.join("version-2")).expect("delete the old data");
+        run(dir, &format!("restore last.tar --to {}", data.display())).expect(0, &[]);
+    }
+    ensemble.start_all()?;
+    for sid in ensemble.server_ids() {
+        let mut client = Client::connect(ensemble.client_address(sid));
+        assert_eq!(
+            client.get("/a").and_then(|(data, _)| data),
+            Some(b"kept".to_vec())
+        );
+        client.create("/a/n", b"", SEQUENTIAL);
+    }
+    Ok(())
+}
+
+pub(super) fn later_epoch_names_the_remedy() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble = start_3_4_ensemble(dir)?;
+    stop_all(&mut ensemble, ServerKind::Apache(V3_4_14));
+    ensemble.start_all()?;
+    Client::connect(ensemble.client_address(1)).create("/a", b"kept", 0);
+    // A follower may have been synchronized with a snapshot.
+    let leader = ensemble.wait_for_leader();
+    let config = ensemble
+        .home_dir(leader)
+        .join("zoo.cfg")
+        .display()
+        .to_string();
+    let advice = "while 3.4 is running, and restore that backup on every member";
+    run(dir, &format!("trial check {config}")).expect(3, &[advice]);
+    run(dir, &format!("backup {config} last.tar")).expect(0, &[]);
+
+    ensemble.stop(leader);
+    ensemble.set_kind(leader, ServerKind::Oxkeeper);
+    let log = ensemble.start_expecting_failure(leader)?.log;
+    assert!(log.contains(advice), "{log}");
+    let follower = 3 - leader;
+    ensemble.stop(follower);
+    ensemble.set_kind(follower, ServerKind::Oxkeeper);
+    assert_restored(dir, &mut ensemble)
+}
+
+pub(super) fn ensemble_rolls_back_to_3_4() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        .client_ports(ClientPorts::InClientPortKey)
+        .write_configs(dir);
+    ensemble.start_all()?;
+    let mut client = Client::connect(ensemble.client_address(1));
+    client.call_expecting_success(op::CREATE2, &create_request_body("/a", b"kept", 0));
+    client.close();
+    ensemble.wait_for_same_zxid();
+    let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
+    run(dir, &format!("backup {config} last.tar")).expect(0, &[]);
+    stop_all(&mut ensemble, ServerKind::Apache(V3_4_14));
+    ensemble.start_expecting_failure(1)?;
+    assert_restored(dir, &mut ensemble)
 }

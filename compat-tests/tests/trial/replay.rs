@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
+use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::ensemble::wait_for;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
@@ -127,5 +128,29 @@ pub(super) fn later_transactions_are_ignored() -> Result<(), SkipReason> {
     let _session = Client::connect(server.address());
     // The replay's own session is the source's second transaction.
     run(dir, "trial replay zoo.cfg --into zoo.cfg --json").expect(0, &[r#""skipped":1"#]);
+    Ok(())
+}
+
+pub(super) fn old_servers_with_data_are_refused() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let source = setup(ServerKind::Oxkeeper, dir).start()?;
+    Client::connect(source.address()).create("/app", b"", 0);
+    for version in [V3_4_14, V3_5_10, V3_6_4, V3_7_2] {
+        let scratch = setup(ServerKind::Apache(version), &dir.join(version.to_string())).start()?;
+        let replay = format!(
+            "trial replay zoo.cfg --max-speed --into {}",
+            scratch.address()
+        );
+        run(dir, &replay).expect(0, &["1 write up to", "; 0 failed"]);
+        run(dir, &replay).expect(1, &["already has data, such as /app"]);
+        let mut client = Client::connect(scratch.address());
+        client.call_expecting_success(
+            op::DELETE,
+            &JuteWriter::new().write_string("/app").write_int(-1),
+        );
+        run(dir, &replay).expect(1, &["has been written to before"]);
+        assert!(client.get("/app").is_none(), "{version}");
+    }
     Ok(())
 }

@@ -1,12 +1,16 @@
 //! Tests `oxkeeper trial shadow`.
 
 use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use compat_tests::apache::ApacheVersion;
-use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
+use compat_tests::ensemble::{
+    ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId, wait_for,
+};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
@@ -14,7 +18,7 @@ use compat_tests::txnlog;
 use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Run, command, run, setup, temporary_dir, write_file};
+use super::{Run, command, command_with_mount, run, setup, temporary_dir, write_file};
 
 const SEQUENTIAL: i32 = 2;
 
@@ -31,17 +35,21 @@ impl Shadow {
         Self::spawn(command, dir.join(name))
     }
 
-    fn spawn(mut command: Command, data: PathBuf) -> Self {
+    fn spawn(command: Command, data: PathBuf) -> Self {
+        let mut shadow = Self::launch(command, data);
+        shadow.wait_for_synchronizations(1);
+        shadow
+    }
+
+    fn launch(mut command: Command, data: PathBuf) -> Self {
         let log = File::create(data.with_extension("log")).expect("create the file");
         command
             .stdout(log.try_clone().expect("clone the file"))
             .stderr(log);
-        let mut shadow = Self {
+        Self {
             child: command.spawn().expect("start oxkeeper"),
             data,
-        };
-        shadow.wait_for_synchronizations(1);
-        shadow
+        }
     }
 
     fn read_output(&self) -> String {
@@ -112,34 +120,11 @@ fn reconfigure(client: &mut Client, joining: Option<&str>, leaving: Option<&str>
 pub(super) fn secured_ensemble_is_followed() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
-    let authority = CertificateAuthority::new(&dir.join("pki"))?;
-    authority.issue("member", "CN=Member", CertificateValidity::Now);
-    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
-    let jaas = dir.join("jaas.conf").display().to_string();
-    write_file(
-        &jaas,
-        &format!(
-            "QuorumServer {{ {module} user_member=\"secret\"; }};\n\
-             QuorumLearner {{ {module} username=\"member\" password=\"secret\"; }};\n"
-        ),
-    );
-    let mut plan = EnsembleBuilder::with_voters(&[ServerKind::reference(); 3])
+    let plan = EnsembleBuilder::with_voters(&[ServerKind::reference(); 3])
         .with_initial_voters(2)
-        .with_property("java.security.auth.login.config", &jaas)
-        .with_property("zookeeper.fips-mode", "false")
+        .with_quorum_tls_and_sasl(dir)?
+        .with_config("reconfigEnabled", "true")
         .with_config("skipACL", "yes");
-    for key in [
-        "reconfigEnabled",
-        "sslQuorum",
-        "quorum.auth.enableSasl",
-        "quorum.auth.learnerRequireSasl",
-        "quorum.auth.serverRequireSasl",
-    ] {
-        plan = plan.with_config(key, "true");
-    }
-    for (key, value) in authority.config_entries("ssl.quorum", "member", StoreFormat::Pkcs12) {
-        plan = plan.with_config(&key, &value);
-    }
     let mut ensemble = plan.write_configs(dir);
     for sid in [1, 2] {
         ensemble.start(sid)?;
@@ -148,16 +133,9 @@ pub(super) fn secured_ensemble_is_followed() -> Result<(), SkipReason> {
     let config = config_path(&ensemble, 1);
     let check = format!("trial check {config} -Dzookeeper.fips-mode=false");
     run(dir, &check).expect(3, &["JVM has: java.security.auth.login.config\n"]);
-    run(
-        dir,
-        &format!("{check} -Djava.security.auth.login.config={jaas}"),
-    )
-    .expect(0, &["ready"]);
-    let mut shadow = Shadow::start(
-        dir,
-        "shadow",
-        &format!("{config} -Djava.security.auth.login.config={jaas}"),
-    );
+    let target = format!("{config} {}", plan.property_flags());
+    run(dir, &format!("trial check {target}")).expect(0, &["ready"]);
+    let mut shadow = Shadow::start(dir, "shadow", &target);
     let mut client = Client::connect(ensemble.client_address(1));
     shadow.wait_for_write(&mut client);
 
@@ -216,7 +194,7 @@ pub(super) fn failures_do_not_disturb_the_ensemble() -> Result<(), SkipReason> {
     drop(shadow);
     wait_until_dropped(&mut client);
 
-    // The limit on the file size stands in for a full disk.
+    // Unlike a full disk, a limit on the file size needs no privileges.
     let mut limited = Command::new("sh");
     limited
         .args(["-c", "trap '' XFSZ; ulimit -f 2048; exec \"$@\"", "sh"])
@@ -347,5 +325,154 @@ pub(super) fn bad_targets_are_rejected() -> Result<(), SkipReason> {
     let unused = ReservedPort::reserve();
     let address = format!("127.0.0.1:{}", unused.number());
     shadow(&format!("{address} --data-dir new")).expect(1, &[&address, "cannot connect"]);
+    Ok(())
+}
+
+pub(super) fn full_disk_ends_the_shadow() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble =
+        EnsembleBuilder::with_voters(&[ServerKind::reference(); 2]).write_configs(dir);
+    fs::create_dir(dir.join("small")).expect("create the directory");
+    let arguments = format!(
+        "trial shadow {} --data-dir small",
+        ensemble.client_address(1)
+    );
+    let command = command_with_mount(dir, "-t tmpfs -o size=2m tmpfs small", &arguments)?;
+    ensemble.start_all()?;
+    let epoch = ensemble.wait_for_same_zxid() >> 32;
+    let mut client = Client::connect(ensemble.client_address(1));
+    let shadow = Shadow::spawn(command, dir.join("small"));
+    for _ in 0..5 {
+        client.create("/large", &vec![b'x'; 512 << 10], SEQUENTIAL);
+    }
+    shadow.wait_for_exit().expect(
+        1,
+        &["Applied:", "small/version-2/", "No space left on device"],
+    );
+    client.create("/after", b"", 0);
+    assert_eq!(
+        ensemble.wait_for_same_zxid() >> 32,
+        epoch,
+        "there was an election"
+    );
+    Ok(())
+}
+
+pub(super) fn known_digest_bug_suspends_verification() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble =
+        EnsembleBuilder::with_voters(&[ServerKind::reference(); 2]).write_configs(dir);
+    ensemble.start_all()?;
+    let shadow = Shadow::start(dir, "shadow", &config_path(&ensemble, 1));
+    let mut client = Client::connect(ensemble.client_address(1));
+    // Apache ZooKeeper mispredicts the digest if one multi changes the root and its children.
+    let header = |body: JuteWriter, op| body.write_int(op).write_bool(op == -1).write_int(-1);
+    let set = header(JuteWriter::new(), op::SET_DATA).write_string("/");
+    let create =
+        header(set.write_buffer(Some(b"root")).write_int(-1), op::CREATE).write_string("/a");
+    let create = create
+        .write_buffer(None)
+        .write_acl(&[(31, "world", "anyone")])
+        .write_int(0);
+    client.call_expecting_success(op::MULTI, &header(create, -1));
+    shadow.wait_for_write(&mut client);
+    let expected = [
+        "digest verification suspended at zxid 0x100000002",
+        "digest verification resumed at zxid 0x100000003",
+        "2 verified, 0 mismatched; 1 not comparable",
+    ];
+    shadow.stop().expect(0, &expected);
+    Ok(())
+}
+
+/// Sends a quorum packet to a learner, with a zxid in epoch 1.
+fn send_packet(learner: &mut TcpStream, packet_type: i32) {
+    let packet = JuteWriter::new().write_int(packet_type).write_long(1 << 32);
+    let frame = packet.write_buffer(None).write_int(-1).into_frame();
+    learner.write_all(&frame[4..]).expect("send the packet");
+}
+
+/// Reads a quorum packet without authentication data.
+fn skip_packet(learner: &mut TcpStream) {
+    let mut header = [[0; 4]; 4];
+    learner
+        .read_exact(header.as_flattened_mut())
+        .expect("read the header");
+    let length = usize::try_from(i32::from_be_bytes(header[3])).unwrap_or(0);
+    learner
+        .read_exact(&mut vec![0; length + 4])
+        .expect("read the data");
+}
+
+pub(super) fn freeze_during_a_snapshot_transfer_is_bounded() -> Result<(), SkipReason> {
+    const NEW_LEADER: i32 = 10;
+    const DIFF: i32 = 13;
+    const SNAP: i32 = 15;
+    const LEADER_INFO: i32 = 17;
+    let home = temporary_dir();
+    let dir = home.path();
+    // Like Apache ZooKeeper during a transfer, this leader never times out.
+    let leader = TcpListener::bind("127.0.0.1:0").expect("bind a port");
+    leader.set_nonblocking(true).expect("configure the socket");
+    let (port, election) = (
+        leader.local_addr().expect("get the address").port(),
+        ReservedPort::reserve(),
+    );
+    fs::create_dir(dir.join("data")).expect("create the directory");
+    write_file(dir.join("data/myid"), "1\n");
+    write_file(
+        dir.join("zoo.cfg"),
+        &format!(
+            "dataDir=data\ninitLimit=5\nsyncLimit=2\nstandaloneEnabled=false\nserver.1=127.0.0.1:{port}:{}\n",
+            election.number()
+        ),
+    );
+    let connect = |name: &str, arguments: &str, first_packet| {
+        let mut process =
+            Shadow::launch(command(dir, &format!("{arguments} {name}")), dir.join(name));
+        let (mut stream, _) = wait_for("a connection", || {
+            assert!(
+                matches!(process.child.try_wait(), Ok(None)),
+                "{}",
+                process.read_output()
+            );
+            leader.accept().ok()
+        });
+        stream
+            .set_read_timeout(Some(ENSEMBLE_TIMEOUT))
+            .expect("configure the socket");
+        for reply in [LEADER_INFO, first_packet] {
+            skip_packet(&mut stream);
+            send_packet(&mut stream, reply);
+        }
+        (process, stream)
+    };
+    let shadow = "trial shadow zoo.cfg --data-dir";
+    let mut synchronized = connect("synchronized", shadow, DIFF);
+    send_packet(&mut synchronized.1, NEW_LEADER);
+    skip_packet(&mut synchronized.1);
+    synchronized.0.send(Signal::STOP);
+    let slow = connect("slow", shadow, SNAP);
+    let frozen = [
+        connect("frozen", shadow, SNAP),
+        connect("backup", "backup zoo.cfg", SNAP),
+    ];
+    frozen
+        .iter()
+        .for_each(|(process, _)| process.send(Signal::STOP));
+    for (mut process, _stream) in frozen {
+        let status = wait_for("the frozen process to be killed", || {
+            process.child.try_wait().expect("poll the process")
+        });
+        assert_eq!(status.signal(), Some(Signal::KILL.as_raw()));
+    }
+    synchronized.0.send(Signal::CONT);
+    for (process, _stream) in [slow, synchronized] {
+        process
+            .stop()
+            .expect(1, &["stopped before the first synchronization"]);
+    }
     Ok(())
 }
