@@ -340,8 +340,8 @@ pub(super) fn full_disk_ends_the_shadow() -> Result<(), SkipReason> {
     );
     let command = command_with_mount(dir, "-t tmpfs -o size=2m tmpfs small", &arguments)?;
     ensemble.start_all()?;
-    let epoch = ensemble.wait_for_same_zxid() >> 32;
     let mut client = Client::connect(ensemble.client_address(1));
+    let epoch = ensemble.wait_for_same_zxid() >> 32;
     let shadow = Shadow::spawn(command, dir.join("small"));
     for _ in 0..5 {
         client.create("/large", &vec![b'x'; 512 << 10], SEQUENTIAL);
