@@ -103,12 +103,12 @@ impl Platform for Portable {
         builder.spawn(watch).map(drop)
     }
 
-    /// The hard limit is usually unlimited on macOS, where `setrlimit` may reject a soft limit above
-    /// the kernel's own maximum. The limit is halved until it is accepted.
     fn start_kill_timer(&self, _: Duration) -> io::Result<Box<dyn Any>> {
         Err(ErrorKind::Unsupported.into())
     }
 
+    /// The hard limit is usually unlimited on macOS, where `setrlimit` may reject a soft limit above
+    /// the kernel's own maximum. The limit is halved until it is accepted.
     fn raise_open_file_limit(&self) -> io::Result<()> {
         let mut limit = process::getrlimit(Resource::Nofile);
         let current = limit.current.unwrap_or(u64::MAX);
