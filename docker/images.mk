@@ -3,8 +3,8 @@
 ##@ Packaging and deployment
 
 .PHONY: dist-images
-dist-images: dist-binaries ## build only the two container images, for the host architecture (needs root and podman)
-	docker/image/dist.sh $(DIST_BUILD)/$$(uname -m)/oxkeeper $(VERSION) $(DIST)
+dist-images: dist-binaries ## build only the two container images (needs root and podman)
+	$(call pack,../image/dist,$(DIST))
 
 .PHONY: dist-chart
 dist-chart: ## build only the Helm chart

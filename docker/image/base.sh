@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# base.sh FILE: writes the base of the drop-in image as a tar archive, for builds without a registry.
+# base.sh FILE [amd64|arm64]: writes the base of the drop-in image as a tar archive, for builds without a registry.
 # It is Debian 12 with packages.txt, from DEBIAN_MIRROR or else from where this machine gets Debian.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -15,7 +15,8 @@ mkdir -p "$(dirname "$archive")"
 root=$(mktemp -d "$archive.XXXXXX")
 trap 'rm -rf --one-file-system "$root" "$archive.tmp"' EXIT
 chmod 755 "$root"
-debootstrap --variant=minbase --include="$(paste -sd, "$here/packages.txt")" bookworm "$root" ${mirror:+"$mirror"}
+debootstrap --variant=minbase ${2:+"--arch=$2"} --include="$(paste -sd, "$here/packages.txt")" \
+    bookworm "$root" ${mirror:+"$mirror"}
 
 # Nothing of this machine stays in the image.
 cat >"$root/etc/apt/sources.list" <<SOURCES

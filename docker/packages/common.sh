@@ -13,6 +13,8 @@ mkdir -p "$4"
 binary=$(realpath "$1") arch=$2 version=$3 out=$(realpath "$4")
 # dpkg and rpm sort 1.0.0~rc1 before 1.0.0.
 package_version=${version//-/\~}
+# GitHub replaces a tilde in the name of a release asset.
+file_version=${version//-/.}
 
 cd "$(dirname "$0")/../.." || exit
 here=$PWD/docker/packages

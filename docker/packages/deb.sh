@@ -21,4 +21,4 @@ sed -e "s/@VERSION@/$package_version-1/; s/@ARCH@/${debian[$arch]}/; s/@SIZE@/$s
 echo /etc/logrotate.d/oxkeeper >"$root/DEBIAN/conffiles"
 (cd "$root" && find lib usr -type f -print0 | sort -z | xargs -0 md5sum >DEBIAN/md5sums)
 # Ubuntu's dpkg-deb would choose zstd, which Debian 11 cannot read.
-dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out"
+dpkg-deb --root-owner-group -Zgzip -z6 --build "$root" "$out/oxkeeper_$file_version-1_${debian[$arch]}.deb"

@@ -10,4 +10,4 @@ license=$(sed -n 's/^======== .*: //p' "$work/root/usr/share/doc/oxkeeper/NOTICE
 rpmbuild --quiet -bb --target "$arch-linux" --define "_topdir $work/rpm" --define "_dbpath $work/db" \
     --define "ox_license $license" ${repository:+--define "ox_url $repository"} \
     --define "ox_root $work/root" --define "ox_version $package_version" "$here/rpm/oxkeeper.spec"
-mv "$work/rpm/RPMS/$arch"/*.rpm "$out"
+mv "$work/rpm/RPMS/$arch"/*.rpm "$out/oxkeeper-$file_version-1.$arch.rpm"

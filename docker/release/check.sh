@@ -20,15 +20,16 @@ check_tag() { # tag
 
 check_files() { # directory, architectures...
     local -A debian=([x86_64]=amd64 [aarch64]=arm64)
-    local package_version=${version//-/\~} arch pattern missing=()
+    local package_version=${version//-/.} arch pattern renamed missing=()
     # The version in a wheel's name is normalized, so only its platform is checked.
     local patterns=(
-        "oxkeeper-$version"{,-minimal}"-image-*.tar" "oxkeeper-$version.tgz" "oxkeeper-crates-$version.tar"
+        "oxkeeper-$version.tgz" "oxkeeper-crates-$version.tar"
         oxkeeper-{go,maven}"-$version.tar.gz" ${repository:+"oxkeeper-maven-central-$version.zip"}
     )
     for arch in "${@:2}"; do
         patterns+=(
             "oxkeeper-$version-linux-$arch".{tar.gz,cdx.json} "oxkeeper-*_$arch.whl"
+            "oxkeeper-$version"{,-minimal}"-image-$arch.tar"
             "oxkeeper_$package_version-1_${debian[$arch]}.deb" "oxkeeper-$package_version-1.$arch.rpm"
         )
     done
@@ -37,6 +38,9 @@ check_files() { # directory, architectures...
         compgen -G "$pattern" >/dev/null || missing+=("$pattern")
     done
     [ ${#missing[@]} = 0 ] || fail "missing from $1: ${missing[*]}"
+    # GitHub renames such files, after which the signed SHA256SUMS does not match them.
+    renamed=$(LC_ALL=C compgen -G '*[!A-Za-z0-9._-]*') || true
+    [ -z "$renamed" ] || fail "GitHub does not keep these file names: $renamed"
 }
 
 [[ $# -ge 2 && $1 =~ ^(tag|files)$ ]] || fail "usage: check.sh tag <tag> | check.sh files <directory> <architecture>..."

@@ -6,11 +6,14 @@ cd "$(dirname "$0")/../.."
 
 packages=(cmake curl default-jdk-headless dpkg-dev iproute2 maven nftables openssl procps python3-venv strace valgrind)
 if [ "${1:-}" = release ]; then
-    packages+=(debootstrap gcc-aarch64-linux-gnu iptables libc6-dev-arm64-cross netavark podman qemu-user rpm runc)
+    packages+=(binfmt-support debootstrap gcc-aarch64-linux-gnu iptables libc6-dev-arm64-cross netavark podman
+        qemu-user qemu-user-static rpm runc)
     rustup target add aarch64-unknown-linux-gnu
 fi
 rustup component add clippy rustfmt
 apt-get update
 DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "${packages[@]}"
+# A container has no init system that would register the emulator for the ARM images.
+[ "${1:-}" != release ] || update-binfmts --enable qemu-aarch64
 # The runner's user owns the checkout.
 git config --system --add safe.directory "$PWD"

@@ -116,6 +116,11 @@ done
 assert_equal "$(dpkg-deb --field dist/*.deb Homepage)" $url
 ! command -v rpmbuild >/dev/null || assert_equal "$(rpm --dbpath "$work/rpm" -qp --queryformat '%{URL}' dist/*.rpm)" $url
 grep -qF "\"url\": \"$url\"" dist/*.cdx.json
+for script in deb rpm; do
+    "origin/docker/packages/$script.sh" "binaries/$arch/oxkeeper" "$arch" $version-rc1 prerelease
+done
+assert_equal "$(dpkg-deb --field "prerelease/oxkeeper_$version.rc1-1"_*.deb Version)" "$version~rc1-1"
+assert_equal "$(find prerelease -name '*~*')" ""
 origin/docker/release/crates.sh dist
 tar -xOf "dist/oxkeeper-crates-$version.tar" "ox-client-$version.crate" | tar -xz
 grep -qxF "repository = \"$url\"" "ox-client-$version/Cargo.toml"

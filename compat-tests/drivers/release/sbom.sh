@@ -17,7 +17,7 @@ program = sbom["metadata"]["component"]
 assert program["hashes"][0]["content"] == hashlib.sha256(pathlib.Path(sys.argv[2]).read_bytes()).hexdigest()
 
 components = {component["name"]: component for component in sbom["components"]}
-listed = {(it["name"], it["version"]) for it in sbom["components"] if not it["name"].startswith("ox-")}
+listed = {(it["name"], it["version"]) for it in sbom["components"] if not it["name"].startswith(("ox-", "oxkeeper-"))}
 noticed = set(re.findall(r"^======== (.+) v?(\d\S*): ", pathlib.Path("notice").read_text(), re.MULTILINE))
 assert listed == noticed, listed ^ noticed
 assert "GNU C Library" in components and "proptest" not in components

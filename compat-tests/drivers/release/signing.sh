@@ -23,9 +23,13 @@ echo pom >bundle/library.pom
 jar cMf dist/oxkeeper-maven-central-$version.zip -C bundle .
 touch dist/oxkeeper-$version{{,-minimal}-image-x86_64.tar,.tgz,-linux-x86_64.tar.gz} dist/oxkeeper-crates-$version.tar \
     dist/oxkeeper-{go,maven}-$version.tar.gz dist/oxkeeper-0.99.0rc1-py3-none-manylinux2014_x86_64.whl \
-    dist/oxkeeper_0.99.0~rc1-1_amd64.deb dist/oxkeeper-0.99.0~rc1-1.x86_64.rpm
+    dist/oxkeeper_0.99.0.rc1-1_amd64.deb dist/oxkeeper-0.99.0.rc1-1.x86_64.rpm
 assert_fails_with "missing from $work/dist: oxkeeper-$version-linux-x86_64.cdx.json" release release-attach
 touch dist/oxkeeper-$version-linux-x86_64.cdx.json
+assert_fails_with "oxkeeper-$version-image-aarch64.tar" release release-check-files DIST_ARCHES="x86_64 aarch64"
+touch dist/oxkeeper_0.99.0~rc1-1_amd64.deb
+assert_fails_with "does not keep these file names: oxkeeper_0.99.0~rc1" release release-attach
+rm dist/*~*
 assert_fails_with "is not signed" release release-attach
 
 export GNUPGHOME=$work/keys OX_SIGNING_PASSPHRASE="a passphrase"
