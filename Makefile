@@ -1,7 +1,7 @@
 # Oxkeeper. `make help` lists the targets.
 
-SHELL := bash
-.SHELLFLAGS := -euo pipefail -c
+# The make of macOS ignores .SHELLFLAGS.
+SHELL := bash -euo pipefail
 .DEFAULT_GOAL := help
 
 TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))

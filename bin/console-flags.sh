@@ -6,7 +6,9 @@
 console_flags() {
   local port=$1 listening
   printf -v listening '^ *[0-9]+: [0-9A-F]+:%04X [0-9A-F:]+ 0A ' "$port"
-  if grep -qsE "$listening" /proc/net/tcp /proc/net/tcp6; then
+  if [ -r /proc/net/tcp ]; then
+    ! grep -qsE "$listening" /proc/net/tcp /proc/net/tcp6 || port=0
+  elif (: < "/dev/tcp/127.0.0.1/$port") 2> /dev/null; then
     port=0
   fi
   # shellcheck disable=SC2034 # used by the caller

@@ -57,8 +57,17 @@ fi
 
 # A server of ours holds a lock while it runs, and its data must not go away under it.
 in_use() {
-  [ -e "$1/version-2/oxkeeper.lock" ] && command -v flock > /dev/null \
-    && ! flock -n "$1/version-2/oxkeeper.lock" true
+  local lock="$1/version-2/oxkeeper.lock"
+  [ -e "$lock" ] || return 1
+  if command -v flock > /dev/null; then
+    ! flock -n "$lock" true
+  elif command -v perl > /dev/null; then
+    # macOS has no flock command.
+    ! perl -MFcntl=:flock -e 'flock(STDIN, LOCK_EX | LOCK_NB) or exit 1' < "$lock"
+  else
+    echo "Cannot check $lock without flock or perl. If no server is running, delete that file"
+    exit 1
+  fi
 }
 
 if [ -n "$force" ]; then

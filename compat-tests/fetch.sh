@@ -6,7 +6,7 @@
 # With --basic, only what `make test` needs is fetched: Apache ZooKeeper 3.10.0 and kazoo.
 # What only the long form of a suite needs is fetched if the suite is named: fetch.sh matrix.
 # Idempotent: what is there already is left alone. What cannot be had is named, and the tests
-# that need it report themselves skipped; the exit code is 0 all the same, except for --basic with CI=true.
+# that need it report themselves skipped; the exit code is 0 all the same, except with CI=true.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)
 cache=${OX_CACHE:-$here/../.cache}
@@ -16,10 +16,11 @@ cache=$(cd "$cache" && pwd)
 export MAVEN_OPTS=${MAVEN_OPTS:--XX:TieredStopAtLevel=1 -XX:+UseSerialGC}
 log=$cache/fetch.log
 : >"$log"
+fetch_status=0
 
 missing() { # what, why
     echo "fetch: $1 not available: $2 (see $log)"
-    [ "${CI:-}" != true ] || basic_status=1
+    [ "${CI:-}" != true ] || fetch_status=1
 }
 
 # Runs a step that fills "$cache/$1"; the stamp holds what was asked for, so that a changed
@@ -169,7 +170,7 @@ c_secure_build() { # folder
 jars "Apache ZooKeeper" 3.10.0 pom-3.10.xml jars-3.10.0
 jars "Apache's AdminServer" 12.1.12 pom-admin.xml jars-admin jetty.version
 venv
-[ "${1:-}" != --basic ] || exit "${basic_status:-0}"
+[ "${1:-}" != --basic ] || exit "$fetch_status"
 
 for version in 3.9.7 3.9.6 3.9.5 3.8.6 3.8.0; do
     jars "Apache ZooKeeper" $version pom-${version%.*}.xml jars-$version
@@ -196,3 +197,4 @@ for suite in "$@"; do
     # shellcheck source=/dev/null # one of fetch/*.sh
     . "$here/fetch/$suite.sh"
 done
+exit "$fetch_status"

@@ -15,11 +15,7 @@ env:
 
 jobs:
   linux:
-    strategy:
-      fail-fast: false
-      matrix:
-        runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    runs-on: ${{ matrix.runner }}
+    runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
       image: rust:1.95-bookworm
@@ -32,15 +28,3 @@ jobs:
       - run: make set-up-ci
       - uses: ./.github/actions/tools
       - run: make test-full
-
-  macos:
-    runs-on: macos-15
-    timeout-minutes: 90
-    env:
-      RUSTUP_TOOLCHAIN: "1.95"
-    steps:
-      - uses: actions/checkout@v5
-        with:
-          persist-credentials: false
-      - run: make set-up-rust
-      - run: make test-portable

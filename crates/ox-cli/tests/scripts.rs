@@ -340,6 +340,36 @@ fn start_fails_on_missing_directories_without_autocreate() {
 }
 
 #[test]
+fn initialize_keeps_a_locked_directory_without_the_flock_command() {
+    let place = TestInstallation::new("dataDir={root}/data\n");
+    let tools = place.path("tools");
+    fs::create_dir(&tools).unwrap();
+    let link = |names: &str| {
+        let script = format!("for name in {names}; do ln -s \"$(command -v $name)\" .; done");
+        let mut shell = Command::new("bash");
+        shell.args(["-ec", &script]).current_dir(&tools);
+        assert!(shell.status().unwrap().success(), "{names}");
+    };
+    link("bash dirname mkdir readlink rm sed tail touch");
+    let place = place.with_env_var("PATH", tools.to_str().unwrap());
+    fs::create_dir(place.path("data/version-2")).unwrap();
+    let lock_path = place.path("data/version-2/oxkeeper.lock");
+    let lock = fs::File::create(&lock_path).unwrap();
+    lock.lock().unwrap();
+    let initialize = |expected: &str| {
+        let output = place.run("zkServer-initialize.sh", &["--force"]);
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(text.contains(expected), "{text}");
+        assert_eq!(lock_path.exists(), !output.status.success());
+    };
+    initialize("without flock or perl");
+    link("perl");
+    initialize("A server is using");
+    lock.unlock().unwrap();
+    initialize("will be re-initialized");
+}
+
+#[test]
 fn env_files_in_the_conf_directory_are_sourced() {
     let bad = TestInstallation::new("dataDir={root}/data\nclientPort=2181\n");
     fs::write(

@@ -18,7 +18,7 @@ fn parse_members(text: &str) -> MemberConfigs {
 
 /// Starts a transport on [`NEW_IP`]. The fake peer holds the same port on the old address.
 async fn start_moved(server: ServerId) -> (ElectionTransport, ElectionReceiver, FakePeer) {
-    loop {
+    for _ in 0..20 {
         let old = FakePeer::listen().await;
         let endpoint = [Endpoint::new(NEW_IP.to_string(), old.port)];
         let (settings, members) = (test_election_settings(server), build_member_configs(&[]));
@@ -29,6 +29,7 @@ async fn start_moved(server: ServerId) -> (ElectionTransport, ElectionReceiver, 
             return (mesh, votes, old);
         }
     }
+    panic!("cannot bind any port on {NEW_IP}");
 }
 
 fn set_members(meshes: &[&ElectionTransport], ports: &[(ServerId, u16)]) {
@@ -55,6 +56,7 @@ async fn connect_past_black_hole(mesh: &ElectionTransport, port: u16) -> TcpStre
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn moved_member_is_found_through_a_witness() {
     let (own, mut own_votes, own_port) = start_transport_under_test().await;
     let (witness, _, witness_port) = start_transport(test_election_settings(WITNESS_ID)).await;
@@ -105,6 +107,7 @@ async fn joining_server_is_sighted_once_it_is_a_member() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn member_that_answers_at_its_configured_address_is_not_redirected() {
     let (own, _, own_port) = start_transport_under_test().await;
     let (impostor, _, real) = start_moved(MOVED_ID).await;
@@ -127,6 +130,7 @@ async fn member_that_answers_at_its_configured_address_is_not_redirected() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn other_server_at_the_source_address_is_not_used() {
     let (own, _, own_port) = start_transport_under_test().await;
     let (other, _, old) = start_moved(WITNESS_ID).await;

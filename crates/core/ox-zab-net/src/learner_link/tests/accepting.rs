@@ -205,6 +205,7 @@ async fn connect_from_other_address(port: u16) -> io::Result<TcpStream> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn observer_port_binds_when_free_and_closes_on_drop() {
     let (mesh, mut events) = create_transport(test_link_settings());
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
