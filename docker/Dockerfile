@@ -11,6 +11,8 @@ ARG BINARY=build
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
+# Overrides the commit time as the build date.
+ARG SOURCE_DATE_EPOCH
 # An explicit --target keeps the flag away from build scripts and proc macros. A static glibc resolves
 # names only through /etc/hosts and DNS, ignoring other sources in nsswitch.conf.
 ENV RUSTFLAGS="-C target-feature=+crt-static"

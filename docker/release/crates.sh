@@ -7,10 +7,10 @@ cd "$(dirname "$0")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
+docker/release/stage.sh "$work/source"
+cd "$work/source"
 # `cargo package --workspace` would include the crates with `publish = false`.
-packages=$(cargo metadata --locked --no-deps --format-version 1 | python3 -c '
-import json, sys
-print(*("--package=" + crate["name"] for crate in json.load(sys.stdin)["packages"] if crate["publish"] != []))')
+packages=$(python3 docker/release/crate_order.py | sed 's/^/--package=/')
 # Verification would build every crate separately. `make compat-release` builds them together.
 # shellcheck disable=SC2086 # one option per crate
 cargo package --locked --allow-dirty --no-verify --target-dir "$work" $packages

@@ -46,6 +46,10 @@ release-sign: ## sign the checksums and the Maven Central bundle in target/dist 
 release-attach: release-check-tag release-check-files ## create a draft release on GitHub with the files in target/dist (needs gh)
 	docker/release/attach.sh $(DIST)
 
+.PHONY: release-publish-crates
+release-publish-crates: ## publish the tagged commit's crates on crates.io; waits out rate limits, and resumes if rerun
+	docker/release/publish.sh
+
 .PHONY: set-up-ci
 set-up-ci: ## install the build and test tools in a Debian 12 container (needs root); FOR=release adds the packaging tools
 	docker/release/set-up-ci.sh $(FOR)

@@ -5,3 +5,4 @@
 
 cargo_install --git "file://$root" --rev "$(git -C "$root" rev-parse HEAD)" oxkeeper
 assert_serves installed/bin/oxkeeper
+assert_build_date installed/bin/oxkeeper

@@ -52,6 +52,13 @@ assert_serves() { # binary
     wait "$pid"
 }
 
+# Checks that the version string has the time of the last commit.
+assert_build_date() { # binary
+    local time
+    time=$(date --utc --date "@${SOURCE_DATE_EPOCH:-$(git -C "$root" log -1 --format=%ct)}" '+%F %R')
+    grep -qaF "oxkeeper-$version, built on $time UTC" "$1"
+}
+
 # Copies the tracked files, with uncommitted changes, into a new repository with one commit.
 copy_checkout() { # directory
     git init --quiet --initial-branch=main "$1"

@@ -7,6 +7,7 @@ tar -xf "$OX_RELEASE/oxkeeper-crates-$version.tar"
 for name in oxkeeper oxkeeper-server ox-client; do
     [ -f "$name-$version.crate" ]
 done
+[ ! -e "ox-server-$version.crate" ]
 echo '[patch.crates-io]' >patches.toml
 for crate in *.crate; do
     tar -xf "$crate"
@@ -19,5 +20,6 @@ done
 cargo fetch --locked --target host-tuple --manifest-path "$root/Cargo.toml"
 cargo_install --offline --config patches.toml --path "oxkeeper-$version"
 assert_serves installed/bin/oxkeeper
+assert_build_date installed/bin/oxkeeper
 # The fault descriptions come from a file outside their crate's directory.
 assert_contains "$(installed/bin/oxkeeper doctor explain LOG-2)" "transaction log"

@@ -40,6 +40,18 @@ const QUICK_TESTS: &[ScriptTest] = &[
         "workflows.sh",
         &[Tool("actionlint")],
     ),
+    ("failed_download_is_an_error_in_ci", "strict-fetch.sh", &[]),
+    (
+        "make_run_works_without_proc_and_shellflags",
+        "macos-tools.sh",
+        &[Root, Command("unshare"), Command("python3")],
+    ),
+    ("build_date_is_the_commit_time", "build-date.sh", &[]),
+    (
+        "publishing_resumes_after_a_rate_limit",
+        "publishing.sh",
+        &[Command("python3")],
+    ),
 ];
 
 const SLOW_TESTS: &[ScriptTest] = &[
@@ -70,6 +82,11 @@ const SLOW_TESTS: &[ScriptTest] = &[
     ),
     ("cargo_install_from_git_serves", "cargo-git.sh", &[]),
     ("packaged_crates_build_and_serve", "crates.sh", &[]),
+    (
+        "git_and_path_dependencies_on_ox_server_compile",
+        "server-alias.sh",
+        &[],
+    ),
 ];
 
 pub(crate) fn test_cases() -> impl Iterator<Item = TestCase> {

@@ -9,11 +9,13 @@ use crate::resources::ResourceStatus;
 
 /// The version string that `srvr`, `stat`, `envi` and `mntr` report. It starts with the version of
 /// the compatible Apache ZooKeeper release, because clients parse that part. The Oxkeeper version
-/// and release date follow.
+/// and the time of its commit follow.
 pub const REPORTED_VERSION: &str = concat!(
     "3.10.0-oxkeeper-",
     env!("CARGO_PKG_VERSION"),
-    ", built on 2026-11-23 00:00 UTC"
+    ", built on ",
+    env!("OX_BUILD_DATE"),
+    " UTC"
 );
 
 /// The server's current state. Cumulative values are in [`Metrics`](crate::Metrics).
