@@ -23,8 +23,8 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
 
 FROM ${BINARY} AS binary
 
-# A replacement for both the official and the Bitnami image. It starts as root, then switches to the user
-# of the image that it emulates.
+# A replacement for the official, the Bitnami and the Confluent image. It starts as root, then switches to
+# the user of the image that it emulates.
 FROM ${BASE} AS drop-in
 # image/build.sh adds the labels for the version, the commit and the repository.
 LABEL org.opencontainers.image.title="Oxkeeper" \
@@ -47,6 +47,7 @@ ENV ZOO_CONF_DIR=/conf \
     LANG=C.UTF-8 \
     PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 WORKDIR /opt/zookeeper
+# Confluent's directories are not listed: they would hide data in a volume at /var/lib/zookeeper.
 VOLUME ["/data", "/datalog", "/logs"]
 EXPOSE 2181 2888 3888 8080
 ENTRYPOINT ["/oxkeeper", "container", "drop-in", "--"]

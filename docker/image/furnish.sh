@@ -1,5 +1,5 @@
 #!/bin/bash
-# Runs once while the drop-in image is built: packages, users, folders, and the paths of both images.
+# Runs once while the drop-in image is built: packages, users, folders, and the paths of the replaced images.
 set -euo pipefail
 cd /opt/oxkeeper
 
@@ -16,6 +16,8 @@ useradd --uid 1000 --gid 1000 --no-create-home zookeeper
 # Any user may run the image (--user), and finds folders that it can write.
 install -d -m 1777 -o 1000 -g 1000 /conf /data /datalog /logs
 install -d -m 1777 -o 1001 -g 0 /bitnami/zookeeper{,/data} /opt/bitnami/zookeeper/{conf,logs}
+install -d -m 1777 -o 1000 -g 0 /var/lib/zookeeper/{data,log}
+install -d -m 775 -o 1000 -g 0 /etc/kafka /etc/{kafka,zookeeper}/secrets /etc/confluent/docker
 
 mkdir -p /opt/zookeeper/bin
 for script in bin/zk*.sh; do
@@ -28,6 +30,11 @@ ln -s /oxkeeper bin/oxkeeper
 ln -s /oxkeeper /usr/local/bin/oxkeeper
 ln -s /opt/zookeeper/bin /opt/bitnami/zookeeper/bin
 ln -s /opt/bitnami/scripts/zookeeper/{entrypoint,run}.sh /
+for command in /etc/confluent/docker/{run,configure,ensure,launch} /usr/bin/{cub,zookeeper-{server-start,shell}}; do
+    ln -s "$PWD/confluent.sh" "$command"
+done
+touch /etc/confluent/docker/bash-config
+ln -s /conf/confluent/zoo.cfg /etc/kafka/zookeeper.properties
 # The official image has its version in the path, and so have health checks that were written for it.
 for version in 3.5.{5..10} 3.6.{1..4} 3.7.{0..2} 3.8.{0..6} 3.9.{0..7} 3.10.0; do
     ln -s /opt/zookeeper "/apache-zookeeper-$version-bin"

@@ -1,4 +1,4 @@
-//! Tests that the images are drop-in replacements for the official and Bitnami images.
+//! Tests that the images are drop-in replacements for the official, Bitnami and Confluent images.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -13,6 +13,7 @@ use compat_tests::wire::{self, JuteWriter, op};
 use tempfile::TempDir;
 
 const ALLOW_ANONYMOUS_OPTION: &str = "--env=ALLOW_ANONYMOUS_LOGIN=yes";
+const CONFLUENT_PORT_OPTION: &str = "--env=ZOOKEEPER_CLIENT_PORT=2181";
 const NO_AUTH: i32 = -102;
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -23,7 +24,19 @@ pub(crate) fn tests() -> Vec<TestCase> {
         ),
         ("bitnami_commands_and_paths_work", replaces_bitnami_image),
         (
-            "three_containers_form_an_ensemble_in_either_notation",
+            "confluent_volumes_commands_and_health_checks_work",
+            replaces_confluent_image,
+        ),
+        (
+            "confluent_variables_enable_sasl_and_tls",
+            confluent_variables_enable_sasl_and_tls,
+        ),
+        (
+            "confluent_variables_are_never_silently_ignored",
+            confluent_variables_are_never_silently_ignored,
+        ),
+        (
+            "three_containers_form_an_ensemble_in_each_notation",
             containers_form_ensemble,
         ),
         (
@@ -165,6 +178,160 @@ fn replaces_bitnami_image() -> Result<(), SkipReason> {
     Ok(())
 }
 
+fn replaces_confluent_image() -> Result<(), SkipReason> {
+    let (data, logs) = (create_temp_dir(), create_temp_dir());
+    let options = [
+        &*volume_option(data.path(), "/var/lib/zookeeper/data"),
+        &volume_option(logs.path(), "/var/lib/zookeeper/log"),
+        CONFLUENT_PORT_OPTION,
+        "--env=KAFKA_OPTS=-Dzookeeper.4lw.commands.whitelist=ruok",
+        "--env=KAFKA_JMX_OPTS=-Dcom.sun.management.jmxremote.authenticate=false",
+    ];
+    let first = start(&options)?;
+    first.connect_client().create("/kept", b"", 0);
+    assert_eq!(file_owner(&logs, "version-2/log.1"), (1000, 1000));
+    for (script, code, expected) in [
+        ("cub zk-ready localhost:2181 60", 0, ""),
+        ("cub zk-ready localhost:2182 1", 1, ""),
+        (
+            "zookeeper-shell localhost:2181 ls /",
+            0,
+            "[kept, zookeeper]",
+        ),
+        ("echo ruok | nc -w 60 localhost 2181", 0, "imok"),
+        ("curl -f localhost:8080/commands/ruok", 0, "ruok"),
+        ("zkServer.sh status", 0, "Mode: standalone"),
+        ("cat /etc/kafka/zookeeper.properties", 0, "clientPort=2181"),
+    ] {
+        first.run_bash(script).assert_exit(code, expected);
+    }
+    first.run_podman(&["restart"], &[]).assert_exit(0, "");
+    assert_has_znode(&first, "/kept");
+    first.stop().assert_exit(0, "stopped at zxid");
+
+    for script in [
+        "ZOOKEEPER_SERVER_ID=1 /etc/confluent/docker/run",
+        "cd /etc/confluent/docker; . bash-config; ./configure; ./ensure; \
+         sed -i s/^clientPort=.*/clientPort=2181/ /etc/kafka/zookeeper.properties; exec ./launch",
+        "printf 'clientPort=2181\\ndataDir=/var/lib/zookeeper/data\\ndataLogDir=/var/lib/zookeeper/log' \
+         >/tmp/own.properties; exec zookeeper-server-start /tmp/own.properties",
+    ] {
+        let container = engine()?.run("zk", &options, DROP_IN_IMAGE, &["bash", "-ec", script]);
+        assert_has_znode(&container, "/kept");
+        assert_eq!(container.send_request(2181, "ruok"), "imok");
+        container
+            .run_bash("ps -o uid= -C oxkeeper")
+            .assert_exit(0, "1000");
+    }
+
+    // Leave only the files that Apache ZooKeeper writes.
+    for dir in [&data, &logs] {
+        for entry in fs::read_dir(dir.path().join("version-2")).expect("list the directory") {
+            let entry = entry.expect("read the entry");
+            if entry.file_name().to_string_lossy().starts_with("oxkeeper") {
+                fs::remove_file(entry.path()).expect("remove the file");
+            }
+        }
+    }
+    start(&[options[0], CONFLUENT_PORT_OPTION])?
+        .wait_for_exit()
+        .assert_exit(1, "no volume is mounted at /var/lib/zookeeper/log");
+    assert_has_znode(&start(&options[..2])?, "/kept");
+    Ok(())
+}
+
+fn confluent_variables_enable_sasl_and_tls() -> Result<(), SkipReason> {
+    engine()?;
+    let secrets = create_temp_dir();
+    CertificateAuthority::new(secrets.path())?.issue("own", "CN=zk", CertificateValidity::Now);
+    let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+    let jaas = format!(
+        "Server {{ {module} user_kafka=\"secret\"; }};\n\
+         Client {{ {module} username=\"kafka\" password=\"secret\"; }};\n"
+    );
+    fs::write(secrets.path().join("jaas.conf"), jaas).expect("write the file");
+    let container = start(&[
+        &volume_option(secrets.path(), "/etc/kafka/secrets"),
+        CONFLUENT_PORT_OPTION,
+        "--env=ZOOKEEPER_SECURE_CLIENT_PORT=2182",
+        "--env=ZOOKEEPER_SERVER_CNXN_FACTORY=org.apache.zookeeper.server.NettyServerCnxnFactory",
+        "--env=ZOOKEEPER_SSL_KEYSTORE_LOCATION=/etc/kafka/secrets/own.jks",
+        &format!("--env=ZOOKEEPER_SSL_KEYSTORE_PASSWORD={STORE_PASSWORD}"),
+        "--env=ZOOKEEPER_SSL_TRUSTSTORE_LOCATION=/etc/kafka/secrets/trust.jks",
+        &format!("--env=ZOOKEEPER_SSL_TRUSTSTORE_PASSWORD={STORE_PASSWORD}"),
+        "--env=ZOOKEEPER_AUTH_PROVIDER_SASL=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        "--env=KAFKA_OPTS=-Djava.security.auth.login.config=/etc/kafka/secrets/jaas.conf \
+         -Dzookeeper.sessionRequireClientSASLAuth=true",
+    ])?;
+    wait_until("it serves", || container.is_serving());
+    for (script, code, expected) in [
+        ("cub zk-ready localhost:2181 60", 0, ""),
+        ("zookeeper-shell localhost:2181 create /a", 0, "Created /a"),
+        (
+            "! KAFKA_OPTS= zookeeper-shell localhost:2181 create /b",
+            0,
+            "",
+        ),
+        ("zookeeper-shell localhost:2181 ls /", 0, "[a, zookeeper]"),
+        (
+            "oxkeeper serve --check-config /conf/confluent/zoo.cfg",
+            0,
+            "",
+        ),
+        (
+            "openssl s_client -connect zk:2182 </dev/null | grep ^subject",
+            0,
+            "CN = zk",
+        ),
+    ] {
+        container.run_bash(script).assert_exit(code, expected);
+    }
+    Ok(())
+}
+
+fn confluent_variables_are_never_silently_ignored() -> Result<(), SkipReason> {
+    let servers = "--env=ZOOKEEPER_SERVERS=a:2888:3888;b:2888:3888";
+    let sasl = "--env=KAFKA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true";
+    for (options, named) in [
+        (
+            [servers, "--env=ZOO_MY_ID=1"],
+            "official image: ZOOKEEPER_SERVERS",
+        ),
+        (
+            [sasl, ALLOW_ANONYMOUS_OPTION],
+            "Bitnami's image: KAFKA_OPTS",
+        ),
+        (
+            [
+                CONFLUENT_PORT_OPTION,
+                "--env=ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl",
+            ],
+            "Confluent's image: ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME",
+        ),
+    ] {
+        start(&options)?.wait_for_exit().assert_exit(1, named);
+    }
+    for (options, warning) in [
+        (
+            &[servers, "--entrypoint=/docker-entrypoint.sh"][..],
+            "official image: ZOOKEEPER_SERVERS\n",
+        ),
+        (
+            &[
+                "--env=ZOO_MY_ID=1",
+                "--env=ZOOKEEPER_SERVER_ID=1",
+                "--env=ZOOKEEPER_SECURE_CLIENT_PORT=tcp://10.89.0.200:2281",
+            ],
+            "official image: ZOOKEEPER_SERVER_ID\n",
+        ),
+    ] {
+        let container = start(options)?;
+        assert_eq!(container.connect_client().create("/a", b"", 0), "/a");
+        assert!(container.read_log().contains(warning), "{options:?}");
+    }
+    Ok(())
+}
+
 /// Starts the given members of the ensemble zk1, zk2 and zk3. Each receives its server ID in the
 /// environment variable `variable`.
 fn start_members(
@@ -190,11 +357,16 @@ const THREE_SERVERS_OPTION: &str = "--env=ZOO_SERVERS=zk1:2888:3888,zk2:2888:388
 fn containers_form_ensemble() -> Result<(), SkipReason> {
     let lines = [1, 2, 3].map(|id| format!("server.{id}=zk{id}:2888:3888;2181"));
     let official = format!("--env=ZOO_SERVERS={}", lines.join(" "));
-    for (variable, servers) in [
-        ("ZOO_MY_ID", &*official),
-        ("ZOO_SERVER_ID", THREE_SERVERS_OPTION),
+    let confluent = "--env=ZOOKEEPER_SERVERS=zk1:2888:3888;zk2:2888:3888;zk3:2888:3888";
+    for (variable, options) in [
+        ("ZOO_MY_ID", [&*official, ALLOW_ANONYMOUS_OPTION]),
+        (
+            "ZOO_SERVER_ID",
+            [THREE_SERVERS_OPTION, ALLOW_ANONYMOUS_OPTION],
+        ),
+        ("ZOOKEEPER_SERVER_ID", [confluent, CONFLUENT_PORT_OPTION]),
     ] {
-        let members = start_members(variable, &[1, 2, 3], &[servers, ALLOW_ANONYMOUS_OPTION])?;
+        let members = start_members(variable, &[1, 2, 3], &options)?;
         wait_until("all serve", || members.iter().all(Container::is_serving));
         members[0].connect_client().create("/shared", b"", 0);
         assert_has_znode(&members[2], "/shared");
@@ -325,6 +497,7 @@ fn runs_as_any_user() -> Result<(), SkipReason> {
         (MINIMAL_IMAGE, "--env=ZOO_MY_ID=1"),
         (DROP_IN_IMAGE, "--env=ZOO_MY_ID=1"),
         (DROP_IN_IMAGE, ALLOW_ANONYMOUS_OPTION),
+        (DROP_IN_IMAGE, CONFLUENT_PORT_OPTION),
     ] {
         let container = engine()?.run(
             "zk",

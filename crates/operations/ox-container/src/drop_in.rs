@@ -1,19 +1,21 @@
 //! The entry point of the drop-in image. Detects whether the container was configured for the
-//! official or the Bitnami image, prepares it accordingly, and runs the command.
+//! official, the Bitnami or the Confluent image, prepares it accordingly, and runs the command.
 //!
 //! Invariant: a wrong guess never hides existing data, stores data outside a volume or disables
-//! authentication. Deployments often mix the variables of both images, so only the volumes
+//! authentication. Deployments often mix the variables of these images, so only the volumes
 //! determine the data location.
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use super::bitnami::{self, ServerPaths};
+use super::confluent::{self, ConfluentPaths, ConfluentSettings};
 use super::environment::Environment;
 use super::failure::{StartupError, io_error_context};
-use super::files::has_data;
+use super::files::{self, has_data};
+use super::ignored_variables::{IgnoredVariables, SettingsInEffect};
 use super::official::ContainerSettings;
 
 /// The environment variables that only the official ZooKeeper Docker image recognizes.
@@ -26,6 +28,21 @@ const OFFICIAL_ONLY_VARS: [&str; 6] = [
     "ZOO_AUTOPURGE_SNAPRETAINCOUNT",
 ];
 
+/// The official image's variables that Bitnami's image or the scripts recognize too.
+const SHARED_VARS: [&str; 8] = [
+    "ZOO_SERVERS",
+    "ZOO_PORT",
+    "ZOO_TICK_TIME",
+    "ZOO_INIT_LIMIT",
+    "ZOO_SYNC_LIMIT",
+    "ZOO_MAX_CLIENT_CNXNS",
+    "ZOO_4LW_COMMANDS_WHITELIST",
+    "ZOO_DATADIR_AUTOCREATE_DISABLE",
+];
+
+/// Parts of a command line that call the scripts of Confluent's image.
+const CONFLUENT_COMMANDS: [&str; 2] = ["/etc/confluent/docker", "zookeeper-server-start"];
+
 /// The environment variables that enable authentication or TLS in the Bitnami Docker image.
 const SECURITY_VARS: [&str; 4] = [
     "ZOO_ENABLE_AUTH",
@@ -35,7 +52,7 @@ const SECURITY_VARS: [&str; 4] = [
 ];
 
 const IMAGE_SELECTION_HINT: &str = "To select an image explicitly, set the entry point: /docker-entrypoint.sh for the official \
- image, /entrypoint.sh for Bitnami's";
+ image, /entrypoint.sh for Bitnami's, /etc/confluent/docker/run for Confluent's";
 
 #[derive(clap::Args)]
 pub struct DropInArgs {
@@ -50,6 +67,17 @@ pub struct DropInArgs {
 enum EmulatedImage {
     Official,
     Bitnami,
+    Confluent,
+}
+
+impl EmulatedImage {
+    fn description(self) -> &'static str {
+        match self {
+            Self::Official => "the official image",
+            Self::Bitnami => "Bitnami's image",
+            Self::Confluent => "Confluent's image",
+        }
+    }
 }
 
 /// The configuration files, data and volumes detected in the container.
@@ -60,6 +88,8 @@ struct ContainerContents {
     bitnami_config: bool,
     bitnami_data: bool,
     bitnami_volume: bool,
+    confluent_data: bool,
+    confluent_volume: bool,
 }
 
 pub(super) fn run(
@@ -71,24 +101,67 @@ pub(super) fn run(
     let mut command = Command::new(program);
     command.args(&words[1..]);
     let is_server = program.ends_with("zkServer.sh");
-    let calls_server = words
-        .iter()
-        .any(|word| word.to_string_lossy().contains("zkServer.sh"));
+    let command_line = words.join(OsStr::new(" "));
+    let command_line = command_line.to_string_lossy();
+    let calls_server = command_line.contains("zkServer.sh");
     let is_chosen = arguments.like.is_some();
-    let found = ContainerContents::scan(environment);
-    match arguments
-        .like
-        .unwrap_or_else(|| found.detect_image(environment))
+    // Confluent's scripts invoke this entry point again.
+    if !is_chosen
+        && CONFLUENT_COMMANDS
+            .iter()
+            .any(|it| command_line.contains(it))
     {
+        return Err(io_error_context("run", program)(command.exec()));
+    }
+    let confluent_paths = ConfluentPaths::from_process(environment);
+    let found = ContainerContents::scan(environment, &confluent_paths);
+    // Any other command may bring its own configuration.
+    let is_default_command = is_server && words[1..] == ["start-foreground"];
+    let image = match arguments.like {
+        Some(image) => image,
+        None if is_default_command && found.is_for_confluent(environment) => {
+            EmulatedImage::Confluent
+        }
+        None => found.detect_image(environment),
+    };
+    // The command may use a variable itself.
+    let ignored = |data_dirs: &[&Path]| {
+        let is_unused = |name: &str| !command_line.contains(name);
+        let ignored = find_confluent_variables(environment, image, data_dirs, is_unused);
+        if calls_server && !is_chosen {
+            ignored.reject_critical(image.description(), IMAGE_SELECTION_HINT)?;
+        }
+        Ok::<_, StartupError>(ignored)
+    };
+    match image {
+        EmulatedImage::Confluent => {
+            if found.bitnami_data {
+                return Err(StartupError::Invalid(format!(
+                    "{} contains data, which Confluent's image would not use. {IMAGE_SELECTION_HINT}",
+                    bitnami::DATA_DIR
+                )));
+            }
+            let settings = ConfluentSettings::new(environment, &confluent_paths)?;
+            settings.drop_root_privileges()?;
+            settings.write()?;
+            command
+                .env("ZOOCFGDIR", &confluent_paths.conf)
+                .env_remove("ZOOCFG");
+        }
         EmulatedImage::Official => {
             if calls_server && !is_chosen {
                 found.check_official_image_settings(environment)?;
             }
+            let [data, data_log] = official_data_dirs(environment);
+            let ignored = ignored(&[&data, &data_log])?;
             let container = ContainerSettings::from_environment(|name| {
                 environment.raw_value(name).map(str::to_owned)
             });
             if is_server {
                 container.drop_root_privileges()?;
+            }
+            if calls_server {
+                found.warn_about_other_images(environment, image, &ignored);
             }
             match container.prepare_config_and_data() {
                 // Bitnami's image can run a shell or a client without any writable directory.
@@ -99,12 +172,14 @@ pub(super) fn run(
         EmulatedImage::Bitnami if calls_server || is_chosen => {
             let mut paths = ServerPaths::defaults(environment)?;
             if !is_chosen && !found.uses_bitnami_data_dir()? {
-                paths.data = official_image_dir(environment, "ZOO_DATA_DIR", "/data");
+                paths.data = environment.directory("ZOO_DATA_DIR", "/data");
                 paths.data_log.get_or_insert_with(|| "/datalog".into());
             }
+            let ignored = ignored(&paths.data_dirs())?;
             if is_server || is_chosen {
                 paths.drop_root_privileges()?;
             }
+            found.warn_about_other_images(environment, image, &ignored);
             bitnami::prepare_config_and_data(environment, &paths)?;
             if calls_server {
                 bitnami::root_acl::spawn_acl_setup_if_pending(&paths.data)?;
@@ -117,8 +192,8 @@ pub(super) fn run(
     Err(io_error_context("run", program)(command.exec()))
 }
 
-/// Rejects Bitnami environment variables in Oxkeeper's minimal container image, which supports only
-/// the variables of the official ZooKeeper image. Ignoring the Bitnami variables would make a new
+/// Rejects Bitnami's and Confluent's environment variables in Oxkeeper's minimal container image, which supports only
+/// the variables of the official ZooKeeper image. Ignoring the others would make a new
 /// server run without authentication or write outside its volume. A server that already has data
 /// starts with a warning instead.
 pub(super) fn check_minimal_image_settings(
@@ -127,14 +202,71 @@ pub(super) fn check_minimal_image_settings(
 ) -> Result<(), StartupError> {
     let is_unused = has_bitnami_volume() && !data_dir.starts_with("/bitnami");
     let volume = is_unused.then_some("the volume under /bitnami");
-    for what in enabled_security_var(environment).into_iter().chain(volume) {
+    let has_config = environment
+        .directory("ZOO_CONF_DIR", "/conf")
+        .join("zoo.cfg")
+        .is_file();
+    let is_unused = !has_config && ConfluentPaths::from_process(environment).has_separate_data();
+    let volumes = volume
+        .into_iter()
+        .chain(is_unused.then_some("the volume under /var/lib/zookeeper"));
+    for what in enabled_security_var(environment).into_iter().chain(volumes) {
         let message = format!("{what} has no effect in the minimal image; use the drop-in image");
         if !has_data(data_dir) {
             return Err(StartupError::Invalid(message));
         }
         eprintln!("{message}");
     }
+    let [_, data_log] = official_data_dirs(environment);
+    let ignored = find_confluent_variables(
+        environment,
+        EmulatedImage::Official,
+        &[data_dir, &data_log],
+        |_| true,
+    );
+    if !has_data(data_dir) {
+        ignored.reject_critical("the minimal image", "Use the drop-in image")?;
+    }
+    ignored.warn("the minimal image");
     Ok(())
+}
+
+/// Finds Confluent's variables in a container that emulates another `image`.
+fn find_confluent_variables(
+    environment: &Environment,
+    image: EmulatedImage,
+    data_dirs: &[&Path],
+    is_unused: impl Fn(&str) -> bool,
+) -> IgnoredVariables {
+    let (id_variable, conf) = match image {
+        EmulatedImage::Bitnami => ("ZOO_SERVER_ID", bitnami::CONF_DIR.into()),
+        _ => ("ZOO_MY_ID", environment.directory("ZOO_CONF_DIR", "/conf")),
+    };
+    let read = |path: PathBuf| files::read_small_file(&path).ok();
+    let value = |name, default| environment.get_string(name, default).unwrap_or_default();
+    let stored_id = data_dirs.first().and_then(|dir| read(dir.join("myid")));
+    let in_effect = SettingsInEffect {
+        id: stored_id.unwrap_or_else(|| value(id_variable, "1")),
+        members: value("ZOO_SERVERS", "") + &read(conf.join("zoo.cfg")).unwrap_or_default(),
+        directories: data_dirs.iter().map(|&dir| dir.to_owned()).collect(),
+    };
+    // Platforms inject JAVA_TOOL_OPTIONS into containers of any image.
+    let variables = environment
+        .settings()
+        .filter(|(name, _)| *name != "JAVA_TOOL_OPTIONS")
+        .filter(|(name, _)| {
+            (name.starts_with("ZOOKEEPER_") || confluent::JVM_FLAG_VARS.contains(name))
+                && is_unused(name)
+        });
+    IgnoredVariables::classify(variables, &in_effect)
+}
+
+/// Iterates over the `ZOO_*` variables, except those that apply whichever image is emulated.
+fn zoo_variables(environment: &Environment) -> impl Iterator<Item = &str> {
+    let names = environment.settings().map(|(name, _)| name);
+    names.filter(|name| {
+        name.starts_with("ZOO_") && !name.ends_with("_DIR") && *name != "ZOO_LOG4J_PROP"
+    })
 }
 
 fn enabled_security_var(environment: &Environment) -> Option<&'static str> {
@@ -143,31 +275,89 @@ fn enabled_security_var(environment: &Environment) -> Option<&'static str> {
         .find(|name| environment.is_enabled(name).unwrap_or(true))
 }
 
-fn official_image_dir(environment: &Environment, name: &str, default: &str) -> PathBuf {
-    environment.raw_value(name).unwrap_or(default).into()
+fn official_data_dirs(environment: &Environment) -> [PathBuf; 2] {
+    [
+        environment.directory("ZOO_DATA_DIR", "/data"),
+        environment.directory("ZOO_DATA_LOG_DIR", "/datalog"),
+    ]
 }
 
 fn has_bitnami_volume() -> bool {
-    mounts_bitnami_data(&ox_platform::current().mount_points())
-}
-
-/// Returns whether a mount point other than `/` contains Bitnami's data directory.
-fn mounts_bitnami_data(mount_points: &[PathBuf]) -> bool {
-    let files = Path::new(bitnami::DATA_DIR).join("version-2");
-    let contains_data = |point: &PathBuf| point != Path::new("/") && files.starts_with(point);
-    mount_points.iter().any(contains_data)
+    files::is_on_volume(
+        bitnami::DATA_DIR.as_ref(),
+        &ox_platform::current().mount_points(),
+    )
 }
 
 impl ContainerContents {
-    fn scan(environment: &Environment) -> Self {
-        let conf = official_image_dir(environment, "ZOO_CONF_DIR", "/conf");
+    fn scan(environment: &Environment, confluent: &ConfluentPaths) -> Self {
+        let conf = environment.directory("ZOO_CONF_DIR", "/conf");
         let files = ["zoo.cfg", "java.env", "zookeeper-env.sh"];
         Self {
             official_config: files.iter().any(|name| conf.join(name).is_file()),
-            official_data: has_data(&official_image_dir(environment, "ZOO_DATA_DIR", "/data")),
+            official_data: has_data(&environment.directory("ZOO_DATA_DIR", "/data")),
             bitnami_config: Path::new(bitnami::CONF_DIR).join("zoo.cfg").is_file(),
             bitnami_data: has_data(Path::new(bitnami::DATA_DIR)),
             bitnami_volume: has_bitnami_volume(),
+            confluent_data: confluent.has_separate_data(),
+            confluent_volume: confluent.data.is_mounted,
+        }
+    }
+
+    /// Returns whether the container was configured for Confluent's image. Deployments for the other
+    /// images often have some of its variables or an unused volume at its path.
+    fn is_for_confluent(&self, environment: &Environment) -> bool {
+        let conf = environment.directory("ZOO_CONF_DIR", "/conf");
+        let has_own_layout = self.official_config
+            || self.bitnami_config
+            || environment.is_set("ZOOCFG")
+            || environment
+                .raw_value("ZOOCFGDIR")
+                .is_some_and(|dir| Path::new(dir) != conf)
+            || official_data_dirs(environment)
+                .iter()
+                .any(|dir| dir.starts_with(confluent::VOLUME_ROOT));
+        if has_own_layout {
+            return false;
+        }
+        let has_port = confluent::has_client_port(environment);
+        let has_other_data = self.official_data || self.bitnami_data;
+        let has_other_settings = self.bitnami_data
+            || self.bitnami_volume
+            || zoo_variables(environment).next().is_some()
+            || bitnami::CLIENT_AUTH_MODE_VARS
+                .iter()
+                .any(|it| environment.is_set(it));
+        match self.confluent_data {
+            true => has_port || !has_other_data,
+            false => {
+                has_port && (!has_other_settings || (self.confluent_volume && !has_other_data))
+            }
+        }
+    }
+
+    /// Names the variables and the data that belong to another image than the emulated one.
+    fn warn_about_other_images(
+        &self,
+        environment: &Environment,
+        image: EmulatedImage,
+        ignored: &IgnoredVariables,
+    ) {
+        ignored.warn(image.description());
+        let is_ignored = |name: &&str| match image {
+            EmulatedImage::Official => {
+                !OFFICIAL_ONLY_VARS.contains(name) && !SHARED_VARS.contains(name)
+            }
+            _ => OFFICIAL_ONLY_VARS.contains(name),
+        };
+        IgnoredVariables::from_names(zoo_variables(environment).filter(is_ignored))
+            .warn(image.description());
+        if self.confluent_data {
+            eprintln!(
+                "{} contains data, which {} uses only if its configuration names that directory",
+                confluent::VOLUME_ROOT,
+                image.description()
+            );
         }
     }
 
@@ -238,7 +428,9 @@ mod tests {
 
     #[test]
     fn bitnami_volume_is_detected_in_the_mount_table() {
-        let detect = |point: &str| mounts_bitnami_data(&["/".into(), point.into()]);
+        let detect = |point: &str| {
+            files::is_on_volume(bitnami::DATA_DIR.as_ref(), &["/".into(), point.into()])
+        };
         assert!(detect("/bitnami"));
         assert!(detect("/bitnami/zookeeper/data"));
         assert!(!detect("/bitnami/kafka"));
@@ -271,6 +463,80 @@ mod tests {
                 "{variables}"
             );
         }
+    }
+
+    /// What Kubernetes and `docker run --link` generate for services with names like `zookeeper-client`.
+    const SERVICE_LINKS: &str = "ZOOKEEPER_PORT=tcp://10.0.0.1:2181|ZOO_SERVICE_HOST=10.0.0.1|\
+        ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.1:2181|ZOOKEEPER_SECURE_CLIENT_PORT=tcp://10.0.0.1:2281|\
+        ZOOKEEPER_TLS_SERVICE_PORT_CLIENT=2281|ZOOKEEPER_TLS_PORT_2281_TCP_ADDR=10.0.0.1|\
+        ZOOKEEPER_ENV_ZOO_MY_ID=2|ZOOKEEPER_DATA_NAME=/a/zookeeper-data";
+
+    #[test]
+    fn service_links_are_not_settings() {
+        let environment = Environment::from_pairs(SERVICE_LINKS);
+        assert_eq!(Vec::from_iter(environment.settings()), []);
+        assert!(!ContainerContents::default().is_for_confluent(&environment));
+    }
+
+    #[test]
+    fn confluent_is_detected_without_displacing_another_deployment() {
+        let port = "ZOOKEEPER_CLIENT_PORT=2181";
+        for (variables, contents, expected) in [
+            (&["", "KAFKA_OPTS=-Da"][..], "", false),
+            (&[SERVICE_LINKS, port, "ZOO_DATA_DIR=/data"], "", true),
+            (&[port], "official_data", true),
+            (&[port], "official_config", false),
+            (&[port], "bitnami_volume", false),
+            (&[port, "ZOO_MY_ID=1"], "", false),
+            (&[port, "ALLOW_ANONYMOUS_LOGIN=yes"], "", false),
+            (&[port, "ZOO_MY_ID=1"], "confluent_volume", true),
+            (
+                &[port, "ZOO_MY_ID=1"],
+                "confluent_volume official_data",
+                false,
+            ),
+            (&[], "confluent_volume", false),
+            (&[], "confluent_data", true),
+            (&[], "confluent_data official_data", false),
+            (&[port], "confluent_data official_data", true),
+            (&["ZOOCFGDIR=/mine"], "confluent_data", false),
+            (
+                &[port, "ZOO_DATA_DIR=/var/lib/zookeeper"],
+                "confluent_volume",
+                false,
+            ),
+        ] {
+            let found = ContainerContents {
+                official_config: contents.contains("official_config"),
+                official_data: contents.contains("official_data"),
+                bitnami_volume: contents.contains("bitnami_volume"),
+                confluent_data: contents.contains("confluent_data"),
+                confluent_volume: contents.contains("confluent_volume"),
+                ..ContainerContents::default()
+            };
+            let environment = Environment::from_pairs(&variables.join("|"));
+            assert_eq!(
+                found.is_for_confluent(&environment),
+                expected,
+                "{variables:?} {contents}"
+            );
+        }
+    }
+
+    #[test]
+    fn minimal_image_rejects_confluent_membership_for_a_new_server() {
+        let data = tempfile::tempdir().unwrap();
+        let check = |variables: &str| {
+            check_minimal_image_settings(&Environment::from_pairs(variables), data.path())
+        };
+        check(&format!("{SERVICE_LINKS}|ZOOKEEPER_SERVER_ID=1")).unwrap();
+        let error = check("ZOOKEEPER_SERVERS=a:1:2;b:1:2")
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("minimal image: ZOOKEEPER_SERVERS"),
+            "{error}"
+        );
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Invariant: an empty variable counts as unset, as in the scripts of both images.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use super::failure::StartupError;
@@ -50,6 +50,22 @@ impl Environment {
     /// Returns the variable's value, ignoring `<name>_FILE`.
     pub(super) fn raw_value(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
+    }
+
+    pub(super) fn directory(&self, name: &str, default: &str) -> PathBuf {
+        self.raw_value(name).unwrap_or(default).into()
+    }
+
+    /// Returns the variable's value, unless it is a [service link](is_service_link).
+    pub(super) fn setting(&self, name: &str) -> Option<&str> {
+        self.raw_value(name)
+            .filter(|value| !is_service_link(name, value))
+    }
+
+    /// Iterates over the variables that are not [service links](is_service_link).
+    pub(super) fn settings(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.variables_with_prefix("")
+            .filter(|(name, value)| !is_service_link(name, value))
     }
 
     pub(super) fn is_set(&self, name: &str) -> bool {
@@ -122,4 +138,20 @@ impl Environment {
         let all = self.0.iter();
         all.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value.as_str())))
     }
+}
+
+/// Returns whether Kubernetes or `docker run --link` generated a variable from the name of a service.
+/// For example, the service `zookeeper-client` yields `ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.1:2181`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let has_port_number = |(start, part): (usize, &str)| {
+        name[start + part.len()..].starts_with(|c: char| c.is_ascii_digit())
+    };
+    ["tcp://", "udp://", "sctp://"]
+        .iter()
+        .any(|scheme| value.starts_with(scheme))
+        || ["_SERVICE_HOST", "_SERVICE_PORT", "_ENV_"]
+            .iter()
+            .any(|part| name.contains(part))
+        || name.match_indices("_PORT_").any(has_port_number)
+        || (name.ends_with("_NAME") && value.starts_with('/'))
 }

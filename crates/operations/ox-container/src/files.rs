@@ -5,7 +5,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::failure::{StartupError, io_error_context};
 
@@ -93,4 +93,11 @@ pub(super) fn has_data(dir: &Path) -> bool {
         let name = entry.file_name().into_encoded_bytes();
         name.starts_with(b"log.") || name.starts_with(b"snapshot.")
     })
+}
+
+/// Returns whether a mount point other than `/` contains the files of a data directory.
+pub(super) fn is_on_volume(dir: &Path, mount_points: &[PathBuf]) -> bool {
+    let files = dir.join("version-2");
+    let contains_data = |point: &PathBuf| point != Path::new("/") && files.starts_with(point);
+    mount_points.iter().any(contains_data)
 }

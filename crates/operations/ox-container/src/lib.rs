@@ -2,13 +2,15 @@
 //! volumes.
 //!
 //! The minimal image needs only [`official`]. The drop-in image starts in `drop_in`, which selects
-//! `official` or `bitnami` behaviour. A pod of the Helm chart starts in `pod`.
+//! `official`, `bitnami` or `confluent` behaviour. A pod of the Helm chart starts in `pod`.
 
 mod bitnami;
+mod confluent;
 mod drop_in;
 mod environment;
 mod failure;
 mod files;
+mod ignored_variables;
 pub mod official;
 mod pod;
 mod process;
@@ -21,7 +23,7 @@ use environment::Environment;
 /// The internal subcommands of `oxkeeper container`.
 #[derive(clap::Subcommand)]
 pub enum ContainerCommand {
-    /// Prepare the container like the official or Bitnami image, then run a command
+    /// Prepare the container like the official, Bitnami or Confluent image, then run a command
     DropIn(drop_in::DropInArgs),
     /// Run the server of a Helm chart pod, and reconfigure the ensemble when it is scaled
     Pod(pod::PodArgs),

@@ -1,0 +1,262 @@
+//! Emulates the environment variables and volumes of Confluent's `cp-zookeeper` 7 image.
+//!
+//! Invariant: existing data is used in place, and new data is stored on a volume. As in that image,
+//! the configuration and `myid` are regenerated at every start.
+
+mod config;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
+
+use super::environment::Environment;
+use super::failure::{StartupError, io_error_context};
+use super::files::{self, PRIVATE_FILE_MODE, PUBLIC_FILE_MODE, has_data};
+use super::ignored_variables::{IgnoredVariables, SettingsInEffect};
+use super::process::UnixUser;
+
+pub(super) use config::{JVM_FLAG_VARS, has_client_port};
+
+pub(super) const VOLUME_ROOT: &str = "/var/lib/zookeeper";
+
+/// Some deployments edit this file to set keys that have no variable, such as those of quorum SASL.
+const TEMPLATE_FILE: &str = "/etc/confluent/docker/zookeeper.properties.template";
+
+/// A data directory of Confluent's image, and its counterpart in the official image.
+pub(super) struct DataDirectory {
+    confluent: PathBuf,
+    official: PathBuf,
+    pub(super) is_mounted: bool,
+}
+
+impl DataDirectory {
+    /// Returns the directory to use. Only the official image's are volumes unless the user mounts
+    /// others.
+    fn selected(&self) -> &Path {
+        match has_data(&self.confluent) || (self.is_mounted && !has_data(&self.official)) {
+            true => &self.confluent,
+            false => &self.official,
+        }
+    }
+}
+
+/// The directories of a server.
+pub(super) struct ConfluentPaths {
+    pub(super) data: DataDirectory,
+    data_log: DataDirectory,
+    /// A subdirectory, because files in `ZOO_CONF_DIR` itself select the official image.
+    pub(super) conf: PathBuf,
+    log: PathBuf,
+}
+
+impl ConfluentPaths {
+    pub(super) fn new(environment: &Environment, root: &Path, mount_points: &[PathBuf]) -> Self {
+        let directory = |name, variable, default| DataDirectory {
+            confluent: root.join(name),
+            official: environment.directory(variable, default),
+            is_mounted: files::is_on_volume(&root.join(name), mount_points),
+        };
+        Self {
+            data: directory("data", "ZOO_DATA_DIR", "/data"),
+            data_log: directory("log", "ZOO_DATA_LOG_DIR", "/datalog"),
+            conf: environment
+                .directory("ZOO_CONF_DIR", "/conf")
+                .join("confluent"),
+            log: environment.directory("ZOO_LOG_DIR", "/logs"),
+        }
+    }
+
+    pub(super) fn from_process(environment: &Environment) -> Self {
+        let mount_points = ox_platform::current().mount_points();
+        Self::new(environment, VOLUME_ROOT.as_ref(), &mount_points)
+    }
+
+    /// Returns whether Confluent's directories contain data that `ZOO_DATA_DIR` and
+    /// `ZOO_DATA_LOG_DIR` do not lead to.
+    pub(super) fn has_separate_data(&self) -> bool {
+        let has_separate =
+            |it: &DataDirectory| it.confluent != it.official && has_data(&it.confluent);
+        has_separate(&self.data) || has_separate(&self.data_log)
+    }
+
+    /// Rejects volumes with which the server would lose acknowledged writes.
+    fn check_volumes(&self, id: Option<u64>) -> Result<(), StartupError> {
+        for DataDirectory {
+            confluent,
+            official,
+            ..
+        } in [&self.data, &self.data_log]
+        {
+            if confluent != official && has_data(confluent) && has_data(official) {
+                return Err(StartupError::Invalid(format!(
+                    "both {} and {} contain data; keep only one of these volumes. Compose replaces \
+                     anonymous volumes with --renew-anon-volumes",
+                    confluent.display(),
+                    official.display()
+                )));
+            }
+        }
+        let data = self.data.selected();
+        // The server detects missing logs only in a directory that it has used before.
+        let is_migrated =
+            has_data(&self.data.confluent) && !data.join("version-2").join(LOCK_FILE_NAME).exists();
+        if is_migrated && !self.data_log.is_mounted && !has_data(self.data_log.selected()) {
+            return Err(StartupError::Invalid(format!(
+                "{} contains snapshots, but no volume is mounted at {}, which holds the later writes. \
+                 Mount the previous container's volume there, or an empty one to discard them",
+                data.display(),
+                self.data_log.confluent.display()
+            )));
+        }
+        // Oxkeeper 0.2 ignored these variables, and ran every member as standalone server 1 in /data.
+        if let Some(id) = id.filter(|_| data != self.data.confluent && has_data(data))
+            && let Some(found) = files::read_if_exists(&data.join("myid"))?
+            && found.trim() != id.to_string()
+        {
+            return Err(StartupError::Invalid(format!(
+                "{} contains the data of server {}, but ZOOKEEPER_SERVER_ID is {id}; correct the \
+                 variable, or use an empty volume",
+                data.display(),
+                found.trim().escape_debug()
+            )));
+        }
+        Ok(())
+    }
+
+    fn find_ignored_variables(&self, environment: &Environment) -> IgnoredVariables {
+        let value = |name| environment.setting(name).unwrap_or_default().to_owned();
+        let (data, data_log) = (&self.data, &self.data_log);
+        let directories = [
+            data.selected(),
+            data_log.selected(),
+            &data.confluent,
+            &data_log.confluent,
+        ];
+        let in_effect = SettingsInEffect {
+            id: environment
+                .setting("ZOOKEEPER_SERVER_ID")
+                .unwrap_or("1")
+                .to_owned(),
+            members: value("ZOOKEEPER_SERVERS"),
+            directories: directories.map(Path::to_owned).into(),
+        };
+        let variables = environment.settings().filter(|&(name, value)| {
+            let is_candidate = name.starts_with("ZOOKEEPER_") || name.starts_with("ZOO_");
+            is_candidate && !config::is_applied(environment, name) && !is_preset(name, value)
+        });
+        IgnoredVariables::classify(variables, &in_effect)
+    }
+}
+
+/// Returns whether a variable has its value from the image, or applies whichever image is emulated.
+fn is_preset(name: &str, value: &str) -> bool {
+    matches!(
+        (name, value),
+        ("ZOO_DATA_DIR", "/data")
+            | ("ZOO_DATA_LOG_DIR", "/datalog")
+            | (
+                "ZOO_CONF_DIR"
+                    | "ZOO_LOG_DIR"
+                    | "ZOO_LOG4J_PROP"
+                    | "ZOO_DATADIR_AUTOCREATE_DISABLE",
+                _
+            )
+    )
+}
+
+/// A validated configuration that has not been written yet.
+pub(super) struct ConfluentSettings<'a> {
+    paths: &'a ConfluentPaths,
+    id: Option<u64>,
+    zoo_cfg: String,
+    java_env: String,
+    ignored: IgnoredVariables,
+}
+
+impl<'a> ConfluentSettings<'a> {
+    /// Checks the variables and the volumes, without changing anything.
+    pub(super) fn new(
+        environment: &Environment,
+        paths: &'a ConfluentPaths,
+    ) -> Result<Self, StartupError> {
+        if Path::new(TEMPLATE_FILE).exists() {
+            return Err(StartupError::Invalid(format!(
+                "{TEMPLATE_FILE} is not supported; mount a complete configuration and run \
+                 zookeeper-server-start with it"
+            )));
+        }
+        let ignored = paths.find_ignored_variables(environment);
+        ignored.reject_critical(
+            "Confluent's image",
+            "Remove it. To apply the setting, use a system property in KAFKA_OPTS, or run \
+             zookeeper-server-start with your own configuration",
+        )?;
+        let id = config::server_id(environment)?;
+        paths.check_volumes(id)?;
+        Ok(Self {
+            paths,
+            id,
+            zoo_cfg: config::render_zoo_cfg(
+                environment,
+                paths.data.selected(),
+                paths.data_log.selected(),
+            )?,
+            java_env: config::render_java_env(environment),
+            ignored,
+        })
+    }
+
+    /// Switches to user 1000, which is also Confluent's. Returns only if not running as root, or on
+    /// error.
+    pub(super) fn drop_root_privileges(&self) -> Result<(), StartupError> {
+        let ConfluentPaths {
+            data,
+            data_log,
+            conf,
+            log,
+        } = self.paths;
+        UnixUser::OFFICIAL_IMAGE_USER.drop_privileges(&[
+            data.selected(),
+            data_log.selected(),
+            conf,
+            log,
+        ])
+    }
+
+    /// Creates the directories, and writes `myid`, `java.env` and `zoo.cfg`.
+    pub(super) fn write(&self) -> Result<(), StartupError> {
+        self.ignored.warn("Confluent's image");
+        let ConfluentPaths {
+            data,
+            data_log,
+            conf,
+            ..
+        } = self.paths;
+        for dir in [data.selected(), data_log.selected(), conf] {
+            fs::create_dir_all(dir).map_err(io_error_context("create", dir))?;
+        }
+        for dir in [data, data_log] {
+            if dir.selected() != dir.confluent {
+                eprintln!(
+                    "using {} instead of Confluent's {}, which has no data",
+                    dir.selected().display(),
+                    dir.confluent.display()
+                );
+            }
+        }
+        if let Some(id) = self.id {
+            let file = data.selected().join("myid");
+            let found = files::read_if_exists(&file)?;
+            // The file may be a read-only mount.
+            if found.is_none_or(|text| text.trim() != id.to_string()) {
+                files::write_atomic(&file, &format!("{id}\n"), PUBLIC_FILE_MODE)?;
+            }
+        }
+        files::write_atomic(&conf.join("java.env"), &self.java_env, PRIVATE_FILE_MODE)?;
+        files::write_atomic(&conf.join("zoo.cfg"), &self.zoo_cfg, PRIVATE_FILE_MODE)
+    }
+}
+
+#[cfg(test)]
+mod tests;
