@@ -1,8 +1,11 @@
 #!/bin/bash
 # Runs the script of ZooKeeper by whose name it is called. `docker exec` passes by the entry point,
 # so the configuration is looked for here.
-for dir in /opt/bitnami/zookeeper/conf /conf/confluent; do
-    if [ "${ZOOCFGDIR:=/conf}" = /conf ] && [ -f $dir/zoo.cfg ]; then
+dirs=(/opt/bitnami/zookeeper/conf)
+# A server gets this directory only from the entry point, because an earlier container may have left it.
+[[ ${1:-} = *start* ]] || dirs+=(/conf/confluent)
+for dir in "${dirs[@]}"; do
+    if [ "${ZOOCFGDIR:=/conf}" = /conf ] && [ -f "$dir/zoo.cfg" ]; then
         ZOOCFGDIR=$dir
     fi
 done
