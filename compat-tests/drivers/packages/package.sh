@@ -57,17 +57,18 @@ eventually says 1 unit NRestarts
 eventually says running unit SubState
 is_kept
 
-echo "== a wrong configuration fails the start, once"
+echo "== a wrong configuration fails the start, which is retried"
 echo "tickTime=soon" >>$conf/zoo.cfg
 fails systemctl restart zookeeper
-[ "$(unit ActiveState)" = failed ]
 eventually says tickTime journalctl -t oxkeeper
 sed -i '$d' $conf/zoo.cfg
+eventually says running unit SubState
 
 echo "== so do settings that it may not read"
 chmod 600 $conf/environment
-fails systemctl start zookeeper
+fails systemctl restart zookeeper
 eventually says "must be able to read" journalctl -t oxkeeper
+systemctl stop zookeeper
 chmod 644 $conf/environment
 systemctl start zookeeper
 
