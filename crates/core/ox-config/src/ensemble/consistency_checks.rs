@@ -1,4 +1,5 @@
-//! Detects a `myid` copied from another member, and an outdated `zoo.cfg`.
+//! Detects a `myid` copied from another member, a member that others cannot reach, and an outdated
+//! `zoo.cfg`.
 //!
 //! Invariant: these checks only warn, because NAT or a changing DNS record can make such a setup
 //! correct.
@@ -27,10 +28,7 @@ pub(super) fn warn_about_copied_myid(
     id: ServerId,
 ) {
     let is_local = |id: &ServerId| -> Option<bool> {
-        let member = membership.config.members.get(id)?;
-        let hosts = member.addresses.iter();
-        let hosts = hosts.map(|address| address.host.clone()).collect();
-        resolve_hosts(hosts).map(|found| found.into_iter().any(is_local_address))
+        resolve_member(membership, *id).map(|found| found.into_iter().any(is_local_address))
     };
     if is_local(&id) != Some(false) {
         return;
@@ -49,8 +47,37 @@ pub(super) fn warn_about_copied_myid(
     }
 }
 
-/// Resolves all `hosts`. Returns `None` if a lookup fails or times out.
-fn resolve_hosts(hosts: Vec<String>) -> Option<Vec<IpAddr>> {
+/// Warns if the `server.N` line for `id` resolves only to loopback addresses while another member is
+/// on another host. Debian and Ubuntu map a host's own name to 127.0.1.1.
+pub(super) fn warn_about_loopback_address(
+    reader: &mut ConfigReader,
+    membership: &Membership,
+    id: ServerId,
+) {
+    let own = resolve_member(membership, id).unwrap_or_default();
+    let Some(address) = own.first().filter(|_| own.iter().all(IpAddr::is_loopback)) else {
+        return;
+    };
+    let is_remote = |other: &&ServerId| {
+        let is_here = |address: IpAddr| address.is_loopback() || is_local_address(address);
+        resolve_member(membership, **other).is_some_and(|found| !found.into_iter().any(is_here))
+    };
+    let remote = membership.config.members.keys().find(is_remote);
+    if let Some((remote, (key, origin))) = remote.zip(membership.line_location(id)) {
+        let text = format!(
+            "this member listens only on the loopback address {address}, which server.{} on \
+             another host cannot reach; correct the address or its entry in /etc/hosts, or set \
+             quorumListenOnAllIPs=true",
+            remote.0
+        );
+        reader.report_warning(origin, &key, text);
+    }
+}
+
+/// Resolves all hosts of a member. Returns `None` if a lookup fails or times out.
+fn resolve_member(membership: &Membership, id: ServerId) -> Option<Vec<IpAddr>> {
+    let addresses = membership.config.members.get(&id)?.addresses.iter();
+    let hosts: Vec<_> = addresses.map(|address| address.host.clone()).collect();
     let (sender, receiver) = mpsc::channel();
     // The thread may outlive this call until the system resolver returns.
     std::thread::spawn(move || {

@@ -180,6 +180,9 @@ fn read_ensemble(
     let role = member.role;
     my_id::check_server_id_supports_ttl(reader, data_dir, id);
     consistency_checks::warn_about_copied_myid(reader, &membership, data_dir, id);
+    if !settings.listen_on_all_addresses {
+        consistency_checks::warn_about_loopback_address(reader, &membership, id);
+    }
     consistency_checks::warn_about_outdated_file(reader, &membership.config);
     warn_about_custom_max_buffer(reader);
     if let Some(written) = configured_role.filter(|&written| written != role) {

@@ -835,8 +835,29 @@ fn myid_of_another_host_produces_warning() {
              server.2; two members with the same ID displace each other",
         ],
     );
-    assert_warnings(&start("127.0.0.1", "203.0.113.1"), &[]);
+    assert_warnings(&start("0.0.0.0", "203.0.113.1"), &[]);
     assert_warnings(&start("203.0.113.1", "203.0.113.2"), &[]);
+}
+
+#[test]
+fn loopback_address_among_remote_members_produces_warning() {
+    let start = |other: &str, more: &str| {
+        let text = format!(
+            "dataDir={{dir}}\ninitLimit=10\nsyncLimit=5\nclientPort=2181\nserver.1=127.0.0.1:1:2\n\
+             server.2=127.0.1.1:3:4\nserver.3={other}:5:6\n{more}"
+        );
+        ConfigFixture::with_file(&text).add_file("myid", "1")
+    };
+    assert_warnings(
+        &start("203.0.113.3", ""),
+        &[
+            "zoo.cfg:5: server.1: this member listens only on the loopback address 127.0.0.1, which \
+           server.3 on another host cannot reach; correct the address or its entry in /etc/hosts, \
+           or set quorumListenOnAllIPs=true",
+        ],
+    );
+    assert_warnings(&start("203.0.113.3", "quorumListenOnAllIPs=true"), &[]);
+    assert_warnings(&start("127.0.0.3", ""), &[]);
 }
 
 #[test]
