@@ -126,7 +126,7 @@ FULL := OX_KILL9_ROUNDS=200 OX_FAILOVERS=50 OX_MIXED=full OX_TLS=full OX_ROLLING
     OX_RECONFIGS=20 OX_RESTORES=50 OX_MATRIX=full OX_PEERS=full OX_RUNBOOKS=full \
     OX_FLOOD_SECONDS=60 OX_FLOOD_SESSIONS=3000
 # Suites whose full-length form needs downloads beyond `make fetch`.
-FETCHED_APART := matrix peers
+FETCHED_APART := collectors matrix peers
 
 # PART=slips is the released name of the suite operator_errors.
 override PART := $(PART:slips=operator_errors)

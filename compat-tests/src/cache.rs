@@ -144,6 +144,13 @@ fn unpacked_packages_dir(packages: &str) -> Result<PathBuf, SkipReason> {
     Ok(packages.join("root"))
 }
 
+/// Returns the program that runs Telegraf's zookeeper input once.
+pub fn telegraf_path() -> Result<PathBuf, SkipReason> {
+    let dir = cache_dir().join("telegraf");
+    require_complete_download(&dir, "fetch.sh collectors")?;
+    Ok(dir.join("gather"))
+}
+
 /// Returns the directory of the C client built with TLS and SASL. It contains `lib`, `include`, and
 /// the client's dependencies under `root`.
 pub fn secure_c_client_dir() -> Result<PathBuf, SkipReason> {

@@ -21,6 +21,8 @@ mod clickhouse;
 mod clients;
 #[path = "clients/clients_ensemble.rs"]
 mod clients_ensemble;
+#[path = "ensembles/collectors.rs"]
+mod collectors;
 #[path = "ensembles/console.rs"]
 mod console;
 #[path = "disks/datadirs.rs"]
@@ -121,6 +123,7 @@ fn main() -> ExitCode {
         ("clickhouse", clickhouse::tests()),
         ("clients", clients::tests()),
         ("clients_ensemble", clients_ensemble::tests()),
+        ("collectors", collectors::tests()),
         ("console", console::tests()),
         ("datadirs", datadirs::tests()),
         ("degraded", degraded::tests()),

@@ -1,8 +1,8 @@
-//! The values of individual metrics on a standalone server.
+//! The values of individual metrics.
 
 use std::path::Path;
 
-use compat_tests::ensemble::wait_for;
+use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::http;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
@@ -128,5 +128,32 @@ pub(crate) fn namespace_traffic_follows_acls() -> Result<(), SkipReason> {
         .write_acl(&[(31, "digest", "ann:hash")]);
     client.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
     assert_eq!(value("read_per_namespace_count"), None);
+    Ok(())
+}
+
+pub(crate) fn mntr_can_omit_the_data_state() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble =
+        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2]).write_configs(home.path());
+    ensemble.set_config_value(1, "4lw.mntr.dataState", "false");
+    ensemble.start_all()?;
+    let text_keys = |sid| {
+        let mntr = ensemble.send_four_letter_word(sid, "mntr");
+        let pairs = mntr.lines().filter_map(|line| line.split_once('\t'));
+        let texts = pairs.filter(|(_, value)| value.parse::<f64>().is_err());
+        let mut keys = Vec::from_iter(texts.map(|(key, _)| key.to_owned()));
+        keys.sort();
+        keys
+    };
+    assert_eq!(
+        text_keys(1),
+        ["zk_peer_state", "zk_server_state", "zk_version"]
+    );
+    assert!(text_keys(2).contains(&"zk_data_state".to_owned()));
+    ensemble.kill(2);
+    wait_for("Apache's response without a quorum", || {
+        let mntr = ensemble.send_four_letter_word(1, "mntr");
+        (mntr == "This ZooKeeper instance is not currently serving requests\n").then_some(())
+    });
     Ok(())
 }

@@ -121,6 +121,14 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "proxy_protocol_header_is_named",
             server_log::proxy_protocol_header_is_named,
         ),
+        (
+            "tcp_health_checks_are_not_logged",
+            server_log::tcp_health_checks_are_not_logged,
+        ),
+        (
+            "mntr_can_omit_the_data_state",
+            metric_values::mntr_can_omit_the_data_state,
+        ),
     ])
 }
 

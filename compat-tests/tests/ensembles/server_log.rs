@@ -6,12 +6,17 @@ use std::net::TcpStream;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::sync::mpsc;
 use std::thread;
+use std::time::Duration;
 
-use compat_tests::ensemble::wait_for;
+use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::http::loopback_address;
+use compat_tests::pki::{StoreFormat, create_openssl_authority};
+use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
+use rustix::net::sockopt::set_socket_linger;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -110,5 +115,49 @@ pub(crate) fn proxy_protocol_header_is_named() -> Result<(), SkipReason> {
         server.wait_for_log(&text);
     }
     assert!(!server.read_log().contains("jute.maxbuffer"));
+    Ok(())
+}
+
+pub(crate) fn tcp_health_checks_are_not_logged() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let authority = create_openssl_authority(&home.path().join("pki"))?;
+    let secure = ReservedPort::reserve();
+    let mut plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper])
+        .with_config("standaloneEnabled", "false")
+        .with_config("logLevel", "debug")
+        .with_config("secureClientPort", &secure.number().to_string());
+    for (key, value) in authority.config_entries("ssl", "server", StoreFormat::Pem) {
+        plan = plan.with_config(&key, &value);
+    }
+    let mut ensemble = plan.write_configs(home.path());
+    ensemble.start_all()?;
+    let (quorum, election) = ensemble.peer_ports(1);
+    let connect = |port| TcpStream::connect(loopback_address(port)).expect("connect");
+    // Returns the line about a connection, once it is closed.
+    let log_line = |stream: TcpStream| {
+        let address = stream.local_addr().expect("a connected socket").to_string();
+        drop(stream);
+        let is_about = |line: &&str| line.contains("handshake") && line.contains(&address);
+        wait_for(&address, || {
+            ensemble
+                .read_log(1)
+                .lines()
+                .rfind(is_about)
+                .map(str::to_owned)
+        })
+    };
+    for port in [quorum, election, secure.number()] {
+        // HAProxy ends a check with a reset.
+        for linger in [None, Some(Duration::ZERO)] {
+            let check = connect(port);
+            set_socket_linger(&check, linger).expect("set the socket option");
+            let line = log_line(check);
+            assert!(line.contains("DEBUG"), "{line}");
+        }
+        let mut broken = connect(port);
+        broken.write_all(b"\x16").expect("send a byte");
+        let line = log_line(broken);
+        assert!(line.contains("WARN"), "{line}");
+    }
     Ok(())
 }

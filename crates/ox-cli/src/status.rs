@@ -131,7 +131,9 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Strin
         let advice = match data.map(|data| data.fault_id()) {
             Some(Some(id)) => format!("\nFor what to do, run: oxkeeper doctor explain {id}"),
             None if response.contains("not currently serving") => {
-                "\nTo see its data state, add mntr to 4lw.commands.whitelist.".to_owned()
+                "\nTo see its data state, add mntr to 4lw.commands.whitelist, and leave \
+                 4lw.mntr.dataState enabled."
+                    .to_owned()
             }
             _ => String::new(),
         };

@@ -36,6 +36,7 @@ mod providers;
 mod rates;
 mod reader;
 mod redact;
+mod reporting;
 mod sasl;
 mod sections;
 mod security_scan;
@@ -72,6 +73,7 @@ pub use security_scan::PropertyDefinitions;
 
 pub use rates::{RateScope, RequestRate};
 pub use redact::RedactedSettings;
+pub use reporting::ReportSettings;
 pub use sasl::{QuorumSasl, SaslSettings};
 pub use throttles::{
     ConnectionThrottleSettings, LargeRequestSettings, RequestThrottleSettings, SessionWeights,

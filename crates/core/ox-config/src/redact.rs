@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ox_proto::properties::PropertyEntry;
 use ox_secret::Secret;
 
+use super::ReportSettings;
 use super::reader::{ConfigReader, RawSetting};
 
 /// The placeholder for a redacted value.
@@ -21,6 +22,8 @@ pub struct RedactedSettings {
     pub properties: BTreeMap<String, String>,
     /// The values in the configuration file, kept only to detect changes.
     values: BTreeMap<String, Secret>,
+    /// Stored here because a new field in `Config`, whose fields are all public, would break its API.
+    pub(crate) reporting: ReportSettings,
 }
 
 impl RedactedSettings {
@@ -31,6 +34,7 @@ impl RedactedSettings {
             values: values.collect(),
             properties: Self::redact_properties(reader.system_properties()),
             file: reader.redacted_file.take(),
+            reporting: ReportSettings::read(reader),
         }
     }
 

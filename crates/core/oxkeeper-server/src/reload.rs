@@ -14,6 +14,8 @@ use crate::{resources, settings};
 /// The keys that a reload applies, except for the session timeouts. `*` matches any suffix.
 const RELOADABLE_KEYS: &[&str] = &[
     "4lw.commands.whitelist",
+    "4lw.mntr.dataState",
+    "admin.consolePublicDetails",
     "connection_throttle_*",
     "diskAlarmThresholdInMb",
     "logLevel",

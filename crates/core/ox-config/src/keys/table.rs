@@ -557,6 +557,9 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
                 "Enabled four-letter words, or `*` for all. `srvr` is always enabled, and so is \
                  `isro` with `readonlymode.enabled`. `*` does not include ClickHouse Keeper's `csnp`, \
                  `rqld` and `ydld`"),
+            define_key("4lw.mntr.dataState", Property, Bool, Value("true"), Supported,
+                "Oxkeeper extension. Include the data state and the cluster ID, which have text values, \
+                 in `mntr`"),
             define_key("admin.enableServer", Property, Bool, Value("false"), Supported,
                 "Enable the AdminServer and the web console"),
             define_key("admin.serverAddress", Property, Text, Derived("all addresses"), Supported,
@@ -570,6 +573,9 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
             define_key("admin.console", Property, Text, Value("read"), Supported,
                 "Oxkeeper extension. Access level of the web console: `off`, `read` or `write`. ACLs \
                  still apply"),
+            define_key("admin.consolePublicDetails", Property, Bool, Value("false"), Supported,
+                "Oxkeeper extension. Show sessions, client addresses and the full status to every console \
+                 user, not only to superusers. ACLs still apply"),
             define_key("admin.forceHttps", Property, Bool, Value("false"), Supported,
                 "Accept only HTTPS, using the `ssl.quorum.*` stores"),
             define_key("admin.portUnification", Property, Bool, Value("false"), Supported,

@@ -79,7 +79,9 @@ async fn accept_handshake(
     from: SocketAddr,
 ) -> Option<AcceptedConnection> {
     let time_limit = mesh.settings.handshake_timeout;
+    let mut is_health_check = false;
     let introduced = async {
+        is_health_check = ox_net::is_tcp_health_check(&stream).await;
         let mut stream = tls::accept_tls(mesh.settings.tls.as_deref(), stream).await?;
         let mut first = [0; control::MAGIC.len()];
         stream.read_exact(&mut first).await?;
@@ -113,7 +115,10 @@ async fn accept_handshake(
         Ok(incoming) => return Some(incoming),
         Err(error) => error,
     };
-    tracing::warn!(%from, %error, "election handshake failed");
+    match is_health_check {
+        true => tracing::debug!(%from, "election connection closed before its handshake"),
+        false => tracing::warn!(%from, %error, "election handshake failed"),
+    }
     None
 }
 

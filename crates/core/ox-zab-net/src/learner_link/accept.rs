@@ -154,7 +154,9 @@ async fn accept_handshake<E>(
     stream: TcpStream,
     from: SocketAddr,
 ) -> Option<AcceptedConnection> {
+    let mut is_health_check = false;
     let introduced = async {
+        is_health_check = ox_net::is_tcp_health_check(&stream).await;
         let mut stream = tls::accept_tls(mesh.settings.tls.as_deref(), stream).await?;
         let sasl = mesh.settings.sasl.as_deref();
         let time_limit = mesh.settings.read_timeout;
@@ -167,7 +169,10 @@ async fn accept_handshake<E>(
         Ok(Err(error)) => error,
         Err(late) => late.into(),
     };
-    tracing::warn!(%from, %error, "learner handshake failed");
+    match is_health_check {
+        true => tracing::debug!(%from, "learner connection closed before its handshake"),
+        false => tracing::warn!(%from, %error, "learner handshake failed"),
+    }
     None
 }
 

@@ -117,7 +117,10 @@ async fn build_response(
                 ),
                 None => four_letter_command.not_serving_response().to_owned(),
             };
-            values + &data_state::format_mntr_lines(&status.data)
+            match context.current_config().reporting().mntr_data_state {
+                true => values + &data_state::format_mntr_lines(&status.data),
+                false => values,
+            }
         }
         FourLetterCommand::Conf => {
             four_letter::format_conf_response(&reports::config_report(context, &status, serving?))

@@ -78,16 +78,21 @@ pub(crate) async fn accept_connection(
         tracing::info!(client = %client.address, "connection rejected: too many concurrent TLS handshakes");
         return None;
     };
-    let shaken = timeout(
-        time_limit,
-        perform_tls_handshake(tcp, client, context, acceptor),
-    )
-    .await;
+    let mut is_health_check = false;
+    let handshake = async {
+        is_health_check = ox_net::is_tcp_health_check(&tcp).await;
+        perform_tls_handshake(tcp, client, context, acceptor).await
+    };
+    let shaken = timeout(time_limit, handshake).await;
     match shaken.unwrap_or(Err(HandshakeError::TimedOut)) {
         Ok(entry) => Some(entry),
         Err(error) => {
             context.metrics.unsuccessful_handshake.add(1);
-            log_failure(&error, client, acceptor);
+            if is_health_check {
+                tracing::debug!(client = %client.address, "connection closed before the TLS handshake");
+            } else {
+                log_failure(&error, client, acceptor);
+            }
             None
         }
     }

@@ -63,6 +63,7 @@ impl<S: HttpService> PortState<S> {
                 self.serve_connection(stream, remote).await;
             }
             AcceptOutcome::TlsRequired(tcp) => respond_and_close(tcp, TLS_REQUIRED_RESPONSE).await,
+            AcceptOutcome::Reset => {}
             AcceptOutcome::Failed(error) => {
                 if let Some(times) = tls.failures.record_event() {
                     tracing::warn!(%from, times, "{}: Unsuccessful handshake: {error}", S::NAME);

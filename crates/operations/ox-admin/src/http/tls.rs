@@ -43,6 +43,8 @@ pub(super) enum AcceptOutcome {
     /// A plaintext connection to a port that requires TLS.
     TlsRequired(TcpStream),
     Failed(HandshakeError),
+    /// The client reset the connection before it sent anything, as TCP health checks do.
+    Reset,
 }
 
 impl HttpTls {
@@ -66,7 +68,7 @@ impl HttpTls {
                 return AcceptOutcome::Plain(WriteTimeoutStream::new(tcp, time_limit));
             }
             Ok(false) => return AcceptOutcome::TlsRequired(tcp),
-            Err(error) => return AcceptOutcome::Failed(error),
+            Err(_) => return AcceptOutcome::Reset,
         }
         let acceptor = TlsAcceptor::from(self.context.server_config());
         match timeout(
