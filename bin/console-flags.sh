@@ -15,5 +15,6 @@ console_flags() {
   CONSOLE_FLAGS=(
     -Dzookeeper.admin.enableServer=true -Dzookeeper.admin.serverAddress=127.0.0.1
     "-Dzookeeper.admin.serverPort=$port" -Dzookeeper.admin.console=write
+    -Dzookeeper.admin.consolePublicDetails=true
   )
 }

@@ -215,6 +215,18 @@ const steps = {
       }
     }
   },
+  async "hidden details are explained"() {
+    await go("#/sessions/");
+    await has("td", "digest:änn");
+    console.log("please hide the details");
+    await has("#trouble", "Only a superuser");
+    await go("#/");
+    await has("main p", "Some details are hidden");
+    await has(".tiles", "Znodes");
+    await screenshot("hidden");
+    await open("/app/lock");
+    await has(".lock tbody tr:first-child", "visible to superusers");
+  },
 };
 
 try {

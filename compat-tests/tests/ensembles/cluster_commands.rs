@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
 
 /// The digest identity of `ann:secret`.
-const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
+pub(super) const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
 
 /// Keeps a busy test machine from counting as a slow or full disk.
 const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
@@ -29,14 +29,14 @@ const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
 ];
 
 #[derive(Debug)]
-struct Run {
+pub(super) struct Run {
     code: Option<i32>,
-    stdout: String,
-    stderr: String,
+    pub(super) stdout: String,
+    pub(super) stderr: String,
 }
 
 impl Run {
-    fn json(&self) -> Value {
+    pub(super) fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_default()
     }
 
@@ -49,7 +49,7 @@ impl Run {
     }
 }
 
-fn cluster(arguments: &[&str]) -> Run {
+pub(super) fn cluster(arguments: &[&str]) -> Run {
     let mut command = Command::new(oxkeeper_binary());
     let output = command.arg("cluster").args(arguments).output();
     let output = output.expect("run the command");
@@ -62,7 +62,7 @@ fn cluster(arguments: &[&str]) -> Run {
 
 /// Repeats a query until it exits with `code` and its output is accepted.
 #[track_caller]
-fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
+pub(super) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
     /// Prints the last result if the wait fails.
     struct LastRun(Option<Run>);
     impl Drop for LastRun {
@@ -79,34 +79,39 @@ fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) ->
     })
 }
 
-fn config_path(home: &Path) -> String {
+pub(super) fn config_path(home: &Path) -> String {
     home.join("zoo.cfg").display().to_string()
 }
 
-fn connect(address: SocketAddr) -> Client {
+pub(super) fn connect(address: SocketAddr) -> Client {
     Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake")
 }
 
-fn describe_client(client: &mut Client) -> (String, String) {
+pub(super) fn authenticate(client: &mut Client, credentials: &str) {
+    let packet = JuteWriter::new().write_int(0).write_string("digest");
+    client.call_expecting_success(op::AUTH, &packet.write_string(credentials));
+}
+
+pub(super) fn describe_client(client: &mut Client) -> (String, String) {
     let address = client.connection().stream().local_addr();
     let address = address.expect("a connected socket").to_string();
     (format!("{:#x}", client.session), address)
 }
 
 /// Returns the values of one field in a list of objects.
-fn column(list: &Value, field: &str) -> Value {
+pub(super) fn column(list: &Value, field: &str) -> Value {
     let entries = list.as_array().into_iter().flatten();
     entries.map(|entry| entry[field].clone()).collect()
 }
 
-fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
+pub(super) fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
     let plan = EnsembleBuilder::with_voters(kinds).with_config("maxSessionTimeout", "600000");
     let settings = NO_DISK_PROBLEMS.into_iter();
     settings.fold(plan, |plan, (key, value)| plan.with_config(key, value))
 }
 
 /// Starts an ensemble in which each member has a console and an audit log.
-fn start_ensemble(
+pub(super) fn start_ensemble(
     plan: &EnsembleBuilder,
     home: &Path,
 ) -> Result<(Ensemble, [ReservedPort; 3]), SkipReason> {
@@ -189,7 +194,8 @@ pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {
 
 pub(crate) fn stuck_lock_is_found_and_released() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let (ensemble, ports) = start_ensemble(&plan(&[ServerKind::Oxkeeper; 3]), home.path())?;
+    let plan = plan(&[ServerKind::Oxkeeper; 3]).with_config("admin.consolePublicDetails", "true");
+    let (ensemble, ports) = start_ensemble(&plan, home.path())?;
     let config = config_path(ensemble.home_dir(1));
     let [mut holder, mut waiter] = [2, 3].map(|sid| connect(ensemble.client_address(sid)));
     holder.create("/lock", b"", 0);
@@ -253,6 +259,7 @@ pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipRea
     let config = config_path(ensemble.home_dir(1));
     let _idle = connect(ensemble.client_address(1));
     let mut flooder = connect(ensemble.client_address(2));
+    authenticate(&mut flooder, "bob:secret");
     let (id, address) = describe_client(&mut flooder);
     let is_done = AtomicBool::new(false);
     let found = std::thread::scope(|scope| {
@@ -273,6 +280,7 @@ pub(crate) fn flooding_local_session_is_found_and_closed() -> Result<(), SkipRea
         found.expect("the flooding client is listed").json()
     });
     assert_eq!(found["clients"][0]["address"], address);
+    assert_eq!(found["clients"][0]["users"], json!(["digest:bob"]));
     assert_eq!(found["hosts"][0]["connections"], 2);
     let killed = cluster(&["kill-session", &config, &id]);
     assert_eq!(killed.code, Some(0), "{killed:?}");
@@ -622,5 +630,57 @@ pub(crate) fn kill_session_needs_only_one_free_connection() -> Result<(), SkipRe
     });
     assert_eq!(killed.code, Some(0), "{killed:?}");
     server.terminate();
+    Ok(())
+}
+
+pub(crate) fn users_are_listed_without_secrets() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("maxSessionTimeout", "600000")
+        .start()?;
+    let (_anonymous, mut client) = (connect(server.address()), connect(server.address()));
+    let long = "u".repeat(60_000) + ":x";
+    for credentials in [
+        "ann:secret",
+        "ann:other",
+        "secret",
+        "\u{1b}[2J:x",
+        &long,
+        "fifth:x",
+    ] {
+        authenticate(&mut client, credentials);
+    }
+    let config = config_path(home.path());
+    let list = cluster(&["sessions", &config, "--json"]).json();
+    let long = format!("digest:{}...", &long[..128]);
+    assert_eq!(
+        column(&list["sessions"], "users"),
+        json!([[], ["digest:ann", "digest:", "digest:\u{1b}[2J", long]])
+    );
+    let table = cluster(&["sessions", &config, "--filter", "digest:ann"]).stdout;
+    assert_eq!(table.lines().count(), 2, "{table}");
+    assert!(
+        table.contains("digest:ann") && !table.contains('\u{1b}'),
+        "{table}"
+    );
+    server.terminate();
+    Ok(())
+}
+
+pub(crate) fn status_replaces_wildcard_hosts() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = plan(&[ServerKind::Oxkeeper; 2]).write_configs(home.path());
+    for sid in [1, 2] {
+        let line = ensemble.server_line(sid).replace("127.0.0.1", "0.0.0.0");
+        ensemble.set_config_value(sid, &format!("server.{sid}"), &line);
+    }
+    ensemble.start_all()?;
+    let addresses = [1, 2].map(|sid| ensemble.client_address(sid).to_string());
+    let status = ["status", &addresses[0], "--json"];
+    let members = &wait_for_run(&status, 0, |_| true).json()["members"];
+    assert_eq!(column(members, "address"), json!(addresses));
+    ensemble.kill(2);
+    let members = &wait_for_run(&status, 4, |_| true).json()["members"];
+    assert_eq!(column(members, "address"), json!(addresses));
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Tests the web console: its pages, their behaviour in a browser, and access control.
 
 mod cluster_commands;
+mod disclosure;
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -16,6 +17,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use rustix::process::Signal;
 
 const CONSOLE_PAGES_DIR: &str = "crates/operations/ox-admin/src/console/page";
 const CONSOLE_DRIVER_DIR: &str = "compat-tests/drivers/console";
@@ -57,6 +59,22 @@ pub(crate) fn tests() -> Vec<TestCase> {
         (
             "recursive_delete_keeps_to_its_preview",
             recursive_delete_keeps_to_its_preview,
+        ),
+        (
+            "status_follows_the_acl_and_the_whitelists",
+            disclosure::status_follows_the_acl_and_the_whitelists,
+        ),
+        (
+            "only_superusers_see_sessions",
+            disclosure::only_superusers_see_sessions,
+        ),
+        (
+            "cluster::users_are_listed_without_secrets",
+            cluster_commands::users_are_listed_without_secrets,
+        ),
+        (
+            "cluster::status_replaces_wildcard_hosts",
+            cluster_commands::status_replaces_wildcard_hosts,
         ),
         (
             "cluster::status_follows_member_failures",
@@ -162,6 +180,7 @@ fn start(access: &str) -> Result<(tempfile::TempDir, Server, ReservedPort), Skip
         .with_config("admin.enableServer", "true")
         .with_config("admin.serverPort", &port.number().to_string())
         .with_config("admin.console", access)
+        .with_config("admin.consolePublicDetails", "true")
         .with_config("maxSessionTimeout", "600000")
         .start()?;
     Ok((home, server, port))
@@ -204,7 +223,7 @@ fn create_private_znode(client: &mut Client, path: &str, data: &[u8]) {
 fn run_browser_checks() -> Result<(), SkipReason> {
     let prepare_workspace = prepare_workspace()?;
     let (browser, libraries) = cache::chromium_paths()?;
-    let (_home, server, port) = start("write")?;
+    let (home, server, port) = start("write")?;
     let mut client = connect(&server);
     create_znode(&mut client, "/app", b"", 0);
     create_znode(
@@ -275,6 +294,13 @@ fn run_browser_checks() -> Result<(), SkipReason> {
                 .write_buffer(Some(b"after"))
                 .write_int(-1);
             assert_eq!(client.call(op::SET_DATA, &set).error, 0);
+        } else if line == "please hide the details" {
+            let config = home.path().join("zoo.cfg");
+            let text = fs::read_to_string(&config).expect("read the file");
+            let text = text.replace("Details=true", "Details=false");
+            fs::write(config, text.replace("whitelist=*", "whitelist=srvr"))
+                .expect("write the file");
+            server.send_signal(Signal::HUP);
         } else {
             print_line(format!("   {line}"));
         }

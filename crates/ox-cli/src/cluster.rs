@@ -28,15 +28,16 @@ const EXIT_UNAVAILABLE: u8 = 4;
 pub(crate) enum ClusterCommand {
     /// Show the role, health, lag and load of every member
     ///
-    /// Needs no authorization, and also works without a quorum and with Apache ZooKeeper. Exits with
-    /// 0 if the ensemble is healthy, 3 if it is degraded or its health is unknown, 4 if it has no
-    /// quorum, and 1 if no member responded.
+    /// Also works without a quorum and with Apache ZooKeeper. Without the member's token or a
+    /// superuser, shows only what ACLs and the four-letter word whitelist allow. Exits with 0 if the
+    /// ensemble is healthy, 3 if it is degraded or its health is unknown, 4 if it has no quorum, and 1
+    /// if no member responded.
     Status(TargetArgs),
-    /// List the sessions, with their clients' addresses
+    /// List the sessions, with their clients' addresses and users
     Sessions {
         #[command(flatten)]
         target: TargetArgs,
-        /// List only sessions whose ID or client address contains TEXT
+        /// List only sessions whose ID, client address or user contains TEXT
         #[arg(long, value_name = "TEXT")]
         filter: Option<String>,
         /// The maximum number of sessions to list, up to 50000

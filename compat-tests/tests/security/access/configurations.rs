@@ -26,6 +26,7 @@ pub(super) struct SecurityConfiguration {
 
 const TRUST_PROXY_SETTING: (&str, &str) = ("IPAuthenticationProvider.usexforwardedfor", "true");
 const ENSEMBLE_MODE_SETTING: (&str, &str) = ("standaloneEnabled", "false");
+const PUBLIC_DETAILS_SETTING: (&str, &str) = ("admin.consolePublicDetails", "true");
 const ENFORCE_AUTH_SETTING: (&str, &str) = ("enforce.auth.enabled", "true");
 
 const fn new(
@@ -52,10 +53,15 @@ pub(super) const SECURITY_CONFIGURATIONS: &[SecurityConfiguration] = &[
     ),
     SecurityConfiguration {
         restricts_root: true,
-        ..new("restricted root", true, "want", &[])
+        ..new("restricted root", true, "want", &[PUBLIC_DETAILS_SETTING])
     },
     new("skipACL", true, "want", &[("skipACL", "yes")]),
-    new("behind a proxy", true, "want", &[TRUST_PROXY_SETTING]),
+    new(
+        "behind a proxy",
+        true,
+        "want",
+        &[TRUST_PROXY_SETTING, PUBLIC_DETAILS_SETTING],
+    ),
     new(
         "SASL required",
         true,
@@ -101,6 +107,10 @@ pub(super) struct RunningServer<'a> {
 impl SecurityConfiguration {
     pub(super) fn trusts_proxy(&self) -> bool {
         self.lines.contains(&TRUST_PROXY_SETTING)
+    }
+
+    pub(super) fn has_public_details(&self) -> bool {
+        self.lines.contains(&PUBLIC_DETAILS_SETTING)
     }
 
     pub(super) fn has_plaintext_and_mutual_tls(&self) -> bool {

@@ -17,7 +17,7 @@ use std::fs;
 use compat_tests::cache;
 use compat_tests::suite::{SkipReason, print_line};
 
-use client_credentials::{ALL_CALLERS, Caller};
+use client_credentials::{ALL_CALLERS, Caller, SUPERUSER_CALLER};
 use configurations::{RunningServer, SECURITY_CONFIGURATIONS};
 use route_rules::{DisclosureRule, EndpointKind, ROUTE_CASES, RouteCase};
 use secrets::{SecretClass, StoredSecrets, TestSecret};
@@ -74,13 +74,21 @@ fn check_disclosure(
     readable: &BTreeSet<TestSecret>,
     disclosed: &BTreeSet<TestSecret>,
 ) -> Result<(), String> {
+    // No request of the matrix asks for an ephemeral znode, whose stat would name its session.
+    let sees_sessions =
+        caller.name == SUPERUSER_CALLER.name || server.configuration.has_public_details();
+    let mut readable = readable.clone();
+    if !sees_sessions {
+        readable
+            .retain(|it| it.class != SecretClass::Session && route.route != "/console/api/session");
+    }
     let is_exempt = |secret: &&TestSecret| match route.rule {
         DisclosureRule::Exempt(classes) => classes.contains(&secret.class),
         DisclosureRule::Aggregate
         | DisclosureRule::ClientPort(_)
         | DisclosureRule::Superuser(_) => false,
     };
-    let leaked = disclosed.difference(readable).filter(|it| !is_exempt(it));
+    let leaked = disclosed.difference(&readable).filter(|it| !is_exempt(it));
     let leaked: Vec<_> = leaked.map(|secret| &secret.text).collect();
     if !leaked.is_empty() {
         return Err(format!("leaks {leaked:?}"));

@@ -204,8 +204,14 @@ async fn probe(target: &Target) -> Probe {
     if is_oxkeeper == Some(false) && member.role.is_some() {
         return Probe::Words(Box::new(member), None);
     }
-    match target.execute(&Command::Status).await {
-        Ok(view) => Probe::View(view),
+    match target.execute::<ClusterStatus>(&Command::Status).await {
+        Ok(mut view) => {
+            // A member that reaches no other may know itself only by a wildcard address.
+            if let Some(own) = view.members.iter_mut().find(|it| it.id == view.reported_by) {
+                own.replace_wildcard_host(&target.endpoint.host);
+            }
+            Probe::View(view)
+        }
         Err(reason) if member.role.is_none() => Probe::Failed(reason),
         Err(reason) => {
             let reason = is_oxkeeper.map(|_| format!("using four-letter words: {reason}"));

@@ -62,6 +62,10 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
             text += &format!("{name}: {}\n", escape_for_display(problem));
         }
     }
+    if status.redacted {
+        text += "Some details are hidden. Pass a running member's zoo.cfg on its machine, or a \
+                 superuser's credentials.\n";
+    }
     text
 }
 
@@ -74,6 +78,7 @@ pub(super) fn format_sessions(list: &SessionList) -> String {
             optional(session.since.map(format_age)),
             format!("{} ms", session.timeout_ms),
             session.ephemerals.to_string(),
+            format_users(&session.users),
         ]
     });
     let heads = [
@@ -83,6 +88,7 @@ pub(super) fn format_sessions(list: &SessionList) -> String {
         "CONNECTED",
         "TIMEOUT",
         "EPHEMERALS",
+        "USER",
     ];
     format_table(heads, rows) + &format_omission(list.sessions.len(), list.matching)
 }
@@ -121,6 +127,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
             format!("{:.0}", client.requests_per_second),
             client.outstanding.to_string(),
             optional(client.last_operation.as_ref()),
+            format_users(&client.users),
         ]
     });
     let hosts = top.hosts.iter().map(|host| {
@@ -152,6 +159,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
         "REQUESTS/S",
         "OUTSTANDING",
         "LAST OPERATION",
+        "USER",
     ];
     [
         format!("Requests per second: {:.0}\n", top.requests_per_second),
@@ -191,6 +199,10 @@ fn format_omission(listed: usize, total: usize) -> String {
         true => format!("Listed {listed} of {total}; raise --limit to see more.\n"),
         false => String::new(),
     }
+}
+
+fn format_users(users: &[String]) -> String {
+    optional((!users.is_empty()).then(|| users.join(" ")))
 }
 
 fn optional(value: Option<impl Display>) -> String {

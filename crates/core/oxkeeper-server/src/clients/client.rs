@@ -20,6 +20,10 @@ use crate::clients::ports::ClientPortKind;
 use crate::clients::touches::LastTouch;
 use crate::clock::ServerClock;
 
+/// The maximum number of users that are recorded per connection, and the maximum length of a name.
+const MAX_USERS: usize = 4;
+const MAX_USER_BYTES: usize = 128;
+
 /// A client connection.
 #[derive(Debug)]
 pub struct ClientHandle {
@@ -29,6 +33,7 @@ pub struct ClientHandle {
     pub(crate) port: ClientPortKind,
     /// The connection time, in milliseconds since the Unix epoch.
     pub established_ms: i64,
+    users: Mutex<Vec<String>>,
     queue: Mutex<SendQueue>,
     is_woken: AtomicBool,
     waker: AtomicWaker,
@@ -75,6 +80,7 @@ impl ClientHandle {
             address,
             port,
             established_ms,
+            users: Mutex::default(),
             queue: Mutex::default(),
             is_woken: AtomicBool::new(false),
             waker: AtomicWaker::new(),
@@ -120,6 +126,22 @@ impl ClientHandle {
     pub(crate) fn set_session(&self, session: SessionId, timeout_ms: i32) {
         self.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         self.session.store(session.0, Ordering::Release);
+    }
+
+    /// Returns the first users that the client has authenticated as, each as `scheme:name`.
+    pub fn users(&self) -> Vec<String> {
+        self.users.lock().clone()
+    }
+
+    /// Records a user for display. `name` must not contain a password or its hash.
+    pub(crate) fn add_user(&self, scheme: &str, name: &str) {
+        let end = name.floor_char_boundary(MAX_USER_BYTES);
+        let ellipsis = if end < name.len() { "..." } else { "" };
+        let user = format!("{scheme}:{}{ellipsis}", &name[..end]);
+        let mut users = self.users.lock();
+        if users.len() < MAX_USERS && !users.contains(&user) {
+            users.push(user);
+        }
     }
 
     pub(super) fn lease(&self) -> SessionLease {

@@ -40,6 +40,9 @@ impl Authenticator {
         context: &Arc<ServerContext>,
         certificate_ids: Vec<Id>,
     ) -> Self {
+        for id in certificate_ids.iter().filter(|id| id.scheme != "super") {
+            client.add_user(&id.scheme, &id.id);
+        }
         Self {
             client: Arc::clone(client),
             context: Arc::clone(context),
@@ -80,6 +83,13 @@ impl Authenticator {
             AuthOutcome::Failed => None,
         };
         if let Some(ids) = granted {
+            if packet.scheme.as_deref() == Some("digest") {
+                let credentials = packet.auth.as_deref().unwrap_or_default();
+                // Credentials without a colon may be a bare password.
+                let end = credentials.iter().position(|&byte| byte == b':');
+                let name = String::from_utf8_lossy(&credentials[..end.unwrap_or(0)]);
+                self.client.add_user("digest", &name);
+            }
             self.send_reply(xid, ErrorCode::Ok, |_| {});
             return Ok(AuthDecision::As(ids));
         }
@@ -187,6 +197,7 @@ impl Authenticator {
         );
         let session = self.client.session_id().unwrap_or_default();
         tracing::info!("Session {session}: adding SASL authorization for authorizationID: {user}");
+        self.client.add_user("sasl", user);
         self.send_sasl_reply(xid, ErrorCode::Ok, token);
         Ok(AuthDecision::As(ids))
     }

@@ -20,6 +20,8 @@ use ox_server::service::{CoreHandle, RequestError, ServerContext};
 use ox_session::ClientId;
 use ox_tree::DataTree;
 
+use crate::cluster::disclosure::is_superuser;
+
 pub(crate) use credentials::RequestCredentials;
 pub(crate) use reply::ReplyFrame;
 
@@ -129,6 +131,16 @@ impl Caller {
             .security
             .auth
             .has_permission(acl, Acl::READ, &self.ids)
+    }
+
+    pub(crate) fn ids(&self) -> &[Id] {
+        &self.ids
+    }
+
+    /// Returns whether the console shows the caller what `oxkeeper cluster` shows only to a
+    /// superuser: sessions, their clients and the full status.
+    pub(crate) fn is_privileged(&self, context: &ServerContext) -> bool {
+        is_superuser(&self.ids) || context.current_config().reporting().public_console_details
     }
 
     /// Returns whether the caller bypasses all ACL checks, either as a superuser or because

@@ -2,7 +2,8 @@
 //!
 //! The body of a control request is a proof of the token, or zeros, followed by a [`Command`] in
 //! JSON. Invariant: every command but `status` needs a valid proof or a superuser identity. The
-//! caller's address and `skipACL` grant nothing.
+//! caller's address and `skipACL` grant nothing. Other callers get the part of the status that the
+//! `disclosure` module allows.
 
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use ox_session::ClientId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::disclosure::{is_superuser, may_read_membership};
 use super::member::MemberRequest;
 use super::{ClusterService, MemberError, encode_outcome, to_value};
 
@@ -28,8 +30,8 @@ const TOKEN_USER: &str = "token";
 pub enum Command {
     /// Returns a [`ClusterStatus`](super::ClusterStatus).
     Status,
-    /// Returns a [`SessionList`](super::SessionList) of the sessions whose ID or client address
-    /// contains `filter`.
+    /// Returns a [`SessionList`](super::SessionList) of the sessions whose ID, client address or
+    /// user contains `filter`.
     Sessions { filter: String, limit: usize },
     /// Returns a [`TopReport`](super::TopReport).
     Top,
@@ -103,8 +105,12 @@ impl ClusterService {
             true => Ok(()),
             false => self.check_identities(request, &command),
         };
+        let is_privileged = has_token || is_superuser(&request.ids);
         let outcome = match &verdict {
-            Ok(()) => self.execute(&command).await.map_err(Rejection::Failed),
+            Ok(()) => self
+                .execute(&command, is_privileged)
+                .await
+                .map_err(Rejection::Failed),
             Err(denial) => Err(Rejection::Denied(denial.clone())),
         };
         let Some((operation, target)) = command.audited_change() else {
@@ -163,16 +169,23 @@ impl ClusterService {
                 "the server requires one of these authentication schemes: {schemes}"
             ));
         }
-        let is_superuser = request.ids.iter().any(|id| id.scheme == "super");
-        match is_superuser || matches!(command, Command::Status) {
-            true => Ok(()),
-            false => Err("the command requires the member's token or a superuser".to_owned()),
+        match command {
+            _ if is_superuser(&request.ids) => Ok(()),
+            Command::Status if may_read_membership(&self.context, &request.ids) => Ok(()),
+            Command::Status => {
+                Err("the command requires read permission on /zookeeper/config".to_owned())
+            }
+            _ => Err("the command requires the member's token or a superuser".to_owned()),
         }
     }
 
-    async fn execute(self: &Arc<Self>, command: &Command) -> Result<Value, String> {
+    async fn execute(
+        self: &Arc<Self>,
+        command: &Command,
+        is_privileged: bool,
+    ) -> Result<Value, String> {
         Ok(match command {
-            Command::Status => to_value(self.collect_status().await),
+            Command::Status => to_value(self.collect_status(is_privileged).await),
             Command::Sessions { filter, limit } => {
                 let limit = MAX_LIST_LEN.min(*limit);
                 to_value(self.list_sessions(filter, None, limit).await)

@@ -31,6 +31,9 @@ pub struct LockQueue {
     pub total: usize,
     /// The members whose clients are missing from the result, and why.
     pub missing: Vec<String>,
+    /// Whether the clients were left out because the caller may not see them.
+    #[serde(default)]
+    pub redacted: bool,
 }
 
 /// A holder of a lock, or a waiter.
@@ -76,7 +79,8 @@ struct Scan {
 }
 
 impl ClusterService {
-    /// Lists the first `limit` contenders for the lock at `path`. With a `caller`, ACLs apply.
+    /// Lists the first `limit` contenders for the lock at `path`. With a `caller`, ACLs apply, and
+    /// only a privileged one sees the clients.
     pub(crate) async fn read_lock_queue(
         self: &Arc<Self>,
         path: &str,
@@ -91,7 +95,8 @@ impl ClusterService {
         }
         let owners = scan.first.values().filter_map(|claim| (*claim)?.owner);
         let owners: Vec<_> = owners.collect();
-        let connections = match owners.is_empty() {
+        let redacted = caller.is_some_and(|it| !it.is_privileged(&self.context));
+        let connections = match redacted || owners.is_empty() {
             true => Default::default(),
             false => self.find_connections(Some(&owners)).await,
         };
@@ -115,6 +120,7 @@ impl ClusterService {
             contenders: contenders.collect(),
             total: scan.total,
             missing: connections.missing,
+            redacted,
         })
     }
 

@@ -8,6 +8,7 @@ mod client;
 mod control;
 mod denials;
 mod digests;
+pub(crate) mod disclosure;
 mod fsync;
 pub(crate) mod locks;
 mod member;
@@ -31,6 +32,7 @@ use crate::prometheus::certificates::CertificateMonitor;
 use denials::DenialLimiter;
 use fsync::FsyncSampler;
 use member::MemberRequest;
+use report::MemberReports;
 
 pub use client::{CallError, Credentials, Response, send_command};
 pub use control::{Command, KilledSession, NewLeader};
@@ -66,8 +68,8 @@ pub(crate) struct ClusterService {
     fsyncs: FsyncSampler,
     /// The earliest time of the next query to all members.
     next_query: Mutex<Instant>,
-    /// The latest status, and when its collection began.
-    latest_status: Mutex<Option<(Instant, ClusterStatus)>>,
+    /// The latest reports of all members, and when their collection began.
+    latest_reports: Mutex<Option<(Instant, Arc<MemberReports>)>>,
 }
 
 /// The reason why a member did not provide a result.
@@ -98,7 +100,7 @@ impl ClusterService {
             denials: DenialLimiter::default(),
             fsyncs: FsyncSampler::default(),
             next_query: Mutex::new(Instant::now()),
-            latest_status: Mutex::default(),
+            latest_reports: Mutex::default(),
         });
         let handler = Arc::clone(&service);
         host.context.control.set_handler(move |request| {

@@ -13,9 +13,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::digests::{DigestSamples, compare_digests};
+use super::disclosure::HiddenFields;
 use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
-use super::status::reachable_address;
+use super::status::{is_wildcard, reachable_address};
 use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
 
 const MILLIS_PER_DAY: i64 = 86_400_000;
@@ -38,33 +39,48 @@ pub(super) struct MemberReport {
     /// The synchronized learners of this member, each with its lag if that is known.
     learners: BTreeMap<i64, Option<i64>>,
     digests: DigestSamples,
+    /// What this member's whitelist denies.
+    hidden: HiddenFields,
+    /// The hosts in this member's configuration, except for wildcards.
+    hosts: BTreeMap<i64, String>,
 }
 
+/// The response of each member, by ID.
+pub(super) type MemberReports = Vec<(Option<i64>, Result<MemberReport, MemberError>)>;
+
 impl ClusterService {
-    /// Returns the current status of all members. Concurrent callers share one collection.
-    pub(crate) async fn collect_status(self: &Arc<Self>) -> ClusterStatus {
+    /// Returns the current status of all members. Unless the caller is privileged, the whitelists of
+    /// this member and of the reporting member both apply.
+    pub(crate) async fn collect_status(self: &Arc<Self>, is_privileged: bool) -> ClusterStatus {
+        let hidden = (!is_privileged).then(|| HiddenFields::from_whitelist(&self.context));
+        let reports = self.collect_reports().await;
+        self.combine_reports(&reports, hidden)
+    }
+
+    /// Asks all members for their reports. Concurrent callers share one collection.
+    async fn collect_reports(self: &Arc<Self>) -> Arc<MemberReports> {
         let requested = Instant::now();
-        let mut latest = self.latest_status.lock().await;
-        if let Some((started, status)) = &*latest
+        let mut latest = self.latest_reports.lock().await;
+        if let Some((started, reports)) = &*latest
             && *started > requested
         {
-            return status.clone();
+            return Arc::clone(reports);
         }
         let started = Instant::now();
-        let results = self.ask_all(MemberRequest::Status).await;
-        let status = self.combine_reports(&results);
-        *latest = Some((started, status.clone()));
-        status
+        let reports = Arc::new(self.ask_all(MemberRequest::Status).await);
+        *latest = Some((started, Arc::clone(&reports)));
+        reports
     }
 
     fn combine_reports(
         &self,
-        results: &[(Option<i64>, Result<MemberReport, MemberError>)],
+        results: &MemberReports,
+        hidden: Option<HiddenFields>,
     ) -> ClusterStatus {
         let config = self.context.status.lock().members.clone();
         let config = config.map(|(config, _)| config);
         let reports = || results.iter().filter_map(|(_, it)| it.as_ref().ok());
-        let mut members = Vec::new();
+        let (mut members, mut redacted) = (Vec::new(), false);
         let samples = results.iter().map(|(_, result)| match result {
             Ok(report) => report.digests.clone(),
             Err(_) => Vec::new(),
@@ -106,12 +122,21 @@ impl ClusterService {
             }
             member.lag = learner.copied().flatten().or(member.lag);
             member.digest_agrees = digest_agrees;
+            if let Some(host) = id.and_then(|id| reports().find_map(|it| it.hosts.get(&id))) {
+                member.replace_wildcard_host(host);
+            }
+            if let (Some(hidden), Ok(report)) = (hidden, result) {
+                let hidden = hidden.union(report.hidden);
+                redacted |= hidden != HiddenFields::default();
+                member = hidden.redact(member);
+            }
             members.push(member);
         }
         let mut status = ClusterStatus {
             reported_by: self.own_id(),
             config: config.map(|config| config.to_string()),
             members,
+            redacted,
             ..ClusterStatus::default()
         };
         status.assess();
@@ -151,8 +176,15 @@ impl ClusterService {
         let is_leader = server.mode == Some(ServerMode::Leader);
         let lag = |id| Some(peers.get(id).filter(|_| is_leader)?.transaction_lag(zxid));
         let learners = server.learners.iter().map(|(id, _)| (id.0, lag(id)));
+        let members = server
+            .members
+            .iter()
+            .flat_map(|(config, _)| &config.members);
+        let hosts = members.filter_map(|(id, it)| Some((id.0, it.addresses.first()?.host.clone())));
         MemberReport {
             status,
+            hidden: HiddenFields::from_whitelist(context),
+            hosts: hosts.filter(|(_, host)| !is_wildcard(host)).collect(),
             leader: server.leader.filter(|_| server.has_leader()).map(|id| id.0),
             learners: learners.collect(),
             // A member without a leader may be in the middle of a synchronization.

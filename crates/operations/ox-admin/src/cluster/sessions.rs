@@ -31,6 +31,9 @@ pub struct SessionSummary {
     pub since: Option<i64>,
     pub timeout_ms: i32,
     pub ephemerals: usize,
+    /// The users that the client has authenticated as, each as `scheme:name`.
+    #[serde(default)]
+    pub users: Vec<String>,
 }
 
 /// A list of sessions, ordered by ID.
@@ -51,6 +54,8 @@ pub(super) struct Connection {
     pub(super) address: String,
     since: i64,
     timeout_ms: i32,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    users: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -75,7 +80,7 @@ pub(crate) struct WatchedPaths {
 }
 
 impl ClusterService {
-    /// Lists the sessions whose ID sorts after `after` and whose ID or address contains `filter`.
+    /// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `filter`.
     pub(crate) async fn list_sessions(
         self: &Arc<Self>,
         filter: &str,
@@ -99,9 +104,11 @@ impl ClusterService {
         }
         let total = timeouts.len();
         timeouts.retain(|id, _| {
-            let has_address = |it: &Connection| it.address.contains(filter);
+            let is_match = |it: &Connection| {
+                it.address.contains(filter) || it.users.iter().any(|user| user.contains(filter))
+            };
             after.is_none_or(|after| after < *id)
-                && (id.to_string().contains(filter) || by_session.get(id).is_some_and(has_address))
+                && (id.to_string().contains(filter) || by_session.get(id).is_some_and(is_match))
         });
         let listed = timeouts.iter().take(limit);
         let listed = listed.map(|(id, &ms)| self.summarize(*id, ms, by_session.get(id)));
@@ -218,6 +225,7 @@ impl ClusterService {
                 address: client.address.to_string(),
                 since: client.established_ms,
                 timeout_ms: client.timeout_ms(),
+                users: client.users(),
             })
         });
         let connections: Vec<_> = matching.by_ref().take(MAX_CONNECTIONS).collect();
@@ -271,6 +279,7 @@ impl ClusterService {
             since: connection.map(|it| it.since),
             timeout_ms,
             ephemerals: database.tree.ephemeral_paths(id).count(),
+            users: connection.map(|it| it.users.clone()).unwrap_or_default(),
         }
     }
 }

@@ -101,6 +101,8 @@ pub struct ClusterStatus {
     /// The ensemble configuration, in the format of `/zookeeper/config`.
     pub config: Option<String>,
     pub members: Vec<MemberStatus>,
+    /// Whether details were left out because the caller may not see them.
+    pub redacted: bool,
 }
 
 impl MemberStatus {
@@ -120,6 +122,25 @@ impl MemberStatus {
             voter: config.is_voter(id),
             ..Self::default()
         }
+    }
+
+    /// Puts `host` in place of a wildcard, which a member may have in its own `server.N` line.
+    pub fn replace_wildcard_host(&mut self, host: &str) {
+        if !is_wildcard(&self.host) {
+            return;
+        }
+        let replace = |address: &str| {
+            let listen = Endpoint::parse(address)?;
+            Some(reachable_address(&listen.host, listen.port, host))
+        };
+        let replace_in_url = |url: &str| {
+            let (scheme, rest) = url.split_once("://")?;
+            let (address, path) = rest.split_once('/')?;
+            Some(format!("{scheme}://{}/{path}", replace(address)?))
+        };
+        self.address = self.address.as_deref().and_then(replace);
+        self.console_url = self.console_url.as_deref().and_then(replace_in_url);
+        host.clone_into(&mut self.host);
     }
 
     fn is_serving(&self) -> bool {
@@ -164,10 +185,14 @@ impl MemberStatus {
     }
 }
 
+pub(super) fn is_wildcard(host: &str) -> bool {
+    Endpoint::new(host.trim_matches(['[', ']']), 0).is_wildcard()
+}
+
 /// Returns `host:port` for a listening address, with `member_host` in place of a wildcard.
 pub(crate) fn reachable_address(host: &str, port: u16, member_host: &str) -> String {
     let endpoint = |host: &str| Endpoint::new(host.trim_matches(['[', ']']), port);
-    match host.is_empty() || endpoint(host).is_wildcard() {
+    match host.is_empty() || is_wildcard(host) {
         true => endpoint(member_host).to_string(),
         false => endpoint(host).to_string(),
     }
@@ -290,6 +315,29 @@ mod tests {
             .map(|id| format!("server.{id}=h{id}:1:2\n"))
             .collect();
         EnsembleConfig::parse(&(lines.concat() + more)).unwrap()
+    }
+
+    #[test]
+    fn only_wildcards_are_replaced() {
+        for (host, address, expected) in [
+            ("0.0.0.0", "0.0.0.0:7", "zk1:7"),
+            ("::", "[::]:7", "zk1:7"),
+            ("0.0.0.0", "10.0.0.1:7", "10.0.0.1:7"),
+            ("other", "other:7", "other:7"),
+        ] {
+            let mut member = MemberStatus {
+                host: host.to_owned(),
+                address: Some(address.to_owned()),
+                console_url: Some(format!("http://{address}/console/")),
+                ..MemberStatus::default()
+            };
+            member.replace_wildcard_host("zk1");
+            assert_eq!(member.address.unwrap(), expected);
+            assert_eq!(
+                member.console_url.unwrap(),
+                format!("http://{expected}/console/")
+            );
+        }
     }
 
     #[test]

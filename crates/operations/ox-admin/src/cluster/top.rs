@@ -43,6 +43,9 @@ pub struct ClientActivity {
     pub requests_per_second: f64,
     pub outstanding: usize,
     pub last_operation: Option<String>,
+    /// The users that the client has authenticated as, each as `scheme:name`.
+    #[serde(default)]
+    pub users: Vec<String>,
 }
 
 /// The load from all sessions of one IP address.
@@ -141,6 +144,7 @@ impl ClusterService {
                     requests_per_second,
                     outstanding: client.outstanding_requests(),
                     last_operation: last.map(|request| request.op.name().to_owned()),
+                    users: client.users(),
                 });
             }
         }

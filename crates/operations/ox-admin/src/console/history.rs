@@ -47,7 +47,8 @@ pub(super) struct ZnodeHistory {
 struct ZnodeChange {
     zxid: String,
     time: i64,
-    session: String,
+    /// The session that made the change, or `None` if the caller may not see sessions.
+    session: Option<String>,
     what: &'static str,
     before: Option<DataPreview>,
     after: Option<DataPreview>,
@@ -225,7 +226,8 @@ impl HistorySink for HistoryAclFilter {
             let change = ZnodeChange {
                 zxid: event.zxid.to_string(),
                 time: event.time,
-                session: event.session.to_string(),
+                session: (self.caller.is_privileged(&self.context))
+                    .then(|| event.session.to_string()),
                 what,
                 before: self.visible_data_preview(event.before),
                 after: self.visible_data_preview(event.after),

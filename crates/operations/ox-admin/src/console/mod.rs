@@ -3,8 +3,8 @@
 //! The page is embedded in the binary and loads no external resources.
 //!
 //! Invariants: a user sees only the znodes that ACLs allow a client with the same identity to see;
-//! every write runs in a session with the user's identity; and cross-origin pages can neither read
-//! nor write.
+//! only a privileged user sees sessions; every write runs in a session with the user's identity; and
+//! cross-origin pages can neither read nor write.
 
 mod change;
 mod children;
@@ -263,10 +263,11 @@ async fn dispatch_api_request(
                 .read_lock_queue(&path, MAX_CONTENDERS, Some(&caller));
             to_json(&queue.await.map_err(|it| ApiError::from_code(it, &path))?)
         }
-        // It holds only aggregates, like those that `/commands/monitor` gives to anybody.
         ApiRoute::Overview => match caller {
             Ok(_) | Err(AdmissionError::MissingCertificate | AdmissionError::NoClientPort) => {
-                to_json(&overview::build_server_overview(console, &query).await)
+                to_json(
+                    &overview::build_server_overview(console, caller.as_ref().ok(), &query).await,
+                )
             }
             Err(denied) => return Err(denied.into()),
         },
@@ -277,7 +278,7 @@ async fn dispatch_api_request(
         ApiRoute::Session => {
             to_json(&sessions::get_session_details(console, &caller?, &query).await?)
         }
-        ApiRoute::Sessions => to_json(&sessions::list_sessions(console, &caller?, &query).await),
+        ApiRoute::Sessions => to_json(&sessions::list_sessions(console, &caller?, &query).await?),
         ApiRoute::Subtree => {
             to_json(&subtree::preview_subtree(console, caller?, query.path()?).await?)
         }

@@ -1,5 +1,8 @@
 //! The current status of this server and its ensemble. The page computes rates from consecutive
 //! samples.
+//!
+//! Invariant: a user who is not privileged gets no more than from `oxkeeper cluster status` and the
+//! whitelisted four-letter words. One whom the client port refuses gets only what `srvr` reveals.
 
 use ox_metrics::{Histogram, REPORTED_VERSION, Summary};
 use ox_replica::ServerMode;
@@ -7,6 +10,8 @@ use ox_server::service::{ServerContext, ServerStatus, wall_ms};
 use serde::Serialize;
 
 use super::{ConsoleState, QueryString, are_writes_enabled};
+use crate::caller::Caller;
+use crate::cluster::disclosure::{HiddenFields, may_read_membership};
 use crate::cluster::{ClusterStatus, Health, MemberStatus, Role};
 
 #[derive(Serialize)]
@@ -14,15 +19,15 @@ pub(super) struct ServerOverview {
     version: &'static str,
     /// The server's time, in Unix milliseconds.
     at: i64,
-    /// The server ID, or `None` on a standalone server.
+    /// The server ID, or `None` on a standalone server or if the membership is hidden.
     id: Option<i64>,
     role: &'static str,
     serves: bool,
     /// The time in milliseconds since the server took its current role or stopped serving.
-    since_ms: i64,
+    since_ms: Option<i64>,
     zxid: String,
     members: Vec<MemberOverview>,
-    /// The status of all members, unless the request has the parameter `local`.
+    /// The status of all members, unless it is hidden or the request has the parameter `local`.
     cluster: Option<ClusterStatus>,
     may_change: bool,
     counts: ResourceCounts,
@@ -59,12 +64,19 @@ enum MemberState {
 #[derive(Serialize)]
 struct ResourceCounts {
     znodes: usize,
+    connections: usize,
+    outstanding: usize,
+    #[serde(flatten)]
+    metrics: Option<MetricCounts>,
+}
+
+/// The counts that are in `mntr`, but not in `srvr`.
+#[derive(Serialize)]
+struct MetricCounts {
     bytes: i64,
     ephemerals: usize,
     watches: usize,
     sessions: usize,
-    connections: usize,
-    outstanding: usize,
     reads: LatencyStats,
     writes: LatencyStats,
     syncs: LatencyStats,
@@ -99,15 +111,21 @@ impl From<&Histogram> for LatencyStats {
     }
 }
 
+/// Builds the overview. `caller` is `None` if the client port would refuse the user.
 pub(super) async fn build_server_overview(
     console: &ConsoleState,
+    caller: Option<&Caller>,
     query: &QueryString<'_>,
 ) -> ServerOverview {
-    let cluster = match query.get("local") {
-        Some(_) => None,
-        None => Some(console.cluster.collect_status().await),
-    };
     let context = &*console.context;
+    let is_privileged = caller.is_some_and(|it| it.is_privileged(context));
+    let shows_members = caller.is_some_and(|it| may_read_membership(context, it.ids()));
+    let shows_metrics =
+        is_privileged || caller.is_some() && !HiddenFields::from_whitelist(context).metrics;
+    let cluster = match shows_members && query.get("local").is_none() {
+        true => Some(console.cluster.collect_status(is_privileged).await),
+        false => None,
+    };
     let status = context.status.lock().clone();
     let id = context.config.ensemble.as_ref().map(|ensemble| ensemble.id);
     let last = context.storage.database.read().tree.last_zxid();
@@ -115,15 +133,15 @@ pub(super) async fn build_server_overview(
     ServerOverview {
         version: REPORTED_VERSION,
         at: wall_ms(),
-        id: id.map(|id| id.0),
+        id: id.filter(|_| shows_members).map(|id| id.0),
         role: role_name(&status),
         serves: status.serving_mode().is_some(),
-        since_ms: (context.clock.elapsed_micros() - status.since) / 1000,
+        since_ms: shows_metrics.then(|| (context.clock.elapsed_micros() - status.since) / 1000),
         zxid: last.to_string(),
         members: members.filter_map(summarize_member).collect(),
         cluster,
         may_change: are_writes_enabled(context),
-        counts: collect_resource_counts(context, &status),
+        counts: collect_resource_counts(context, &status, shows_metrics),
     }
 }
 
@@ -155,24 +173,30 @@ fn summarize_member(member: &MemberStatus) -> Option<MemberOverview> {
     })
 }
 
-fn collect_resource_counts(context: &ServerContext, status: &ServerStatus) -> ResourceCounts {
+fn collect_resource_counts(
+    context: &ServerContext,
+    status: &ServerStatus,
+    with_metrics: bool,
+) -> ResourceCounts {
     let clients = context.clients.table.open_connections();
     let metrics = &context.metrics;
     let database = context.storage.database.read();
     let tree = &database.tree;
     ResourceCounts {
         znodes: tree.node_count(),
-        bytes: tree.approximate_data_size(),
-        ephemerals: tree.ephemeral_count(),
-        watches: database.watches.watch_count(),
-        sessions: database.sessions.len() + status.local_sessions,
         connections: clients.len(),
         outstanding: clients
             .iter()
             .map(|client| client.outstanding_requests())
             .sum(),
-        reads: (&metrics.readlatency).into(),
-        writes: (&metrics.updatelatency).into(),
-        syncs: (&metrics.fsynctime).into(),
+        metrics: with_metrics.then(|| MetricCounts {
+            bytes: tree.approximate_data_size(),
+            ephemerals: tree.ephemeral_count(),
+            watches: database.watches.watch_count(),
+            sessions: database.sessions.len() + status.local_sessions,
+            reads: (&metrics.readlatency).into(),
+            writes: (&metrics.updatelatency).into(),
+            syncs: (&metrics.fsynctime).into(),
+        }),
     }
 }

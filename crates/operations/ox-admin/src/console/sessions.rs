@@ -1,5 +1,6 @@
 //! Lists sessions with their ephemeral znodes and watches.
 
+use hyper::StatusCode;
 use ox_proto::path;
 use serde::Serialize;
 
@@ -25,16 +26,24 @@ pub(super) struct SessionDetails {
     watched: usize,
 }
 
-/// Lists the sessions whose ID sorts after `after` and whose ID or address contains `part`.
-/// Sessions have no ACL, so any caller with console access may see them.
+/// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `part`.
 pub(super) async fn list_sessions(
     console: &ConsoleState,
-    _: &Caller,
+    caller: &Caller,
     query: &QueryString<'_>,
-) -> SessionList {
+) -> Result<SessionList, ApiError> {
+    require_privileged(console, caller)?;
     let part = query.get("part").unwrap_or_default();
     let after = query.get("after").and_then(|id| parse_session_id(&id));
-    console.cluster.list_sessions(&part, after, PAGE_SIZE).await
+    Ok(console.cluster.list_sessions(&part, after, PAGE_SIZE).await)
+}
+
+fn require_privileged(console: &ConsoleState, caller: &Caller) -> Result<(), ApiError> {
+    let reason = "Only a superuser may see sessions, unless admin.consolePublicDetails=true";
+    match caller.is_privileged(&console.context) {
+        true => Ok(()),
+        false => Err(ApiError::new(StatusCode::FORBIDDEN, reason)),
+    }
 }
 
 /// Returns the details of one session. Includes only the znode paths that ACLs would let the caller
@@ -44,11 +53,12 @@ pub(super) async fn get_session_details(
     caller: &Caller,
     query: &QueryString<'_>,
 ) -> Result<SessionDetails, ApiError> {
+    require_privileged(console, caller)?;
     let id = query.get("id").and_then(|id| parse_session_id(&id));
     let id = id.ok_or_else(|| ApiError::bad_request("Missing or invalid parameter: id"))?;
     let (session, watched) = console.cluster.describe_session(id).await.ok_or_else(|| {
         let reason = format!("Session {id} not found; it may have expired or been closed");
-        ApiError::new(hyper::StatusCode::NOT_FOUND, reason)
+        ApiError::new(StatusCode::NOT_FOUND, reason)
     })?;
     let context = &*console.context;
     let database = context.storage.database.read();

@@ -30,7 +30,8 @@ pub(super) struct ZnodeDetails {
     /// The session that owns an ephemeral znode.
     owner: Option<String>,
     ttl_ms: Option<i64>,
-    watches: usize,
+    /// The number of watchers, or `None` if the caller may not see sessions.
+    watches: Option<usize>,
     watchers: Vec<String>,
 }
 
@@ -82,6 +83,7 @@ pub(super) fn get_znode_details(
     caller: &Caller,
     path: &str,
 ) -> Result<ZnodeDetails, ApiError> {
+    let is_privileged = caller.is_privileged(context);
     let database = context.storage.database.read();
     let request = ReadRequest {
         path: path.to_owned(),
@@ -117,7 +119,8 @@ pub(super) fn get_znode_details(
         OwnerKind::Container => ("container", None, None),
         OwnerKind::Ttl(ttl) => ("with a time to live", None, Some(ttl)),
     };
-    let watching: Vec<ClientId> = database.watches.clients_watching(path).collect();
+    let watching: Option<Vec<ClientId>> =
+        is_privileged.then(|| database.watches.clients_watching(path).collect());
     drop(database);
     Ok(ZnodeDetails {
         path: path.to_owned(),
@@ -127,8 +130,8 @@ pub(super) fn get_znode_details(
         kind,
         owner,
         ttl_ms,
-        watches: watching.len(),
-        watchers: watcher_sessions(context, &watching),
+        watches: watching.as_ref().map(Vec::len),
+        watchers: watcher_sessions(context, &watching.unwrap_or_default()),
     })
 }
 

@@ -8,16 +8,17 @@
  *   znodes: number, bytes: number, ephemerals: number, watches: number, sessions: number,
  *   connections: number, outstanding: number, reads: Times, writes: Times, syncs: Times,
  * }} Counts
+ * @typedef {{znodes: number, connections: number, outstanding: number, reads?: undefined}} BasicCounts
  * @typedef {"healthy" | "degraded" | "unavailable" | "unknown"} Health
  * @typedef {{
  *   id: number | null, host: string, address: string | null, voter: boolean, health: Health,
  *   role: string | null, version: string | null, lag: number | null, connections: number | null,
  *   memory_bytes: number | null, fsync_ms: number | null, console_url: string | null, problems: string[],
  * }} Member
- * @typedef {{health: Health, summary: string, members: Member[]}} Cluster
+ * @typedef {{health: Health, summary: string, members: Member[], redacted: boolean}} Cluster
  * @typedef {{
- *   version: string, at: number, id: number | null, role: string, serves: boolean, since_ms: number,
- *   zxid: string, cluster: Cluster, may_change: boolean, counts: Counts,
+ *   version: string, at: number, id: number | null, role: string, serves: boolean, since_ms: number | null,
+ *   zxid: string, cluster: Cluster | null, may_change: boolean, counts: Counts | BasicCounts,
  * }} Overview
  * @typedef {{
  *   czxid: string, mzxid: string, pzxid: string, ctime: number, mtime: number, version: number,
@@ -26,20 +27,20 @@
  * @typedef {{scheme: string, id: string, permissions: string}} Acl
  * @typedef {{
  *   path: string, data: string | null, stat: Stat, acl: Acl[] | null, kind: string,
- *   owner: string | null, ttl_ms: number | null, watches: number, watchers: string[],
+ *   owner: string | null, ttl_ms: number | null, watches: number | null, watchers: string[],
  * }} Znode
  * @typedef {{name: string, children: number, length: number, ephemeral: boolean}} Child
  * @typedef {{children: Child[], total: number, matching: number}} Children
  * @typedef {{paths: string[], looked_at: number, is_whole: boolean}} Found
  * @typedef {{data: string, length: number}} Value
  * @typedef {{
- *   zxid: string, time: number, session: string, what: string, before: Value | null,
+ *   zxid: string, time: number, session: string | null, what: string, before: Value | null,
  *   after: Value | null,
  * }} Change
  * @typedef {{changes: Change[], total: number, notes: string[]}} History
  * @typedef {{
  *   id: string, address: string | null, member: number | null, since: number | null,
- *   timeout_ms: number, ephemerals: number,
+ *   timeout_ms: number, ephemerals: number, users: string[],
  * }} Session
  * @typedef {{sessions: Session[], total: number, matching: number, missing: string[]}} Sessions
  * @typedef {Session & {owns: string[], watches: string[], watched: number}} SessionDetails
@@ -47,7 +48,7 @@
  *   name: string, holds: boolean, session: string | null, address: string | null, member: number | null,
  *   created: number | null,
  * }} Contender
- * @typedef {{contenders: Contender[], total: number, missing: string[]}} LockQueue
+ * @typedef {{contenders: Contender[], total: number, missing: string[], redacted: boolean}} LockQueue
  * @typedef {{
  *   zxid: string, znodes: number, bytes: number, ephemerals: number, unreadable: number, paths: string[],
  *   is_complete: boolean,

@@ -39,8 +39,8 @@ export function history(path, signal, tell) {
           "li",
           {},
           make("strong", {}, change.what),
-          ` ${time(change.time)}, ${change.zxid}, session `,
-          sessionLink(change.session),
+          ` ${time(change.time)}, ${change.zxid}${change.session ? ", session " : ""}`,
+          change.session && sessionLink(change.session),
           make("div", {}, change.what === "created" ? "(did not exist)" : shown(change.before), " → ", change.what.startsWith("deleted") ? "(deleted)" : shown(change.after)),
         );
       const { length } = seen.changes;

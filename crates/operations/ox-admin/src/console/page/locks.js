@@ -31,15 +31,17 @@ export class LockView {
       return;
     }
     const [first] = queue.contenders;
+    const clientOf = (/** @type {Contender} */ contender) =>
+      queue.redacted ? make("span", { class: "soft" }, "visible to superusers") : client(contender);
     if (owner && first) {
-      fill(this.element, make("p", {}, "Owner's client: ", client(first)));
+      fill(this.element, make("p", {}, "Owner's client: ", clientOf(first)));
       return;
     }
     const row = (/** @type {Contender} */ contender) => [
       contender.holds ? make("strong", { class: "state good" }, "holder") : "waiter",
       make("a", { href: link(join(path, contender.name)), title: visible(contender.name) }, contender.name.slice(-10)),
       contender.session && sessionLink(contender.session),
-      contender.session ? client(contender) : "not ephemeral, or not readable",
+      contender.session ? clientOf(contender) : "not ephemeral, or not readable",
       contender.created === null ? "" : duration(Math.max(0, Date.now() - contender.created)),
     ];
     const shown = queue.contenders.length;

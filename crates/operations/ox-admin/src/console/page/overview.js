@@ -10,6 +10,8 @@ import { Trend } from "./trend.js";
 /** @type {Record<Health, string>} */
 const COLORS = { healthy: "good", degraded: "warn", unavailable: "bad", unknown: "soft" };
 
+const HIDDEN_NOTE = "Some details are hidden. Sign in as a superuser, or set admin.consolePublicDetails=true.";
+
 /**
  * How often a second, and how long each time, between two looks.
  * @param {Times} now
@@ -35,9 +37,10 @@ export function show(place, _rest, signal, tell) {
   const state = make("p", { class: "verdict", role: "status" });
   const problems = make("ul", { class: "problems warn" });
   const about = make("p", { class: "soft" });
+  const hidden = make("p", { class: "soft" });
   const members = make("section", {});
   const tiles = make("section", { class: "tiles", "aria-label": "Metrics" });
-  put(place, make("h1", {}, "Overview"), state, problems, about, members, make("h2", {}, "This server"), tiles);
+  put(place, make("h1", {}, "Overview"), state, problems, about, hidden, members, make("h2", {}, "This server"), tiles);
   /** @type {Map<string, {value: HTMLElement, note: HTMLElement, trend: Trend}>} */
   const known = new Map();
   const tile = (/** @type {string} */ name, /** @type {string} */ text, /** @type {string} */ note, /** @type {number} */ value) => {
@@ -62,17 +65,27 @@ export function show(place, _rest, signal, tell) {
       const { cluster } = seen;
       // A member that is cut off cannot tell whether the others have a quorum.
       const isCutOff = !seen.serves && seen.role !== "leader";
-      state.className = `verdict ${isCutOff ? "bad" : COLORS[cluster.health]}`;
-      state.textContent = `${isCutOff ? "This server is not serving requests. " : ""}${cluster.summary}`;
+      state.className = `verdict ${isCutOff ? "bad" : COLORS[cluster?.health ?? "unknown"]}`;
+      const summary = cluster?.summary ?? (isCutOff ? "" : "This server is serving requests.");
+      state.textContent = `${isCutOff ? "This server is not serving requests. " : ""}${summary}`;
+      hidden.textContent = !cluster || cluster.redacted ? HIDDEN_NOTE : "";
       const problem = (/** @type {Member} */ member) =>
         member.problems.map((text) => make("li", {}, `${member.id === null ? "" : `Server ${member.id}: `}${visible(text)}`));
-      fill(problems, ...cluster.members.flatMap(problem));
+      fill(problems, ...(cluster?.members ?? []).flatMap(problem));
       const name = seen.id === null ? "" : `Server ${seen.id}, ${seen.role}. `;
-      const since = `${seen.serves ? "Serving" : "Not serving"} for ${duration(seen.since_ms)}. `;
+      const since = seen.since_ms === null ? "" : `${seen.serves ? "Serving" : "Not serving"} for ${duration(seen.since_ms)}. `;
       about.textContent = `${name}${since}Last zxid ${seen.zxid}. Version ${seen.version}`;
       fill(members, ...rows(seen));
       const { counts } = seen;
       const past = before ?? seen;
+      before = seen;
+      if (!counts.reads) {
+        tile("Outstanding requests", brief(counts.outstanding), "", counts.outstanding);
+        tile("Connections", brief(counts.connections), "", counts.connections);
+        tile("Znodes", brief(counts.znodes), "", counts.znodes);
+        return;
+      }
+      const earlier = past.counts.reads ? past.counts : counts;
       const seconds = Math.max(0.001, (seen.at - past.at) / 1000);
       /** @type {["Reads" | "Writes", "reads" | "writes"][]} */
       const kinds = [
@@ -80,17 +93,16 @@ export function show(place, _rest, signal, tell) {
         ["Writes", "writes"],
       ];
       for (const [title, kind] of kinds) {
-        const { rate, ms } = between(counts[kind], past.counts[kind], seconds);
+        const { rate, ms } = between(counts[kind], earlier[kind], seconds);
         tile(title, `${brief(Math.round(rate))}/s`, `${latency(ms)} average latency`, rate);
       }
-      const syncs = between(counts.syncs, past.counts.syncs, seconds);
+      const syncs = between(counts.syncs, earlier.syncs, seconds);
       tile("Fsync latency", latency(syncs.ms), `${brief(Math.round(syncs.rate))} fsyncs/s`, syncs.ms);
       tile("Outstanding requests", brief(counts.outstanding), "", counts.outstanding);
       tile("Connections", brief(counts.connections), `${counted(counts.sessions, "session")} in the ensemble`, counts.connections);
       tile("Znodes", brief(counts.znodes), `${brief(counts.ephemerals)} ephemeral`, counts.znodes);
       tile("Data size", bytes(counts.bytes), "paths and values", counts.bytes);
       tile("Watches", brief(counts.watches), "on this server", counts.watches);
-      before = seen;
     }),
     // A slow response means that a member timed out, not that the server is busy.
     0,
@@ -102,7 +114,7 @@ export function show(place, _rest, signal, tell) {
  * @returns {HTMLElement[]}
  */
 function rows(seen) {
-  if (seen.id === null) {
+  if (seen.id === null || !seen.cluster) {
     return [];
   }
   const row = (/** @type {Member} */ member) => {

@@ -64,17 +64,18 @@ function all(place, signal, tell) {
       const row = (/** @type {Session} */ session) => [
         sessionLink(session.id),
         client(session),
+        visible(session.users.join(" ")),
         session.since === null ? "" : time(session.since),
         duration(session.timeout_ms),
         count(session.ephemerals),
       ];
-      const heads = ["Session", "Client", "Connected since", "Timeout", "Ephemerals"];
+      const heads = ["Session", "Client", "User", "Connected since", "Timeout", "Ephemerals"];
       fill(list, table(heads, page.sessions.map(row)), ...missingNotes(page.missing));
     });
   const filter = make("input", {
     type: "search",
-    placeholder: "Filter by ID or address",
-    "aria-label": "Filter by ID or address",
+    placeholder: "Filter by ID, address or user",
+    "aria-label": "Filter by ID, address or user",
     oninput: look,
   });
   put(place, make("h1", {}, "Sessions"), filter, note, list);
@@ -107,6 +108,7 @@ function one(place, id, signal, tell) {
         details,
         facts([
           ["Client", client(session)],
+          ["User", visible(session.users.join(" "))],
           ["Connected since", session.since === null ? "" : time(session.since)],
           ["Timeout", duration(session.timeout_ms)],
         ]),

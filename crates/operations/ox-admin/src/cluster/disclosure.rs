@@ -1,0 +1,103 @@
+//! Decides what the status reveals to a caller who is not privileged.
+//!
+//! Invariant: such a caller gets the membership only if it may read `/zookeeper/config`. Of each
+//! member it gets the health and what `srvr` reveals, and more only if the whitelist allows it.
+
+use ox_proto::{Acl, Id, path};
+use ox_server::service::ServerContext;
+use serde::{Deserialize, Serialize};
+
+use super::MemberStatus;
+
+/// Replaces hidden problems, so that a health check without credentials still fails.
+const HIDDEN_PROBLEM: &str = "needs attention; the details require the token or a superuser";
+
+/// The parts of a member's status that a four-letter word whitelist denies.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct HiddenFields {
+    /// Resource usage, alarms and problems, unless `mntr` is whitelisted.
+    pub(crate) metrics: bool,
+    /// The comparison of digests, unless `hash` is whitelisted.
+    digest: bool,
+}
+
+impl HiddenFields {
+    pub(crate) fn from_whitelist(context: &ServerContext) -> Self {
+        let words = &context.current_config().four_letter_words;
+        Self {
+            metrics: !words.is_whitelisted("mntr"),
+            digest: !words.is_whitelisted("hash"),
+        }
+    }
+
+    pub(super) fn union(self, other: Self) -> Self {
+        Self {
+            metrics: self.metrics || other.metrics,
+            digest: self.digest || other.digest,
+        }
+    }
+
+    /// Removes the hidden parts from the status that a member has reported.
+    pub(super) fn redact(self, mut member: MemberStatus) -> MemberStatus {
+        let hides_divergence = self.digest && member.digest_agrees.take() == Some(false);
+        let hides_problems = self.metrics && !member.problems.is_empty();
+        if self.metrics {
+            // A field that is not listed here is hidden.
+            member = MemberStatus {
+                id: member.id,
+                host: member.host,
+                address: member.address,
+                voter: member.voter,
+                source: member.source,
+                health: member.health,
+                role: member.role,
+                version: member.version,
+                zxid: member.zxid,
+                lag: member.lag,
+                digest_agrees: member.digest_agrees,
+                connections: member.connections,
+                ..MemberStatus::default()
+            };
+        }
+        if hides_divergence || hides_problems {
+            member.problems.push(HIDDEN_PROBLEM.to_owned());
+        }
+        member
+    }
+}
+
+pub(crate) fn is_superuser(ids: &[Id]) -> bool {
+    ids.iter().any(|id| id.scheme == "super")
+}
+
+/// Returns whether the ACL of `/zookeeper/config` lets a client with these identities read it.
+pub(crate) fn may_read_membership(context: &ServerContext, ids: &[Id]) -> bool {
+    let database = context.storage.database.read();
+    // The ACL is unknown while the tree is being replaced.
+    let node = database.tree.get_node(path::CONFIG_PATH);
+    let node = node.filter(|_| !database.is_discarded);
+    let auth = &context.security.auth;
+    is_superuser(ids) || node.is_some_and(|node| auth.has_permission(node.acl(), Acl::READ, ids))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hidden_divergence_remains_a_problem() {
+        let hidden = HiddenFields {
+            metrics: false,
+            digest: true,
+        };
+        for (agrees, problems) in [(true, &[][..]), (false, &[HIDDEN_PROBLEM])] {
+            let member = hidden.redact(MemberStatus {
+                digest_agrees: Some(agrees),
+                ..MemberStatus::default()
+            });
+            assert_eq!(member.digest_agrees, None);
+            assert_eq!(member.problems, problems);
+        }
+    }
+}
