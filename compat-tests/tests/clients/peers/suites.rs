@@ -87,6 +87,12 @@ const FLAKY_TESTS: &[FlakyTest] = &[
         message: "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
         why: LATCH_RESET_RACE,
     },
+    FlakyTest {
+        test: "TestIntegration_DNSHostProviderReconnect",
+        message: "zk: connection closed",
+        why: "the test kills its server and sends a write at once, which fails if the client has \
+         not noticed the disconnect yet: 1 of 22 runs on Oxkeeper, 2 of 5 on Apache",
+    },
 ];
 
 pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
