@@ -33,7 +33,7 @@ fn warn_sequence_exhaustion(path: &str, counter: i32) {
     tracing::warn!(
         path,
         remaining = i32::MAX - counter,
-        "znode is running out of sequence numbers; delete and recreate it to reset its counter \
+        "znode is running out of sequence numbers; move its clients to a new path \
          (oxkeeper doctor explain SEQ-1)"
     );
 }
