@@ -3,7 +3,7 @@
 ##@ Full-length compatibility suites
 
 .PHONY: compat-clickhouse
-compat-clickhouse: test-programs ## test with ClickHouse's own client: request counts, handshakes, leader kills, migration
+compat-clickhouse: test-programs ## test with ClickHouse's own client: request counts, handshakes, leader kills, scale, migration
 	compat-tests/fetch.sh clickhouse
 	OX_CLICKHOUSE=yes $(RUN_SUITES) --suite clickhouse
 

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::Config;
 use crate::reader::{ConfigReader, KeySource};
 use crate::sections::{WHITELIST_KEY, read_whitelist};
 
 const EXTENSIONS_KEY: &str = "clickhouse.extensions";
 const ZONE_KEY: &str = "clickhouse.availabilityZone";
+const MAX_READ_KEY: &str = "clickhouse.maxReadBytes";
 
 /// The settings of the ClickHouse extensions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,6 +48,27 @@ impl ClickHouseSettings {
             availability_zone,
             whitelist: whitelist.collect(),
         }
+    }
+}
+
+/// Reads `clickhouse.maxReadBytes`. Returns `None` if the default applies.
+pub(crate) fn read_max_read_bytes(reader: &mut ConfigReader) -> Option<usize> {
+    let setting = reader.read_setting(MAX_READ_KEY, KeySource::Property)?;
+    let bytes = setting.value.trim().parse().ok().filter(|&bytes| bytes > 0);
+    if bytes.is_none() {
+        let text = format!(
+            "\"{}\" is not a positive number of bytes; using the default",
+            setting.value
+        );
+        reader.report_warning(setting.origin, MAX_READ_KEY, text);
+    }
+    bytes
+}
+
+impl Config {
+    /// Returns `clickhouse.maxReadBytes`, or `None` if it is derived from the available memory.
+    pub fn clickhouse_max_read_bytes(&self) -> Option<usize> {
+        self.redacted.clickhouse_max_read_bytes
     }
 }
 
@@ -119,6 +142,16 @@ mod tests {
             ));
             assert_eq!(count_warnings(&config, "ignored"), 0, "{list}");
             assert_eq!(Vec::from_iter(config.clickhouse.whitelist), expected);
+        }
+    }
+
+    #[test]
+    fn invalid_read_limit_falls_back_to_the_default() {
+        for (value, expected) in [("5000", Some(5000)), ("0", None), ("1G", None)] {
+            let config = parse(&format!("clickhouse.maxReadBytes={value}"));
+            assert_eq!(config.clickhouse_max_read_bytes(), expected);
+            let warnings = count_warnings(&config, "not a positive number of bytes");
+            assert_eq!(warnings, usize::from(expected.is_none()));
         }
     }
 

@@ -24,6 +24,8 @@ pub struct RedactedSettings {
     values: BTreeMap<String, Secret>,
     /// Stored here because a new field in `Config`, whose fields are all public, would break its API.
     pub(crate) reporting: ReportSettings,
+    /// Stored here for the same reason.
+    pub(crate) clickhouse_max_read_bytes: Option<usize>,
 }
 
 impl RedactedSettings {
@@ -35,6 +37,7 @@ impl RedactedSettings {
             properties: Self::redact_properties(reader.system_properties()),
             file: reader.redacted_file.take(),
             reporting: ReportSettings::read(reader),
+            clickhouse_max_read_bytes: crate::clickhouse::read_max_read_bytes(reader),
         }
     }
 

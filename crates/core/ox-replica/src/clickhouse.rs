@@ -7,6 +7,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use ox_proto::Id;
 use ox_proto::clickhouse::{Feature, FeatureSet};
 use ox_tree::DataTree;
 
@@ -19,6 +20,16 @@ pub use read::ClickHouseRead;
 
 /// The root of the virtual znodes through which ClickHouse detects the extensions.
 pub(crate) const KEEPER_PATH: &str = "/keeper";
+
+/// The key that raises the limits of a read.
+const MAX_READ_KEY: &str = "clickhouse.maxReadBytes";
+
+/// The maximum size of a response. It leaves room for the headers within a frame's signed length.
+const MAX_FRAME_BODY_BYTES: usize = 0x7fff_ff00;
+
+/// The ratio between the limits of a read's response and its request, and the memory that is
+/// reserved for each byte of a large request, which is held both encoded and decoded.
+pub(crate) const REQUEST_MEMORY_FACTOR: usize = 4;
 
 /// The features that work under any leader.
 const LOCAL_FEATURES: &[Feature] = &[
@@ -47,7 +58,9 @@ pub struct ClickHouseExtensions(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
+    /// The maximum size of a multiRead request, which is advertised as the maximum request size.
     max_request_size: usize,
+    max_response_size: usize,
     availability_zone: Option<String>,
     /// Written only by the request processor. It selects the offered features, but the safety of a
     /// write does not depend on it.
@@ -55,11 +68,27 @@ struct Shared {
 }
 
 impl ClickHouseExtensions {
-    /// Creates the extensions of a server that accepts packets of up to `max_request_size` bytes.
-    pub fn new(max_request_size: usize, availability_zone: Option<String>) -> Self {
+    /// The lower bound for the default of `clickhouse.maxReadBytes`.
+    pub const MIN_DEFAULT_READ_BYTES: usize = 64 << 20;
+
+    /// Creates the extensions of a server whose `jute.maxbuffer` is `max_packet`, with a read limit
+    /// of [`Self::MIN_DEFAULT_READ_BYTES`].
+    pub fn new(max_packet: usize, availability_zone: Option<String>) -> Self {
+        Self::with_read_limit(max_packet, Self::MIN_DEFAULT_READ_BYTES, availability_zone)
+    }
+
+    /// Like [`Self::new`], with `max_read_bytes` as the value of `clickhouse.maxReadBytes`.
+    pub fn with_read_limit(
+        max_packet: usize,
+        max_read_bytes: usize,
+        availability_zone: Option<String>,
+    ) -> Self {
+        let max_request_size = max_packet.max(max_read_bytes / REQUEST_MEMORY_FACTOR);
         Self(Arc::new(Shared {
             // ClickHouse refuses to connect if the size is outside this range.
             max_request_size: max_request_size.clamp(1024, i32::MAX as usize),
+            max_response_size: (max_read_bytes.max(max_packet.saturating_mul(2)))
+                .min(MAX_FRAME_BODY_BYTES),
             availability_zone,
             leader_has_extensions: AtomicBool::new(true),
         }))
@@ -92,6 +121,12 @@ impl ClickHouseExtensions {
             );
         }
     }
+}
+
+/// Returns the address among a client's identities, for the log.
+fn client_address(ids: &[Id]) -> &str {
+    let address = ids.iter().find(|id| id.scheme == "ip");
+    address.map_or("unknown", |id| &id.id)
 }
 
 /// Returns whether a real `/keeper` exists, which disables the extensions.

@@ -26,8 +26,8 @@ use ox_proto::{
 use ox_state::Database;
 
 use crate::auth::AuthSettings;
-use crate::clickhouse::ClickHouseExtensions;
-use crate::clickhouse::decode::ExtensionDecoder;
+use crate::clickhouse::decode::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
+use crate::clickhouse::{ClickHouseExtensions, REQUEST_MEMORY_FACTOR};
 use crate::listing::{ListingResponse, find_large_listing};
 use crate::partial_close;
 use crate::read::{ReadContext, closes_connection};
@@ -51,10 +51,13 @@ const MAX_READS_IN_FLIGHT: usize = 16;
 /// more likely to be in the CPU cache.
 const SMALL_QUEUE_CAPACITY: usize = 4;
 
+/// The size of a packet's length prefix, xid and opcode.
+const PACKET_HEADER_BYTES: usize = 12;
+
 /// Size limits for client packets.
 #[derive(Clone, Copy, Debug)]
 pub struct PacketLimits {
-    /// The maximum packet size in bytes.
+    /// The maximum packet size in bytes. ClickHouse's multiRead has its own limit.
     pub packet: usize,
     /// The maximum size of a string or buffer within a packet.
     pub record: usize,
@@ -164,6 +167,8 @@ pub struct ConnectionState {
     ids: Arc<[Id]>,
     /// Received bytes that do not form a complete packet yet.
     partial: Vec<u8>,
+    /// The number of bytes of a refused packet that have yet to be received and discarded.
+    bytes_to_skip: usize,
     /// Requests that have been neither served nor passed to the request processor.
     waiting: VecDeque<ClientRequest>,
     /// The number of reads that this client has submitted to the request processor. It is reset to
@@ -182,6 +187,7 @@ impl ConnectionState {
             forwards,
             ids,
             partial: Vec::new(),
+            bytes_to_skip: 0,
             waiting: VecDeque::new(),
             reads_in_core: 0,
             is_refused: false,
@@ -210,6 +216,21 @@ impl ConnectionState {
     /// Returns the buffered bytes of an incomplete packet.
     pub fn partial_packet(&self) -> &[u8] {
         &self.partial
+    }
+
+    /// Returns the memory that the incomplete packet will need if it is a multiRead from ClickHouse
+    /// that exceeds [`PacketLimits::packet`], and otherwise 0.
+    #[inline]
+    pub fn large_read_bytes(&self) -> usize {
+        // Any other packet of that length is rejected as soon as its header has arrived.
+        let Some(&[a, b, c, d, ..]) = self.partial.first_chunk::<PACKET_HEADER_BYTES>() else {
+            return 0;
+        };
+        let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(0);
+        match self.limits.packet < length {
+            true => length.saturating_mul(REQUEST_MEMORY_FACTOR),
+            false => 0,
+        }
     }
 
     /// Returns the size of the request queue in bytes, excluding heap memory owned by the requests.
@@ -303,13 +324,23 @@ impl ConnectionState {
         auth_callback: &mut AuthCallback<'_>,
     ) -> Result<ReceiveStats, ProtocolError> {
         let mut decoded = ReceiveStats::default();
-        let mut frames = FrameSplitter::new(bytes, self.limits.packet);
+        let mut frames = self.frames_after_skipped_bytes(bytes);
         // Consecutive packets with data share one copy; `read` is the offset within it.
         let (mut run, mut read) = (Bytes::new(), 0);
-        while !self.is_refused
-            && let ahead = frames.remaining()
-            && let Some(packet) = frames.next_frame().map_err(ProtocolError::Length)?
-        {
+        while !self.is_refused {
+            let ahead = frames.remaining();
+            let packet = match frames.next_frame() {
+                Ok(Some(packet)) => packet,
+                Ok(None) => break,
+                Err(error) => {
+                    if !self.queue_oversized_packet(ahead, error, received_at, auth)? {
+                        break;
+                    }
+                    decoded.packets += 1;
+                    frames = self.frames_after_skipped_bytes(ahead);
+                    continue;
+                }
+            };
             decoded.packets += 1;
             if read == run.len() && carries_znode_data(packet) {
                 (run, read) = (self.copy_leading_packets_with_znode_data(ahead), 0);
@@ -344,6 +375,62 @@ impl ConnectionState {
             false => bytes.len() - frames.remaining().len(),
         };
         Ok(decoded)
+    }
+
+    fn frames_after_skipped_bytes<'a>(&mut self, bytes: &'a [u8]) -> FrameSplitter<'a> {
+        let skipped = self.bytes_to_skip.min(bytes.len());
+        self.bytes_to_skip -= skipped;
+        FrameSplitter::new(&bytes[skipped..], self.limits.packet)
+    }
+
+    /// Queues the packet at the start of `bytes`, which exceeds [`PacketLimits::packet`], or its
+    /// refusal, and marks its bytes to be skipped. Returns `false` if more input is needed.
+    ///
+    /// ClickHouse is told the limit of a multiRead as the limit of all requests, and never resumes a
+    /// session, so its oversized writes must not close the connection.
+    #[cold]
+    fn queue_oversized_packet(
+        &mut self,
+        bytes: &[u8],
+        error: FrameError,
+        received_at: i64,
+        auth: &AuthSettings,
+    ) -> Result<bool, ProtocolError> {
+        let FrameError::Length { length, .. } = error;
+        let decoder = (self.clickhouse.as_ref())
+            .filter(|decoder| decoder.is_clickhouse() && auth.has_required_identity(&self.ids));
+        let (Some(decoder), Ok(length)) = (decoder, usize::try_from(length)) else {
+            return Err(ProtocolError::Length(error));
+        };
+        let Some(header) = bytes.get(4..PACKET_HEADER_BYTES) else {
+            return Ok(false);
+        };
+        let header: RequestHeader =
+            decode(header).map_err(|error| malformed_packet_error("request header", error))?;
+        let code = header.r#type;
+        let (work, size) =
+            match decoder.classify_oversized(code, length, self.limits.packet, &self.ids) {
+                OversizedPacket::Invalid => return Err(ProtocolError::Length(error)),
+                OversizedPacket::Refused => (TOO_LARGE, PACKET_HEADER_BYTES),
+                OversizedPacket::Read => {
+                    let Some(body) = bytes.get(PACKET_HEADER_BYTES..4 + length) else {
+                        return Ok(false);
+                    };
+                    let mut body = Decoder::new(body).with_limit(self.limits.record);
+                    (decoder.decode_large_read(&mut body), length)
+                }
+            };
+        self.waiting.push_back(ClientRequest {
+            xid: header.xid,
+            op: OpCode::from_code(code).unwrap_or(OpCode::Multi),
+            work,
+            ids: Arc::clone(&self.ids),
+            received: received_at,
+            size,
+            body: None,
+        });
+        self.bytes_to_skip = 4 + length;
+        Ok(true)
     }
 
     /// Copies the complete packets in `bytes` that carry znode data into one shared buffer,

@@ -84,7 +84,7 @@ impl ReadContext<'_> {
             }
             RequestPayload::ClickHouseRead(read) => {
                 reply::write_response_frame(out, xid, zxid, |out| {
-                    read.execute(&database.tree, self.auth, &request.ids, out).0
+                    read.execute(&database.tree, self, &request.ids, out).0
                 })
             }
             RequestPayload::Request(Request::Sync(sync)) => {
@@ -135,8 +135,7 @@ impl ReadContext<'_> {
                 let start = out.len();
                 reply::write_response_frame(out, xid, zxid, |out| {
                     let body = out.len();
-                    let (error, watches) =
-                        read.execute(&database.tree, self.auth, &request.ids, out);
+                    let (error, watches) = read.execute(&database.tree, self, &request.ids, out);
                     if out.len() - start <= self.max_response_size
                         && let Err(error) = add_watches(database, self, &watches)
                     {

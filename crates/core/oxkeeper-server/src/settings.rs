@@ -125,8 +125,18 @@ pub(crate) fn processor_settings(
 pub(crate) fn clickhouse_extensions(config: &Config) -> Option<ClickHouseExtensions> {
     let settings = &config.clickhouse;
     let zone = settings.availability_zone.clone();
-    let create = || ClickHouseExtensions::new(config.limits.jute_max_buffer, zone);
+    let create = || {
+        let limit = (config.clickhouse_max_read_bytes())
+            .unwrap_or_else(|| default_read_limit(process::memory_limit()));
+        ClickHouseExtensions::with_read_limit(config.limits.jute_max_buffer, limit, zone)
+    };
     settings.extensions.then(create)
+}
+
+/// Returns the default of `clickhouse.maxReadBytes` for a server with `available` bytes of memory.
+fn default_read_limit(available: u64) -> usize {
+    let share = usize::try_from(available / 8).unwrap_or(usize::MAX);
+    share.clamp(ClickHouseExtensions::MIN_DEFAULT_READ_BYTES, 1 << 30)
 }
 
 pub(crate) fn session_timeout_ms(timeout: Duration) -> i32 {

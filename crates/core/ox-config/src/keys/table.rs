@@ -647,6 +647,10 @@ pub(super) const KEY_SECTIONS: &[KeySection] = &[
                  every member"),
             define_key("clickhouse.availabilityZone", Property, Text, Unset, Supported,
                 "This server's availability zone, which ClickHouse reads to prefer a nearby server"),
+            define_key("clickhouse.maxReadBytes", Property, Int,
+                Derived("an eighth of the available memory, between 64 MiB and 1 GiB"), Supported,
+                "Maximum size in bytes of the response to one of ClickHouse's reads, up to 2 GiB. A \
+                 multiRead request may have a quarter of this size"),
         ],
     },
     KeySection {

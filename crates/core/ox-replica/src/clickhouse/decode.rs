@@ -7,10 +7,13 @@ use std::sync::Arc;
 
 use ox_jute::Decoder;
 use ox_proto::clickhouse::{self as code, ExtendedRead, ExtendedWrite, ReadOp, WriteOp};
-use ox_proto::{ErrorCode, OpCode, Request, WriteOperation};
+use ox_proto::{ErrorCode, Id, OpCode, Request, WriteOperation};
 use ox_tree::DataTree;
 
-use super::{ClickHouseExtensions, ClickHouseRead, KEEPER_PATH, has_keeper_znode};
+use super::{
+    ClickHouseExtensions, ClickHouseRead, KEEPER_PATH, MAX_READ_KEY, client_address,
+    has_keeper_znode,
+};
 use crate::request::{RequestPayload, RequestRejection};
 
 /// The extension state of one connection.
@@ -31,6 +34,23 @@ enum ClientKind {
     Ordinary,
 }
 
+/// How a packet above `jute.maxbuffer` is handled.
+pub(crate) enum OversizedPacket {
+    /// It is a multiRead within its own limit, and is received.
+    Read,
+    /// It is answered with [`TOO_LARGE`] and skipped.
+    Refused,
+    /// It closes the connection, as on Apache ZooKeeper.
+    Invalid,
+}
+
+/// The response to a request that exceeds its size limit.
+pub(crate) const TOO_LARGE: RequestPayload = RequestPayload::Refused(RequestRejection {
+    error: ErrorCode::BadArguments,
+    zxid: None,
+    close: false,
+});
+
 impl ExtensionDecoder {
     pub(crate) fn new(extensions: ClickHouseExtensions) -> Self {
         Self {
@@ -41,6 +61,42 @@ impl ExtensionDecoder {
 
     pub(crate) fn mark_as_clickhouse(&mut self) {
         self.client = ClientKind::ClickHouse;
+    }
+
+    /// Returns whether the client has identified itself as ClickHouse.
+    pub(crate) fn is_clickhouse(&self) -> bool {
+        matches!(self.client, ClientKind::Detecting | ClientKind::ClickHouse)
+    }
+
+    /// Decides on a packet from ClickHouse whose `length` exceeds `max_packet`, and logs a refusal.
+    pub(crate) fn classify_oversized(
+        &self,
+        code: i32,
+        length: usize,
+        max_packet: usize,
+        ids: &[Id],
+    ) -> OversizedPacket {
+        let max_read = self.extensions.0.max_request_size;
+        let (kind, limit, key) = match (OpCode::from_code(code), code) {
+            (Some(OpCode::MultiRead), _) if length <= max_read => return OversizedPacket::Read,
+            (Some(OpCode::MultiRead), _) => ("multiRead", max_read, MAX_READ_KEY),
+            (Some(OpCode::Multi | OpCode::Create | OpCode::Create2 | OpCode::SetData), _)
+            | (_, code::CREATE_IF_NOT_EXISTS) => ("write", max_packet, "jute.maxbuffer"),
+            _ => return OversizedPacket::Invalid,
+        };
+        tracing::warn!(
+            client = client_address(ids),
+            bytes = length,
+            limit,
+            "refusing a ClickHouse {kind}: the request is too large. Raise {key} on every member"
+        );
+        OversizedPacket::Refused
+    }
+
+    /// Decodes the body of an [`OversizedPacket::Read`].
+    pub(crate) fn decode_large_read(&self, body: &mut Decoder<'_>) -> RequestPayload {
+        let read = ExtendedRead::decode(OpCode::MultiRead.code(), body);
+        read.map_or(MALFORMED, |read| self.read_payload(read))
     }
 
     /// Classifies a client whose feature detection is about to be served from `tree`.

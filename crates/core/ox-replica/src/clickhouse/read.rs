@@ -13,18 +13,18 @@ use ox_session::WatchKind;
 use ox_state::Database;
 use ox_tree::{DataTree, NodeRef};
 
-use super::{ClickHouseExtensions, KEEPER_PATH, has_keeper_znode, is_descendant};
+use super::{
+    ClickHouseExtensions, KEEPER_PATH, MAX_FRAME_BODY_BYTES, MAX_READ_KEY, client_address,
+    has_keeper_znode, is_descendant,
+};
 use crate::acl::AclPermissionCache;
 use crate::auth::AuthSettings;
 use crate::limits::try_add_watch;
 use crate::read::{ReadContext, write_buffer, write_children, write_length};
 
-/// The maximum size of a response in bytes.
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
-
-/// The maximum number of children that one request examines. A plain list of names is exempt if it
-/// is the last operation, because ClickHouse uses it wherever it would use getChildren.
-const MAX_EXAMINED_CHILDREN: usize = 500_000;
+/// The number of children that one request may examine in addition to every znode of the tree. Only
+/// a request that lists the same znodes repeatedly can exceed it.
+const MAX_REEXAMINED_CHILDREN: usize = 500_000;
 
 /// The newest version that ClickHouse releases without feature flags know: filtered lists and multiRead.
 const API_VERSION: &str = "2";
@@ -56,22 +56,26 @@ impl ClickHouseRead {
     }
 
     /// Appends the response body, and returns the error code with the watches to set.
+    ///
+    /// A response that exceeds [`ReadContext::max_response_size`] is left incomplete, because the
+    /// caller discards it and waits for memory.
     pub(crate) fn execute(
         &self,
         tree: &DataTree,
-        auth: &AuthSettings,
+        context: ReadContext<'_>,
         ids: &[Id],
         out: &mut Vec<u8>,
     ) -> (ErrorCode, Vec<PendingWatch<'_>>) {
         let start = out.len();
+        let limit = self.extensions.0.max_response_size;
         let mut reader = Reader {
             tree,
             extensions: &self.extensions,
-            auth,
+            auth: context.auth,
             ids,
             acl_cache: AclPermissionCache::default(),
             examined: 0,
-            max_end: start + MAX_RESPONSE_BYTES,
+            max_end: start + limit.min(context.max_response_size),
         };
         let mut watches = Vec::new();
         let is_multi = matches!(self.request, ExtendedRead::Multi(_));
@@ -86,10 +90,19 @@ impl ClickHouseRead {
                 header(0).encode(out);
             }
             let result = (reader.check_limits(out)).and_then(|()| reader.execute(op, out));
+            // A final list of names may exceed the limit, because getChildren has none.
+            let result = match MAX_FRAME_BODY_BYTES < out.len() - start {
+                true => Err(Failure::TooLarge),
+                false => result,
+            };
             let error = match result {
                 Ok(()) => ErrorCode::Ok,
                 Err(Failure::Code(error)) => error,
-                Err(Failure::TooLarge) => {
+                Err(Failure::TooLarge) if context.max_response_size < limit => {
+                    return (ErrorCode::Ok, Vec::new());
+                }
+                Err(failure @ (Failure::TooLarge | Failure::TooRepetitive)) => {
+                    log_refusal(&failure, limit, ids);
                     out.truncate(start);
                     return (ErrorCode::BadArguments, Vec::new());
                 }
@@ -107,6 +120,23 @@ impl ClickHouseRead {
             MultiHeader::TERMINATOR.encode(out);
         }
         (ErrorCode::Ok, watches)
+    }
+}
+
+fn log_refusal(failure: &Failure, limit: usize, ids: &[Id]) {
+    let client = client_address(ids);
+    match failure {
+        Failure::TooLarge => tracing::warn!(
+            client,
+            limit,
+            "refusing a ClickHouse read: the response is too large. Raise {MAX_READ_KEY} on every \
+             member"
+        ),
+        Failure::TooRepetitive => tracing::warn!(
+            client,
+            "refusing a ClickHouse read: it lists the same znodes too many times"
+        ),
+        Failure::Code(_) => {}
     }
 }
 
@@ -150,8 +180,10 @@ pub(crate) fn add_watches(
 enum Failure {
     /// The operation fails, and the others in a multiRead continue.
     Code(ErrorCode),
-    /// The request exceeds a limit, and fails as a whole.
+    /// The response exceeds its limit, and the request fails as a whole.
     TooLarge,
+    /// The request examines too many children, and fails as a whole.
+    TooRepetitive,
 }
 
 impl From<ErrorCode> for Failure {
@@ -173,9 +205,12 @@ struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     fn check_limits(&self, out: &[u8]) -> Result<(), Failure> {
-        match self.examined <= MAX_EXAMINED_CHILDREN && out.len() <= self.max_end {
-            true => Ok(()),
-            false => Err(Failure::TooLarge),
+        if self.max_end < out.len() {
+            Err(Failure::TooLarge)
+        } else if self.tree.node_count() + MAX_REEXAMINED_CHILDREN < self.examined {
+            Err(Failure::TooRepetitive)
+        } else {
+            Ok(())
         }
     }
 

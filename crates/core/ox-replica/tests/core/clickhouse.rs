@@ -13,7 +13,8 @@ use ox_proto::{
 };
 use ox_replica::{
     AuditedOperation, AuthDecision, ClickHouseExtensions, ConnectionState, CoreInput, CoreOutput,
-    CurrentTime, DatabaseAccess, LocalSessions, PacketLimits, ProcessorSettings, ReadContext,
+    CurrentTime, DatabaseAccess, LocalSessions, PacketLimits, ProcessorSettings, ProtocolError,
+    ReadContext,
 };
 use ox_session::ClientId;
 
@@ -49,7 +50,7 @@ fn open_connection(settings: &ProcessorSettings) -> ConnectionState {
     connection
 }
 
-fn feed(connection: &mut ConnectionState, packets: &[Packet]) {
+fn encode_packets(packets: &[Packet]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (xid, (code, body)) in (1..).map(Xid).zip(packets) {
         let start = start_frame(&mut bytes);
@@ -57,9 +58,17 @@ fn feed(connection: &mut ConnectionState, packets: &[Packet]) {
         bytes.extend(body);
         end_frame(&mut bytes, start);
     }
+    bytes
+}
+
+fn try_feed(connection: &mut ConnectionState, bytes: &[u8]) -> Result<(), ProtocolError> {
     let no_auth = &mut |_, _, _: &_| Ok(AuthDecision::Refused);
-    let decoded = connection.decode_received_bytes(&bytes, 0, &test_settings().auth, no_auth);
-    decoded.expect("the packets are valid");
+    let decoded = connection.decode_received_bytes(bytes, 0, &test_settings().auth, no_auth);
+    decoded.map(drop)
+}
+
+fn feed(connection: &mut ConnectionState, packets: &[Packet]) {
+    try_feed(connection, &encode_packets(packets)).expect("the packets are valid");
 }
 
 /// A standalone server with one connection, which exchanges encoded packets.
@@ -96,8 +105,13 @@ impl Harness {
     /// Sends pipelined requests, and returns the responses.
     fn call_all(&mut self, packets: &[Packet]) -> Vec<Reply> {
         feed(&mut self.connection, packets);
+        self.respond(packets.len())
+    }
+
+    /// Returns the responses to `count` received requests.
+    fn respond(&mut self, count: usize) -> Vec<Reply> {
         let mut out = Vec::new();
-        for _ in packets {
+        for _ in 0..count {
             self.serve_reads(&mut out);
             self.commit_writes(&mut out);
         }
@@ -255,7 +269,7 @@ fn keeper_znodes_are_virtual_and_cannot_be_created() {
     for (path, expected) in [
         ("/keeper/feature_flags", Ok(&b"\xff\xf2"[..])),
         ("/keeper/api_version", Ok(b"2")),
-        ("/keeper/max_request_size", Ok(b"1048576")),
+        ("/keeper/max_request_size", Ok(b"16777216")),
         ("/keeper/availability_zone", Ok(b"eu-1")),
         ("/keeper/other", Err(ErrorCode::NoNode)),
         ("/keepers", Err(ErrorCode::NoNode)),
@@ -422,13 +436,104 @@ fn oversized_read_fails_as_a_whole_and_sets_no_watch() {
     let descendants = ReadOp::ListRecursive(unlimited("/a"));
     for ops in [
         vec![data; 68],
-        vec![names.clone(); 502],
-        [vec![names; 500], vec![descendants]].concat(),
+        vec![names.clone(); 503],
+        [vec![names; 501], vec![descendants]].concat(),
     ] {
         let reply = h.call(multi_read(ops));
         assert_eq!(reply, (ErrorCode::BadArguments, Vec::new()));
     }
     assert!(!h.has_watch("/") && !h.has_watch("/a"));
+}
+
+/// Returns a multiRead whose request has about `bytes` bytes.
+fn long_multi_read(bytes: usize) -> Packet {
+    multi_read(vec![get(&format!("/{:0>985}", 0)); bytes / 1000])
+}
+
+fn long_write() -> Packet {
+    multi(vec![WriteOp::Standard(MultiOp::Create(Create {
+        data: Some(vec![0; MAX_BYTES].into()),
+        ..persistent_create("/large")
+    }))])
+}
+
+#[test]
+fn oversized_requests_are_served_or_refused_in_order() {
+    let extensions = ClickHouseExtensions::with_read_limit(MAX_BYTES, 8 * MAX_BYTES, None);
+    let packets = [
+        read(get("/keeper/feature_flags")),
+        write(create("/a")),
+        long_write(),
+        long_multi_read(2 * MAX_BYTES),
+        long_multi_read(2 * MAX_BYTES + 1000),
+        (OpCode::MultiRead.code(), vec![0; MAX_BYTES]),
+        read(get("/a")),
+    ];
+    let bytes = encode_packets(&packets);
+    // The last size splits the header of the oversized write.
+    let header_split = encode_packets(&packets[..2]).len() + 6;
+    for chunk_bytes in [bytes.len(), 64 << 10, header_split] {
+        let mut h = Harness::new(ProcessorSettings {
+            clickhouse: Some(extensions.clone()),
+            ..test_settings()
+        });
+        for chunk in bytes.chunks(chunk_bytes) {
+            try_feed(&mut h.connection, chunk).expect("the connection stays open");
+        }
+        let replies = h.respond(packets.len());
+        let errors: Vec<_> = replies.iter().map(|reply| reply.0).collect();
+        let (ok, refused) = (ErrorCode::Ok, ErrorCode::BadArguments);
+        let malformed = ErrorCode::MarshallingError;
+        assert_eq!(errors, [ok, ok, refused, ok, refused, malformed, ok]);
+        assert_eq!(replies[3].1.len(), (2 * MAX_BYTES / 1000 + 1) * 9);
+        assert!(!h.exists("/large"));
+    }
+}
+
+#[test]
+fn only_an_accepted_multi_read_is_buffered() {
+    for (packet, is_buffered) in [(long_write(), false), (long_multi_read(2 << 20), true)] {
+        let mut connection = open_connection(&enabled_settings());
+        connection.mark_as_clickhouse();
+        let bytes = encode_packets(&[packet]);
+        try_feed(&mut connection, &bytes[..100_000]).expect("the connection stays open");
+        assert_eq!(!connection.partial_packet().is_empty(), is_buffered);
+        assert_eq!(connection.large_read_bytes() > bytes.len(), is_buffered);
+    }
+}
+
+#[test]
+fn oversized_request_of_another_client_closes_the_connection() {
+    for packet in [long_write(), long_multi_read(2 << 20)] {
+        let mut connection = open_connection(&enabled_settings());
+        let result = try_feed(&mut connection, &encode_packets(&[read(get("/")), packet]));
+        assert!(matches!(result, Err(ProtocolError::Length(_))));
+    }
+}
+
+#[test]
+fn response_limit_follows_the_key() {
+    for (limit, expected) in [
+        (3_000_000, ErrorCode::BadArguments),
+        (3_100_000, ErrorCode::Ok),
+    ] {
+        let mut h = Harness::new(ProcessorSettings {
+            clickhouse: Some(ClickHouseExtensions::with_read_limit(
+                MAX_BYTES, limit, None,
+            )),
+            ..test_settings()
+        });
+        h.connection.mark_as_clickhouse();
+        h.create_all([Create {
+            data: Some(vec![0; 1_000_000].into()),
+            ..persistent_create("/large")
+        }]);
+        // Without memory, the response waits, and is neither refused nor sent incomplete.
+        h.max_response_size = 64 << 10;
+        assert_eq!(h.call_all(&[multi_read(vec![get("/large"); 4])]), []);
+        h.max_response_size = usize::MAX;
+        assert_eq!(h.respond(1)[0].0, expected);
+    }
 }
 
 #[test]

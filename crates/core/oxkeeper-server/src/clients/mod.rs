@@ -35,6 +35,9 @@ pub struct ClientRegistry {
     pub(crate) turns: TurnQueue,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
+    /// Tracks ClickHouse's multiRead requests above `jute.maxbuffer`. One of them can exceed
+    /// `backlog`, where it would block its own response and those of all other clients.
+    pub(crate) large_reads: Arc<ClientMemoryBudget>,
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.
     pub(crate) lingering: Semaphore,
@@ -50,6 +53,7 @@ impl ClientRegistry {
             resumes: ResumeQueue::new(),
             turns: TurnQueue::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
+            large_reads: Arc::new(ClientMemoryBudget::new(max_frame)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
         }
     }

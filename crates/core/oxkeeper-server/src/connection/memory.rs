@@ -2,8 +2,8 @@
 //! the request processor.
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
-//! before the connection waits. A client is disconnected for its memory usage only if the backlog
-//! is full and it has been stalled for [`STALL_TIMEOUT`].
+//! before the connection waits; ClickHouse's large multiReads have a budget of their own. A client
+//! is disconnected for its memory usage only if a budget is full and it has been stalled for [`STALL_TIMEOUT`].
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -28,6 +28,8 @@ pub(super) struct MemoryUsage {
     /// The bytes reserved for a large request, from when its first byte arrives until it is
     /// submitted to the request processor.
     reserved_for_request: usize,
+    /// The reservation for a multiRead above `jute.maxbuffer`, until it has been served.
+    large_read: Option<MemoryReservation>,
     /// The time at which the client last sent or received data, if the server is waiting for the
     /// client.
     pub(super) idle_since: Option<Instant>,
@@ -43,6 +45,7 @@ impl MemoryUsage {
             may_be_stalled: false,
             waits_for_room: false,
             reserved_for_request: 0,
+            large_read: None,
             idle_since: None,
             large_buffers_used_at: None,
         }
@@ -51,7 +54,10 @@ impl MemoryUsage {
     /// Returns whether the connection must periodically check for a stalled client and unused
     /// buffers while it waits.
     pub(super) fn needs_periodic_checks(&self) -> bool {
-        self.waits_for_room || self.held.bytes() > 0 || self.large_buffers_used_at.is_some()
+        self.waits_for_room
+            || self.held.bytes() > 0
+            || self.large_read.is_some()
+            || self.large_buffers_used_at.is_some()
     }
 }
 
@@ -59,6 +65,12 @@ impl ClientConnection {
     /// Updates this connection's share of the total memory usage of all clients.
     pub(super) fn update_memory_usage(&mut self) {
         let requests = self.conversation.queued_request_bytes();
+        if self.memory.large_read.is_some()
+            && requests == 0
+            && self.conversation.large_read_bytes() == 0
+        {
+            self.memory.large_read = None;
+        }
         self.memory.may_be_stalled |= READ_BUFFER_SIZE < self.outgoing.len();
         if READ_BUFFER_SIZE < requests + self.outgoing.len() {
             self.memory.large_buffers_used_at = Some(Instant::now());
@@ -100,6 +112,10 @@ impl ClientConnection {
     /// has been admitted, it is always received completely. Call this only after all earlier
     /// requests have been processed.
     pub(super) fn has_room_for_request(&mut self) -> bool {
+        let large_read = self.conversation.large_read_bytes();
+        if large_read > 0 {
+            return self.has_room_for_large_read(large_read);
+        }
         let before = self.memory.reserved_for_request;
         let needed = self.large_request_bytes() + self.socket.large_block_bytes();
         let is_long = needed > 0;
@@ -112,6 +128,40 @@ impl ClientConnection {
         }
         self.memory.waits_for_room = is_long && self.memory.reserved_for_request == 0;
         !self.memory.waits_for_room
+    }
+
+    /// Like [`Self::has_room_for_request`], for a multiRead that needs `bytes` of memory. The
+    /// reservation also covers its compressed blocks.
+    #[cold]
+    fn has_room_for_large_read(&mut self, bytes: usize) -> bool {
+        let budget = &self.context.clients.large_reads;
+        // The reservation for the previous request does not admit a larger one.
+        self.memory.large_read.take_if(|held| held.bytes() < bytes);
+        if self.memory.large_read.is_none() && budget.has_room(true) {
+            self.memory.large_read = Some(MemoryReservation::new(budget, bytes));
+        }
+        self.memory.waits_for_room = self.memory.large_read.is_none();
+        // A waiting connection keeps the block that it has already decompressed.
+        self.memory.reserved_for_request = match self.memory.waits_for_room {
+            true => self.socket.large_block_bytes(),
+            false => 0,
+        };
+        self.update_memory_usage();
+        !self.memory.waits_for_room
+    }
+
+    /// Waits until the budget that blocks this connection may have room.
+    async fn wait_for_room(&self) {
+        let clients = &self.context.clients;
+        match self.conversation.large_read_bytes() > 0 && !self.conversation.has_queued_requests() {
+            true => clients.large_reads.wait_for_room(true).await,
+            false => {
+                clients
+                    .backlog
+                    .wait_for_room(self.memory.may_be_stalled)
+                    .await
+            }
+        }
     }
 
     /// Returns the memory that the partly received request needs if it is large, and otherwise 0.
@@ -148,7 +198,7 @@ impl ClientConnection {
                 return Ok(true);
             }
             ready = self.socket.writable(), if writing => ready?,
-            () = self.context.clients.backlog.wait_for_room(self.memory.may_be_stalled), if self.memory.waits_for_room => {}
+            () = self.wait_for_room(), if self.memory.waits_for_room => {}
             () = sleep(MEMORY_CHECK_INTERVAL) => {}
         }
         Ok(false)
@@ -157,15 +207,20 @@ impl ClientConnection {
     /// Returns an error if the client has been stalled for too long while other clients are waiting
     /// for the memory that it holds.
     fn check_stalled(&mut self, is_reading: bool) -> Result<(), CloseReason> {
-        let held = self.memory.held.bytes();
+        let large_read = (self.memory.large_read.as_ref()).map_or(0, MemoryReservation::bytes);
+        let held = self.memory.held.bytes() + large_read;
         let writing = self.is_writing();
-        let is_waited_for = writing || is_reading && self.memory.reserved_for_request > 0;
+        let is_waited_for =
+            writing || is_reading && self.memory.reserved_for_request + large_read > 0;
         if held == 0 || !is_waited_for {
             self.memory.idle_since = None;
             return Ok(());
         }
         let since = *self.memory.idle_since.get_or_insert_with(Instant::now);
-        if since.elapsed() < STALL_TIMEOUT || !self.context.clients.backlog.is_under_pressure() {
+        let clients = &self.context.clients;
+        let blocks_others = self.memory.held.bytes() > 0 && clients.backlog.is_under_pressure()
+            || large_read > 0 && clients.large_reads.is_under_pressure();
+        if since.elapsed() < STALL_TIMEOUT || !blocks_others {
             return Ok(());
         }
         if writing {
@@ -185,7 +240,7 @@ impl ClientConnection {
              has {held} bytes buffered and has made no progress for {} s. The server has {} \
              bytes buffered in total",
             STALL_TIMEOUT.as_secs(),
-            self.context.clients.backlog.used_bytes(),
+            self.context.clients.backlog.used_bytes() + self.context.clients.large_reads.used_bytes(),
         );
         Err(CloseReason::Client(
             "the client is stalled and holds memory that other clients need".into(),
