@@ -25,6 +25,8 @@ mod clients_ensemble;
 mod collectors;
 #[path = "ensembles/console.rs"]
 mod console;
+#[path = "disks/copy.rs"]
+mod copy;
 #[path = "disks/datadirs.rs"]
 mod datadirs;
 #[path = "faults/degraded/mod.rs"]
@@ -132,6 +134,7 @@ fn main() -> ExitCode {
         ("doctor", doctor::tests()),
         ("ensemble", ensemble::tests()),
         ("exchanges", exchanges::tests()),
+        ("copy", copy::tests()),
         ("export", export::tests()),
         ("failover", failover::tests()),
         ("faults", faults::tests()),

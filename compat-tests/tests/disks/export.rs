@@ -20,6 +20,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
             export_reads_data_directory,
         ),
         ("many_and_large_znodes_round_trip", large_import_is_batched),
+        (
+            "sequence_counters_survive_or_are_reported",
+            counters_survive,
+        ),
+        ("json_summary_is_separate_from_the_export", json_summary),
         ("invalid_input_changes_nothing", usage_errors_are_reported),
     ])
 }
@@ -35,14 +40,14 @@ fn server_setup(kind: ServerKind, work_dir: &Path) -> ServerSetup {
         .with_property("znode.container.checkIntervalMs", "600000")
 }
 
-fn run_oxkeeper(args: &[&str]) -> Output {
+pub(crate) fn run_oxkeeper(args: &[&str]) -> Output {
     let run = Command::new(oxkeeper_binary()).args(args).output();
     run.expect("run the binary")
 }
 
 /// Runs a command that must succeed, and returns its stdout and stderr.
 #[track_caller]
-fn expect_success(args: &[&str]) -> (String, String) {
+pub(crate) fn expect_success(args: &[&str]) -> (String, String) {
     let output = run_oxkeeper(args);
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("UTF-8");
     let (out, errors) = (text(output.stdout), text(output.stderr));
@@ -51,7 +56,7 @@ fn expect_success(args: &[&str]) -> (String, String) {
 }
 
 #[track_caller]
-fn expect_failure(args: &[&str]) -> String {
+pub(crate) fn expect_failure(args: &[&str]) -> String {
     let output = run_oxkeeper(args);
     assert!(!output.status.success(), "{args:?} succeeds");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -240,6 +245,73 @@ fn large_import_is_batched() -> Result<(), SkipReason> {
     assert!(unread.expect("run the binary").success());
     let (left, _) = expect_success(&["import", &file, &address, "--under", "/unread"]);
     assert!(left.contains("No changes are needed"), "{left}");
+    server.kill();
+    Ok(())
+}
+
+fn counters_survive() -> Result<(), SkipReason> {
+    const EPHEMERAL_SEQUENTIAL: i32 = 3;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = server_setup(ServerKind::under_test(), home.path());
+    let server = setup.start()?;
+    let mut client = Client::connect(server.address());
+    client.create("/app", b"", 0);
+    for _ in 0..20 {
+        client.create("/app/n-", b"", EPHEMERAL_SEQUENTIAL);
+    }
+    client.close();
+    let address = server.address().to_string();
+    let (text, _) = expect_success(&["export", &address, "/app"]);
+    let data = setup.config_value("dataDir").expect("dataDir is set");
+    assert_eq!(expect_success(&["export", data, "/app"]).0, text);
+
+    let file = home.path().join("app.txt").display().to_string();
+    let version_1 = "oxkeeper export 1\n\n/app\n\nend\n".to_owned();
+    let far = text.replace("sequence 20", "sequence 20000000");
+    let locked = text.replace("sequence 20", "sequence 20\nacl world:anyone:cr");
+    for (under, text, code, warning, next) in [
+        ("/new", &text, 0, "", 20),
+        ("/far", &far, 3, "/far/app from 0 to 20000000", 0),
+        ("/locked", &locked, 3, "create and delete permissions", 0),
+        ("/old", &version_1, 0, "has no sequence counters", 0),
+    ] {
+        fs::write(&file, text).expect("write the file");
+        let output = run_oxkeeper(&["import", &file, &address, "--under", under, "--yes"]);
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{under}: {printed}");
+        assert!(printed.contains(warning), "{under}: {printed}");
+        assert_eq!(printed.is_empty(), warning.is_empty(), "{under}: {printed}");
+        let prefix = format!("{under}/app/n-");
+        let created = Client::connect(server.address()).create(&prefix, b"", EPHEMERAL_SEQUENTIAL);
+        assert_eq!(created, format!("{prefix}{next:010}"));
+    }
+    // A new export replaces one in the old format.
+    expect_success(&["export", &address, "/app", "--to", &file]);
+    assert_eq!(fs::read_to_string(&file).expect("read the file"), text);
+    server.kill();
+    Ok(())
+}
+
+fn json_summary() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start(ServerKind::under_test(), home.path())?;
+    let mut client = Client::connect(server.address());
+    client.create("/app", b"", 0);
+    client.create("/app/lock", b"", 1);
+    let address = server.address().to_string();
+    let file = home.path().join("app.txt").display().to_string();
+    let (summary, errors) = expect_success(&["export", &address, "/app", "--json", "--to", &file]);
+    let (text, streamed_summary) = expect_success(&["export", &address, "/app", "--json"]);
+    assert_eq!(errors, "");
+    assert_eq!(fs::read_to_string(&file).expect("read the file"), text);
+    for (summary, file) in [(summary, Some(&file)), (streamed_summary, None)] {
+        let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
+        let expected = serde_json::json!({
+            "path": "/app", "file": file, "znodes": 1, "skipped_ephemerals": 1,
+            "types_preserved": false, "warnings": [],
+        });
+        assert_eq!(summary, expected);
+    }
     server.kill();
     Ok(())
 }

@@ -120,7 +120,7 @@ pub(super) fn tls_options_are_shared() -> Result<(), SkipReason> {
     let tls = format!("{trust} --cert client.crt --key client.key");
     run(dir, &format!("shell -q -server zoo.cfg {tls} whoami")).expect(0, &["CN=client"]);
     run(dir, &format!("status {address} {trust} --cert client.pem")).expect(0, &["standalone"]);
-    run(dir, &format!("export {address} / {tls}")).expect(0, &["oxkeeper export 1"]);
+    run(dir, &format!("export {address} / {tls}")).expect(0, &["oxkeeper export 2"]);
     run(
         dir,
         &format!("status {address} {trust} --cert client.crt --key trust.pem"),

@@ -11,10 +11,11 @@ use ox_toolkit::logs::VERSION_DIR_NAME;
 use crate::access::TargetKind;
 
 /// The subcommands whose first argument is the target.
-const TARGET_FIRST: [&[&str]; 16] = [
+const TARGET_FIRST: [&[&str]; 17] = [
     &["backup"],
     &["cluster", "*"],
     &["compare"],
+    &["copy"],
     &["export"],
     &["four-letter-word"],
     &["history"],

@@ -4,14 +4,15 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use ox_toolkit::export::{EXPORT_HEADER_LINE, ExportWriter};
+use ox_toolkit::export::{EXPORT_HEADER_PREFIX, ExportWriter};
 use ox_toolkit::new_file::AtomicFileWriter;
 use ox_toolkit::operation::is_within_subtree;
-use ox_toolkit::output::{self, ToolOutcome};
+use ox_toolkit::output::{self, ToolOutcome, write_json_line};
 use ox_toolkit::restore::{DesiredZnode, iter_desired_znodes};
 use ox_toolkit::snapshot::OwnerKind;
 use ox_toolkit::text::{escape_for_display, escape_message, format_count};
 use ox_txnlog::CallerError;
+use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::backup::streams::is_standard_stream;
@@ -35,6 +36,9 @@ pub(crate) struct ExportArgs {
     /// The dataLogDir, if zoo.cfg sets one
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
+    /// Print a summary as JSON: to standard output with --to FILE, and otherwise to standard error
+    #[arg(long)]
+    json: bool,
     #[command(flatten)]
     client: ClientOptions,
 }
@@ -48,17 +52,79 @@ impl ExportArgs {
 pub(crate) fn run(arguments: &ExportArgs) -> ExitCode {
     output::run(|out| {
         reject_reserved_path(&arguments.path)?;
-        let Some(path) = arguments.output_file() else {
-            return export_subtree(arguments, out);
+        let summary = match arguments.output_file() {
+            None => export_subtree(arguments, out)?,
+            Some(path) => {
+                let prefix = EXPORT_HEADER_PREFIX.as_bytes();
+                let mut file = AtomicFileWriter::create_or_replace(path, prefix)?;
+                let summary = export_subtree(arguments, &mut file)?;
+                file.finish()?;
+                summary
+            }
         };
-        let mut file = AtomicFileWriter::create_or_replace(path, EXPORT_HEADER_LINE.as_bytes())?;
-        let verdict = export_subtree(arguments, &mut file)?;
-        file.finish()?;
-        Ok(verdict)
+        match (arguments.json, arguments.output_file()) {
+            (false, _) => summary.print_messages(),
+            (true, Some(_)) => write_json_line(out, &summary.to_json(arguments))?,
+            (true, None) => {
+                out.flush()?;
+                write_json_line(&mut io::stderr(), &summary.to_json(arguments))?;
+            }
+        }
+        Ok(match summary.warnings.is_empty() {
+            true => ToolOutcome::Good,
+            false => ToolOutcome::Bad,
+        })
     })
 }
 
-fn export_subtree(arguments: &ExportArgs, out: &mut dyn Write) -> Result<ToolOutcome, CallerError> {
+struct ExportSummary {
+    znodes: u64,
+    ephemerals: u64,
+    /// Whether the source is a running server, which does not reveal container and TTL types.
+    is_live: bool,
+    /// Descriptions of the source's missing or corrupt data.
+    warnings: Vec<String>,
+}
+
+impl ExportSummary {
+    fn to_json(&self, arguments: &ExportArgs) -> serde_json::Value {
+        json!({
+            "path": arguments.path,
+            "file": arguments.output_file().map(Path::to_string_lossy),
+            "znodes": self.znodes,
+            "skipped_ephemerals": self.ephemerals,
+            "types_preserved": !self.is_live,
+            "warnings": self.warnings,
+        })
+    }
+
+    fn print_messages(&self) {
+        print_warnings(&self.warnings);
+        if self.ephemerals > 0 {
+            eprintln!(
+                "skipped {}, which only the owning session can create",
+                format_count(self.ephemerals, "ephemeral znode")
+            );
+        }
+        if self.is_live {
+            eprintln!(
+                "note: any container and TTL znodes were exported as persistent, because clients \
+                 cannot read a znode's type; export from the dataDir to keep it"
+            );
+        }
+    }
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("warning: {}", escape_message(warning));
+    }
+}
+
+fn export_subtree(
+    arguments: &ExportArgs,
+    out: &mut dyn Write,
+) -> Result<ExportSummary, CallerError> {
     let (source, top) = (arguments.source.as_str(), arguments.path.as_str());
     let is_seen = arguments.output_file().is_none() && io::stdout().is_terminal();
     let progress = (!is_seen).then(|| ProgressIndicator::show("exporting"));
@@ -87,6 +153,7 @@ fn export_subtree(arguments: &ExportArgs, out: &mut dyn Write) -> Result<ToolOut
                             data: znode.data,
                             acl: znode.acl,
                             kind,
+                            sequence: znode.sequence,
                         })?;
                     }
                     Ok(())
@@ -99,33 +166,22 @@ fn export_subtree(arguments: &ExportArgs, out: &mut dyn Write) -> Result<ToolOut
         }
     };
     drop(progress);
-    for warning in &warnings {
-        eprintln!("warning: {}", escape_message(warning));
-    }
     if writer.znodes == 0 {
+        print_warnings(&warnings);
         return Err(format!(
             "{} does not exist or is an ephemeral znode",
             escape_for_display(top)
         )
         .into());
     }
-    if writer.ephemerals > 0 {
-        eprintln!(
-            "skipped {}, which only the owning session can create",
-            format_count(writer.ephemerals, "ephemeral znode")
-        );
-    }
-    if is_live {
-        eprintln!(
-            "note: any container and TTL znodes were exported as persistent, because clients cannot \
-             read a znode's type; export from the dataDir to keep it"
-        );
-    }
+    let summary = ExportSummary {
+        znodes: writer.znodes,
+        ephemerals: writer.ephemerals,
+        is_live,
+        warnings,
+    };
     writer.finish()?;
-    Ok(match warnings.is_empty() {
-        true => ToolOutcome::Good,
-        false => ToolOutcome::Bad,
-    })
+    Ok(summary)
 }
 
 /// Exports from a data directory or a snapshot, and returns warnings about unreadable data.

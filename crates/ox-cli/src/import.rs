@@ -58,6 +58,13 @@ fn import_subtree(
             name.display()
         );
     }
+    if !reader.has_sequence_counters() {
+        eprintln!(
+            "warning: {}: format version 1 has no sequence counters, so sequence numbers may be reset \
+             and repeat, which makes ClickHouse discard inserts. Export again to keep them",
+            name.display()
+        );
+    }
     file.rewind()?;
     let znodes = ExportReader::new(BufReader::new(&file)).map_err(explain)?;
     let top = prefixed_path(&arguments.under, znodes.root_path());
@@ -80,8 +87,7 @@ fn import_subtree(
         arguments.yes,
         arguments.json,
         out,
-    )?;
-    Ok(ExitCode::SUCCESS)
+    )
 }
 
 /// Opens a file so that it can be read twice. Piped input is first copied to a temporary file.

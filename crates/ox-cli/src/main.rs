@@ -12,6 +12,7 @@ mod backup;
 mod cluster;
 mod compare;
 mod config_znode;
+mod copy;
 mod data_files;
 mod default_target;
 mod doctor;
@@ -117,8 +118,14 @@ enum Command {
     /// Import a subtree from an export file into a running ensemble
     ///
     /// Prints the changes, and applies them only with --yes. Znodes in the subtree that are not in the
-    /// file are deleted, except for ephemeral znodes.
+    /// file are deleted, except for ephemeral znodes. Exits with 3 if a sequence counter cannot be
+    /// restored.
     Import(import::ImportArgs),
+    /// Copy an idle server over the client protocol into a new data directory
+    ///
+    /// Keeps versions, times, zxids, ACLs and sequence counters, and skips ephemeral znodes. Writes
+    /// nothing and exits with 1 if a znode cannot be read or changes during the copy.
+    Copy(copy::CopyArgs),
     /// Inspect and recover transaction logs
     ///
     /// Exits with 0 if the logs are intact, 3 if they are corrupt or records are missing, and 1 if they
@@ -208,6 +215,7 @@ fn main() -> ExitCode {
         Command::Recover(arguments) => recover::run(&arguments),
         Command::Doctor(arguments) => doctor::run(&arguments),
         Command::Export(arguments) => export::run(&arguments),
+        Command::Copy(arguments) => copy::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
         Command::FourLetterWord(arguments) => four_letter_word::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),

@@ -104,7 +104,7 @@ async fn connect(target: &ServerTarget) -> Result<Client, CallerError> {
 }
 
 /// Builds the error for a failed operation on `subject`, which describes a znode or a change.
-fn operation_error(subject: &str, error: &Error) -> CallerError {
+pub(crate) fn operation_error(subject: &str, error: &Error) -> CallerError {
     match error {
         Error::Server(ErrorCode::NoAuth) => format!(
             "{subject}: denied by an ACL; pass digest credentials with --digest-auth-file, a \

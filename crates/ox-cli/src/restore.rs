@@ -157,7 +157,14 @@ fn run_restore(
     if let Some(server) = &arguments.into {
         let wanted = iter_desired_znodes(&past.tree, top).map(Ok);
         let server = ServerTarget::resolve(server, &arguments.client)?;
-        remote_tree::reconcile_subtree(wanted, top, &server, arguments.yes, arguments.json, out)?;
+        return remote_tree::reconcile_subtree(
+            wanted,
+            top,
+            &server,
+            arguments.yes,
+            arguments.json,
+            out,
+        );
     }
     Ok(ExitCode::SUCCESS)
 }

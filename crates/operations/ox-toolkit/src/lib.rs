@@ -9,6 +9,7 @@ pub mod apache_process;
 pub mod backup;
 pub mod compare;
 pub mod convert;
+pub mod copy;
 pub mod describe;
 pub mod directory;
 pub mod directory_in_use;

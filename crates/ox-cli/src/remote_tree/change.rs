@@ -6,6 +6,7 @@
 
 use std::fmt::Display;
 use std::io::{self, Write};
+use std::process::ExitCode;
 
 use ox_client::{Client, Error, OpResult};
 use ox_proto::{ErrorCode, MultiOp};
@@ -25,6 +26,9 @@ use crate::progress::ProgressIndicator;
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
 const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
 
+/// The exit code if everything but some sequence counters can be restored.
+const EXIT_COUNTERS_LOST: u8 = 3;
+
 /// Prints the changes that would bring the subtree at `subtree_root` to the desired state, and
 /// applies them if `confirmed` is set.
 ///
@@ -37,7 +41,7 @@ pub(crate) fn reconcile_subtree(
     confirmed: bool,
     json: bool,
     out: &mut BufferedStdout,
-) -> Result<(), CallerError> {
+) -> Result<ExitCode, CallerError> {
     reject_reserved_path(subtree_root)?;
     with_session(target, async |client: &Client| {
         let mut changes = ChangeApplier {
@@ -106,7 +110,10 @@ impl ChangeApplier<'_> {
         }
     }
 
-    async fn apply_remaining_changes(mut self, plan: &RestorePlan) -> Result<(), CallerError> {
+    async fn apply_remaining_changes(
+        mut self,
+        plan: &RestorePlan,
+    ) -> Result<ExitCode, CallerError> {
         self.progress = None;
         for advance in &plan.advances {
             self.print_change(advance)?;
@@ -124,8 +131,12 @@ impl ChangeApplier<'_> {
         if !last.is_empty() {
             self.apply_batch(last).await?;
         }
+        let unreachable = plan.unreachable_counters.iter();
+        let mut lost_counters: Vec<_> = unreachable
+            .map(|counter| counter.describe_failure("it is too far behind"))
+            .collect();
         for advance in &plan.advances {
-            self.advance_sequence_counter(advance).await?;
+            lost_counters.extend(self.advance_sequence_counter(advance).await?);
         }
         for acl in &plan.acls {
             self.set_acl(acl).await?;
@@ -148,7 +159,14 @@ impl ChangeApplier<'_> {
                  changed; add --yes to apply them."
             ))?;
         }
-        Ok(())
+        if lost_counters.is_empty() {
+            return Ok(ExitCode::SUCCESS);
+        }
+        ignore_broken_pipe(self.out.flush())?;
+        for message in lost_counters {
+            eprintln!("warning: {message}");
+        }
+        Ok(ExitCode::from(EXIT_COUNTERS_LOST))
     }
 
     fn print_change(&mut self, change: impl Display) -> io::Result<()> {
@@ -193,26 +211,37 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
+    /// Returns a warning if an ACL or a quota prevents the update, which a rerun would not change.
     async fn advance_sequence_counter(
         &mut self,
         advance: &SequenceCounterUpdate,
-    ) -> Result<(), CallerError> {
+    ) -> Result<Option<String>, CallerError> {
         for ops in advance.build_multi_requests(MAX_REQUEST_BYTES) {
             if self.confirmed {
                 let error = match self.client.multi(&ops).await {
                     Ok(results) => results.iter().find_map(multi_failure_cause),
                     Err(error) => Some(error),
                 };
-                if let Some(error) = error {
-                    return Err(
-                        self.add_progress_to_error(operation_error(&advance.to_string(), &error))
-                    );
+                match error {
+                    None => {}
+                    Some(Error::Server(ErrorCode::NoAuth)) => {
+                        let reason = "that needs the create and delete permissions";
+                        return Ok(Some(advance.describe_failure(reason)));
+                    }
+                    Some(Error::Server(ErrorCode::QuotaExceeded)) => {
+                        let reason = "its quota allows no further child";
+                        return Ok(Some(advance.describe_failure(reason)));
+                    }
+                    Some(error) => {
+                        let error = operation_error(&advance.to_string(), &error);
+                        return Err(self.add_progress_to_error(error));
+                    }
                 }
             }
             self.transactions += 1;
         }
         self.applied += 1;
-        Ok(())
+        Ok(None)
     }
 
     async fn set_acl(&mut self, acl: &AclUpdate) -> Result<(), CallerError> {

@@ -29,6 +29,9 @@ pub(crate) struct RemoteTreeWalker {
     top: String,
     /// A stack of the paths that remain to be read.
     paths: Vec<(String, Option<JoinHandle<FetchResult>>)>,
+    /// The roots of the subtrees that are not read.
+    skipped: Vec<&'static str>,
+    first_missing_child: Option<String>,
 }
 
 impl RemoteTreeWalker {
@@ -43,7 +46,19 @@ impl RemoteTreeWalker {
             client: client.clone(),
             top: top.to_owned(),
             paths,
+            skipped: vec![path::ZOOKEEPER_PATH],
+            first_missing_child: None,
         }
+    }
+
+    /// Leaves out a subtree below `top`.
+    pub(crate) fn skip_subtree(&mut self, root: &'static str) {
+        self.skipped.push(root);
+    }
+
+    /// Returns the first znode that was listed by its parent, but did not exist when it was read.
+    pub(crate) fn first_missing_child(&self) -> Option<&str> {
+        self.first_missing_child.as_deref()
     }
 
     /// Returns the next znode, or `None` at the end.
@@ -67,12 +82,15 @@ impl RemoteTreeWalker {
                 return Ok(None);
             };
             let Some((znode, stat, mut names)) = asked.await?? else {
+                if !is_within_subtree(&self.top, &path) {
+                    self.first_missing_child.get_or_insert(path);
+                }
                 continue;
             };
             record_bytes_read(znode.path.len() + znode.data.as_ref().map_or(0, bytes::Bytes::len));
             names.sort_unstable_by(|a, b| b.cmp(a));
             let below = names.iter().map(|name| path::join_child(&path, name));
-            let below = below.filter(|path| path != path::ZOOKEEPER_PATH);
+            let below = below.filter(|path| !self.skipped.contains(&path.as_str()));
             self.paths.extend(below.map(|path| (path, None)));
             return Ok(Some((znode, stat)));
         }

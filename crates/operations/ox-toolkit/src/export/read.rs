@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ox_proto::{Acl, Id, TxnRecord, path};
 use ox_tree::{MAX_TTL_MS, OwnerKind};
 
-use super::{EXPORT_END_LINE, EXPORT_HEADER_LINE, mark};
+use super::{EXPORT_END_LINE, EXPORT_HEADER_LINE, VERSION_1_HEADER_LINE, mark};
 use crate::operation::is_within_subtree;
 use crate::restore::{DesiredZnode, compare_paths_depth_first};
 use crate::text::escape_for_display;
@@ -37,6 +37,7 @@ pub struct ExportReader<R> {
     /// Whether the `end` line has been read.
     at_end: bool,
     padded_line: Option<u64>,
+    has_sequence_counters: bool,
 }
 
 impl<R: BufRead> ExportReader<R> {
@@ -49,11 +50,12 @@ impl<R: BufRead> ExportReader<R> {
         };
         let first = lines.next()?.unwrap_or_default().to_owned();
         let first = first.trim_start_matches('\u{feff}').trim_end();
-        if first != EXPORT_HEADER_LINE {
+        let has_sequence_counters = first == EXPORT_HEADER_LINE;
+        if !has_sequence_counters && first != VERSION_1_HEADER_LINE {
             let (kind, version) = EXPORT_HEADER_LINE.rsplit_once(' ').unwrap_or_default();
             let why = match first.strip_prefix(kind) {
                 Some(other) => format!(
-                    "unsupported export format version{} (expected {version})",
+                    "unsupported export format version{} (expected 1 to {version})",
                     escape_for_display(other)
                 ),
                 None => {
@@ -70,6 +72,7 @@ impl<R: BufRead> ExportReader<R> {
             top,
             at_end: false,
             padded_line: None,
+            has_sequence_counters,
             lines,
         })
     }
@@ -77,6 +80,11 @@ impl<R: BufRead> ExportReader<R> {
     /// Returns the root path of the exported subtree.
     pub fn root_path(&self) -> &str {
         &self.top
+    }
+
+    /// Returns whether the export's format version records sequence counters.
+    pub fn has_sequence_counters(&self) -> bool {
+        self.has_sequence_counters
     }
 
     /// Returns the number of the first literal data line read so far that ends in whitespace. An
@@ -129,6 +137,7 @@ impl<R: BufRead> ExportReader<R> {
             },
             acl: body.acl.unwrap_or_else(|| vec![Acl::world(Acl::ALL)]),
             kind: body.kind.unwrap_or(OwnerKind::Persistent),
+            sequence: body.sequence.unwrap_or(0),
         }))
     }
 }
@@ -195,6 +204,7 @@ fn check_path_order(path: &str, previous_path: &str, subtree_root: &str) -> Resu
 struct ZnodeBody {
     acl: Option<Vec<Acl>>,
     kind: Option<OwnerKind>,
+    sequence: Option<i32>,
     data: ParsedZnodeData,
     /// Whether the blank line that ends this znode's entry has been read.
     at_end: bool,
@@ -244,6 +254,16 @@ impl ZnodeBody {
                     entries.push(read_acl(entry)?);
                 }
                 Ok(())
+            }
+            ("sequence", number) => {
+                let number = number.parse().ok().filter(|number: &i32| *number >= 0);
+                let number = number.ok_or_else(|| {
+                    format!("a sequence counter must be between 0 and {}", i32::MAX)
+                })?;
+                match self.sequence.replace(number) {
+                    None => Ok(()),
+                    Some(_) => Err("a znode can have only one sequence line".into()),
+                }
             }
             ("container", "") => self.set_kind(OwnerKind::Container),
             ("ttl", ms) => {

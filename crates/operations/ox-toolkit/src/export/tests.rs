@@ -33,6 +33,7 @@ fn export_matches_expected_text() {
     let app = DesiredZnode {
         acl: vec![Acl::world(Acl::READ), digest],
         kind: OwnerKind::Container,
+        sequence: 20,
         ..make_znode("/app", "")
     };
     let lock = DesiredZnode {
@@ -60,10 +61,11 @@ fn export_matches_expected_text() {
     all.iter().for_each(|znode| writer.write(znode).unwrap());
     assert_eq!((writer.znodes, writer.ephemerals), (5, 1));
     let written = String::from_utf8(writer.finish().unwrap()).unwrap();
-    let wanted = r"oxkeeper export 1
+    let wanted = r"oxkeeper export 2
 
 /app
 container
+sequence 20
 acl world:anyone:r
 acl digest:bob:X3rZ=:cdrwa
 
@@ -129,6 +131,9 @@ fn parse_errors_name_the_line_and_cause() {
         ("\n/a\nbase64 A", 4, "invalid base64"),
         ("\n/a\nacl bob:r", 4, "such as world:anyone:r"),
         ("\n/a\nacl world:anyone:x", 4, "the letters cdrwa"),
+        ("\n/a\nsequence -1", 4, "must be between 0 and"),
+        ("\n/a\nsequence 2147483648", 4, "must be between 0 and"),
+        ("\n/a\nsequence 1\nsequence 2", 5, "only one sequence"),
         ("\n/a\nttl 0", 4, "a TTL must be between 1 and"),
         ("\n/a\nttl 1\ncontainer", 5, "only one container or ttl"),
     ] {
@@ -140,7 +145,7 @@ fn parse_errors_name_the_line_and_cause() {
     }
     let error_for = |bytes: &[u8]| parse_export(bytes).unwrap_err().to_string();
     assert!(error_for(b"").contains("the first line must be"));
-    assert!(error_for(b"oxkeeper export 2\n").contains("unsupported export format version 2"));
+    assert!(error_for(b"oxkeeper export 3\n").contains("unsupported export format version 3"));
     assert!(error_for(b"\xff\xfeo\0x\0").contains("UTF-16"));
     assert!(error_for(b"oxkeeper export 1\n\n/a\n| \xe4\n").starts_with("line 4: the line is not"));
 }
@@ -176,7 +181,9 @@ fn arb_znode() -> impl Strategy<Value = DesiredZnode> {
         (1..=MAX_TTL_MS).prop_map(OwnerKind::Ttl),
     ];
     let acl = prop_oneof![open, vec(arb_acl(), 0..3)];
-    (data, acl, kind).prop_map(|(data, acl, kind)| DesiredZnode {
+    let sequence = prop_oneof![Just(0), 0..=i32::MAX];
+    (data, acl, kind, sequence).prop_map(|(data, acl, kind, sequence)| DesiredZnode {
+        sequence,
         path: String::new(),
         data: data.map(Bytes::from),
         acl,

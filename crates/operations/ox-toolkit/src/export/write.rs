@@ -58,6 +58,9 @@ impl<W: Write> ExportWriter<W> {
         }
         self.znodes += 1;
         write!(out, "\n{}\n{kind}", escape_text(&znode.path))?;
+        if znode.sequence > 0 {
+            writeln!(out, "sequence {}", znode.sequence)?;
+        }
         if znode.acl != [Acl::world(Acl::ALL)] {
             write_acl(out, &znode.acl)?;
         }

@@ -25,6 +25,8 @@ pub struct DesiredZnode {
     pub data: Option<Bytes>,
     pub acl: Vec<Acl>,
     pub kind: OwnerKind,
+    /// The lowest sequence number that the next sequential child may get.
+    pub sequence: i32,
 }
 
 impl DesiredZnode {
@@ -35,6 +37,7 @@ impl DesiredZnode {
             data: Some(Bytes::new()),
             acl: vec![Acl::world(Acl::ALL)],
             kind: OwnerKind::Persistent,
+            sequence: 0,
         }
     }
 }
@@ -108,6 +111,7 @@ pub fn iter_desired_znodes<'a>(
                 data: node.data().map(Bytes::copy_from_slice),
                 acl: node.acl().to_vec(),
                 kind: decode_owner_kind(node.stat_persisted().ephemeral_owner),
+                sequence: node.stat_persisted().cversion,
             });
         }
     })
@@ -140,6 +144,8 @@ pub struct RestorePlan {
     /// The sequence counters to advance after the other changes have been applied. Populated by
     /// [`Self::plan_deletions`].
     pub advances: Vec<SequenceCounterUpdate>,
+    /// The recorded sequence counters that are too far ahead to be reached.
+    pub unreachable_counters: Vec<SequenceCounterUpdate>,
     /// The ACL changes to apply. Each is sent as a separate request after the other changes,
     /// because a multi cannot contain `setACL`.
     pub acls: Vec<AclUpdate>,
@@ -157,6 +163,7 @@ impl RestorePlan {
             ephemerals: 0,
             sequences: SequenceCounterTracker::default(),
             advances: Vec::new(),
+            unreachable_counters: Vec::new(),
             acls: Vec::new(),
             notes: Vec::new(),
         }
@@ -206,7 +213,11 @@ impl RestorePlan {
             return None;
         }
         let counter = current.as_ref().map(|current| current.sequence);
-        self.sequences.visit_znode(&desired.path, counter);
+        let recorded = match is_within_subtree(&desired.path, &self.top) {
+            true => desired.sequence,
+            false => 0,
+        };
+        self.sequences.visit_znode(&desired.path, counter, recorded);
         let Some(current) = current else {
             return Some(ZnodeChange::Create(build_create_request(desired)));
         };
@@ -267,7 +278,8 @@ impl RestorePlan {
                 changes.push(ZnodeChange::Delete(DeleteRequest { path, version }));
             }
         }
-        self.advances = std::mem::take(&mut self.sequences).into_counter_advances(&mut self.notes);
+        self.advances = std::mem::take(&mut self.sequences)
+            .into_counter_advances(&mut self.notes, &mut self.unreachable_counters);
         if self.ephemerals > 0 {
             self.notes.push(format!(
                 "skipped {}, which only the owning session can create",

@@ -1,4 +1,4 @@
-//! Keeps a parent's sequence counter ahead of the sequential children that are restored below it.
+//! Raises a parent's sequence counter to its recorded value, and past its restored children.
 //!
 //! A client cannot set the counter. It only advances, by one for every child that is created, so it
 //! is raised by creating and deleting a placeholder child within one transaction.
@@ -26,9 +26,23 @@ pub struct SequenceCounterUpdate {
     from: i64,
     /// The target value of the counter, which is greater than the sequence number of every child.
     to: i64,
+    /// The value of the counter in the export or backup, or 0 if it is unknown.
+    recorded: i64,
 }
 
 impl SequenceCounterUpdate {
+    /// Describes the consequence of not applying this update, for the given reason.
+    pub fn describe_failure(&self, reason: impl fmt::Display) -> String {
+        format!(
+            "cannot raise the sequence counter of {} from {} to {}: {reason}. Sequence numbers will \
+             repeat, which makes ClickHouse discard inserts. oxkeeper copy and oxkeeper restore --to \
+             preserve all counters",
+            escape_for_display(&self.path),
+            self.from,
+            self.to
+        )
+    }
+
     /// Returns the multi requests that advance the counter, each at most `max_bytes` bytes long.
     pub fn build_multi_requests(
         &self,
@@ -57,8 +71,8 @@ impl fmt::Display for SequenceCounterUpdate {
     }
 }
 
-/// Finds znodes whose sequence counter lags behind the sequence numbers of their children. Znodes
-/// must be visited in depth-first order.
+/// Finds znodes whose sequence counter lags behind its recorded value or the sequence numbers of
+/// their children. Znodes must be visited in depth-first order.
 #[derive(Debug, Default)]
 pub(super) struct SequenceCounterTracker {
     /// The current znode and its ancestors.
@@ -69,12 +83,13 @@ pub(super) struct SequenceCounterTracker {
 impl SequenceCounterTracker {
     /// Records a znode that will exist after the restore. `counter` is its current sequence
     /// counter, or `None` if the znode has yet to be created.
-    pub(super) fn visit_znode(&mut self, path: &str, counter: Option<i32>) {
+    pub(super) fn visit_znode(&mut self, path: &str, counter: Option<i32>, recorded: i32) {
         while let Some(left) = self
             .branch
             .pop_if(|above| !is_within_subtree(path, &above.path))
         {
-            self.too_low.extend((left.from < left.to).then_some(left));
+            self.too_low
+                .extend((left.from < left.to.max(left.recorded)).then_some(left));
         }
         if let Some(parent) = self.branch.last_mut() {
             parent.from += i64::from(counter.is_none());
@@ -86,27 +101,40 @@ impl SequenceCounterTracker {
             path: path.to_owned(),
             from: counter.map_or(0, i64::from),
             to: 0,
+            recorded: recorded.into(),
         });
     }
 
-    /// Returns the sequence counters to advance. Adds a message to `notes` for each counter that is
-    /// too far behind to be advanced.
+    /// Returns the sequence counters to advance. A counter that is too far behind its recorded value
+    /// is added to `unreachable`, and one that is too far behind a child's name to `notes`.
     pub(super) fn into_counter_advances(
         mut self,
         notes: &mut Vec<String>,
+        unreachable: &mut Vec<SequenceCounterUpdate>,
     ) -> Vec<SequenceCounterUpdate> {
         self.too_low.append(&mut self.branch);
-        self.too_low.retain(|SequenceCounterUpdate { path, from, to }| {
-            if to - from > MAX_COUNTER_INCREMENTS {
+        self.too_low.retain_mut(|update| {
+            let (from, named, recorded) = (update.from, update.to, update.recorded);
+            let is_reachable = |target: &i64| target - from <= MAX_COUNTER_INCREMENTS;
+            let reachable = [named, recorded].into_iter().filter(is_reachable);
+            update.to = reachable.fold(from, i64::max);
+            if !is_reachable(&recorded) {
+                unreachable.push(SequenceCounterUpdate {
+                    from: update.to,
+                    to: recorded,
+                    ..update.clone()
+                });
+            } else if !is_reachable(&named) {
                 notes.push(format!(
-                    "the sequence counter of {} stays at {from}, although a child's name ends in {:010}: \
+                    "the sequence counter of {} stays at {}, although a child's name ends in {:010}: \
                      if that is a sequence number, new sequential children will sort before it. A full \
                      restore with --to preserves counters",
-                    escape_for_display(path),
-                    to - 1
+                    escape_for_display(&update.path),
+                    update.to,
+                    named - 1
                 ));
             }
-            (1..=MAX_COUNTER_INCREMENTS).contains(&(to - from))
+            from < update.to
         });
         self.too_low
     }
@@ -139,10 +167,10 @@ mod tests {
             ("/times", None),
             ("/times/1700000000", None),
         ] {
-            sequences.visit_znode(path, counter);
+            sequences.visit_znode(path, counter, 0);
         }
         let mut notes = Vec::new();
-        let advances = sequences.into_counter_advances(&mut notes);
+        let advances = sequences.into_counter_advances(&mut notes, &mut Vec::new());
         let lines: Vec<_> = advances.iter().map(ToString::to_string).collect();
         assert_eq!(lines, ["raise  /q sequence counter from 3 to 10"]);
         assert!(matches!(&notes[..], [note] if note.contains("/times stays at 1")));
@@ -151,5 +179,28 @@ mod tests {
             .map(|ops| ops.len())
             .collect();
         assert_eq!(sizes, [6, 6, 2]);
+    }
+
+    #[test]
+    fn recorded_counter_is_reached_or_reported() {
+        let mut sequences = SequenceCounterTracker::default();
+        for (path, counter, recorded) in [
+            ("/ahead", Some(50), 20),
+            ("/empty", None, 20),
+            ("/far", None, 20_000_000),
+            ("/far/n-0000000004", None, 0),
+            ("/full", None, 1),
+            ("/full/a", None, 0),
+        ] {
+            sequences.visit_znode(path, counter, recorded);
+        }
+        let mut unreachable = Vec::new();
+        let advances = sequences.into_counter_advances(&mut Vec::new(), &mut unreachable);
+        let ranges = |updates: &[SequenceCounterUpdate]| -> Vec<_> {
+            let range = |it: &SequenceCounterUpdate| format!("{} {} {}", it.path, it.from, it.to);
+            updates.iter().map(range).collect()
+        };
+        assert_eq!(ranges(&advances), ["/empty 0 20", "/far 1 5"]);
+        assert_eq!(ranges(&unreachable), ["/far 5 20000000"]);
     }
 }

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
+use ox_proto::Zxid;
 use ox_txnlog::{
     DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
     SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, shell_quote,
@@ -51,10 +52,10 @@ pub struct RestoreTarget {
 /// The reason a restore cannot write to a directory.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
-    #[error("{} is not empty, and a restore never overwrites files; choose a new directory", .0.display())]
+    #[error("{} is not empty, and existing files are never overwritten; choose a new directory", .0.display())]
     NotEmpty(PathBuf),
     #[error(
-        "{dir} already contains data, and a restore never overwrites it. Stop the server \
+        "{dir} already contains data, which is never overwritten. Stop the server \
          and move the data away: mv {} {}", shell_quote(&dir.join(VERSION_DIR_NAME)), shell_quote(&dir.join(suggested_name)), dir = dir.display()
     )]
     HasData {
@@ -92,6 +93,14 @@ impl RestoreTarget {
                 source_dir,
             });
         }
+        Ok(Self {
+            epoch: highest_epoch(source),
+            ..Self::validate_empty_dir(dir)?
+        })
+    }
+
+    /// Validates `dir` as the destination for data that is not read from local files.
+    pub fn validate_empty_dir(dir: &Path) -> Result<Self, TargetError> {
         if let Some(process) = running_server_pid(dir)? {
             let dir = dir.to_path_buf();
             return Err(TargetError::InUse { dir, process });
@@ -113,13 +122,25 @@ impl RestoreTarget {
         }
         Ok(Self {
             dir: dir.to_path_buf(),
-            epoch: highest_epoch(source),
+            epoch: 0,
         })
     }
 
     /// Writes the rebuilt state to the target directory atomically and returns the new snapshot
     /// file.
     pub fn write(&self, state: &RebuiltState) -> Result<SnapshotFile, TargetError> {
+        self.write_image(state.tree.last_zxid(), state.tree.digest(), |file| {
+            Ok(state.serialize_snapshot(&mut |bytes| file.write(bytes))?)
+        })
+    }
+
+    /// Like [`Self::write`], for the tree image that `serialize` writes.
+    pub(crate) fn write_image(
+        &self,
+        zxid: Zxid,
+        digest: i64,
+        serialize: impl FnOnce(&mut SnapshotWriter) -> Result<(), TargetError>,
+    ) -> Result<SnapshotFile, TargetError> {
         let staging = self.dir.join(STAGING_DIR);
         match fs::remove_dir_all(&staging) {
             Err(error) if error.kind() != ErrorKind::NotFound => {
@@ -130,17 +151,15 @@ impl RestoreTarget {
         create_private_dir(&self.dir).io_context("create", &self.dir)?;
         create_private_dir(&staging).io_context("create", &staging)?;
         let dirs = DataDirs::open(&staging, &staging, true)?;
-        let tree = &state.tree;
-        let zxid = tree.last_zxid();
         let mut file = SnapshotWriter::create(&dirs, zxid, SnapshotCompression::None)?;
-        state.serialize_snapshot(&mut |bytes| file.write(bytes))?;
-        let snapshot = file.finish(zxid, tree.digest(), zxid)?;
+        serialize(&mut file)?;
+        let snapshot = file.finish(zxid, digest, zxid)?;
         let write = |name: &str, text: &str| {
             let mut file = AtomicFileWriter::create(&dirs.snap.join(name))?;
             file.write(text.as_bytes())?;
             file.finish()
         };
-        for (name, text) in build_metadata_files(zxid, tree.digest(), self.epoch) {
+        for (name, text) in build_metadata_files(zxid, digest, self.epoch) {
             write(name, &text)?;
         }
         // The restore time distinguishes a cluster formed from this restore from a member that was

@@ -1,0 +1,202 @@
+//! Tests `oxkeeper copy`, which reads a server over the client protocol into a new data directory.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::Path;
+use std::process::Output;
+use std::{fs, thread};
+
+use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::tree;
+use compat_tests::wire::{AclEntry, Client, JuteWriter, OPEN_ACL, op};
+
+use crate::export::{expect_failure, expect_success, run_oxkeeper};
+
+const EPHEMERAL_SEQUENTIAL: i32 = 3;
+
+pub(crate) fn tests() -> Vec<TestCase> {
+    suite::test_cases(&[
+        (
+            "mixed_ensemble_starts_from_a_copy_of_apache",
+            copy_is_lossless,
+        ),
+        (
+            "changes_fail_the_copy_but_new_sessions_do_not",
+            changes_are_detected,
+        ),
+        (
+            "unreadable_source_or_used_destination_is_refused",
+            bad_input_is_refused,
+        ),
+    ])
+}
+
+fn start(kind: ServerKind, home: &Path) -> Result<Server, SkipReason> {
+    let setup = ServerSetup::new(kind, &home.join("source"));
+    setup.with_property("zookeeper.forceSync", "no").start()
+}
+
+fn set_acl(client: &mut Client, path: &str, acl: &[AclEntry<'_>]) {
+    let body = JuteWriter::new().write_string(path).write_acl(acl);
+    client.call_expecting_success(op::SET_ACL, &body.write_int(-1));
+}
+
+fn set_data(client: &mut Client, path: &str) {
+    let body = JuteWriter::new().write_string(path).write_string("changed");
+    client.call_expecting_success(op::SET_DATA, &body.write_int(-1));
+}
+
+fn copy_is_lossless() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let source = start(ServerKind::reference(), home.path())?;
+    let mut client = Client::connect(source.address());
+    for path in [
+        "/app",
+        "/app/\u{fc}",
+        "/blocks",
+        "/keeper",
+        "/zookeeper/quota/app",
+    ] {
+        client.create(path, path.as_bytes(), 0);
+    }
+    let null = JuteWriter::new()
+        .write_string("/app/null")
+        .write_buffer(None);
+    client.call_expecting_success(op::CREATE, &null.write_acl(OPEN_ACL).write_int(0));
+    set_data(&mut client, "/");
+    set_data(&mut client, "/app");
+    set_acl(
+        &mut client,
+        "/app",
+        &[(1, "world", "anyone"), (31, "ip", "127.0.0.0/8")],
+    );
+    for _ in 0..20 {
+        client.create("/blocks/n-", b"", EPHEMERAL_SEQUENTIAL);
+    }
+    client.close();
+    let read_tree = |address| {
+        let mut znodes = tree::read(&mut Client::connect(address));
+        znodes.remove("/zookeeper/config");
+        znodes
+    };
+    let expected = read_tree(source.address());
+
+    let kinds = [
+        ServerKind::Oxkeeper,
+        ServerKind::Oxkeeper,
+        ServerKind::reference(),
+    ];
+    let mut ensemble = EnsembleBuilder::with_voters(&kinds).write_configs(home.path());
+    for sid in ensemble.server_ids() {
+        let dir = ensemble.member_setup(sid).config_value("dataDir");
+        let dir = dir.expect("dataDir is set");
+        let (summary, _) =
+            expect_success(&["copy", &source.connect_string(), "--to", dir, "--json"]);
+        let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
+        assert_eq!(summary["znodes"], expected.len() + 1);
+    }
+    ensemble.start_all()?;
+    for address in ensemble.client_addresses() {
+        tree::assert_trees_equal("the copy", &read_tree(address), &expected);
+    }
+    let mut client = Client::connect(ensemble.client_address(1));
+    let next = client.create("/blocks/n-", b"", EPHEMERAL_SEQUENTIAL);
+    assert_eq!(next, "/blocks/n-0000000020");
+    client.close();
+    ensemble.assert_members_consistent();
+    Ok(())
+}
+
+/// Copies `server` through a proxy, which calls `interfere` before it forwards the first read of
+/// `/z/last`.
+fn copy_with_interference(server: SocketAddr, to: &Path, interfere: fn(&mut Client)) -> Output {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+    let proxy = listener.local_addr().expect("an address").to_string();
+    let forwarder = thread::spawn(move || -> io::Result<bool> {
+        let (mut client, _) = listener.accept()?;
+        let mut upstream = TcpStream::connect(server)?;
+        let (mut from, mut to) = (upstream.try_clone()?, client.try_clone()?);
+        thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Write)));
+        let (mut length, mut has_interfered) = ([0; 4], false);
+        while client.read_exact(&mut length).is_ok() {
+            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+            client.read_exact(&mut frame)?;
+            if !has_interfered && frame.windows(7).any(|bytes| bytes == b"/z/last") {
+                interfere(&mut Client::connect(server));
+                has_interfered = true;
+            }
+            upstream.write_all(&[&length[..], &frame].concat())?;
+        }
+        Ok(has_interfered)
+    });
+    let output = run_oxkeeper(&["copy", &proxy, "--to", &to.display().to_string()]);
+    assert!(forwarder.join().expect("the proxy").expect("forward"));
+    output
+}
+
+fn changes_are_detected() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let source = start(ServerKind::under_test(), home.path())?;
+    let mut client = Client::connect(source.address());
+    for path in ["/a", "/z", "/z/last"] {
+        client.create(path, b"", 0);
+    }
+    let changes: [(fn(&mut Client), &str); 5] = [
+        (|client| set_data(client, "/a"), "/a;"),
+        (|client| set_acl(client, "/a", OPEN_ACL), "/a;"),
+        (|client| drop(client.create("/a/new", b"", 0)), "/a;"),
+        (|client| set_data(client, "/z/last"), "/z/last;"),
+        (
+            |client| {
+                let body = JuteWriter::new().write_string("/z/last").write_int(-1);
+                client.call_expecting_success(op::DELETE, &body);
+            },
+            "/z/last;",
+        ),
+    ];
+    let to = home.path().join("copy");
+    for (change, path) in changes {
+        let output = copy_with_interference(source.address(), &to, change);
+        let printed = String::from_utf8_lossy(&output.stderr);
+        let expected = format!("changed during the copy, at {path}");
+        assert!(printed.contains(&expected), "{path} {printed}");
+        assert!(output.status.code() == Some(1) && !to.exists());
+    }
+    client.create("/z/last", b"", 0);
+    client.create("/z/lock-", b"", EPHEMERAL_SEQUENTIAL);
+    let output = copy_with_interference(source.address(), &to, |_| {});
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{printed}");
+    assert!(printed.contains("skipped 1 ephemeral znode."), "{printed}");
+    Ok(())
+}
+
+fn bad_input_is_refused() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let source = start(ServerKind::under_test(), home.path())?;
+    let mut client = Client::connect(source.address());
+    let auth = JuteWriter::new().write_int(0).write_string("digest");
+    client.call_with_xid(-4, op::AUTH, &auth.write_string("ann:secret"));
+    client.create("/private", b"", 0);
+    let path = |name| home.path().join(name).display().to_string();
+    let (address, to, credentials) = (source.connect_string(), path("copy"), path("auth"));
+    let command = ["copy", &address, "--to", &to];
+    for (acl, message) in [
+        (&[(31, "auth", "")][..], "/private: denied by an ACL"),
+        (&[(31, "auth", ""), (1, "world", "anyone")], "masks digest"),
+    ] {
+        set_acl(&mut client, "/private", acl);
+        let printed = expect_failure(&command);
+        assert!(printed.contains(message), "{printed}");
+        assert!(!Path::new(&to).exists());
+    }
+    fs::write(&credentials, "ann:secret\n").expect("write the file");
+    let command = [&command[..], &["--digest-auth-file", &credentials]].concat();
+    expect_success(&command);
+    assert!(expect_failure(&command).contains("already contains data"));
+    let printed = expect_failure(&["copy", &address, "--to", &path("")]);
+    assert!(printed.contains("is not empty"), "{printed}");
+    Ok(())
+}

@@ -1,0 +1,233 @@
+//! `oxkeeper copy`: copies an idle server over the client protocol into a new data directory.
+//!
+//! Invariant: the directory is written only if every znode was read, and all of them are as they
+//! were at one zxid.
+
+use std::io::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use ox_client::Client;
+use ox_proto::{OpCode, ReadRequest, Stat, Zxid, path};
+use ox_toolkit::copy::{SourceKind, StoredZnode, ZnodeSpool};
+use ox_toolkit::operation::is_within_subtree;
+use ox_toolkit::output::write_json_line;
+use ox_toolkit::restore::RestoreTarget;
+use ox_toolkit::text::{escape_for_display, format_count};
+use ox_txnlog::CallerError;
+use serde_json::json;
+
+use crate::access::{ClientOptions, ServerTarget};
+use crate::output::{self, BufferedStdout};
+use crate::progress::ProgressIndicator;
+use crate::remote_tree::{RemoteTreeWalker, operation_error, reject_masked_acl, with_session};
+
+/// The root of ClickHouse Keeper's own znodes.
+const KEEPER_PATH: &str = "/keeper";
+
+/// The default of `jute.maxbuffer`.
+const DEFAULT_MAX_BUFFER: usize = 0xfffff;
+
+#[derive(clap::Args)]
+pub(crate) struct CopyArgs {
+    /// A running Oxkeeper, Apache ZooKeeper or ClickHouse Keeper server. It is not modified
+    #[arg(value_name = "HOST:PORT|ZOO.CFG")]
+    source: String,
+    /// A new directory, or a stopped server's dataDir that contains only myid
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+    /// Print the summary as JSON
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    client: ClientOptions,
+}
+
+/// The result of reading the whole source once.
+#[derive(Default)]
+struct Totals {
+    znodes: u64,
+    ephemerals: u64,
+    max_data_len: usize,
+}
+
+pub(crate) fn run(arguments: &CopyArgs) -> ExitCode {
+    output::run(|out| copy(arguments, out))
+}
+
+fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, CallerError> {
+    let server = ServerTarget::resolve(&arguments.source, &arguments.client)?;
+    RestoreTarget::validate_empty_dir(&arguments.to)?;
+    let mut spool = ZnodeSpool::create(&arguments.to)?;
+    let progress = ProgressIndicator::show("copying");
+    let (zxid, totals) = with_session(&server, async |client| {
+        let source = Source::identify(client).await?;
+        let totals = source.read(|znode| Ok(spool.push(&znode)?)).await?;
+        // Sessions also consume zxids, so a later zxid does not prove a change.
+        if last_zxid(client).await? != source.zxid {
+            progress.set_message("verifying".into());
+            let mut copied = spool.reader()?;
+            let compare = |znode: StoredZnode| match copied.next_equals(&znode)? {
+                true => Ok(()),
+                false => Err(changed_error(&znode.path)),
+            };
+            source.read(compare).await?;
+        }
+        Ok((source.zxid, totals))
+    })
+    .map_err(|error| format!("{error}. Nothing was written."))?;
+    progress.set_message("writing".into());
+    // A server may have started in the directory meanwhile.
+    let target = RestoreTarget::validate_empty_dir(&arguments.to)?;
+    let file = spool.write_to(&target, zxid)?.path;
+    drop(progress);
+    print_warnings(&totals);
+    if arguments.json {
+        let summary = json!({
+            "zxid": zxid.to_string(),
+            "znodes": totals.znodes,
+            "skipped_ephemerals": totals.ephemerals,
+            "file": file.to_string_lossy(),
+        });
+        write_json_line(out, &summary)?;
+    } else {
+        let (znodes, file) = (format_count(totals.znodes, "znode"), file.display());
+        writeln!(out, "Copied {znodes} at transaction {zxid} to {file}.")?;
+        writeln!(
+            out,
+            "For an ensemble, give every member this version-2 directory before starting any of them."
+        )?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_warnings(totals: &Totals) {
+    if totals.ephemerals > 0 {
+        eprintln!(
+            "warning: skipped {}. Their sessions are still open, and later writes to the source are \
+             not in the copy",
+            format_count(totals.ephemerals, "ephemeral znode")
+        );
+    }
+    if totals.max_data_len > DEFAULT_MAX_BUFFER {
+        eprintln!(
+            "warning: the largest znode has {} bytes; set jute.maxbuffer above that on every member",
+            totals.max_data_len
+        );
+    }
+    eprintln!(
+        "note: any container and TTL znodes were copied as persistent, because clients cannot read a \
+         znode's type"
+    );
+}
+
+/// Returns the last zxid of the ensemble.
+async fn last_zxid(client: &Client) -> Result<Zxid, CallerError> {
+    client.sync(path::ROOT_PATH).await?;
+    let request = ReadRequest {
+        path: path::ROOT_PATH.into(),
+        watch: false,
+    };
+    let reply = client.call(OpCode::Exists, &request).await;
+    Ok(reply.map_err(|error| operation_error("/", &error))?.zxid)
+}
+
+fn changed_error(path: &str) -> CallerError {
+    format!(
+        "the source changed during the copy, at {}; stop its clients, wait until their sessions have \
+         expired, and run the command again",
+        escape_for_display(path)
+    )
+    .into()
+}
+
+struct Source<'a> {
+    client: &'a Client,
+    kind: SourceKind,
+    /// The last zxid before the first znode was read.
+    zxid: Zxid,
+}
+
+impl<'a> Source<'a> {
+    async fn identify(client: &'a Client) -> Result<Self, CallerError> {
+        let zxid = last_zxid(client).await?;
+        let root = client.children(path::ROOT_PATH, false).await;
+        let names = root.map_err(|error| operation_error("/", &error))?.children;
+        // Oxkeeper does not list its virtual /keeper, and one that a client created has a czxid.
+        let keeper = match names.iter().any(|name| name == path::name(KEEPER_PATH)) {
+            true => client.exists(KEEPER_PATH, false).await,
+            false => Ok(None),
+        };
+        let kind = match keeper.map_err(|error| operation_error(KEEPER_PATH, &error))? {
+            Some(Stat { czxid: 0, .. }) => SourceKind::ClickHouseKeeper,
+            _ => SourceKind::ZooKeeper,
+        };
+        Ok(Self { client, kind, zxid })
+    }
+
+    /// Passes all persistent znodes to `visit`, parents first.
+    async fn read(
+        &self,
+        mut visit: impl FnMut(StoredZnode) -> Result<(), CallerError>,
+    ) -> Result<Totals, CallerError> {
+        let mut totals = Totals::default();
+        let mut count_and_visit = |znode: StoredZnode| {
+            totals.znodes += 1;
+            let length = znode.data.as_ref().map_or(0, bytes::Bytes::len);
+            totals.max_data_len = totals.max_data_len.max(length);
+            visit(znode)
+        };
+        let ephemerals = self
+            .read_subtree(path::ROOT_PATH, &mut count_and_visit)
+            .await?;
+        // The quotas are kept, but not the source's members. Keeper has no /zookeeper.
+        let mut missing = vec![path::ZOOKEEPER_PATH, path::QUOTA_PATH, path::CONFIG_PATH];
+        self.read_subtree(path::ZOOKEEPER_PATH, &mut |znode: StoredZnode| {
+            if is_within_subtree(&znode.path, path::CONFIG_PATH) {
+                return Ok(());
+            }
+            missing.retain(|path| *path != znode.path);
+            count_and_visit(znode)
+        })
+        .await?;
+        (missing.into_iter().map(StoredZnode::built_in)).try_for_each(&mut count_and_visit)?;
+        Ok(Totals {
+            ephemerals,
+            ..totals
+        })
+    }
+
+    /// Like [`Self::read`], for one subtree. Returns the number of ephemeral znodes.
+    async fn read_subtree(
+        &self,
+        top: &str,
+        visit: &mut impl FnMut(StoredZnode) -> Result<(), CallerError>,
+    ) -> Result<u64, CallerError> {
+        let mut walker = RemoteTreeWalker::new(self.client, top);
+        if self.kind == SourceKind::ClickHouseKeeper {
+            walker.skip_subtree(KEEPER_PATH);
+        }
+        let mut ephemerals = 0;
+        while let Some((znode, stat)) = walker.next_with_stat().await? {
+            if self.zxid.0 < stat.mzxid.max(stat.pzxid) {
+                return Err(changed_error(&znode.path));
+            }
+            if znode.is_ephemeral {
+                ephemerals += 1;
+                continue;
+            }
+            reject_masked_acl(&znode)?;
+            visit(StoredZnode::new(znode, &stat, self.kind)?)?;
+        }
+        match walker.first_missing_child() {
+            // The client replaces invalid UTF-8 in a name, which then names no znode.
+            Some(path) if path.contains(char::REPLACEMENT_CHARACTER) => Err(format!(
+                "{}: the name is not valid UTF-8; rename or delete the znode",
+                escape_for_display(path)
+            )
+            .into()),
+            Some(path) => Err(changed_error(path)),
+            None => Ok(ephemerals),
+        }
+    }
+}
