@@ -6,10 +6,12 @@ Reads one statement per line, and prints one line of JSON for each: its output, 
 number of ZooKeeper requests that ClickHouse sent meanwhile.
 """
 
+import contextlib
+import importlib
+import importlib.util
 import json
 import sys
-
-from chdb import ChdbError, session
+from types import ModuleType
 
 REQUESTS = (
     "SELECT sum(value) FROM system.events WHERE event = 'ZooKeeperTransactions' "
@@ -17,9 +19,19 @@ REQUESTS = (
 )
 
 
+def load_engine() -> ModuleType:
+    """Imports chdb's native module without running the package's __init__.
+
+    That opens and closes a connection, after which the process cannot create S3Queue tables.
+    """
+    sys.modules["chdb"] = importlib.util.module_from_spec(importlib.util.find_spec("chdb"))
+    return importlib.import_module("chdb._chdb")
+
+
 def main():
     data_dir, config = sys.argv[1:]
-    with session.Session(f"{data_dir}?config-file={config}") as clickhouse:
+    connection = load_engine().connect(f"{data_dir}?config-file={config}")
+    with contextlib.closing(connection) as clickhouse:
 
         def run(statement):
             return clickhouse.query(statement, "TabSeparated").data().strip()
@@ -28,7 +40,7 @@ def main():
             before = int(run(REQUESTS))
             try:
                 result = {"output": run(statement)}
-            except ChdbError as error:
+            except RuntimeError as error:
                 result = {"error": str(error)}
             result["requests"] = int(run(REQUESTS)) - before
             print(json.dumps(result), flush=True)

@@ -3,10 +3,11 @@
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 use std::{fs, thread};
 
 use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::tree;
@@ -89,13 +90,16 @@ fn copy_is_lossless() -> Result<(), SkipReason> {
         ServerKind::reference(),
     ];
     let mut ensemble = EnsembleBuilder::with_voters(&kinds).write_configs(home.path());
+    let copy = home.path().join("copy");
+    let to = copy.display().to_string();
+    let (summary, _) = expect_success(&["copy", &source.connect_string(), "--to", &to, "--json"]);
+    let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
+    assert_eq!(summary["znodes"], expected.len() + 1);
     for sid in ensemble.server_ids() {
         let dir = ensemble.member_setup(sid).config_value("dataDir");
-        let dir = dir.expect("dataDir is set");
-        let (summary, _) =
-            expect_success(&["copy", &source.connect_string(), "--to", dir, "--json"]);
-        let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
-        assert_eq!(summary["znodes"], expected.len() + 1);
+        let mut command = Command::new("cp");
+        command.arg("-Rp").arg(copy.join("version-2"));
+        assert_succeeds(command.arg(dir.expect("dataDir is set")));
     }
     ensemble.start_all()?;
     for address in ensemble.client_addresses() {
@@ -196,7 +200,8 @@ fn bad_input_is_refused() -> Result<(), SkipReason> {
     let command = [&command[..], &["--digest-auth-file", &credentials]].concat();
     expect_success(&command);
     assert!(expect_failure(&command).contains("already contains data"));
-    let printed = expect_failure(&["copy", &address, "--to", &path("")]);
+    fs::create_dir_all(path("used/other")).expect("create the directory");
+    let printed = expect_failure(&["copy", &address, "--to", &path("used")]);
     assert!(printed.contains("is not empty"), "{printed}");
     Ok(())
 }

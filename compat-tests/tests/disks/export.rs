@@ -136,7 +136,7 @@ fn export_and_import_preserve_znodes() -> Result<(), SkipReason> {
     let file = file.to_str().expect("the path is valid UTF-8");
     let (shown, _) = expect_success(&["import", file, &to]);
     assert!(
-        shown.contains("Planned 6 changes in 1 transaction."),
+        shown.contains("Planned 7 changes in 2 transactions."),
         "{shown}"
     );
     assert_eq!(
@@ -145,7 +145,7 @@ fn export_and_import_preserve_znodes() -> Result<(), SkipReason> {
         "nothing may change without --yes"
     );
     let (done, _) = expect_success(&["import", file, &to, "--yes"]);
-    assert!(done.contains("Applied 6 changes"), "{done}");
+    assert!(done.contains("Applied 7 changes"), "{done}");
     assert_znodes_equal(&read_app_znodes(&apache), &read_app_znodes(&ours), "");
     assert_eq!(expect_success(&["export", &to, "/app"]).0, text);
 

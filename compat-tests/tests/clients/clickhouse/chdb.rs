@@ -16,16 +16,27 @@ use crate::clickhouse::Protocol;
 const RUN_TIMEOUT: Duration = Duration::from_secs(3600);
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Returns the Python interpreter that has chdb, if the tests that need it are enabled.
-pub(crate) fn require_chdb() -> Result<PathBuf, SkipReason> {
-    let directory = cache::cache_dir().join("chdb");
-    match std::env::var_os("OX_CLICKHOUSE") {
-        None => Err(SkipReason("slow test: run make compat-clickhouse".into())),
-        Some(_) if directory.join(".stamp").exists() => Ok(directory.join("bin/python")),
-        Some(_) => Err(SkipReason(
-            "no chdb in the cache directory: run compat-tests/fetch.sh clickhouse".into(),
-        )),
+/// Skips the test unless the full-length suite is running.
+pub(crate) fn require_full_suite() -> Result<(), SkipReason> {
+    let enabled = std::env::var_os("OX_CLICKHOUSE").map(drop);
+    enabled.ok_or_else(|| SkipReason("slow test: run make compat-clickhouse".into()))
+}
+
+/// Returns a download's directory, if the tests that need it are enabled.
+pub(crate) fn require_download(name: &str) -> Result<PathBuf, SkipReason> {
+    require_full_suite()?;
+    let directory = cache::cache_dir().join(name);
+    match directory.join(".stamp").exists() {
+        true => Ok(directory),
+        false => Err(SkipReason(format!(
+            "no {name} in the cache directory: run compat-tests/fetch.sh clickhouse"
+        ))),
     }
+}
+
+/// Returns the Python interpreter that has chdb.
+pub(crate) fn require_chdb() -> Result<PathBuf, SkipReason> {
+    Ok(require_download("chdb")?.join("bin/python"))
 }
 
 /// The result of a statement.
@@ -66,12 +77,21 @@ impl ClickHouse {
                 </zookeeper>
                 <keeper_map_path_prefix>/keeper_map</keeper_map_path_prefix>
                 <allow_experimental_transactions>1</allow_experimental_transactions>
+                <s3>
+                    <use_environment_credentials>false</use_environment_credentials>
+                    <region>us-east-1</region>
+                </s3>
             </clickhouse>"
         );
         let config = home.join("config.xml");
         fs::create_dir_all(home).expect("create the directory");
         fs::write(&config, text).expect("write the configuration");
         let mut command = command_with_timeout(RUN_TIMEOUT, require_chdb()?);
+        // The S3 client must reach only the mock, not a proxy or the cloud's metadata service.
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
+        for proxy in ["http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY"] {
+            command.env_remove(proxy);
+        }
         command.arg(driver_source_path("clickhouse/sql.py"));
         let (program, lines) = ClientProgram::start(command.arg(home.join("data")).arg(config));
         let mut clickhouse = Self { program, lines };

@@ -56,13 +56,13 @@ fn assert_closed(mut stream: &TcpStream) {
     }
 }
 
-struct ExtendedClient {
-    stream: TcpStream,
+pub(crate) struct ExtendedClient {
+    pub(crate) stream: TcpStream,
     protocol: Protocol,
 }
 
 impl ExtendedClient {
-    fn connect(server: &Server, protocol: Protocol) -> Self {
+    pub(crate) fn connect(server: &Server, protocol: Protocol) -> Self {
         let (version, flags) = match protocol.xid_64 {
             true => (11, vec![u8::from(protocol.compression)]),
             false => (10, vec![]),
@@ -72,7 +72,7 @@ impl ExtendedClient {
         Self { stream, protocol }
     }
 
-    fn send(&mut self, xid: i64, opcode: i32, body: &JuteWriter) {
+    pub(crate) fn send(&mut self, xid: i64, opcode: i32, body: &JuteWriter) {
         let header = match self.protocol.xid_64 {
             true => JuteWriter::new().write_long(xid),
             false => JuteWriter::new().write_int(xid.try_into().expect("a 32-bit xid")),
@@ -101,7 +101,12 @@ impl ExtendedClient {
 
     /// Asserts that the next response is a success with this xid, and returns its body.
     #[track_caller]
-    fn receive(&mut self, xid: i64) -> Vec<u8> {
+    pub(crate) fn receive(&mut self, xid: i64) -> Vec<u8> {
+        self.receive_with_error(xid, 0)
+    }
+
+    #[track_caller]
+    pub(crate) fn receive_with_error(&mut self, xid: i64, error: i32) -> Vec<u8> {
         let length = |frame: &[u8]| usize::try_from(JuteReader(frame).read_int()).expect("a size");
         let mut frame = Vec::new();
         while frame.len() < 4 || frame.len() < 4 + length(&frame) {
@@ -119,12 +124,12 @@ impl ExtendedClient {
             false => fields.read_int().into(),
         };
         let _zxid = fields.read_long();
-        assert_eq!((received, fields.read_int()), (xid, 0));
+        assert_eq!((received, fields.read_int()), (xid, error));
         fields.0.to_vec()
     }
 }
 
-fn get_data(path: &str, watch: bool) -> JuteWriter {
+pub(crate) fn get_data(path: &str, watch: bool) -> JuteWriter {
     JuteWriter::new().write_string(path).write_bool(watch)
 }
 

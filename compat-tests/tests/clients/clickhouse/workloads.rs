@@ -21,7 +21,7 @@ const FILL_MAP: &str = "INSERT INTO db.map SELECT number, toString(number) FROM 
 const SCAN_MAP: &str = "SELECT count(), sum(toUInt64(value)) FROM db.map";
 const SCAN_RESULT: &str = "2000\t1999000";
 
-fn create_map(path: &str) -> String {
+pub(crate) fn create_map(path: &str) -> String {
     format!(
         "CREATE TABLE db.map (key UInt64, value String) ENGINE = KeeperMap('{path}') PRIMARY KEY key"
     )
@@ -139,7 +139,7 @@ pub(crate) fn oversized_request_and_tracing_fail_clearly() -> Result<(), SkipRea
     clickhouse.run(&create_map("/large"));
     let insert = |bytes| format!("INSERT INTO db.map SELECT 1, randomPrintableASCII({bytes})");
     clickhouse.run(&insert(2_500_000));
-    clickhouse.assert_fails(&insert(3_000_000), "exceeds limit");
+    clickhouse.assert_fails(&insert(3_000_000), "Bad arguments");
     let lengths = clickhouse.run("SELECT length(value) FROM db.map").output;
     assert_eq!((&*lengths, clickhouse.session_count()), ("2500000", 1));
 

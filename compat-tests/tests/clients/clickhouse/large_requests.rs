@@ -1,0 +1,123 @@
+//! Tests requests and responses that exceed `jute.maxbuffer`, with a minimal client.
+
+use std::io::Write as _;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::suite::SkipReason;
+use compat_tests::wire::{JuteWriter, create_request_body, op};
+
+use crate::clickhouse::handshakes::{ExtendedClient, get_data};
+use crate::clickhouse::{COMPRESSED, COMPRESSED_XID_64, EXTENSIONS_KEY, XID_64};
+
+const BAD_ARGUMENTS: i32 = -8;
+const MULTI_HEADER_BYTES: usize = 9;
+
+fn start_server(home: &Path, max_read_bytes: usize) -> Result<Server, SkipReason> {
+    ServerSetup::new(ServerKind::Oxkeeper, home)
+        .with_config(EXTENSIONS_KEY, "true")
+        .with_config("clickhouse.maxReadBytes", &max_read_bytes.to_string())
+        .with_config("maxSessionTimeout", "600000")
+        .start()
+}
+
+/// Returns the body of a multi or a multiRead whose operations all have the same opcode.
+pub(crate) fn multi_body(opcode: i32, ops: impl Iterator<Item = JuteWriter>) -> JuteWriter {
+    let body = ops.fold(JuteWriter::new(), |body, op| {
+        (body.write_int(opcode).write_bool(false).write_int(-1)).write_raw(&op.0)
+    });
+    body.write_int(-1).write_bool(true).write_int(-1)
+}
+
+/// Returns a multiRead that reads `/large` `reads` times, and is padded to `megabytes`.
+fn padded_multi_read(reads: usize, megabytes: usize) -> JuteWriter {
+    let missing = format!("/{}", "x".repeat(10_000));
+    let paths = [vec!["/large"; reads], vec![&missing; megabytes * 100]].concat();
+    multi_body(op::GET_DATA, paths.iter().map(|path| get_data(path, false)))
+}
+
+fn create_large_znode(client: &mut ExtendedClient) {
+    client.send(
+        1,
+        op::CREATE,
+        &create_request_body("/large", &vec![0; 1_000_000], 0),
+    );
+    client.receive(1);
+}
+
+/// Each request exceeds the memory limit for all clients, and so do the responses together.
+pub(crate) fn large_reads_are_served_concurrently() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start_server(home.path(), 300_000_000)?;
+    create_large_znode(&mut ExtendedClient::connect(&server, XID_64));
+    let request = padded_multi_read(70, 70);
+    thread::scope(|scope| {
+        for protocol in [XID_64, COMPRESSED_XID_64] {
+            let (mut client, request) = (ExtendedClient::connect(&server, protocol), &request);
+            // One client waits while a debug build serves the other.
+            let timeout = Some(Duration::from_secs(300));
+            client
+                .stream
+                .set_read_timeout(timeout)
+                .expect("set the timeout");
+            scope.spawn(move || {
+                client.send(1, op::MULTI_READ, request);
+                let expected = 70 * (4 + 1_000_000 + 68) + (70 + 7000 + 1) * MULTI_HEADER_BYTES;
+                assert_eq!(client.receive(1).len(), expected);
+            });
+        }
+    });
+    Ok(())
+}
+
+pub(crate) fn refusals_name_the_key_and_keep_the_session() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start_server(home.path(), 8_000_000)?;
+    let mut client = ExtendedClient::connect(&server, COMPRESSED);
+    create_large_znode(&mut client);
+    let write = create_request_body("/larger", &vec![0; 3_000_000], 0);
+    for (opcode, body, message) in [
+        (op::CREATE, write, "too large. Raise jute.maxbuffer"),
+        (
+            op::MULTI_READ,
+            padded_multi_read(0, 2),
+            "request is too large. Raise clickhouse.maxReadBytes",
+        ),
+        (
+            op::MULTI_READ,
+            padded_multi_read(9, 0),
+            "response is too large. Raise clickhouse.maxReadBytes",
+        ),
+    ] {
+        client.send(2, opcode, &body);
+        client.receive_with_error(2, BAD_ARGUMENTS);
+        server.wait_for_log(message);
+        client.send(3, op::MULTI_READ, &padded_multi_read(7, 1));
+        client.receive(3);
+    }
+    Ok(())
+}
+
+pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start_server(home.path(), 1 << 30)?;
+    let mut stalled = ExtendedClient::connect(&server, XID_64);
+    let header = JuteWriter::new().write_int(200 << 20).write_long(1);
+    // This exceeds the socket buffers, so the server has admitted the request when the write returns.
+    let start = header
+        .write_int(op::MULTI_READ)
+        .write_raw(&vec![0; 50 << 20]);
+    stalled.stream.write_all(&start.0).expect("send");
+
+    let mut client = ExtendedClient::connect(&server, COMPRESSED);
+    create_large_znode(&mut client);
+    client.send(2, op::GET_DATA, &get_data("/large", false));
+    client.receive(2);
+    assert!(!server.read_log().contains("stalled client"));
+    client.send(3, op::MULTI_READ, &padded_multi_read(1, 2));
+    client.receive(3);
+    server.wait_for_log("disconnecting a stalled client");
+    Ok(())
+}
