@@ -1,6 +1,6 @@
 //! Tests requests and responses that exceed `jute.maxbuffer`, with a minimal client.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
@@ -119,5 +119,30 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
     client.send(3, op::MULTI_READ, &padded_multi_read(1, 2));
     client.receive(3);
     server.wait_for_log("disconnecting a stalled client");
+    Ok(())
+}
+
+/// The client receives a response for longer than its session timeout.
+pub(crate) fn long_transfer_keeps_the_session() -> Result<(), SkipReason> {
+    const READS: usize = 100;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config(EXTENSIONS_KEY, "true")
+        .with_config("clickhouse.maxReadBytes", "200000000")
+        .with_config("maxSessionTimeout", "6000")
+        .start()?;
+    let mut client = ExtendedClient::connect(&server, XID_64);
+    create_large_znode(&mut client);
+    client.send(2, op::MULTI_READ, &padded_multi_read(READS, 0));
+    let mut result = vec![0; MULTI_HEADER_BYTES + 4 + 1_000_000 + 68];
+    for _ in 0..READS {
+        // This limits the rate, as a slow network does.
+        thread::sleep(Duration::from_millis(100));
+        client.stream.read_exact(&mut result).expect("a response");
+    }
+    let mut rest = [0; 24 + MULTI_HEADER_BYTES];
+    client.stream.read_exact(&mut rest).expect("a response");
+    client.send(3, op::GET_DATA, &get_data("/", false));
+    client.receive(3);
     Ok(())
 }

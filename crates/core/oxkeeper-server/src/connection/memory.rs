@@ -3,7 +3,8 @@
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
 //! before the connection waits; ClickHouse's large multiReads have a budget of their own. A client
-//! is disconnected for its memory usage only if a budget is full and it has been stalled for [`STALL_TIMEOUT`].
+//! is disconnected for its memory usage only if a budget is full and it has been stalled for
+//! [`STALL_TIMEOUT`].
 
 use std::io::ErrorKind;
 use std::sync::Arc;

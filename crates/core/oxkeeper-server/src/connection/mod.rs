@@ -371,6 +371,10 @@ impl ClientConnection {
                 Ok(count) => {
                     self.memory.idle_since = None;
                     self.memory.may_be_stalled = false;
+                    if self.conversation.large_read_bytes() > 0 {
+                        // The client's pings are queued behind this request.
+                        self.context.touch_session(&self.client);
+                    }
                     self.decode_received_bytes(&scratch[..count])?;
                     Ok(count)
                 }
@@ -470,6 +474,10 @@ impl ClientConnection {
                 Ok(count) => {
                     self.sent += count;
                     self.memory.idle_since = None;
+                    if MAX_BYTES_PER_SEND < self.outgoing.len() {
+                        // The client's pings are not read until it has received most of this.
+                        self.context.touch_session(&self.client);
+                    }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) => return Err(error),
