@@ -191,6 +191,11 @@ fn read_membership_lines(reader: &mut ConfigReader) -> (BTreeMap<String, RawSett
         reader.report_error(setting.origin, &key, reason, "");
     }
     let version = version_from_file_name(&value);
+    // A reconfiguration leaves the key in the static file, which is no reason for a warning.
+    let initial = reader.file_settings().get("version");
+    if initial.is_some_and(|it| i64::from_str_radix(&it.value, 16).is_ok_and(|it| it <= version)) {
+        read_static_config_version(reader);
+    }
     (
         read_dynamic_config_lines(reader, &PathBuf::from(value), origin),
         version,
