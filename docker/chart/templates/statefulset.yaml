@@ -6,12 +6,6 @@
   {{- $disks = append $disks (merge (dict "path" .Values.dataLogDir) $persistence.dataLogDir) }}
 {{- end }}
 {{- $certificates := include "oxkeeper.certificates" . | fromJson }}
-apiVersion: v1
-kind: ConfigMap
-metadata: {{ include "oxkeeper.metadata" (dict "root" $ "suffix" "-replicas") }}
-data:
-  replicas: {{ int .Values.replicaCount | quote }}
----
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{ include "oxkeeper.metadata" (dict "root" $) }}

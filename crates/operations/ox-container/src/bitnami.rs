@@ -23,6 +23,10 @@ pub(super) const CONF_DIR: &str = "/opt/bitnami/zookeeper/conf";
 pub(super) const DATA_DIR: &str = "/bitnami/zookeeper/data";
 const LOG_DIR: &str = "/opt/bitnami/zookeeper/logs";
 
+/// Exists in the configuration directory of a Helm chart pod while its server is not expected to
+/// respond.
+pub(super) const NOT_LISTENING_FILE: &str = "oxkeeper.not-listening";
+
 /// The environment variables that choose how clients are authenticated. At least one must be
 /// enabled.
 pub(super) const CLIENT_AUTH_MODE_VARS: [&str; 3] = [
@@ -175,12 +179,24 @@ pub(super) fn send_srvr(address: SocketAddr) -> io::Result<String> {
     io::read_to_string(stream.take(MAX_RESPONSE_BYTES))
 }
 
-/// Runs the liveness probe. A server without a quorum counts as alive, as does a pod that is
-/// waiting to start its server.
+/// Checks that the server on loopback responds. At a connection limit, the response is a reset.
+pub(super) fn check_local_server(port: u16) -> io::Result<()> {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected};
+    match send_srvr((Ipv4Addr::LOCALHOST, port).into()) {
+        Err(error) if ![ConnectionReset, BrokenPipe, NotConnected].contains(&error.kind()) => {
+            Err(error)
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Runs the liveness probe. A server without a quorum counts as alive, as does a pod whose server
+/// is not running yet or is loading its data.
 pub(super) fn run_liveness_probe(environment: &Environment) -> Result<ExitCode, StartupError> {
-    if ServerPaths::defaults(environment)?.config_file().exists() {
+    let paths = ServerPaths::defaults(environment)?;
+    if paths.config_file().exists() && !paths.conf.join(NOT_LISTENING_FILE).exists() {
         let port = client_port(environment)?;
-        send_srvr((Ipv4Addr::LOCALHOST, port).into())
+        check_local_server(port)
             .map_err(|error| StartupError::Invalid(format!("port {port}: {error}")))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -207,6 +223,17 @@ mod tests {
         let text = prepare_config_and_data(&environment, &paths)
             .and_then(|()| files::read_small_file(&paths.config_file()));
         (root, text.map_err(|error| error.to_string()))
+    }
+
+    #[test]
+    fn server_that_resets_the_connection_is_alive() {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        let port = listener.local_addr().unwrap().port();
+        // Closing a connection with unread data resets it.
+        let server = std::thread::spawn(move || listener.accept().unwrap().0.peek(&mut [0]));
+        check_local_server(port).unwrap();
+        server.join().unwrap().unwrap();
+        assert!(check_local_server(0).is_err());
     }
 
     #[test]

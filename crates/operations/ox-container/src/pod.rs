@@ -8,6 +8,7 @@ pub(super) mod backup;
 mod key_store;
 mod membership;
 mod reconfig;
+mod scale_up;
 mod scaling;
 mod server;
 mod stale_membership;
@@ -18,7 +19,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ox_proto::ServerId;
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::bitnami::{self, ServerPaths};
@@ -27,9 +28,10 @@ use super::failure::{StartupError, io_error_context};
 use super::files;
 use membership::{Membership, PodAddresses};
 use reconfig::ReconfigClient;
+use scale_up::ScaleUpCheck;
 use scaling::{ScalingPlanner, StartPlan};
 use server::ServerProcess;
-use stale_membership::{Pod0State, StaleMembershipCheck};
+use stale_membership::{Pod0Report, StaleMembershipCheck, Verdict};
 use stored_membership::MembershipStore;
 
 const LOOPBACK: &str = "127.0.0.1";
@@ -84,6 +86,7 @@ struct PodSupervisor<'a> {
     environment: Environment,
     paths: ServerPaths,
     store: MembershipStore,
+    scale_up: ScaleUpCheck,
     stale_check: StaleMembershipCheck,
     planner: ScalingPlanner,
     client: ReconfigClient,
@@ -110,6 +113,11 @@ pub(super) fn run(arguments: &PodArgs, environment: Environment) -> Result<ExitC
     server::remove_config_files(&paths.conf)?;
     bitnami::root_acl::spawn_acl_setup_if_pending(&paths.data)?;
     let store = MembershipStore::open(&paths, ordinal, read_desired_size(&arguments.replicas)?)?;
+    let mut scale_up = ScaleUpCheck::new(ordinal, &arguments.replicas, &paths.data);
+    // A backup was restored on purpose, and may have a membership that no pod can learn from another.
+    if store.membership() == Membership::UNKNOWN || store.is_restored() {
+        scale_up.trust();
+    }
     let mut pod = PodSupervisor {
         arguments,
         ordinal,
@@ -121,11 +129,8 @@ pub(super) fn run(arguments: &PodArgs, environment: Environment) -> Result<ExitC
             client_port: bitnami::client_port(&environment)?,
             has_client_address: environment.is_set("ZOO_CFG_clientPortAddress"),
         },
-        stale_check: StaleMembershipCheck::new(
-            ordinal,
-            ServerId(id.cast_signed()),
-            store.membership(),
-        ),
+        scale_up,
+        stale_check: StaleMembershipCheck::new(ordinal),
         store,
         planner: ScalingPlanner::new(ordinal),
         client: ReconfigClient::new(&environment)?,
@@ -142,10 +147,7 @@ pub(super) fn run(arguments: &PodArgs, environment: Environment) -> Result<ExitC
     let result = runtime.block_on(pod.supervise());
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();
-    if let Some(server) = pod.server.take() {
-        drop(server);
-        pod.store_active_membership()?;
-    }
+    pod.stop_server()?;
     result
 }
 
@@ -168,11 +170,17 @@ impl PodSupervisor<'_> {
         let mut terminate = listen(SignalKind::terminate())?;
         let mut interrupt = listen(SignalKind::interrupt())?;
         let mut child = listen(SignalKind::child())?;
+        let mut hangup = listen(SignalKind::hangup())?;
+        let mut quit = listen(SignalKind::quit())?;
         let stores = key_store::prepare_pem_key_stores(&mut self.environment, &self.paths.conf)?;
         loop {
+            // A new process has no signal handlers yet, so these signals wait until it has loaded.
+            let is_loaded = self.server.as_ref().is_some_and(ServerProcess::is_loaded);
             tokio::select! {
                 result = self.reconcile() => result?,
                 _ = child.recv() => {}
+                _ = hangup.recv(), if is_loaded => self.signal_server(Signal::HUP),
+                _ = quit.recv(), if is_loaded => self.signal_server(Signal::QUIT),
                 _ = terminate.recv() => break,
                 _ = interrupt.recv() => return Ok(ExitCode::SUCCESS),
             }
@@ -195,10 +203,19 @@ impl PodSupervisor<'_> {
         Ok(ExitCode::SUCCESS)
     }
 
+    fn signal_server(&self, signal: Signal) {
+        if let Some(server) = self.server.as_ref().filter(|server| server.is_loaded()) {
+            server.signal(signal);
+        }
+    }
+
     /// Starts the server or requests the next membership change, and sleeps until the next poll.
     async fn reconcile(&mut self) -> Result<(), StartupError> {
-        self.discard_stale_membership().await?;
         let wanted = read_desired_size(&self.arguments.replicas)?;
+        self.review_membership(wanted).await?;
+        if let Some(server) = &mut self.server {
+            server.poll_loading(self.addresses.client_port).await?;
+        }
         let stored = self.store.membership();
         let is_alone = scaling::plan_start(self.ordinal, stored, wanted) == StartPlan::Standalone;
         let status = match self.server.as_ref().map(ServerProcess::is_standalone) {
@@ -210,9 +227,8 @@ impl PodSupervisor<'_> {
                 "restarted the standalone server as an ensemble of one, to add members".to_owned()
             }
             Some(false) if is_alone => {
-                self.server = None;
                 // A member may have been added in the meantime.
-                self.store_active_membership()?;
+                self.stop_server()?;
                 self.start_server(wanted).await?
             }
             Some(false) => self.scale(wanted).await?,
@@ -225,31 +241,60 @@ impl PodSupervisor<'_> {
         Ok(())
     }
 
-    /// Stops the server and forgets the stored membership if pod 0 serves without this pod. The data
-    /// is kept, and the pod then joins like a new one.
-    async fn discard_stale_membership(&mut self) -> Result<(), StartupError> {
-        if !self.stale_check.is_pending() {
-            return Ok(());
+    /// Suspends, resumes or discards the membership on the volume. Without one, the pod keeps its
+    /// data and joins like a new pod.
+    async fn review_membership(&mut self, wanted: u8) -> Result<(), StartupError> {
+        let mut doubt = self.scale_up.poll(wanted)?;
+        let stored = self.store.on_volume();
+        let Membership { version, size } = stored;
+        let described = format!("the stored membership ({size} members, version {version:x})");
+        if doubt.is_none() && stored != Membership::UNKNOWN && self.stale_check.is_pending() {
+            let report = Pod0Report::query(&self.addresses, &self.client).await;
+            match self.stale_check.on_report(&report, stored, &self.addresses) {
+                Verdict::Use => {}
+                Verdict::Suspend => doubt = Some("a standalone server has pod 0's address"),
+                Verdict::Discard => {
+                    eprintln!("discarding {described}, because pod 0 serves without this pod");
+                    self.stop_server()?;
+                    return self.store.store(Membership::UNKNOWN);
+                }
+            }
         }
-        let (host, port) = (self.addresses.host_name(0), self.addresses.client_port);
-        let state = Pod0State::query(&host, port, &self.client).await;
-        if self.stale_check.on_pod_0_state(&state) {
-            eprintln!("discarding the stored membership, because pod 0 serves without this pod");
-            self.server = None;
-            server::remove_config_files(&self.paths.conf)?;
-            self.store.store(Membership::UNKNOWN)?;
+        if doubt.is_some() != self.store.is_suspended() {
+            match doubt {
+                Some(reason) => eprintln!(
+                    "not using {described}, because {reason}; waiting to learn the membership \
+                     from another pod"
+                ),
+                None => eprintln!("using {described} again"),
+            }
+            self.stop_server()?;
+            self.store.set_suspended(doubt.is_some());
         }
         Ok(())
+    }
+
+    /// Stops the server, and stores any membership that it has activated since the last poll.
+    fn stop_server(&mut self) -> Result<(), StartupError> {
+        if self.server.take().is_some() {
+            self.store_active_membership()?;
+        }
+        server::remove_config_files(&self.paths.conf)
     }
 
     /// Starts the server if it may run. Returns the status line.
     async fn start_server(&mut self, wanted: u8) -> Result<String, StartupError> {
         let stored = self.store.membership();
         let status = scaling::describe_state(self.ordinal, stored, wanted, false);
+        // Even beyond `replicaCount`, a pod may be a member that the others need for a quorum.
+        let wanted = match self.ordinal < self.store.on_volume().size {
+            true => wanted.max(self.ordinal + 1),
+            false => wanted,
+        };
         let settings = match scaling::plan_start(self.ordinal, stored, wanted) {
             StartPlan::Wait => return Ok(status),
             StartPlan::Standalone => {
-                self.store.store(stored)?;
+                self.store.persist()?;
                 self.server = Some(ServerProcess::start_standalone(
                     &self.environment,
                     &self.paths,
@@ -275,7 +320,7 @@ impl PodSupervisor<'_> {
                 self.addresses.member_settings(membership)
             }
         };
-        self.store.store(self.store.membership())?;
+        self.store.persist()?;
         self.start_member(&settings)?;
         Ok(status)
     }
@@ -342,9 +387,10 @@ impl PodSupervisor<'_> {
         let (host, port) = (self.addresses.host_name(0), self.addresses.client_port);
         let config = self.client.fetch_config(&host, port).await?;
         let found = self.addresses.membership_of(&config);
+        let found = found.filter(|_| self.addresses.names_pod_0(&config));
         if let Some(found) = found.filter(|found| found.version == 0 && self.ordinal < found.size) {
             self.server = None;
-            self.store.store(found).map_err(|error| error.to_string())?;
+            self.adopt(found).map_err(|error| error.to_string())?;
         }
         Ok(())
     }
@@ -359,7 +405,15 @@ impl PodSupervisor<'_> {
         let Some(membership) = self.addresses.membership_of(&config) else {
             return Ok(false);
         };
-        self.store.store(membership)?;
+        self.adopt(membership)?;
         Ok(true)
+    }
+
+    /// Stores a membership that comes from the ensemble.
+    fn adopt(&mut self, membership: Membership) -> Result<(), StartupError> {
+        self.store.store(membership)?;
+        self.scale_up.trust();
+        self.stale_check.on_membership_learned();
+        Ok(())
     }
 }

@@ -1,6 +1,6 @@
 //! The membership of a StatefulSet's ensemble, and its representation in `zoo.cfg`.
 
-use ox_proto::EnsembleConfig;
+use ox_proto::{EnsembleConfig, ServerId};
 
 /// An ensemble configuration whose members are the pods with an ordinal less than `size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,6 +100,19 @@ impl PodAddresses {
         servers.chain([("group.1".to_owned(), group)]).collect()
     }
 
+    pub(super) fn lists(&self, config: &EnsembleConfig, ordinal: u8) -> bool {
+        let id = ServerId(self.server_id(ordinal));
+        config.members.contains_key(&id)
+    }
+
+    /// Returns whether `config` belongs to this release. Server IDs recur in other ensembles, but
+    /// host names do not.
+    pub(super) fn names_pod_0(&self, config: &EnsembleConfig) -> bool {
+        let member = config.members.get(&ServerId(self.server_id(0)));
+        let mut addresses = member.into_iter().flat_map(|member| &member.addresses);
+        addresses.any(|it| it.host.eq_ignore_ascii_case(&self.host_name(0)))
+    }
+
     /// Returns the membership of `config`, or `None` if its members are not the first pods, each
     /// with one vote.
     pub(super) fn membership_of(&self, config: &EnsembleConfig) -> Option<Membership> {
@@ -112,12 +125,10 @@ impl PodAddresses {
 }
 
 #[cfg(test)]
-mod tests {
-    use ox_proto::ServerId;
-
+pub(super) mod tests {
     use super::*;
 
-    fn addresses() -> PodAddresses {
+    pub(in crate::pod) fn addresses() -> PodAddresses {
         PodAddresses {
             set: "zk".to_owned(),
             domain: "test".to_owned(),

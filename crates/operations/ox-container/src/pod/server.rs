@@ -1,7 +1,7 @@
 //! Runs a pod's server as a child process.
 //!
-//! Invariant: dropping the handle stops the server and removes its `zoo.cfg`, which signals to the
-//! liveness probe that no server is expected.
+//! Invariant: the liveness probe expects a response only from when the server has opened its client
+//! port until the handle is dropped, which stops the server.
 
 use std::fs;
 use std::net::ToSocketAddrs;
@@ -21,8 +21,9 @@ use crate::process::current_executable;
 
 pub(super) struct ServerProcess {
     child: Child,
-    config: PathBuf,
+    conf: PathBuf,
     is_standalone: bool,
+    is_loaded: bool,
 }
 
 impl ServerProcess {
@@ -71,13 +72,37 @@ impl ServerProcess {
         let child = command.spawn();
         Ok(Self {
             child: child.map_err(io_error_context("run", command.get_program().as_ref()))?,
-            config: paths.config_file(),
+            conf: paths.conf.clone(),
             is_standalone,
+            is_loaded: false,
         })
     }
 
     pub(super) fn is_standalone(&self) -> bool {
         self.is_standalone
+    }
+
+    pub(super) fn is_loaded(&self) -> bool {
+        self.is_loaded
+    }
+
+    /// Arms the liveness probe once the server has loaded its data and opened its client port.
+    pub(super) async fn poll_loading(&mut self, port: u16) -> Result<(), StartupError> {
+        if self.is_loaded {
+            return Ok(());
+        }
+        let check = tokio::task::spawn_blocking(move || bitnami::check_local_server(port));
+        if let Ok(Ok(())) = check.await {
+            let marker = self.conf.join(bitnami::NOT_LISTENING_FILE);
+            fs::remove_file(&marker).map_err(io_error_context("remove", &marker))?;
+            self.is_loaded = true;
+        }
+        Ok(())
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        // An error means that the process has exited, which `exit_code` reports.
+        let _ = kill_process(Pid::from_child(&self.child), signal);
     }
 
     /// Returns the exit code if the server has exited.
@@ -132,8 +157,14 @@ fn list_config_files(conf: &Path) -> Result<Vec<String>, StartupError> {
     Ok(names.filter(is_generated).collect())
 }
 
+fn disarm_liveness_probe(conf: &Path) -> Result<(), StartupError> {
+    let marker = conf.join(bitnami::NOT_LISTENING_FILE);
+    fs::write(&marker, "").map_err(io_error_context("write", &marker))
+}
+
 /// Removes the configuration of an earlier server, which outlives a container restart.
 pub(super) fn remove_config_files(conf: &Path) -> Result<(), StartupError> {
+    disarm_liveness_probe(conf)?;
     for name in list_config_files(conf)? {
         let file = conf.join(name);
         fs::remove_file(&file).map_err(io_error_context("remove", &file))?;
@@ -207,11 +238,11 @@ pub(super) fn configured_command(
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
-        // Errors here mean that the process or the file is already gone.
+        // The next start reports an error.
+        let _ = disarm_liveness_probe(&self.conf);
         if let Ok(None) = self.child.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.child), Signal::TERM);
+            self.signal(Signal::TERM);
             let _ = self.child.wait();
         }
-        let _ = fs::remove_file(&self.config);
     }
 }

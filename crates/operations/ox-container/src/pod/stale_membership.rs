@@ -1,18 +1,21 @@
-//! Detects a membership that is left over on a retained volume.
+//! Compares the membership on a pod's volume with that of pod 0.
 //!
-//! Pods with such volumes could form a quorum without pod 0. The election protocol does not prevent
-//! that, because a standalone server takes no part in it and a leader ignores other memberships.
+//! Pods with leftover volumes could form a quorum without pod 0. The election protocol does not
+//! prevent that, because a standalone server takes no part in it and a leader ignores other
+//! memberships. This check covers the scale-ups that [`super::scale_up`] is not told about.
 //!
-//! Invariant: pod 0 belongs to every membership, so while it serves clients, a pod that it does not
-//! list is not a member. If it does not serve, nothing is concluded, so that the other members can
-//! form a quorum without it.
+//! Invariants: a cached DNS answer can lead to another release's server, so a membership is discarded
+//! only for a configuration that names pod 0's host. If pod 0 does not serve, nothing is concluded,
+//! so that the other members can form a quorum without it.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
-use ox_proto::{EnsembleConfig, ServerId};
-use tokio::time::timeout;
+use ox_proto::EnsembleConfig;
+use tokio::net::lookup_host;
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::membership::Membership;
+use super::membership::{Membership, PodAddresses};
 use super::reconfig::ReconfigClient;
 use super::server;
 
@@ -24,67 +27,122 @@ const CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often to request the configuration. Pod 0 may require credentials that this pod lacks.
 const MAX_CONFIG_ATTEMPTS: u8 = 5;
 
-/// What pod 0 reports about itself.
-pub(super) enum Pod0State {
+/// What answers at pod 0's host name.
+enum Pod0State {
     NotServing,
-    Standalone,
-    /// It is part of a quorum. Contains its configuration, if that could be read.
+    /// A standalone server at this address. It has no configuration that identifies it.
+    Standalone(IpAddr),
+    /// A member of a quorum. Contains its configuration, if that could be read.
     Member(Option<EnsembleConfig>),
 }
 
-impl Pod0State {
-    pub(super) async fn query(host: &str, port: u16, client: &ReconfigClient) -> Self {
-        let mode = timeout(MODE_TIMEOUT, server::serving_mode(host, port)).await;
-        match mode.ok().flatten().as_deref() {
-            None => Self::NotServing,
-            Some("standalone") => Self::Standalone,
+pub(super) struct Pod0Report {
+    /// The addresses of the host name, or `None` if the lookup timed out.
+    resolved: Option<Vec<IpAddr>>,
+    state: Pod0State,
+}
+
+impl Pod0Report {
+    pub(super) async fn query(addresses: &PodAddresses, client: &ReconfigClient) -> Self {
+        let (host, port) = (addresses.host_name(0), addresses.client_port);
+        let deadline = Instant::now() + MODE_TIMEOUT;
+        let found = timeout_at(deadline, lookup_host((&*host, port))).await.ok();
+        let resolved: Option<Vec<_>> =
+            found.map(|found| found.into_iter().flatten().map(|it| it.ip()).collect());
+        let first_mode = async {
+            for &ip in resolved.iter().flatten() {
+                if let Some(mode) = server::serving_mode(&ip.to_string(), port).await {
+                    return Some((ip, mode));
+                }
+            }
+            None
+        };
+        let state = match timeout_at(deadline, first_mode).await.ok().flatten() {
+            None => Pod0State::NotServing,
+            Some((ip, mode)) if mode == "standalone" => Pod0State::Standalone(ip),
             Some(_) => {
-                let config = timeout(CONFIG_TIMEOUT, client.fetch_config(host, port)).await;
+                let config = timeout(CONFIG_TIMEOUT, client.fetch_config(&host, port)).await;
                 let config = config.unwrap_or_else(|elapsed| Err(elapsed.into()));
                 let report = |error| eprintln!("cannot read the membership from {host}: {error}");
-                Self::Member(config.map_err(report).ok())
+                Pod0State::Member(config.map_err(report).ok())
             }
-        }
+        };
+        Self { resolved, state }
     }
 }
 
-/// Compares the membership that a pod found on its volume with that of pod 0, once.
+/// What to do with the membership on the volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Use,
+    /// Keep it, but do not use it for now.
+    Suspend,
+    Discard,
+}
+
+/// Judges a pod's membership until pod 0 has confirmed it.
 pub(super) struct StaleMembershipCheck {
-    id: ServerId,
+    ordinal: u8,
     attempts_left: u8,
+    /// Where a standalone server has answered. Pod 0 keeps its address while it restarts its server
+    /// as an ensemble of one, whereas a stale DNS answer expires.
+    standalone_at: Option<IpAddr>,
 }
 
 impl StaleMembershipCheck {
-    pub(super) fn new(ordinal: u8, id: ServerId, stored: Membership) -> Self {
-        let is_needed = ordinal > 0 && stored != Membership::UNKNOWN;
-        let attempts_left = if is_needed { MAX_CONFIG_ATTEMPTS } else { 0 };
-        Self { id, attempts_left }
+    pub(super) fn new(ordinal: u8) -> Self {
+        Self {
+            ordinal,
+            attempts_left: if ordinal > 0 { MAX_CONFIG_ATTEMPTS } else { 0 },
+            standalone_at: None,
+        }
     }
 
     pub(super) fn is_pending(&self) -> bool {
         self.attempts_left > 0
     }
 
-    /// Returns whether the pod must discard its membership and join pod 0.
-    pub(super) fn on_pod_0_state(&mut self, state: &Pod0State) -> bool {
-        let is_stale = match state {
-            Pod0State::NotServing => return false,
-            Pod0State::Standalone => true,
-            Pod0State::Member(Some(config)) if !config.members.is_empty() => {
-                !config.members.contains_key(&self.id)
+    /// Ends a suspension. The check stays pending, because the source may be a leftover pod.
+    pub(super) fn on_membership_learned(&mut self) {
+        self.standalone_at = None;
+    }
+
+    pub(super) fn on_report(
+        &mut self,
+        report: &Pod0Report,
+        stored: Membership,
+        addresses: &PodAddresses,
+    ) -> Verdict {
+        if let Some(resolved) = &report.resolved {
+            self.standalone_at.take_if(|ip| !resolved.contains(ip));
+        }
+        match &report.state {
+            Pod0State::NotServing => {}
+            Pod0State::Standalone(ip) => self.standalone_at = Some(*ip),
+            Pod0State::Member(Some(config)) if addresses.names_pod_0(config) => {
+                self.standalone_at = None;
+                let is_listed = addresses.lists(config, self.ordinal);
+                if !is_listed && (self.ordinal < stored.size || stored.version > config.version) {
+                    return Verdict::Discard;
+                }
+                self.attempts_left = 0;
             }
-            Pod0State::Member(_) => {
-                self.attempts_left = self.attempts_left.saturating_sub(1);
-                return false;
-            }
-        };
-        self.attempts_left = 0;
-        is_stale
+            // This is a member of another ensemble.
+            Pod0State::Member(Some(config)) if !config.members.is_empty() => {}
+            Pod0State::Member(_) if self.standalone_at.is_some() => {}
+            Pod0State::Member(_) => self.attempts_left = self.attempts_left.saturating_sub(1),
+        }
+        match self.standalone_at {
+            Some(_) => Verdict::Suspend,
+            None => Verdict::Use,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::membership::tests::addresses;
+    use super::Verdict::{Discard, Suspend, Use};
     use super::*;
 
     const STORED: Membership = Membership {
@@ -92,55 +150,77 @@ mod tests {
         size: 3,
     };
 
-    fn check_of_pod_2() -> StaleMembershipCheck {
-        StaleMembershipCheck::new(2, ServerId(3), STORED)
+    fn ip(host: u8) -> IpAddr {
+        IpAddr::from([10, 0, 0, host])
     }
 
-    fn member_of(size: u8) -> Pod0State {
-        let lines = (1..=size).map(|id| format!("server.{id}=zk-{id}:1:2;3\n"));
-        Pod0State::Member(EnsembleConfig::parse(&lines.collect::<String>()).ok())
+    fn member_of(size: u8, domain: &str) -> Pod0State {
+        let lines = addresses().member_lines(size).join("\n");
+        Pod0State::Member(EnsembleConfig::parse(&lines.replace("test", domain)).ok())
     }
 
-    #[test]
-    fn membership_is_stale_if_pod_0_serves_without_this_pod() {
-        let states = [
-            Pod0State::Standalone,
-            member_of(1),
-            member_of(2),
-            member_of(3),
-        ];
-        let results = states.map(|state| {
-            let mut check = check_of_pod_2();
-            let is_stale = check.on_pod_0_state(&state);
-            assert!(!check.is_pending());
-            is_stale
-        });
-        assert_eq!(results, [true, true, true, false]);
+    fn judge(check: &mut StaleMembershipCheck, host: Option<u8>, state: Pod0State) -> Verdict {
+        let resolved = host.map(|host| vec![ip(host)]);
+        check.on_report(&Pod0Report { resolved, state }, STORED, &addresses())
     }
 
     #[test]
-    fn check_is_repeated_until_pod_0_serves() {
-        let mut check = check_of_pod_2();
-        for _ in 0..=MAX_CONFIG_ATTEMPTS {
-            assert!(!check.on_pod_0_state(&Pod0State::NotServing));
+    fn membership_is_discarded_until_pod_0_lists_this_pod() {
+        let mut check = StaleMembershipCheck::new(2);
+        for (size, verdict) in [(1, Discard), (2, Discard), (3, Use)] {
             assert!(check.is_pending());
+            assert_eq!(judge(&mut check, Some(1), member_of(size, "TEST")), verdict);
         }
-        assert!(check.on_pod_0_state(&member_of(1)));
+        assert!(!check.is_pending() && !StaleMembershipCheck::new(0).is_pending());
     }
 
     #[test]
-    fn membership_is_kept_if_the_configuration_is_unreadable() {
-        let mut check = check_of_pod_2();
+    fn joining_pod_keeps_a_membership_that_is_not_newer_than_that_of_pod_0() {
+        let report = Pod0Report {
+            resolved: None,
+            state: member_of(3, "test"),
+        };
+        for (version, verdict) in [(0, Use), (1, Discard)] {
+            let stored = Membership { version, size: 3 };
+            let mut check = StaleMembershipCheck::new(4);
+            assert_eq!(check.on_report(&report, stored, &addresses()), verdict);
+        }
+    }
+
+    #[test]
+    fn silence_and_other_ensembles_decide_nothing() {
+        let mut check = StaleMembershipCheck::new(2);
+        for _ in 0..=MAX_CONFIG_ATTEMPTS {
+            let states = [1, 3].map(|size| member_of(size, "other"));
+            for state in states.into_iter().chain([Pod0State::NotServing]) {
+                assert_eq!(judge(&mut check, Some(1), state), Use);
+                assert!(check.is_pending());
+            }
+        }
+    }
+
+    #[test]
+    fn standalone_server_suspends_the_membership_while_the_name_has_its_address() {
+        let mut check = StaleMembershipCheck::new(2);
+        let standalone = Pod0State::Standalone(ip(1));
+        assert_eq!(judge(&mut check, Some(1), standalone), Suspend);
+        assert_eq!(judge(&mut check, None, Pod0State::NotServing), Suspend);
+        for _ in 0..=MAX_CONFIG_ATTEMPTS {
+            for state in [Pod0State::NotServing, Pod0State::Member(None)] {
+                assert_eq!(judge(&mut check, Some(1), state), Suspend);
+            }
+        }
+        assert_eq!(judge(&mut check, Some(2), Pod0State::NotServing), Use);
+        assert!(check.is_pending());
+    }
+
+    #[test]
+    fn membership_is_used_if_the_configuration_is_unreadable() {
+        let mut check = StaleMembershipCheck::new(2);
         for _ in 0..MAX_CONFIG_ATTEMPTS {
             assert!(check.is_pending());
-            assert!(!check.on_pod_0_state(&Pod0State::Member(None)));
+            assert_eq!(judge(&mut check, Some(1), Pod0State::Member(None)), Use);
         }
         assert!(!check.is_pending());
-    }
-
-    #[test]
-    fn pod_0_and_new_pods_are_not_checked() {
-        assert!(!StaleMembershipCheck::new(0, ServerId(1), STORED).is_pending());
-        assert!(!StaleMembershipCheck::new(1, ServerId(2), Membership::UNKNOWN).is_pending());
     }
 }

@@ -36,6 +36,8 @@ pub(super) struct MembershipStore {
     stage: u32,
     /// Whether the files contain `membership`.
     is_stored: bool,
+    /// Whether the pod acts as if it had no membership, without changing the files.
+    is_suspended: bool,
 }
 
 impl MembershipStore {
@@ -74,21 +76,48 @@ impl MembershipStore {
             is_restored,
             stage: stage.or(other_stage).unwrap_or(0),
             is_stored: stage.is_some() && stage == other_stage,
+            is_suspended: false,
         })
     }
 
+    /// Returns the membership to act on.
     pub(super) fn membership(&self) -> Membership {
+        match self.is_suspended {
+            true => Membership::UNKNOWN,
+            false => self.membership,
+        }
+    }
+
+    /// Returns the membership on the volume, even if it is suspended.
+    pub(super) fn on_volume(&self) -> Membership {
         self.membership
+    }
+
+    pub(super) fn is_suspended(&self) -> bool {
+        self.is_suspended
+    }
+
+    pub(super) fn set_suspended(&mut self, is_suspended: bool) {
+        self.is_suspended = is_suspended;
     }
 
     /// Returns whether the version comes from a restored backup. The retained volume of a removed
     /// pod may then have a higher one.
     pub(super) fn is_restored(&self) -> bool {
-        self.is_restored
+        self.is_restored && !self.is_suspended
     }
 
-    /// Writes `membership` durably, unless it is already stored.
+    /// Writes the membership with which a server starts, unless it is suspended.
+    pub(super) fn persist(&mut self) -> Result<(), StartupError> {
+        match self.is_suspended {
+            true => Ok(()),
+            false => self.store(self.membership),
+        }
+    }
+
+    /// Writes `membership` durably, unless it is already stored, and ends a suspension.
     pub(super) fn store(&mut self, membership: Membership) -> Result<(), StartupError> {
+        self.is_suspended = false;
         if self.is_stored && membership == self.membership {
             return Ok(());
         }
@@ -197,6 +226,21 @@ mod tests {
         let (version, size) = (0x2_0000_0001, 3);
         store.store(Membership { version, size }).unwrap();
         assert!(!store.is_restored() && !open().is_restored());
+    }
+
+    #[test]
+    fn suspended_membership_stays_on_the_volume() {
+        let root = tempfile::tempdir().unwrap();
+        let open = || MembershipStore::open(&paths_in(&root), 1, 3).unwrap();
+        let mut store = open();
+        store.store(Membership::bootstrap(3)).unwrap();
+        store.set_suspended(true);
+        store.persist().unwrap();
+        assert_eq!(store.membership(), Membership::UNKNOWN);
+        assert_eq!(open().membership(), Membership::bootstrap(3));
+
+        store.store(Membership::bootstrap(3)).unwrap();
+        assert_eq!(store.membership(), Membership::bootstrap(3));
     }
 
     #[test]
