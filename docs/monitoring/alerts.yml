@@ -17,6 +17,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is running but not serving clients"
 
+      # This also fires if service discovery finds no server, or if the job has another name.
+      - alert: ZooKeeperUnavailable
+        expr: (count(uptime{job="zookeeper"}) or vector(0)) < 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No server is serving clients, or none is being scraped"
+
       - alert: ZooKeeperNoLeader
         expr: (count by (job) (leader_uptime{job="zookeeper"}) or 0 * count by (job) (up{job="zookeeper"})) < 1 and count by (job) (up{job="zookeeper"}) > 1
         for: 1m

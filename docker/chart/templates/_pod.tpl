@@ -3,7 +3,12 @@
 {{/* Arguments: the root context and a security context value. OpenShift assigns the user and group IDs itself. */}}
 {{- define "oxkeeper.securityContext" -}}
 {{- $context := omit (last .) "enabled" }}
-{{- if (first .).Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "" (first .).Values.global | default "auto" }}
+{{- if not (has $mode (list "auto" "force" "disabled")) }}
+  {{- fail "global.compatibility.openshift.adaptSecurityContext must be auto, force or disabled" }}
+{{- end }}
+{{- $isOpenShift := (first .).Capabilities.APIVersions.Has "security.openshift.io/v1" }}
+{{- if or (eq $mode "force") (and (eq $mode "auto") $isOpenShift) }}
   {{- $context = omit $context "fsGroup" "runAsUser" "runAsGroup" }}
 {{- end }}
 {{- toJson $context }}

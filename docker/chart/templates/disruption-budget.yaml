@@ -8,6 +8,7 @@ spec:
   {{- if .Values.pdb.minAvailable }}
   minAvailable: {{ .Values.pdb.minAvailable }}
   {{- else }}
-  maxUnavailable: {{ toString .Values.pdb.maxUnavailable | default 1 }}
+  {{- /* Two members have no quorum without either. */}}
+  maxUnavailable: {{ include "oxkeeper.text" .Values.pdb.maxUnavailable | default (eq (int .Values.replicaCount) 2 | ternary 0 1) }}
   {{- end }}
 {{- end }}

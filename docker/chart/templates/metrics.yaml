@@ -17,6 +17,9 @@ apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata: {{ include "oxkeeper.metadata" (dict "root" $ "namespace" .namespace "labels" .additionalLabels) }}
 spec:
+  {{- with .jobLabel }}
+  jobLabel: {{ quote . }}
+  {{- end }}
   namespaceSelector:
     matchNames: [{{ include "oxkeeper.namespace" $ | quote }}]
   selector:
@@ -37,6 +40,6 @@ metadata: {{ include "oxkeeper.metadata" (dict "root" $ "namespace" .namespace "
 spec:
   groups:
     - name: {{ include "oxkeeper.fullname" $ }}
-      rules: {{ toJson .rules }}
+      rules: {{ .rules | default (include "oxkeeper.alerts" $ | fromJsonArray) | toJson }}
 {{- end }}
 {{- end }}

@@ -1,5 +1,6 @@
 //! Tests the Helm chart: its rendered manifests, and its pods run as containers.
 
+mod alert_rules;
 mod api_server;
 mod backup_job;
 mod helm;
@@ -35,6 +36,26 @@ pub(crate) fn tests() -> Vec<TestCase> {
         (
             "migration_keeps_the_replica_count",
             rendered_manifests::check_migration_validation,
+        ),
+        (
+            "a_scale_up_assigns_tokens_to_the_added_pods",
+            rendered_manifests::check_scale_up_tokens,
+        ),
+        (
+            "cert_manager_resources_are_stable_and_linked",
+            rendered_manifests::check_cert_manager_resources,
+        ),
+        (
+            "security_context_adapts_to_openshift",
+            rendered_manifests::check_openshift_modes,
+        ),
+        (
+            "disruption_budget_keeps_the_quorum",
+            rendered_manifests::check_disruption_budget,
+        ),
+        (
+            "alert_rules_fire_on_missing_pods",
+            alert_rules::rules_fire_on_missing_pods,
         ),
         (
             "backup_job_is_optional_and_restricted",
