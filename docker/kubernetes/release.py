@@ -17,8 +17,8 @@ CHART = Path(__file__).resolve().parent.parent / "chart"
 API_PROXY = "http://127.0.0.1:8001"
 API_GROUPS = {"statefulsets": "apis/apps/v1", "poddisruptionbudgets": "apis/policy/v1"}
 TIMEOUT_SECONDS = 300
-# Volumes are not reused, and all scenarios together claim more than 60.
-VOLUME_COUNT = 120
+# Volumes are not reused, and all scenarios together claim more than 80.
+VOLUME_COUNT = 140
 
 
 class Failure(Exception):
@@ -185,8 +185,23 @@ class Release:
         """Sets replicaCount, and has the kubelet refresh the pods' ConfigMap at once. Does not wait."""
         pods = self.pods()[:count]
         self.helm("upgrade", CHART, "--reuse-values", f"--set=replicaCount={count}")
+        self.refresh_volumes(pods)
+
+    def refresh_volumes(self, pods: list[dict]) -> None:
+        """Has the kubelet refresh the pods' ConfigMaps and Secrets at once."""
         names = (pod["metadata"]["name"] for pod in pods)
         self.namespace.kubectl("annotate", "--overwrite", "pods", *names, f"refreshed={time.time()}")
+
+    def set_first_ordinal(self, ordinal: int) -> None:
+        """Shifts the range of pods. Starting at 1 keeps pod 0 down."""
+        patch = json.dumps({"spec": {"ordinals": {"start": ordinal}}})
+        self.namespace.kubectl("patch", "statefulset", self.full_name, "--patch", patch)
+
+    def log_of(self, ordinal: int) -> str:
+        """Returns the log of the current pod with this ordinal, which is empty if there is none."""
+        self.namespace.keep_logs()
+        pods = (pod for pod in self.pods() if pod["metadata"]["name"] == f"{self.full_name}-{ordinal}")
+        return "".join(map(self.namespace.pod_log, pods))
 
     def service_address(self):
         return self.namespace.get("services", self.full_name)["spec"]["clusterIP"]

@@ -11,16 +11,20 @@ import re
 import shutil
 import socket
 import ssl
+import subprocess
 import sys
 import tempfile
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import ExitStack
 from pathlib import Path
 
 import images
+from cert_manager import CertManager, define_resources
 from release import (
     CHART,
+    TIMEOUT_SECONDS,
     Failure,
     Namespace,
     Release,
@@ -31,12 +35,15 @@ from release import (
     server_mode,
     wait_until,
 )
-from workload import Workload, member_count, session
+from workload import CLIENT_COUNT, Workload, member_count, session
 
 HERE = Path(__file__).resolve().parent
 APACHE_JARS = Path(os.environ["OX_CACHE"], "jars-3.9.5")
 PREVIOUS_SOURCE = Path("/var/lib/previous")
 DNS_CACHE_SECONDS = 30
+TLS_PORTS = {3181: "client", 3888: "quorum"}
+# A server logs this when it has joined a quorum.
+SERVING = "serving clients in"
 
 
 def pod_name(pod):
@@ -73,12 +80,27 @@ def expect_no_restarts(release, pods):
         expect(log.count("SIGTERM") == allowed, f"{pod_name(pod)} restarted its server")
 
 
+def await_certificate(pods: list[dict], port: int, secret: Path) -> None:
+    """Waits until the pods present the certificate in this directory, which has a TLS Secret's files."""
+    context = ssl.create_default_context(cafile=secret / "ca.crt")
+    context.check_hostname = False
+    context.load_cert_chain(secret / "tls.crt", secret / "tls.key")
+    expected = ssl.PEM_cert_to_DER_cert((secret / "tls.crt").read_text())
+
+    def presents_it(pod: dict) -> bool:
+        with context.wrap_socket(socket.create_connection((pod["status"]["podIP"], port), timeout=30)) as connection:
+            return connection.getpeercert(binary_form=True) == expected
+
+    wait_until(f"port {port} has the new certificate", lambda: all(map(presents_it, pods)))
+
+
 def install(release, workload):
     """Installs the chart with default values, and uses the shell as the chart's notes suggest."""
     pods = release.install()
     workload.start(release)
     listing = release.namespace.kubectl("exec", pod_name(pods[0]), "--", "zkCli.sh", "ls", "/")
     expect("writes" in listing, f"zkCli.sh printed {listing}")
+    expect_tools_work(release)
     expect_no_restarts(release, pods)
     exposed = [port for port in (2181, 2888, 3888, 3889) if is_listening(pods[0]["status"]["podIP"], port)]
     expect(exposed == [2181], f"a single replica listens on {exposed}")
@@ -261,13 +283,6 @@ def tls_and_sasl(release, workload):
         run(*generate, *issuer, *extensions, "-subj", "/CN=zk", "-keyout", key, "-out", certificate)
         namespace.apply("Secret", "tls", stringData={file.name: file.read_text() for file in (ca, key, certificate)})
 
-    def presents_certificate(pod, port):
-        context = ssl.create_default_context(cafile=ca)
-        context.check_hostname = False
-        context.load_cert_chain(certificate, key)
-        with context.wrap_socket(socket.create_connection((pod["status"]["podIP"], port), timeout=30)) as connection:
-            return connection.getpeercert(binary_form=True) == ssl.PEM_cert_to_DER_cert(certificate.read_text())
-
     issue_certificate()
     passwords = ("server-password", "quorum-server-password", "quorum-learner-password")
     namespace.apply("Secret", "users", stringData=dict.fromkeys(passwords, "secret"))
@@ -291,9 +306,8 @@ def tls_and_sasl(release, workload):
         client.set_acls("/zookeeper/config", client.get_acls("/zookeeper/config")[0])
 
     issue_certificate()
-    for pod in pods:
-        for port in (3181, 3888):
-            wait_until(f"port {port} has the new certificate", lambda pod=pod, port=port: presents_certificate(pod, port))
+    for port in TLS_PORTS:
+        await_certificate(pods, port, directory)
     expect_no_restarts(release, pods)
     leader = release.leader()
     namespace.kubectl("delete", "pod", pod_name(leader), "--wait=false")
@@ -380,8 +394,8 @@ def restore_with_retained_claim(release, workload):
     await_members(release, 4)
 
 
-def leftover_claims(release, workload):
-    """Scales a new single replica onto the claims of an earlier ensemble, which could form a quorum."""
+def start_next_to_leftover_claims(release: Release, workload: Workload) -> None:
+    """Starts a new single replica. Claims 1 and 2 are from an earlier ensemble, and could form a quorum."""
     namespace = release.namespace
     old = release.install(replicaCount=3)
     wait_until("the configuration version is a zxid", lambda: config_version(release) >> 32)
@@ -390,21 +404,200 @@ def leftover_claims(release, workload):
     namespace.kubectl("delete", f"pvc/data-{pod_name(old[0])}")
     release.upgrade(replicaCount=1)
     workload.start(release)
+
+
+def await_leftover_pods(release: Release, text: str, ordinals: tuple[int, ...] = (1, 2)) -> None:
+    """Waits until these pods have logged the text, and checks that only pod 0 has ever served."""
+
+    def have_logged() -> bool:
+        logs = {ordinal: release.log_of(ordinal) for ordinal in (1, 2)}
+        expect(not any(SERVING in log for log in logs.values()), "a pod served the earlier ensemble's data")
+        return all(text in logs[ordinal] for ordinal in ordinals)
+
+    wait_until(f"the pods with leftover claims log {text!r}", have_logged)
+
+
+def replace_leftover_claims(release: Release) -> None:
+    names = (f"{kind}{release.full_name}-{ordinal}" for kind in ("pvc/data-", "pod/") for ordinal in (1, 2))
+    release.namespace.kubectl("delete", *names, "--wait=false")
+    await_members(release, 3)
+
+
+def leftover_claims(release: Release, workload: Workload) -> None:
+    """Scales a new single replica onto leftover claims, as Argo CD does: without the chart's tokens."""
+    start_next_to_leftover_claims(release, workload)
     # Until the cached address of the earlier pod 0 expires, new pods cannot reach this one.
     time.sleep(DNS_CACHE_SECONDS)
+    pods = release.pods()
+    release.namespace.kubectl("patch", "configmap", f"{release.full_name}-replicas", '-p={"data": {"replicas": "3"}}')
+    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
+    release.refresh_volumes(pods)
+    await_leftover_pods(release, "another ensemble")
+    replace_leftover_claims(release)
+
+
+def leftover_claims_without_pod_0(release: Release, workload: Workload) -> None:
+    """Scales onto leftover claims while pod 0 is down, so that it also restarts during the scale-up."""
+    start_next_to_leftover_claims(release, workload)
+    release.set_first_ordinal(1)
+    await_leftover_pods(release, "because this pod exceeds replicaCount", ordinals=(1,))
+    wait_until("pod 0 is gone", lambda: len(release.pods()) == 1)
     release.scale(3)
+    await_leftover_pods(release, "it predates the scale-up", ordinals=(2,))
+    await_leftover_pods(release, "LOOKING")
+    release.set_first_ordinal(0)
+    await_leftover_pods(release, "cannot vote for or follow server 1")
+    replace_leftover_claims(release)
 
-    def are_fenced():
-        namespace.keep_logs()
-        pods = release.pods()[1:]
-        serving = [pod for pod in pods if "podIP" in pod["status"] and server_mode(pod["status"]["podIP"])]
-        expect(not serving, "a pod serves the earlier ensemble's data")
-        return len(pods) == 2 and all("another ensemble" in namespace.pod_log(pod) for pod in pods)
 
-    wait_until("pods 1 and 2 are fenced", are_fenced)
-    for pod in release.pods()[1:]:
-        namespace.kubectl("delete", f"pvc/data-{pod_name(pod)}", f"pod/{pod_name(pod)}", "--wait=false")
+def reused_address(release: Release, workload: Workload) -> None:
+    """Restarts pods 1 and 2 while pod 0 is down, and then resolves pod 0's name to another release."""
+    namespace = release.namespace
+    release.install()
+    workload.start(release)
+    release.scale(3)
     await_members(release, 3)
+    (stranger,) = Release(namespace, "other").install()
+    old = release.pods()
+    namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=0")
+    wait_until("the pods are gone", lambda: not release.pods())
+    release.set_first_ordinal(1)
+    namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=2")
+    pods = release.await_ready(replaced=old)
+
+    files = [Path("/var/lib/kubelet/pods", pod["metadata"]["uid"], "etc-hosts") for pod in pods]
+    originals = {file: file.read_text() for file in files}
+    host = f"{release.full_name}-0.{release.full_name}-headless.{namespace.name}.svc.cluster.local"
+    for file, text in originals.items():
+        file.write_text(f"{text}{stranger['status']['podIP']} {host}\n")
+    wait_until("both pods wait", lambda: all("has pod 0's address" in release.log_of(it) for it in (1, 2)))
+    for file, text in originals.items():
+        file.write_text(text)
+    wait_until("both pods resume", lambda: all(re.search("using .* again", release.log_of(it)) for it in (1, 2)))
+    release.await_ready()
+    workload.await_progress()
+    release.set_first_ordinal(0)
+    namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
+    await_members(release, 3)
+
+
+def too_few_replicas(release: Release, workload: Workload) -> None:
+    """Scales from 1 to 3, rolls back to 1, which ends the quorum, and scales onto the same claims again."""
+    pods = release.install()
+    workload.start(release)
+    release.scale(3)
+    await_members(release, 3)
+    release.helm("rollback", 1)
+    release.refresh_volumes(pods)
+    wait_until("pod 0 reports the mistake", lambda: "too few pods remain" in release.log_of(0))
+    wait_until("the other pods are gone", lambda: len(release.pods()) == 1)
+    release.scale(3)
+    await_members(release, 3)
+    expect_no_restarts(release, pods)
+
+
+def probes(release: Release, workload: Workload) -> None:
+    """Runs the liveness probe during a long load, at the connection limit, and against a hung server."""
+    namespace, name = release.namespace, f"{release.full_name}-0"
+    limit = [{"name": "ZOO_MAX_CNXNS", "value": "10"}]
+    (old,) = release.install(extraEnvVars=limit)
+
+    def probe(kind: str) -> None:
+        namespace.kubectl("exec", name, "--", *old["spec"]["containers"][0][kind]["exec"]["command"])
+
+    # The server opens this file while it loads, which blocks if it is a pipe.
+    blocker = namespace.bound_volume(f"data-{name}") / "data/version-2/oxkeeper.meta"
+    with namespace.pod_limit(0):
+        namespace.kubectl("delete", "pod", name)
+        blocker.unlink(missing_ok=True)
+        run("mkfifo", "--mode=444", blocker)
+
+    def is_running() -> bool:
+        return any(pod["status"]["phase"] == "Running" for pod in release.pods())
+
+    wait_until("the server is loading", lambda: is_running() and "members: 1" in release.log_of(0))
+    probe("startupProbe")
+    probe("livenessProbe")
+    (loading,) = release.pods()
+    expect(not is_listening(loading["status"]["podIP"], 2181), "the server has finished loading")
+    blocker.unlink()
+    namespace.kubectl("delete", "pod", name, "--wait=false")
+    (pod,) = release.await_ready(replaced=[loading])
+    workload.start(release)
+
+    def send_signal(*options: str) -> None:
+        run("ctr", "tasks", "kill", *options, pod["status"]["containerStatuses"][0]["containerID"].split("//")[1])
+
+    send_signal("--signal=SIGHUP")
+    wait_until("the server has reloaded", lambda: "configuration reloaded" in release.log_of(0))
+    send_signal("--signal=SIGSTOP", "--all")
+    expect_refusal("port 2181", lambda: probe("livenessProbe"))
+    send_signal("--signal=SIGCONT", "--all")
+    with ExitStack() as sessions:
+        for _ in range(10 - CLIENT_COUNT):
+            sessions.enter_context(session(pod["status"]["podIP"]))
+        expect(not server_mode(pod["status"]["podIP"]), "the server is not at its connection limit")
+        probe("livenessProbe")
+    expect_no_restarts(release, [pod])
+
+
+def expect_tools_work(release: Release) -> None:
+    """Runs the tools in pod 0, with only the pod's variables."""
+    pod, config = f"{release.full_name}-0", "/opt/bitnami/zookeeper/conf/zoo.cfg"
+
+    def tool(*arguments: str) -> str:
+        return release.namespace.kubectl("exec", pod, "--", "/oxkeeper", *arguments)
+
+    tool("status", config)
+    tool("cluster", "status", config)
+    tool("cluster", "sessions", config)
+    tool("backup", config, "/tmp/backup.tar")
+    release.namespace.kubectl("exec", pod, "--", "zkCli.sh", "ls", "/")
+    # The exit code also reflects warnings about the node.
+    command = ["kubectl", "-n", release.namespace.name, "exec", pod, "--", "/oxkeeper", "doctor", "check", config]
+    doctor = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    rejects_setting = re.search(r"^  .*(no effect|not in effect)", doctor.stdout, re.MULTILINE)
+    expect(doctor.returncode in (0, 4) and not rejects_setting, doctor.stdout + doctor.stderr)
+
+
+def tools(release: Release, workload: Workload) -> None:
+    """Runs the tools through `kubectl exec` with quorum SASL, and with mandatory client SASL."""
+    users = {"enabled": True, "serverUsers": "ann", "serverPasswords": "secret"}
+    no_fips = "-Dzookeeper.fips-mode=false"
+    quorum = users | {"learnerUser": "ann", "learnerPassword": "secret"}
+    release.install(replicaCount=2, auth={"quorum": quorum}, jvmFlags=no_fips)
+    workload.start(release)
+    wait_until("the configuration version is a zxid", lambda: config_version(release) >> 32)
+    expect_tools_work(release)
+    single = Release(release.namespace, "single")
+    client = users | {"clientUser": "ann", "clientPassword": "secret"}
+    single.install(auth={"client": client}, jvmFlags=f"{no_fips} -Dzookeeper.sessionRequireClientSASLAuth=true")
+    expect_tools_work(single)
+
+
+def cert_manager(release: Release, workload: Workload) -> None:
+    """Installs with the certificates that the chart requests, renews them and their CAs, and replaces the leader."""
+    define_resources()
+    tls = {"enabled": True, "auth": "need", "certManager": {"enabled": True}}
+    values = {"replicaCount": 3, "image": {"tag": "current"}, "tls": {"client": tls, "quorum": tls}}
+    release.helm("install", CHART, "--values=-", stdin=json.dumps(values))
+    manager = CertManager(release.namespace)
+    manager.issue_all()
+    pods = release.await_ready()
+    secrets = {port: manager.directory / f"{release.full_name}-{side}-crt" for port, side in TLS_PORTS.items()}
+    # The clients keep their first certificate and CA.
+    first = shutil.copytree(secrets[3181], manager.directory / "first")
+    files = {"ca": "ca.crt", "certfile": "tls.crt", "keyfile": "tls.key"}
+    workload.start(release, use_ssl=True, **{option: str(first / name) for option, name in files.items()})
+    expect_tools_work(release)
+    manager.issue_all()
+    release.refresh_volumes(pods)
+    for port, secret in secrets.items():
+        await_certificate(pods, port, secret)
+    expect_no_restarts(release, pods)
+    leader = release.leader()
+    release.namespace.kubectl("delete", "pod", pod_name(leader), "--wait=false")
+    release.await_ready(replaced=[leader])
 
 
 def migration_from_apache(release, workload):
@@ -425,6 +618,10 @@ SCENARIOS = [
     backup_and_restore,
     restore_with_retained_claim,
     leftover_claims,
+    leftover_claims_without_pod_0,
+    reused_address,
+    too_few_replicas,
+    cert_manager,
     migration_from_apache,
     partial_rollback,
     upgrade_single_replica,
@@ -436,9 +633,18 @@ SCENARIOS = [
     all_pods_deleted,
     force_deleted_leader,
     restrictive_settings,
+    probes,
+    tools,
     install,
 ]
-WITHOUT_QUORUM = [all_pods_deleted, install, upgrade_single_replica]
+WITHOUT_QUORUM = [
+    all_pods_deleted,
+    install,
+    leftover_claims_without_pod_0,
+    reused_address,
+    too_few_replicas,
+    upgrade_single_replica,
+]
 WITH_PREVIOUS_RELEASE = {upgrade_and_rollback, partial_rollback, upgrade_single_replica, upgrade_without_persistence}
 
 
