@@ -203,6 +203,9 @@ class Release:
         pods = (pod for pod in self.pods() if pod["metadata"]["name"] == f"{self.full_name}-{ordinal}")
         return "".join(map(self.namespace.pod_log, pods))
 
+    def host_name(self, pod_name: str) -> str:
+        return f"{pod_name}.{self.full_name}-headless.{self.namespace.name}.svc.cluster.local"
+
     def service_address(self):
         return self.namespace.get("services", self.full_name)["spec"]["clusterIP"]
 

@@ -17,7 +17,7 @@ import tempfile
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import images
@@ -467,7 +467,7 @@ def reused_address(release: Release, workload: Workload) -> None:
 
     files = [Path("/var/lib/kubelet/pods", pod["metadata"]["uid"], "etc-hosts") for pod in pods]
     originals = {file: file.read_text() for file in files}
-    host = f"{release.full_name}-0.{release.full_name}-headless.{namespace.name}.svc.cluster.local"
+    host = release.host_name(f"{release.full_name}-0")
     for file, text in originals.items():
         file.write_text(f"{text}{stranger['status']['podIP']} {host}\n")
     wait_until("both pods wait", lambda: all("has pod 0's address" in release.log_of(it) for it in (1, 2)))
@@ -548,6 +548,13 @@ def expect_tools_work(release: Release) -> None:
     def tool(*arguments: str) -> str:
         return release.namespace.kubectl("exec", pod, "--", "/oxkeeper", *arguments)
 
+    def resolves(member: dict) -> bool:
+        with suppress(socket.gaierror):
+            return socket.gethostbyname(release.host_name(pod_name(member))) == member["status"]["podIP"]
+        return False
+
+    # Requests between members wait for DNS, which caches the absence of a name.
+    wait_until("the pods' names resolve", lambda: all(map(resolves, release.pods())))
     tool("status", config)
     tool("cluster", "status", config)
     tool("cluster", "sessions", config)

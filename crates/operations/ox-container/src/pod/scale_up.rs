@@ -6,16 +6,17 @@
 //!
 //! Invariant: a token is copied to the volume only while the membership on it is trusted.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::failure::StartupError;
+use crate::failure::{StartupError, io_error_context};
 use crate::files::{self, PUBLIC_FILE_MODE};
 
 /// The ConfigMap key next to `replicas`, with `<ordinal>=<token>` entries separated by spaces.
 const TOKENS_FILE: &str = "added";
 
-/// The pod's token. It is outside `version-2`, so it survives a restore.
-const RECORD_FILE: &str = "oxkeeper.added";
+/// The pod's token. It is next to the membership, so both are copied or removed together.
+const RECORD_FILE: &str = "version-2/oxkeeper.added";
 
 pub(super) struct ScaleUpCheck {
     ordinal: u8,
@@ -56,6 +57,8 @@ impl ScaleUpCheck {
         }
         self.trust();
         if let Some(token) = new_token {
+            let dir = self.record_file.with_file_name("");
+            fs::create_dir_all(&dir).map_err(io_error_context("create", &dir))?;
             files::write_atomic(&self.record_file, &format!("{token}\n"), PUBLIC_FILE_MODE)?;
         }
         Ok(None)
@@ -70,7 +73,7 @@ mod tests {
     fn volume_is_suspect_until_it_has_the_token_of_its_pod() {
         let root = tempfile::tempdir().unwrap();
         let start = || ScaleUpCheck::new(1, &root.path().join("replicas"), root.path());
-        let assign = |tokens| std::fs::write(root.path().join(TOKENS_FILE), tokens).unwrap();
+        let assign = |tokens| fs::write(root.path().join(TOKENS_FILE), tokens).unwrap();
         let is_suspect = |check: &mut ScaleUpCheck, size| check.poll(size).unwrap().is_some();
         assert!(!is_suspect(&mut start(), 3));
         assert!(is_suspect(&mut start(), 1));
