@@ -17,7 +17,7 @@ import tempfile
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor, as_completed
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 import images
@@ -430,8 +430,9 @@ def leftover_claims(release: Release, workload: Workload) -> None:
     time.sleep(DNS_CACHE_SECONDS)
     pods = release.pods()
     release.namespace.kubectl("patch", "configmap", f"{release.full_name}-replicas", '-p={"data": {"replicas": "3"}}')
-    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
     release.refresh_volumes(pods)
+    wait_until("pod 0 has left standalone mode", lambda: server_mode(pods[0]["status"]["podIP"]) == "leader")
+    release.namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
     await_leftover_pods(release, "another ensemble")
     replace_leftover_claims(release)
 
@@ -545,26 +546,23 @@ def expect_tools_work(release: Release) -> None:
     """Runs the tools in pod 0, with only the pod's variables."""
     pod, config = f"{release.full_name}-0", "/opt/bitnami/zookeeper/conf/zoo.cfg"
 
-    def tool(*arguments: str) -> str:
-        return release.namespace.kubectl("exec", pod, "--", "/oxkeeper", *arguments)
+    def tool(*arguments: str, codes: tuple[int, ...] = (0,)) -> subprocess.CompletedProcess:
+        command = ["kubectl", "--namespace", release.namespace.name, "exec", pod, "--", *arguments]
+        result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+        expect(result.returncode in codes, f"{' '.join(arguments)}: {result.stdout}{result.stderr}")
+        return result
 
-    def resolves(member: dict) -> bool:
-        with suppress(socket.gaierror):
-            return socket.gethostbyname(release.host_name(pod_name(member))) == member["status"]["podIP"]
-        return False
-
-    # Requests between members wait for DNS, which caches the absence of a name.
-    wait_until("the pods' names resolve", lambda: all(map(resolves, release.pods())))
-    tool("status", config)
-    tool("cluster", "status", config)
-    tool("cluster", "sessions", config)
-    tool("backup", config, "/tmp/backup.tar")
-    release.namespace.kubectl("exec", pod, "--", "zkCli.sh", "ls", "/")
+    # A new ensemble is degraded until DNS, which caches the absence of a name, lets its members query each other.
+    status = ("oxkeeper", "cluster", "status", config)
+    wait_until("the ensemble is healthy", lambda: tool(*status, codes=(0, 3)).returncode == 0)
+    tool("oxkeeper", "status", config)
+    tool("oxkeeper", "cluster", "sessions", config)
+    tool("oxkeeper", "backup", config, "/tmp/backup.tar")
+    tool("zkCli.sh", "ls", "/")
     # The exit code also reflects warnings about the node.
-    command = ["kubectl", "-n", release.namespace.name, "exec", pod, "--", "/oxkeeper", "doctor", "check", config]
-    doctor = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    doctor = tool("oxkeeper", "doctor", "check", config, codes=(0, 4))
     rejects_setting = re.search(r"^  .*(no effect|not in effect)", doctor.stdout, re.MULTILINE)
-    expect(doctor.returncode in (0, 4) and not rejects_setting, doctor.stdout + doctor.stderr)
+    expect(not rejects_setting, doctor.stdout)
 
 
 def tools(release: Release, workload: Workload) -> None:
