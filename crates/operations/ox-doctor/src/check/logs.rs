@@ -36,8 +36,10 @@ pub(super) fn check_transaction_logs(
     match history.replay_logs(dirs, &logs, after) {
         Ok(replayed) => {
             let warnings = replayed.warnings.iter();
-            let warnings =
-                warnings.filter(|warning| !is_written || is_followed_by_records(warning));
+            let warnings = warnings.filter(|warning| {
+                !is_written
+                    || is_followed_by_records(warning) && is_still_torn(dirs, after, warning)
+            });
             report
                 .findings
                 .extend(warnings.map(|warning| replay_warning_finding(warning, &history)));
@@ -63,14 +65,33 @@ pub(super) fn check_transaction_logs(
 /// already synced to disk. This indicates real corruption, because a write in progress cannot cause
 /// it.
 fn is_synced_data_corrupt(dirs: &DataDirs, after_zxid: Zxid, error_offset: u64) -> bool {
+    matches!(
+        replay_again(dirs, after_zxid),
+        Err(ReplayError::Corrupt { offset, evidence: ox_txnlog::CorruptionEvidence::Synced(_), .. }) if offset == error_offset
+    )
+}
+
+/// Returns whether a second read finds the log torn at the same place. A running server can fill
+/// the gap after the first read has seen it, and before that read looks for later records.
+fn is_still_torn(dirs: &DataDirs, after_zxid: Zxid, warning: &ReplayWarning) -> bool {
+    let place = |warning: &ReplayWarning| match warning {
+        ReplayWarning::TornTail { path, offset, .. } => Some((path.clone(), *offset)),
+        ReplayWarning::EmptyLog(_) => None,
+    };
+    match replay_again(dirs, after_zxid) {
+        Ok(warnings) => warnings.iter().any(|again| place(again) == place(warning)),
+        Err(ReplayError::Corrupt { path, offset, .. }) => place(warning) == Some((path, offset)),
+        Err(_) => true,
+    }
+}
+
+fn replay_again(dirs: &DataDirs, after_zxid: Zxid) -> Result<Vec<ReplayWarning>, ReplayError> {
     let options = ox_txnlog::ReplayOptions {
         max_record: ox_proto::TxnRecord::MAX_LEN,
         ..Default::default()
     };
-    matches!(
-        ox_txnlog::replay_logs(dirs, after_zxid, &options, &mut |_, _, _| Ok(())),
-        Err(ReplayError::Corrupt { offset, evidence: ox_txnlog::CorruptionEvidence::Synced(_), .. }) if offset == error_offset
-    )
+    let replayed = ox_txnlog::replay_logs(dirs, after_zxid, &options, &mut |_, _, _| Ok(()))?;
+    Ok(replayed.warnings)
 }
 
 /// Converts a log replay warning to a finding. These warnings are normal after a crash. Oxkeeper
