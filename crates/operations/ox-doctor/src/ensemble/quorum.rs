@@ -75,6 +75,22 @@ pub(super) fn check_quorum(ensemble: &DiscoveredEnsemble, report: &mut Diagnosti
         report
             .findings
             .push(Finding::new_warning(Id::Quorum1, text));
+    } else {
+        report_idle_members(ensemble, report);
+    }
+}
+
+/// Reports the members that are not serving and do not reveal whether they are fenced.
+fn report_idle_members(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
+    for member in &ensemble.members {
+        if member.srvr == Err(QueryError::NotServing) && member.data.is_none() {
+            let text = "the server is not serving, although the ensemble has a leader; it does \
+                        not report its data state, so check its log";
+            let found = Finding::new_warning(Id::Quorum1, text);
+            report
+                .findings
+                .push(found.with_server(member.at.to_string()));
+        }
     }
 }
 

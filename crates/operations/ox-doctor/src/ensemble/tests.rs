@@ -251,6 +251,23 @@ fn fenced_or_recovering_member_is_reported() {
 }
 
 #[test]
+fn idle_member_without_a_data_state_is_reported() {
+    let silent = "This ZooKeeper instance is not currently serving requests\n";
+    let observer = "server.4=127.0.0.1:24:34:observer;127.0.0.1:14\nversion=";
+    let mut network = FakeNetwork::with_healthy_ensemble();
+    for port in 11..=13 {
+        network = network.replace_in_response(port, "conf", "version=", observer);
+    }
+    let responses = ["srvr", "mntr"].map(|word| ((14, word), silent.into()));
+    network.responses.extend(responses);
+    let found = network.expect_single_finding();
+    assert_eq!(
+        (found.id, found.server.as_deref()),
+        (Id::Quorum1, Some("127.0.0.1:14"))
+    );
+}
+
+#[test]
 fn blocked_commands_are_reported_as_skipped() {
     let mut network = FakeNetwork::with_healthy_ensemble();
     for ((_, word), text) in &mut network.responses {
