@@ -165,6 +165,8 @@ pub(crate) fn status_follows_member_failures() -> Result<(), SkipReason> {
     assert!(healthy["members"][0]["memory_bytes"].as_u64() > Some(0));
     assert_eq!(probes(), [200, 200]);
 
+    // Without a transaction, a member that loses its leader denies anonymous callers.
+    connect(ensemble.client_address(asked));
     ensemble.kill(dead);
     let degraded = |run: &Run| run.json()["failures_tolerated"] == 0;
     let found = wait_for_run(&status, 3, degraded).json();
@@ -679,6 +681,8 @@ pub(crate) fn status_replaces_wildcard_hosts() -> Result<(), SkipReason> {
     let status = ["status", &addresses[0], "--json"];
     let members = &wait_for_run(&status, 0, |_| true).json()["members"];
     assert_eq!(column(members, "address"), json!(addresses));
+    // Without a transaction, a member that loses its leader denies anonymous callers.
+    connect(ensemble.client_address(1));
     ensemble.kill(2);
     let members = &wait_for_run(&status, 4, |_| true).json()["members"];
     assert_eq!(column(members, "address"), json!(addresses));

@@ -65,6 +65,14 @@ pub(crate) fn tests() -> Vec<TestCase> {
             disclosure::status_follows_the_acl_and_the_whitelists,
         ),
         (
+            "denial_by_a_member_without_a_leader_is_reported",
+            disclosure::denial_by_a_member_without_a_leader_is_reported,
+        ),
+        (
+            "wiped_member_hides_the_membership",
+            disclosure::wiped_member_hides_the_membership,
+        ),
+        (
             "only_superusers_see_sessions",
             disclosure::only_superusers_see_sessions,
         ),

@@ -1,8 +1,10 @@
 //! Tests what `cluster status` and the console hide from callers who are not superusers.
 
 use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
 
-use compat_tests::ensemble::wait_for;
+use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
@@ -24,6 +26,20 @@ fn filled_fields(object: &Value) -> String {
     let mut names = Vec::from_iter(filled.map(|(name, _)| name.as_str()));
     names.sort_unstable();
     names.join(" ")
+}
+
+fn field_names<'a>(value: &'a Value, pointer: &str) -> Vec<&'a String> {
+    let object = value.pointer(pointer).and_then(Value::as_object);
+    object.expect("an object").keys().collect()
+}
+
+fn protect_membership(address: SocketAddr) {
+    let mut superuser = connect(address);
+    authenticate(&mut superuser, "ann:secret");
+    let acl = JuteWriter::new()
+        .write_string("/zookeeper/config")
+        .write_acl(&[(1, "auth", "")]);
+    superuser.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
 }
 
 pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReason> {
@@ -65,13 +81,15 @@ pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReas
         filled_fields(&anonymous["counts"]),
         "connections outstanding znodes"
     );
+    let full = overview(AUTHENTICATED_HEADERS);
+    for pointer in ["", "/counts", "/cluster", "/cluster/members/0"] {
+        assert_eq!(
+            field_names(&anonymous, pointer),
+            field_names(&full, pointer)
+        );
+    }
 
-    let mut superuser = connect(ensemble.client_address(1));
-    authenticate(&mut superuser, "ann:secret");
-    let acl = JuteWriter::new()
-        .write_string("/zookeeper/config")
-        .write_acl(&[(1, "auth", "")]);
-    superuser.call_expecting_success(op::SET_ACL, &acl.write_int(-1));
+    protect_membership(ensemble.client_address(1));
     let denied = cluster(&["status", &closed, "--json"]);
     assert!(denied.stderr.contains("/zookeeper/config"), "{denied:?}");
     assert_eq!(denied.json()["config"], Value::Null);
@@ -94,6 +112,71 @@ pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReas
         assert!(full["config"].is_string(), "{full}");
         assert_eq!(full["members"][0]["alarms"], json!(["disk"]), "{full}");
     }
+    Ok(())
+}
+
+/// Starts two members, protects the membership and stops both. Member 1 has a console.
+fn stopped_protected_ensemble(home: &Path, port: &ReservedPort) -> Result<Ensemble, SkipReason> {
+    let plan = plan(&[ServerKind::Oxkeeper; 2]).with_config(SUPER_DIGEST_KEY, ANN_DIGEST);
+    let mut ensemble = plan.write_configs(home);
+    ensemble.set_config_value(1, "admin.enableServer", "true");
+    ensemble.set_config_value(1, "admin.serverPort", &port.number().to_string());
+    ensemble.start_all()?;
+    protect_membership(ensemble.client_address(1));
+    ensemble.kill(1);
+    ensemble.kill(2);
+    Ok(ensemble)
+}
+
+pub(crate) fn denial_by_a_member_without_a_leader_is_reported() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let port = ReservedPort::reserve();
+    let mut ensemble = stopped_protected_ensemble(home.path(), &port)?;
+    ensemble.start(1)?;
+    let address = ensemble.client_address(1).to_string();
+    let run = wait_for_run(&["status", &address, "--json"], 3, |run| {
+        run.stderr.contains("read permission on /zookeeper/config")
+    });
+    assert_eq!(run.json()["health"], "unknown", "{run:?}");
+    assert_eq!(column(&run.json()["members"], "role"), json!(["looking"]));
+    Ok(())
+}
+
+pub(crate) fn wiped_member_hides_the_membership() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let port = ReservedPort::reserve();
+    let mut ensemble = stopped_protected_ensemble(home.path(), &port)?;
+    fs::remove_dir_all(ensemble.data_dir(1)).expect("wipe the member");
+    ensemble.start(1)?;
+    let config = config_path(ensemble.home_dir(1));
+    wait_for_run(&["status", &config, "--json"], 4, |run| {
+        run.json()["reported_by"] == 1 && run.json()["config"].is_string()
+    });
+    let denied = cluster(&["status", &ensemble.client_address(1).to_string(), "--json"]);
+    assert_eq!(denied.json()["config"], Value::Null, "{denied:?}");
+    assert_eq!(denied.json()["health"], "unknown", "{denied:?}");
+    for text in ["ACL of /zookeeper/config is unknown", "zoo.cfg"] {
+        assert!(denied.stderr.contains(text), "{denied:?}");
+    }
+    let overview = |headers| Value::from(get(&port, headers, "overview").parse_json());
+    assert_eq!(
+        filled_fields(&overview(HOST_HEADER)),
+        "at counts may_change role serves since_ms version zxid"
+    );
+    assert!(overview(AUTHENTICATED_HEADERS)["cluster"]["config"].is_string());
+    let znode = get(&port, HOST_HEADER, "znode?path=/zookeeper/config");
+    assert_eq!(
+        Value::from(znode.parse_json())["stat"]["length"],
+        0,
+        "{}",
+        znode.body
+    );
+
+    ensemble.kill(1);
+    ensemble.set_config_value(1, "admin.consolePublicDetails", "true");
+    ensemble.start(1)?;
+    wait_for_run(&["status", &config], 4, |_| true);
+    assert!(overview(HOST_HEADER)["cluster"]["config"].is_string());
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
-use ox_proto::{Id, SessionId, Zxid};
+use ox_proto::{Acl, Id, SessionId, Zxid, path};
 use ox_session::{ClientId, WatchManager};
 use ox_tree::{DataTree, EphemeralDeletion};
 
@@ -31,6 +31,8 @@ pub struct Database {
     /// Whether the state has been freed to make room for its replacement. The tree is then empty,
     /// and must not be served or stored.
     pub is_discarded: bool,
+    /// The ACL of `/zookeeper/config` before the state was last replaced, if it was known.
+    previous_config_acl: Option<Arc<[Acl]>>,
     /// Whether reads must wait, because the member is between two leaders and the tree may contain
     /// transactions that are not committed.
     pub is_paused: bool,
@@ -76,6 +78,7 @@ impl Database {
             digests: state.digests,
             generation: 0,
             is_discarded: false,
+            previous_config_acl: None,
             is_paused: false,
             is_restoring: false,
             partial_close: None,
@@ -92,6 +95,16 @@ impl Database {
         self.is_paused || self.is_restoring
     }
 
+    /// Returns the last known ACL of `/zookeeper/config`, also while the state is discarded. A tree
+    /// without any transaction knows none, because it may belong to a wiped member.
+    pub fn known_config_acl(&self) -> Option<&Arc<[Acl]>> {
+        if self.is_discarded {
+            return self.previous_config_acl.as_ref();
+        }
+        let node = self.tree.get_node(path::CONFIG_PATH)?;
+        (self.tree.last_zxid() != Zxid(0)).then(|| node.acl())
+    }
+
     /// Consumes the database and returns its persistent state.
     pub fn into_state(self) -> DatabaseState {
         DatabaseState {
@@ -103,6 +116,7 @@ impl Database {
 
     /// Replaces the tree, sessions and digests, and increments the generation.
     pub fn replace_state(&mut self, state: DatabaseState) {
+        self.previous_config_acl = self.known_config_acl().cloned();
         self.tree = state.tree;
         self.sessions = state.sessions;
         self.digests = state.digests;
@@ -115,5 +129,39 @@ impl Database {
     /// watch that the client sets after authenticating.
     pub fn set_client_identities(&mut self, client: ClientId, ids: Arc<[Id]>) {
         self.identities.insert(client, ids);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ox_tree::TreeOptions;
+
+    use super::*;
+
+    fn state_at(zxid: Zxid) -> DatabaseState {
+        let mut tree = DataTree::new(0, TreeOptions::default());
+        tree.set_last_zxid(zxid);
+        DatabaseState {
+            tree,
+            sessions: BTreeMap::new(),
+            digests: DigestLog::default(),
+        }
+    }
+
+    #[test]
+    fn config_acl_is_kept_while_the_state_is_discarded() {
+        for (zxid, is_known) in [(Zxid(0), false), (Zxid(1), true)] {
+            let mut database = Database::new(state_at(zxid), 0);
+            let acl = database.known_config_acl().map(Arc::as_ptr);
+            assert_eq!(acl.is_some(), is_known);
+            // An interrupted synchronization discards the state again.
+            for _ in 0..2 {
+                database.replace_state(state_at(Zxid(0)));
+                database.is_discarded = true;
+                assert_eq!(database.known_config_acl().map(Arc::as_ptr), acl);
+            }
+            database.replace_state(state_at(Zxid(0)));
+            assert!(database.known_config_acl().is_none());
+        }
     }
 }

@@ -14,7 +14,7 @@ use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::target::Target;
+use super::target::{CallFailure, Target};
 use crate::access::ClientSecurity;
 use crate::config_znode::is_own_membership;
 
@@ -29,7 +29,7 @@ enum Probe {
     /// The member's view of the whole ensemble.
     View(ClusterStatus),
     /// What `srvr` reveals, and why an Oxkeeper member provided no view.
-    Words(Box<MemberStatus>, Option<String>),
+    Words(Box<MemberStatus>, Option<CallFailure>),
     Failed(String),
 }
 
@@ -41,24 +41,29 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
         (Probe::View(view), _) => (view.reported_by, view.clone()),
         (Probe::Failed(reason), None) => return Err(reason.clone()),
         (Probe::Failed(_), Some((id, config))) => (Some(id.0), list_members(config)),
-        (Probe::Words(member, reason), _) => {
-            warnings.extend(reason.clone());
+        (Probe::Words(member, failure), _) => {
+            let reason = failure.as_ref().map(|it| &it.message);
+            warnings.extend(reason.map(|reason| format!("using four-letter words: {reason}")));
             let is_standalone = member.role == Some(Role::Standalone);
             let membership = match is_standalone {
                 true => None,
                 false => discover_membership(&target, member).await,
             };
             let Some((id, config)) = membership else {
-                if !is_standalone {
+                let mut status = ClusterStatus::default();
+                status.members.push(*member.clone());
+                status.assess();
+                let is_denied = failure.as_ref().is_some_and(|it| it.is_denial);
+                if is_denied && status.health == Health::Unavailable {
+                    // The members that it did not reveal may have a quorum.
+                    status.health = Health::Unknown;
+                } else if !is_standalone {
                     warnings.push(
                         "cannot list the members: pass a zoo.cfg, or add conf to \
                          4lw.commands.whitelist"
                             .to_owned(),
                     );
                 }
-                let mut status = ClusterStatus::default();
-                status.members.push(*member.clone());
-                status.assess();
                 return Ok((status, warnings));
             };
             (id.map(|id| id.0), list_members(&config))
@@ -204,7 +209,7 @@ async fn probe(target: &Target) -> Probe {
     if is_oxkeeper == Some(false) && member.role.is_some() {
         return Probe::Words(Box::new(member), None);
     }
-    match target.execute::<ClusterStatus>(&Command::Status).await {
+    match target.call::<ClusterStatus>(&Command::Status).await {
         Ok(mut view) => {
             // A member that reaches no other may know itself only by a wildcard address.
             if let Some(own) = view.members.iter_mut().find(|it| it.id == view.reported_by) {
@@ -212,10 +217,11 @@ async fn probe(target: &Target) -> Probe {
             }
             Probe::View(view)
         }
-        Err(reason) if member.role.is_none() => Probe::Failed(reason),
-        Err(reason) => {
-            let reason = is_oxkeeper.map(|_| format!("using four-letter words: {reason}"));
-            Probe::Words(Box::new(member), reason)
+        Err(failure) if member.role.is_none() => Probe::Failed(failure.message),
+        Err(failure) => {
+            // A server that is not serving reveals no version, but only Oxkeeper sends a denial.
+            let is_oxkeeper = is_oxkeeper.is_some() || failure.is_denial;
+            Probe::Words(Box::new(member), is_oxkeeper.then_some(failure))
         }
     }
 }

@@ -53,6 +53,12 @@ pub(super) struct Target {
     is_port_explicit: bool,
 }
 
+pub(super) struct CallFailure {
+    /// What failed on which member, and what to do.
+    pub(super) message: String,
+    pub(super) is_denial: bool,
+}
+
 impl Target {
     pub(super) fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
         let member = &arguments.member;
@@ -149,6 +155,11 @@ impl Target {
 
     /// Executes a command. The error message names the member.
     pub(super) async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
+        self.call(command).await.map_err(|failure| failure.message)
+    }
+
+    /// Executes a command, and distinguishes a denial from other failures.
+    pub(super) async fn call<T: Response>(&self, command: &Command) -> Result<T, CallFailure> {
         let is_change = command.is_change();
         let time_limit = if is_change {
             CHANGE_TIMEOUT
@@ -183,7 +194,10 @@ impl Target {
                 CallError::Io(error) => self.suggest_cause(error).to_owned(),
                 CallError::Unsupported | CallError::Failed(_) => String::new(),
             };
-            format!("{}: {error}{advice}", self.endpoint)
+            CallFailure {
+                message: format!("{}: {error}{advice}", self.endpoint),
+                is_denial: matches!(error, CallError::Denied(_)),
+            }
         })
     }
 

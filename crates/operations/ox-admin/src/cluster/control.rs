@@ -171,10 +171,15 @@ impl ClusterService {
         }
         match command {
             _ if is_superuser(&request.ids) => Ok(()),
-            Command::Status if may_read_membership(&self.context, &request.ids) => Ok(()),
-            Command::Status => {
-                Err("the command requires read permission on /zookeeper/config".to_owned())
-            }
+            Command::Status => match may_read_membership(&self.context, &request.ids) {
+                Some(true) => Ok(()),
+                Some(false) => {
+                    Err("the command requires read permission on /zookeeper/config".to_owned())
+                }
+                None => Err("the member has no data and is not serving, so the ACL of \
+                             /zookeeper/config is unknown"
+                    .to_owned()),
+            },
             _ => Err("the command requires the member's token or a superuser".to_owned()),
         }
     }

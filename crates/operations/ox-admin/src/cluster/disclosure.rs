@@ -71,14 +71,19 @@ pub(crate) fn is_superuser(ids: &[Id]) -> bool {
     ids.iter().any(|id| id.scheme == "super")
 }
 
-/// Returns whether the ACL of `/zookeeper/config` lets a client with these identities read it.
-pub(crate) fn may_read_membership(context: &ServerContext, ids: &[Id]) -> bool {
+/// Returns whether the ACL of `/zookeeper/config` lets a client with these identities read it, or
+/// `None` if this member does not know the ACL.
+pub(crate) fn may_read_membership(context: &ServerContext, ids: &[Id]) -> Option<bool> {
+    if is_superuser(ids) {
+        return Some(true);
+    }
+    let is_current = context.config.ensemble.is_none() || context.status.lock().serves;
     let database = context.storage.database.read();
-    // The ACL is unknown while the tree is being replaced.
-    let node = database.tree.get_node(path::CONFIG_PATH);
-    let node = node.filter(|_| !database.is_discarded);
-    let auth = &context.security.auth;
-    is_superuser(ids) || node.is_some_and(|node| auth.has_permission(node.acl(), Acl::READ, ids))
+    let acl = match is_current && !database.is_discarded {
+        true => database.tree.get_node(path::CONFIG_PATH)?.acl(),
+        false => database.known_config_acl()?,
+    };
+    Some(context.security.auth.has_permission(acl, Acl::READ, ids))
 }
 
 #[cfg(test)]

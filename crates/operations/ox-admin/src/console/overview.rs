@@ -61,25 +61,19 @@ enum MemberState {
     Unknown,
 }
 
+/// The counts that are in `mntr`, but not in `srvr`, are `None` if they are hidden.
 #[derive(Serialize)]
 struct ResourceCounts {
     znodes: usize,
+    bytes: Option<i64>,
+    ephemerals: Option<usize>,
+    watches: Option<usize>,
+    sessions: Option<usize>,
     connections: usize,
     outstanding: usize,
-    #[serde(flatten)]
-    metrics: Option<MetricCounts>,
-}
-
-/// The counts that are in `mntr`, but not in `srvr`.
-#[derive(Serialize)]
-struct MetricCounts {
-    bytes: i64,
-    ephemerals: usize,
-    watches: usize,
-    sessions: usize,
-    reads: LatencyStats,
-    writes: LatencyStats,
-    syncs: LatencyStats,
+    reads: Option<LatencyStats>,
+    writes: Option<LatencyStats>,
+    syncs: Option<LatencyStats>,
 }
 
 /// Latency statistics for one kind of operation. Durations are in milliseconds.
@@ -119,7 +113,8 @@ pub(super) async fn build_server_overview(
 ) -> ServerOverview {
     let context = &*console.context;
     let is_privileged = caller.is_some_and(|it| it.is_privileged(context));
-    let shows_members = caller.is_some_and(|it| may_read_membership(context, it.ids()));
+    let shows_members =
+        caller.is_some_and(|it| may_read_membership(context, it.ids()).unwrap_or(is_privileged));
     let shows_metrics =
         is_privileged || caller.is_some() && !HiddenFields::from_whitelist(context).metrics;
     let cluster = match shows_members && query.get("local").is_none() {
@@ -184,19 +179,17 @@ fn collect_resource_counts(
     let tree = &database.tree;
     ResourceCounts {
         znodes: tree.node_count(),
+        bytes: with_metrics.then(|| tree.approximate_data_size()),
+        ephemerals: with_metrics.then(|| tree.ephemeral_count()),
+        watches: with_metrics.then(|| database.watches.watch_count()),
+        sessions: with_metrics.then(|| database.sessions.len() + status.local_sessions),
         connections: clients.len(),
         outstanding: clients
             .iter()
             .map(|client| client.outstanding_requests())
             .sum(),
-        metrics: with_metrics.then(|| MetricCounts {
-            bytes: tree.approximate_data_size(),
-            ephemerals: tree.ephemeral_count(),
-            watches: database.watches.watch_count(),
-            sessions: database.sessions.len() + status.local_sessions,
-            reads: (&metrics.readlatency).into(),
-            writes: (&metrics.updatelatency).into(),
-            syncs: (&metrics.fsynctime).into(),
-        }),
+        reads: with_metrics.then(|| (&metrics.readlatency).into()),
+        writes: with_metrics.then(|| (&metrics.updatelatency).into()),
+        syncs: with_metrics.then(|| (&metrics.fsynctime).into()),
     }
 }

@@ -8,7 +8,7 @@
  *   znodes: number, bytes: number, ephemerals: number, watches: number, sessions: number,
  *   connections: number, outstanding: number, reads: Times, writes: Times, syncs: Times,
  * }} Counts
- * @typedef {{znodes: number, connections: number, outstanding: number, reads?: undefined}} BasicCounts
+ * @typedef {{znodes: number, connections: number, outstanding: number, reads: null}} BasicCounts
  * @typedef {"healthy" | "degraded" | "unavailable" | "unknown"} Health
  * @typedef {{
  *   id: number | null, host: string, address: string | null, voter: boolean, health: Health,
