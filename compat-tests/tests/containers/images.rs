@@ -201,6 +201,7 @@ fn replaces_confluent_image() -> Result<(), SkipReason> {
         ("echo ruok | nc -w 60 localhost 2181", 0, "imok"),
         ("curl -f localhost:8080/commands/ruok", 0, "ruok"),
         ("zkServer.sh status", 0, "Mode: standalone"),
+        ("oxkeeper status", 0, "Mode: standalone"),
         ("cat /etc/kafka/zookeeper.properties", 0, "clientPort=2181"),
     ] {
         first.run_bash(script).assert_exit(code, expected);
@@ -233,9 +234,13 @@ fn replaces_confluent_image() -> Result<(), SkipReason> {
             }
         }
     }
-    start(&[options[0], CONFLUENT_PORT_OPTION])?
-        .wait_for_exit()
-        .assert_exit(1, "no volume is mounted at /var/lib/zookeeper/log");
+    let empty = create_temp_dir();
+    let empty_log = volume_option(empty.path(), "/var/lib/zookeeper/log");
+    for option in [CONFLUENT_PORT_OPTION, &empty_log] {
+        start(&[options[0], option])?
+            .wait_for_exit()
+            .assert_exit(1, "is missing from /var/lib/zookeeper/log");
+    }
     assert_has_znode(&start(&options[..2])?, "/kept");
     Ok(())
 }

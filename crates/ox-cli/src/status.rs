@@ -5,7 +5,7 @@
 //! other stores, as in Apache ZooKeeper's script. Source: `zkServer.sh`.
 
 use std::io::{ErrorKind, Write};
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::ExitCode;
 
 use ox_config::ConnectionPurpose;
@@ -77,7 +77,7 @@ pub(crate) fn run(arguments: &StatusArgs) -> ExitCode {
 pub(crate) fn default_server() -> String {
     access::default_target().unwrap_or_else(|| {
         let dir = std::env::var_os("ZOO_CONF_DIR").unwrap_or_else(|| "conf".into());
-        let path = PathBuf::from(dir).join("zoo.cfg");
+        let path = ox_container::find_config(Path::new(&dir));
         path.to_string_lossy().into_owned()
     })
 }

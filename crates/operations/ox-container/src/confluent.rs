@@ -20,6 +20,13 @@ pub(super) use config::{JVM_FLAG_VARS, has_client_port};
 
 pub(super) const VOLUME_ROOT: &str = "/var/lib/zookeeper";
 
+/// The subdirectory of `ZOO_CONF_DIR` for the generated files. Files in `ZOO_CONF_DIR` itself select the
+/// official image.
+pub(super) const CONF_DIR_NAME: &str = "confluent";
+
+/// Marks a directory from `oxkeeper restore`, whose snapshot is complete without a log.
+const RESTORE_MARKER_FILE: &str = "oxkeeper.restored";
+
 /// Some deployments edit this file to set keys that have no variable, such as those of quorum SASL.
 const TEMPLATE_FILE: &str = "/etc/confluent/docker/zookeeper.properties.template";
 
@@ -28,6 +35,8 @@ pub(super) struct DataDirectory {
     confluent: PathBuf,
     official: PathBuf,
     pub(super) is_mounted: bool,
+    /// Whether a volume is mounted at the directory itself, rather than at a parent.
+    has_own_mount: bool,
 }
 
 impl DataDirectory {
@@ -45,8 +54,9 @@ impl DataDirectory {
 pub(super) struct ConfluentPaths {
     pub(super) data: DataDirectory,
     data_log: DataDirectory,
-    /// A subdirectory, because files in `ZOO_CONF_DIR` itself select the official image.
     pub(super) conf: PathBuf,
+    /// Whether a file is mounted over the generated `zoo.cfg`.
+    has_mounted_config: bool,
     log: PathBuf,
 }
 
@@ -56,13 +66,18 @@ impl ConfluentPaths {
             confluent: root.join(name),
             official: environment.directory(variable, default),
             is_mounted: files::is_on_volume(&root.join(name), mount_points),
+            has_own_mount: mount_points
+                .iter()
+                .any(|it| it.starts_with(root.join(name))),
         };
+        let conf = environment
+            .directory("ZOO_CONF_DIR", "/conf")
+            .join(CONF_DIR_NAME);
         Self {
             data: directory("data", "ZOO_DATA_DIR", "/data"),
             data_log: directory("log", "ZOO_DATA_LOG_DIR", "/datalog"),
-            conf: environment
-                .directory("ZOO_CONF_DIR", "/conf")
-                .join("confluent"),
+            has_mounted_config: mount_points.contains(&conf.join("zoo.cfg")),
+            conf,
             log: environment.directory("ZOO_LOG_DIR", "/logs"),
         }
     }
@@ -80,8 +95,18 @@ impl ConfluentPaths {
         has_separate(&self.data) || has_separate(&self.data_log)
     }
 
-    /// Rejects volumes with which the server would lose acknowledged writes.
-    fn check_volumes(&self, id: Option<u64>) -> Result<(), StartupError> {
+    /// Returns the `dataLogDir`, which is the `dataDir` if only that contains logs.
+    fn selected_log_dir(&self) -> &Path {
+        let (data, data_log) = (self.data.selected(), self.data_log.selected());
+        match files::has_logs(data) && !has_data(data_log) {
+            true => data,
+            false => data_log,
+        }
+    }
+
+    /// Rejects volumes with which the server would lose acknowledged writes. `member_id` is `None` for
+    /// a standalone server.
+    fn check_volumes(&self, member_id: Option<u64>) -> Result<(), StartupError> {
         for DataDirectory {
             confluent,
             official,
@@ -99,18 +124,24 @@ impl ConfluentPaths {
         }
         let data = self.data.selected();
         // The server detects missing logs only in a directory that it has used before.
-        let is_migrated =
-            has_data(&self.data.confluent) && !data.join("version-2").join(LOCK_FILE_NAME).exists();
-        if is_migrated && !self.data_log.is_mounted && !has_data(self.data_log.selected()) {
+        let is_migrated = has_data(&self.data.confluent)
+            && ![LOCK_FILE_NAME, RESTORE_MARKER_FILE]
+                .iter()
+                .any(|name| data.join("version-2").join(name).exists());
+        // Apache ZooKeeper creates `version-2` at startup, even if it never writes a log.
+        let log = &self.data_log.confluent;
+        if is_migrated && !has_data(self.selected_log_dir()) && !log.join("version-2").is_dir() {
             return Err(StartupError::Invalid(format!(
-                "{} contains snapshots, but no volume is mounted at {}, which holds the later writes. \
-                 Mount the previous container's volume there, or an empty one to discard them",
+                "{} contains snapshots, but the transaction log with the later writes is missing \
+                 from {log}. Mount the previous container's volume there; it may be anonymous \
+                 (docker volume ls -f dangling=true). To discard those writes, mount an empty \
+                 volume there and run mkdir version-2 in it",
                 data.display(),
-                self.data_log.confluent.display()
+                log = log.display()
             )));
         }
         // Oxkeeper 0.2 ignored these variables, and ran every member as standalone server 1 in /data.
-        if let Some(id) = id.filter(|_| data != self.data.confluent && has_data(data))
+        if let Some(id) = member_id.filter(|_| data != self.data.confluent && has_data(data))
             && let Some(found) = files::read_if_exists(&data.join("myid"))?
             && found.trim() != id.to_string()
         {
@@ -122,6 +153,29 @@ impl ConfluentPaths {
             )));
         }
         Ok(())
+    }
+
+    /// Describes the choices of directories that the user may not expect.
+    fn warnings(&self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        let selected = [self.data.selected(), self.selected_log_dir()];
+        let is_new = !selected.into_iter().any(has_data);
+        for (dir, selected) in [&self.data, &self.data_log].into_iter().zip(selected) {
+            let confluent = dir.confluent.display();
+            if selected != dir.confluent {
+                warnings.push(format!(
+                    "using {} instead of Confluent's {confluent}, which has no data",
+                    selected.display()
+                ));
+            } else if is_new && !dir.has_own_mount {
+                warnings.push(format!(
+                    "initializing a new server in {confluent}, of which only a parent is mounted. \
+                     Confluent's image kept this directory in an anonymous volume; to keep that \
+                     data, mount it there (docker volume ls -f dangling=true)"
+                ));
+            }
+        }
+        warnings
     }
 
     fn find_ignored_variables(&self, environment: &Environment) -> IgnoredVariables {
@@ -172,6 +226,7 @@ pub(super) struct ConfluentSettings<'a> {
     zoo_cfg: String,
     java_env: String,
     ignored: IgnoredVariables,
+    warnings: Vec<String>,
 }
 
 impl<'a> ConfluentSettings<'a> {
@@ -186,6 +241,14 @@ impl<'a> ConfluentSettings<'a> {
                  zookeeper-server-start with it"
             )));
         }
+        if paths.has_mounted_config {
+            return Err(StartupError::Invalid(format!(
+                "cannot generate {}: a file is mounted there or at its link, \
+                 /etc/kafka/zookeeper.properties. To use that file, set the command to \
+                 zookeeper-server-start /etc/kafka/zookeeper.properties",
+                paths.conf.join("zoo.cfg").display()
+            )));
+        }
         let ignored = paths.find_ignored_variables(environment);
         ignored.reject_critical(
             "Confluent's image",
@@ -193,17 +256,26 @@ impl<'a> ConfluentSettings<'a> {
              zookeeper-server-start with your own configuration",
         )?;
         let id = config::server_id(environment)?;
-        paths.check_volumes(id)?;
+        let is_ensemble = !config::members(environment)?.is_empty();
+        paths.check_volumes(id.filter(|_| is_ensemble))?;
+        let mut warnings = paths.warnings();
+        if !is_ensemble && environment.setting("ZOOKEEPER_SERVERS").is_some() {
+            warnings.push(
+                "ZOOKEEPER_SERVERS has fewer than two entries, so the server runs standalone"
+                    .to_owned(),
+            );
+        }
         Ok(Self {
             paths,
             id,
             zoo_cfg: config::render_zoo_cfg(
                 environment,
                 paths.data.selected(),
-                paths.data_log.selected(),
+                paths.selected_log_dir(),
             )?,
             java_env: config::render_java_env(environment),
             ignored,
+            warnings,
         })
     }
 
@@ -215,6 +287,7 @@ impl<'a> ConfluentSettings<'a> {
             data_log,
             conf,
             log,
+            ..
         } = self.paths;
         UnixUser::OFFICIAL_IMAGE_USER.drop_privileges(&[
             data.selected(),
@@ -236,14 +309,8 @@ impl<'a> ConfluentSettings<'a> {
         for dir in [data.selected(), data_log.selected(), conf] {
             fs::create_dir_all(dir).map_err(io_error_context("create", dir))?;
         }
-        for dir in [data, data_log] {
-            if dir.selected() != dir.confluent {
-                eprintln!(
-                    "using {} instead of Confluent's {}, which has no data",
-                    dir.selected().display(),
-                    dir.confluent.display()
-                );
-            }
+        for warning in &self.warnings {
+            eprintln!("{warning}");
         }
         if let Some(id) = self.id {
             let file = data.selected().join("myid");

@@ -124,6 +124,9 @@ pub(super) fn run(
         }
         None => found.detect_image(environment),
     };
+    if !is_chosen && image != EmulatedImage::Confluent {
+        found.check_confluent_data_is_used(environment, &command_line)?;
+    }
     // The command may use a variable itself.
     let ignored = |data_dirs: &[&Path]| {
         let is_unused = |name: &str| !command_line.contains(name);
@@ -224,9 +227,7 @@ pub(super) fn check_minimal_image_settings(
         &[data_dir, &data_log],
         |_| true,
     );
-    if !has_data(data_dir) {
-        ignored.reject_critical("the minimal image", "Use the drop-in image")?;
-    }
+    ignored.reject_critical("the minimal image", "Use the drop-in image")?;
     ignored.warn("the minimal image");
     Ok(())
 }
@@ -245,20 +246,51 @@ fn find_confluent_variables(
     let read = |path: PathBuf| files::read_small_file(&path).ok();
     let value = |name, default| environment.get_string(name, default).unwrap_or_default();
     let stored_id = data_dirs.first().and_then(|dir| read(dir.join("myid")));
+    let zoo_cfg = read(conf.join("zoo.cfg")).unwrap_or_default();
+    let configured_dirs = zoo_cfg.lines().filter_map(|line| {
+        let (key, dir) = line.split_once('=')?;
+        matches!(key.trim(), "dataDir" | "dataLogDir").then(|| Path::new(dir.trim()))
+    });
     let in_effect = SettingsInEffect {
         id: stored_id.unwrap_or_else(|| value(id_variable, "1")),
-        members: value("ZOO_SERVERS", "") + &read(conf.join("zoo.cfg")).unwrap_or_default(),
-        directories: data_dirs.iter().map(|&dir| dir.to_owned()).collect(),
+        members: value("ZOO_SERVERS", "") + &zoo_cfg,
+        directories: configured_dirs
+            .chain(data_dirs.iter().copied())
+            .map(Path::to_owned)
+            .collect(),
     };
-    // Platforms inject JAVA_TOOL_OPTIONS into containers of any image.
+    // Platforms inject the JVM's own variables into containers of any image.
     let variables = environment
         .settings()
-        .filter(|(name, _)| *name != "JAVA_TOOL_OPTIONS")
+        .filter(|(name, value)| {
+            !name.contains("JAVA_") || !name.ends_with("_OPTIONS") || value.contains("-Dzookeeper.")
+        })
         .filter(|(name, _)| {
             (name.starts_with("ZOOKEEPER_") || confluent::JVM_FLAG_VARS.contains(name))
                 && is_unused(name)
         });
     IgnoredVariables::classify(variables, &in_effect)
+}
+
+/// Returns whether a command line starts the server, and neither names nor edits a configuration.
+fn starts_server_with_default_config(command_line: &str) -> bool {
+    let is_plain_start = |rest: &str| {
+        let arguments = rest.split([';', '&', '|', '<', '>', ')', '#', '\n']).next();
+        let words = arguments.unwrap_or_default().replace(['"', '\''], "");
+        // A number is the file descriptor of a redirection.
+        matches!(
+            Vec::from_iter(words.split_whitespace())[..],
+            ["start" | "start-foreground" | "restart"]
+                | ["start" | "start-foreground" | "restart", "1" | "2"]
+        )
+    };
+    !["zoo.cfg", "ZOOCFG"]
+        .iter()
+        .any(|it| command_line.contains(it))
+        && command_line
+            .split("zkServer.sh")
+            .skip(1)
+            .any(is_plain_start)
 }
 
 /// Iterates over the `ZOO_*` variables, except those that apply whichever image is emulated.
@@ -304,11 +336,10 @@ impl ContainerContents {
         }
     }
 
-    /// Returns whether the container was configured for Confluent's image. Deployments for the other
-    /// images often have some of its variables or an unused volume at its path.
-    fn is_for_confluent(&self, environment: &Environment) -> bool {
+    /// Returns whether the container has a configuration, or names Confluent's directories itself.
+    fn has_own_layout(&self, environment: &Environment) -> bool {
         let conf = environment.directory("ZOO_CONF_DIR", "/conf");
-        let has_own_layout = self.official_config
+        self.official_config
             || self.bitnami_config
             || environment.is_set("ZOOCFG")
             || environment
@@ -316,8 +347,34 @@ impl ContainerContents {
                 .is_some_and(|dir| Path::new(dir) != conf)
             || official_data_dirs(environment)
                 .iter()
-                .any(|dir| dir.starts_with(confluent::VOLUME_ROOT));
-        if has_own_layout {
+                .any(|dir| dir.starts_with(confluent::VOLUME_ROOT))
+    }
+
+    /// Rejects a command that would start an empty server next to Confluent's data.
+    fn check_confluent_data_is_used(
+        &self,
+        environment: &Environment,
+        command_line: &str,
+    ) -> Result<(), StartupError> {
+        let has_other_state =
+            self.official_data || self.bitnami_data || self.has_own_layout(environment);
+        if self.confluent_data
+            && !has_other_state
+            && starts_server_with_default_config(command_line)
+        {
+            return Err(StartupError::Invalid(format!(
+                "{} contains data, but this command would start an empty server. Replace its call \
+                 of zkServer.sh with /etc/confluent/docker/run. {IMAGE_SELECTION_HINT}",
+                confluent::VOLUME_ROOT
+            )));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the container was configured for Confluent's image. Deployments for the other
+    /// images often have some of its variables or an unused volume at its path.
+    fn is_for_confluent(&self, environment: &Environment) -> bool {
+        if self.has_own_layout(environment) {
             return false;
         }
         let has_port = confluent::has_client_port(environment);
@@ -328,8 +385,12 @@ impl ContainerContents {
             || bitnami::CLIENT_AUTH_MODE_VARS
                 .iter()
                 .any(|it| environment.is_set(it));
+        let needs_other_image = (environment.is_set("ZOO_SERVERS")
+            || enabled_security_var(environment).is_some())
+            && environment.setting("ZOOKEEPER_SERVERS").is_none();
         match self.confluent_data {
             true => has_port || !has_other_data,
+            false if needs_other_image => false,
             false => {
                 has_port && (!has_other_settings || (self.confluent_volume && !has_other_data))
             }
@@ -495,6 +556,15 @@ mod tests {
                 "confluent_volume official_data",
                 false,
             ),
+            (&[port, "ZOO_SERVERS=a"], "confluent_volume", false),
+            (&[port, "ZOO_ENABLE_AUTH=yes"], "confluent_volume", false),
+            (&[port, "ZOO_ENABLE_AUTH=no"], "confluent_volume", true),
+            (
+                &[port, "ZOO_SERVERS=a|ZOOKEEPER_SERVERS=a"],
+                "confluent_volume",
+                true,
+            ),
+            (&[port, "ZOO_SERVERS=a"], "confluent_data", true),
             (&[], "confluent_volume", false),
             (&[], "confluent_data", true),
             (&[], "confluent_data official_data", false),
@@ -520,6 +590,71 @@ mod tests {
                 expected,
                 "{variables:?} {contents}"
             );
+        }
+    }
+
+    #[test]
+    fn wrapper_command_does_not_hide_confluent_data() {
+        let wrapper = "env zkServer.sh start-foreground";
+        for (command, contents, is_rejected) in [
+            (wrapper, "confluent", true),
+            (
+                "sh -c a; exec 'zkServer.sh' start-foreground 2>&1",
+                "confluent",
+                true,
+            ),
+            ("sh -c zkServer.sh start && sleep 9", "confluent", true),
+            (wrapper, "", false),
+            (wrapper, "confluent official", false),
+            (wrapper, "confluent bitnami", false),
+            (wrapper, "confluent config", false),
+            ("zkServer.sh status", "confluent", false),
+            ("zkServer.sh start-foreground /my.cfg", "confluent", false),
+            (
+                "zkServer.sh --config /my start-foreground",
+                "confluent",
+                false,
+            ),
+            (
+                "sh -c cp a /conf/zoo.cfg; zkServer.sh start",
+                "confluent",
+                false,
+            ),
+        ] {
+            let found = ContainerContents {
+                confluent_data: contents.contains("confluent"),
+                official_data: contents.contains("official"),
+                bitnami_data: contents.contains("bitnami"),
+                official_config: contents.contains("config"),
+                ..ContainerContents::default()
+            };
+            let checked = found.check_confluent_data_is_used(&Environment::default(), command);
+            assert_eq!(checked.is_err(), is_rejected, "{command} {contents}");
+        }
+    }
+
+    #[test]
+    fn critical_variable_stops_only_a_new_server() {
+        for used in ["data", "log", "configured"] {
+            let root = tempfile::tempdir().unwrap();
+            let path = |name| root.path().join(name);
+            let zoo_cfg = format!("dataDir = {}", path("configured").display());
+            fs::write(path("zoo.cfg"), zoo_cfg).unwrap();
+            let is_rejected = |variable| {
+                let variables = format!("ZOO_CONF_DIR={}|{variable}", root.path().display());
+                let environment = Environment::from_pairs(&variables);
+                let dirs = [&*path("data"), &*path("log")];
+                find_confluent_variables(&environment, EmulatedImage::Official, &dirs, |_| true)
+                    .reject_critical("", "")
+                    .is_err()
+            };
+            let jaas = "KAFKA_OPTS=-Djava.security.auth.login.config=/a";
+            assert!(is_rejected(jaas));
+            assert!(is_rejected("_JAVA_OPTIONS=-Dzookeeper.sslQuorum=true"));
+            assert!(!is_rejected("_JAVA_OPTIONS=-Djavax.net.ssl.trustStore=/a"));
+            fs::create_dir_all(path(used).join("version-2")).unwrap();
+            fs::write(path(used).join("version-2/log.1"), "").unwrap();
+            assert!(!is_rejected(jaas), "{used}");
         }
     }
 

@@ -88,11 +88,18 @@ pub(super) fn write_myid_if_missing(
 
 /// Returns whether a `dataDir` or `dataLogDir` contains logs or snapshots.
 pub(super) fn has_data(dir: &Path) -> bool {
+    has_logs(dir) || has_file_with_prefix(dir, b"snapshot.")
+}
+
+pub(super) fn has_logs(dir: &Path) -> bool {
+    has_file_with_prefix(dir, b"log.")
+}
+
+fn has_file_with_prefix(dir: &Path, prefix: &[u8]) -> bool {
     let entries = fs::read_dir(dir.join("version-2")).into_iter().flatten();
-    entries.flatten().any(|entry| {
-        let name = entry.file_name().into_encoded_bytes();
-        name.starts_with(b"log.") || name.starts_with(b"snapshot.")
-    })
+    entries
+        .flatten()
+        .any(|entry| entry.file_name().as_encoded_bytes().starts_with(prefix))
 }
 
 /// Returns whether a mount point other than `/` contains the files of a data directory.

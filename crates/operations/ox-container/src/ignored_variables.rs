@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::confluent::JVM_FLAG_VARS;
 use super::failure::StartupError;
+use super::files::has_data;
 
 /// Parts of the names of variables and system properties that set membership, storage or security.
 const CRITICAL_KEYWORDS: &[&str] = &[
@@ -35,6 +36,25 @@ const CRITICAL_KEYWORDS: &[&str] = &[
     "ZOO_CFG_",
 ];
 
+/// The settings of Kafka and other clients, without `ZOOKEEPER_`. They mean nothing to a server, and
+/// reach it through a shared `env_file`.
+const CLIENT_SETTINGS: &[&str] = &[
+    "CLIENT_SECURE",
+    "SASL_CLIENT",
+    "SASL_CLIENTCONFIG",
+    "SASL_CLIENT_CANONICALIZE_HOSTNAME",
+    "SASL_CLIENT_USERNAME",
+    "SASL_ENABLED",
+    "SECURITY_PROTOCOL",
+    "SERVER_PRINCIPAL",
+    "SERVER_REALM",
+    "SET_ACL",
+    "SSL_CLIENT_ENABLE",
+    "SSL_CRL_ENABLE",
+    "SSL_ENDPOINT_IDENTIFICATION_ALGORITHM",
+    "SSL_OCSP_ENABLE",
+];
+
 /// The settings that the server gets anyway. A variable that repeats one is harmless.
 pub(super) struct SettingsInEffect {
     pub(super) id: String,
@@ -45,7 +65,7 @@ pub(super) struct SettingsInEffect {
 
 /// The names of variables that have no effect.
 pub(super) struct IgnoredVariables {
-    /// Those that would change membership, storage or security.
+    /// Those that would change the membership, storage or security of a new server.
     critical: Vec<String>,
     other: Vec<String>,
 }
@@ -56,8 +76,10 @@ impl IgnoredVariables {
         in_effect: &SettingsInEffect,
     ) -> Self {
         let (mut critical, mut other) = (Vec::new(), Vec::new());
+        // A server with data has already run without these settings, and must keep starting.
+        let is_new = !in_effect.directories.iter().any(|dir| has_data(dir));
         for (name, value) in variables {
-            match in_effect.is_changed_by(name, value.trim()) {
+            match is_new && in_effect.is_changed_by(name, value.trim()) {
                 true => critical.push(name.escape_debug().to_string()),
                 false => other.push(name.escape_debug().to_string()),
             }
@@ -126,7 +148,11 @@ fn is_critical(name: &str, value: &str) -> bool {
     let is_off = ["false", "no"]
         .iter()
         .any(|it| value.eq_ignore_ascii_case(it));
-    !is_off && CRITICAL_KEYWORDS.iter().any(|it| name.contains(it))
+    let is_for_client = name
+        .replace('.', "_")
+        .strip_prefix("ZOOKEEPER_")
+        .is_some_and(|it| CLIENT_SETTINGS.contains(&it));
+    !is_off && !is_for_client && CRITICAL_KEYWORDS.iter().any(|it| name.contains(it))
 }
 
 #[cfg(test)]
@@ -155,6 +181,12 @@ mod tests {
             ("ZOOKEEPER_SSL_QUORUM=true", true),
             ("ZOOKEEPER_SSL_ENABLED=False", false),
             ("ZOO_ENABLE_AUTH=1", true),
+            ("ZOOKEEPER_SET_ACL=true", false),
+            ("ZOOKEEPER_SKIP_ACL=yes", true),
+            ("ZOOKEEPER_SECURITY_PROTOCOL=PLAINTEXT", false),
+            ("ZOOKEEPER_SSL_CLIENT_ENABLE=true", false),
+            ("ZOOKEEPER_SSL_CLIENT_AUTH=need", true),
+            ("KAFKA_OPTS=-Dzookeeper.sasl.client.username=zk", false),
             ("ZOOKEEPER_TICK_TIME=2000", false),
             ("ZOOKEEPER_ADMIN_SERVER_PORT=8081", false),
             ("ZOOKEEPER_SERVER_CNXN_FACTORY=Netty", false),

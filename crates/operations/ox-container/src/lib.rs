@@ -15,7 +15,7 @@ pub mod official;
 mod pod;
 mod process;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use environment::Environment;
@@ -33,6 +33,22 @@ pub enum ContainerCommand {
     Alive,
     /// Wait for a new server, then restrict its top-level znodes to ZOO_SERVER_USERS
     ProtectRoot { data_dir: PathBuf },
+}
+
+/// Returns the path of `zoo.cfg` in `conf_dir`. If that file is missing, returns the one that the
+/// drop-in image generated from Bitnami's or Confluent's variables, if any.
+pub fn find_config(conf_dir: &Path) -> PathBuf {
+    let bitnami = (conf_dir == Path::new("/conf")).then(|| bitnami::CONF_DIR.into());
+    [
+        Some(conf_dir.to_owned()),
+        bitnami,
+        Some(conf_dir.join(confluent::CONF_DIR_NAME)),
+    ]
+    .into_iter()
+    .flatten()
+    .map(|dir| dir.join("zoo.cfg"))
+    .find(|file| file.exists())
+    .unwrap_or_else(|| conf_dir.join("zoo.cfg"))
 }
 
 /// Runs an internal subcommand and returns its exit code.

@@ -10,13 +10,18 @@ use crate::environment::Environment;
 use crate::failure::StartupError;
 
 /// The variables that hold JVM options, from the lowest precedence to the highest.
-pub(crate) const JVM_FLAG_VARS: [&str; 6] = [
+/// `confluent.sh` has the same list.
+pub(crate) const JVM_FLAG_VARS: [&str; 10] = [
     "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
     "KAFKA_HEAP_OPTS",
     "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_GC_LOG_OPTS",
     "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
     "KAFKA_OPTS",
     "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
 ];
 
 /// The variables, without `ZOOKEEPER_`, and their configuration keys.
@@ -136,7 +141,8 @@ fn split_list<'a>(environment: &'a Environment, name: &str) -> Vec<&'a str> {
     text.trim().split_terminator(';').map(str::trim).collect()
 }
 
-fn members(environment: &Environment) -> Result<Vec<&str>, StartupError> {
+/// Returns the ensemble's members, or nothing for a standalone server.
+pub(super) fn members(environment: &Environment) -> Result<Vec<&str>, StartupError> {
     let members = split_list(environment, "ZOOKEEPER_SERVERS");
     let is_one_word = |entry: &str| !entry.contains(|c: char| c == ',' || c.is_whitespace());
     // A single server runs standalone, whatever its entry says.

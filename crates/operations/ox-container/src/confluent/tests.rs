@@ -17,7 +17,7 @@ impl TestContainer {
         Self(root)
     }
 
-    /// Returns `zoo.cfg` or the error, with paths relative to the container.
+    /// Returns the warnings and `zoo.cfg`, or the error, with paths relative to the container.
     fn prepare(&self, variables: &str, mounts: &[&str]) -> Result<String, String> {
         let root = self.0.path().display().to_string();
         let directories = format!(
@@ -27,8 +27,11 @@ impl TestContainer {
         let cp = self.0.path().join("cp");
         let paths = ConfluentPaths::new(&Environment::from_pairs(&directories), &cp, &mounts);
         ConfluentSettings::new(&Environment::from_pairs(variables), &paths)
-            .and_then(|settings| settings.write())
-            .and_then(|()| files::read_small_file(&paths.conf.join("zoo.cfg")))
+            .and_then(|settings| {
+                settings.write()?;
+                let zoo_cfg = files::read_small_file(&paths.conf.join("zoo.cfg"))?;
+                Ok(format!("{}\n{zoo_cfg}", settings.warnings.join("\n")))
+            })
             .map(|text| text.replace(&root, ""))
             .map_err(|error| error.to_string().replace(&root, ""))
     }
@@ -91,7 +94,6 @@ fn unusable_variable_is_named_and_nothing_is_written() {
             "ZOOKEEPER_QUORUM_AUTH_ENABLE_SASL=true",
             "QUORUM_AUTH_ENABLE_SASL",
         ),
-        ("ZOOKEEPER_SASL_ENABLED=true", "ZOOKEEPER_SASL_ENABLED"),
         ("ZOOKEEPER_DATA_DIR=/elsewhere", "ZOOKEEPER_DATA_DIR"),
         ("ZOO_DATA_DIR=/elsewhere", "ZOO_DATA_DIR"),
         ("ZOO_MY_ID=2", "ZOO_MY_ID"),
@@ -114,7 +116,24 @@ fn data_is_used_in_place_and_stored_on_a_volume() {
         (&[], &["cp"], "/cp/data", "/cp/log"),
         (&[], &["cp/data"], "/cp/data", "/datalog"),
         (&[CP_SNAPSHOT, CP_LOG], both, "/cp/data", "/cp/log"),
-        (&[CP_SNAPSHOT], both, "/cp/data", "/cp/log"),
+        (
+            &[CP_SNAPSHOT, "cp/log/version-2/other"],
+            both,
+            "/cp/data",
+            "/cp/log",
+        ),
+        (
+            &[CP_SNAPSHOT, "cp/data/version-2/oxkeeper.restored"],
+            both,
+            "/cp/data",
+            "/cp/log",
+        ),
+        (
+            &[CP_SNAPSHOT, "cp/data/version-2/log.1"],
+            both,
+            "/cp/data",
+            "/cp/data",
+        ),
         (&[CP_SNAPSHOT, lock], &["cp/data"], "/cp/data", "/datalog"),
         (&[CP_SNAPSHOT, lock, LOG], both, "/cp/data", "/datalog"),
         (&[SNAPSHOT, LOG], both, "/data", "/datalog"),
@@ -130,17 +149,100 @@ fn data_is_used_in_place_and_stored_on_a_volume() {
 #[test]
 fn volumes_that_would_lose_writes_are_rejected() {
     for (files, expected) in [
-        (&[CP_SNAPSHOT][..], "no volume is mounted at /cp/log"),
+        (&[CP_SNAPSHOT][..], "missing from /cp/log"),
         (&[CP_SNAPSHOT, CP_LOG, SNAPSHOT], "both /cp/data and /data"),
         (&[CP_SNAPSHOT, CP_LOG, LOG], "both /cp/log and /datalog"),
         (&[SNAPSHOT, "data/myid"], "the data of server 1"),
     ] {
         let container = TestContainer::with_files(files);
         let error = container
-            .prepare("ZOOKEEPER_SERVER_ID=2", &["cp/data"])
+            .prepare(
+                "ZOOKEEPER_SERVER_ID=2|ZOOKEEPER_SERVERS=a:1:2;b:1:2",
+                &["cp/data"],
+            )
             .unwrap_err();
         assert!(error.contains(expected), "{files:?}: {error}");
     }
+}
+
+#[test]
+fn migrated_snapshots_with_an_empty_log_volume_are_rejected() {
+    for mounts in [&["cp/data", "cp/log"][..], &["cp", "cp/data"], &["cp"]] {
+        let container = TestContainer::with_files(&[CP_SNAPSHOT]);
+        let error = container.prepare("", mounts).unwrap_err();
+        assert!(error.contains("mkdir version-2"), "{mounts:?}: {error}");
+        fs::create_dir_all(container.0.path().join("cp/log/version-2")).unwrap();
+        container.prepare("", mounts).unwrap();
+    }
+}
+
+#[test]
+fn standalone_server_with_data_keeps_starting() {
+    for variables in [
+        "ZOOKEEPER_SERVER_ID=2",
+        "ZOOKEEPER_SERVER_ID=2|ZOOKEEPER_SERVERS=a:1:2",
+        "ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl",
+    ] {
+        let container = TestContainer::with_files(&[SNAPSHOT, LOG, "data/myid"]);
+        let text = container.prepare(variables, &[]).unwrap();
+        assert!(text.contains("dataDir=/data\n"), "{variables}: {text}");
+    }
+}
+
+#[test]
+fn new_server_under_a_parent_mount_is_reported() {
+    for (files, mounts, expected) in [
+        (&[][..], &["cp"][..], true),
+        (&[], &["cp", "cp/data", "cp/log"], false),
+        (&[], &[], false),
+        (&[CP_SNAPSHOT, CP_LOG], &["cp"], false),
+    ] {
+        let text = TestContainer::with_files(files)
+            .prepare("", mounts)
+            .unwrap();
+        assert_eq!(text.contains("anonymous volume"), expected, "{text}");
+    }
+}
+
+#[test]
+fn single_member_is_reported_as_standalone() {
+    for (servers, expected) in [("", false), ("a:1:2", true), ("a:1:2;b:1:2", false)] {
+        let variables = format!("ZOOKEEPER_SERVER_ID=1|ZOOKEEPER_SERVERS={servers}");
+        let text = TestContainer::with_files(&[])
+            .prepare(&variables, &[])
+            .unwrap();
+        assert_eq!(text.contains("runs standalone"), expected, "{text}");
+    }
+}
+
+#[test]
+fn mounted_properties_file_needs_its_own_command() {
+    let file = ["conf/confluent/zoo.cfg"];
+    let error = TestContainer::with_files(&file)
+        .prepare("", &file)
+        .unwrap_err();
+    assert!(error.contains("zookeeper-server-start /etc"), "{error}");
+}
+
+#[test]
+fn generated_config_is_the_fallback_for_tools() {
+    let (own, generated) = ("zoo.cfg", "confluent/zoo.cfg");
+    for (files, expected) in [
+        (&[][..], own),
+        (&[generated], generated),
+        (&[generated, own], own),
+    ] {
+        let container = TestContainer::with_files(files);
+        let dir = container.0.path();
+        assert_eq!(crate::find_config(dir), dir.join(expected));
+    }
+}
+
+#[test]
+fn jvm_variables_apply_in_the_order_of_the_jvm() {
+    let variables = "_JAVA_OPTIONS=-Dd|KAFKA_OPTS=-Dc|KAFKA_LOG4J_OPTS=-Db|JDK_JAVA_OPTIONS=-Da";
+    let text = config::render_java_env(&Environment::from_pairs(variables));
+    assert!(text.contains("'-Da -Db -Dc -Dd'"), "{text}");
 }
 
 #[test]

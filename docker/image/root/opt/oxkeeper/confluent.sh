@@ -4,6 +4,10 @@ set -eu
 name=${0##*/}
 generated=${ZOO_CONF_DIR:-/conf}/confluent
 properties=/etc/kafka/zookeeper.properties
+# In the order of JVM_FLAG_VARS in ox-container, from the lowest precedence to the highest.
+server_flags="${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} ${KAFKA_HEAP_OPTS:-} ${KAFKA_JVM_PERFORMANCE_OPTS:-} \
+${KAFKA_GC_LOG_OPTS:-} ${KAFKA_JMX_OPTS:-} ${KAFKA_LOG4J_OPTS:-} ${KAFKA_OPTS:-} ${EXTRA_ARGS:-} ${_JAVA_OPTIONS:-}"
+client_flags="${JAVA_TOOL_OPTIONS:-} ${JDK_JAVA_OPTIONS:-} ${KAFKA_OPTS:-} ${_JAVA_OPTIONS:-} ${CLIENT_JVMFLAGS:-}"
 
 fail() {
     echo "$name: $1" >&2
@@ -14,8 +18,7 @@ fail() {
 start_server() { # file
     local file data owner user=()
     file=$(realpath -qe "$1") || fail "$1 does not exist; mount it, or run /etc/confluent/docker/run"
-    export SERVER_JVMFLAGS="${JAVA_TOOL_OPTIONS:-} ${KAFKA_HEAP_OPTS:-} ${KAFKA_JVM_PERFORMANCE_OPTS:-} \
-${KAFKA_JMX_OPTS:-} ${KAFKA_OPTS:-} ${EXTRA_ARGS:-} ${SERVER_JVMFLAGS:-}"
+    export SERVER_JVMFLAGS="$server_flags ${SERVER_JVMFLAGS:-}"
     export ZOO_LOG4J_PROP=${ZOOKEEPER_LOG4J_ROOT_LOGLEVEL:-${ZOO_LOG4J_PROP:-}}
     # Files that root creates would be unusable for the volume's owner.
     data=$(sed -n 's/^ *dataDir *= *//p' "$file" | tail -n 1)
@@ -31,7 +34,7 @@ case $name in
         ;;
     configure)
         /oxkeeper container drop-in --like confluent -- true
-        # It is a link to the generated file, unless something is mounted there.
+        # It is a link to the generated file, unless a script replaced it or a volume hides /etc/kafka.
         [ $properties -ef "$generated/zoo.cfg" ] || cat "$generated/zoo.cfg" >$properties
         ;;
     ensure) ;;
@@ -40,7 +43,7 @@ case $name in
         ;;
     zookeeper-server-start)
         [[ $# = 1 ]] || fail "expected one argument, the configuration file"
-        if [ ! "$1" -ef "$generated/zoo.cfg" ] && [ -n "${!ZOOKEEPER_*}" ]; then
+        if { [ ! "$1" -ef "$generated/zoo.cfg" ] || mountpoint -q "$generated/zoo.cfg"; } && [ -n "${!ZOOKEEPER_*}" ]; then
             echo "$1 takes precedence over these variables: ${!ZOOKEEPER_*}" >&2
         fi
         start_server "$1"
@@ -49,13 +52,13 @@ case $name in
         [ $# -gt 0 ] || fail "usage: zookeeper-shell HOST:PORT [COMMAND]"
         [[ " $* " != *" -zk-tls-config-file "* ]] ||
             fail "-zk-tls-config-file is not supported; pass ZooKeeper's client properties with -client-configuration"
-        CLIENT_JVMFLAGS="${KAFKA_OPTS:-} ${CLIENT_JVMFLAGS:-}" exec /oxkeeper shell -server "$@"
+        CLIENT_JVMFLAGS=$client_flags exec /oxkeeper shell -server "$@"
         ;;
     cub)
         [[ $# = 3 && $1 = zk-ready && $3 =~ ^[1-9][0-9]{0,5}$ ]] ||
             fail "only 'cub zk-ready HOST:PORT SECONDS' is supported"
         sasl=${ZOOKEEPER_SASL_ENABLED:-}
-        [ "${sasl,,}" = false ] || export CLIENT_JVMFLAGS="${KAFKA_OPTS:-} ${CLIENT_JVMFLAGS:-}"
+        [ "${sasl,,}" = false ] || export CLIENT_JVMFLAGS=$client_flags
         /oxkeeper shell --quiet -server "$2" -timeout "${3}000" -waitforconnection version >/dev/null || exit 1
         ;;
     *) fail "unknown command" ;;
