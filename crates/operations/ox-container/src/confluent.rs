@@ -258,6 +258,8 @@ impl<'a> ConfluentSettings<'a> {
         let id = config::server_id(environment)?;
         let is_ensemble = !config::members(environment)?.is_empty();
         paths.check_volumes(id.filter(|_| is_ensemble))?;
+        // A standalone server needs no ID, and the official image's configuration relies on its `myid`.
+        let id = id.filter(|_| is_ensemble || !has_data(&paths.data.official));
         let mut warnings = paths.warnings();
         if !is_ensemble && environment.setting("ZOOKEEPER_SERVERS").is_some() {
             warnings.push(

@@ -186,6 +186,8 @@ fn standalone_server_with_data_keeps_starting() {
         let container = TestContainer::with_files(&[SNAPSHOT, LOG, "data/myid"]);
         let text = container.prepare(variables, &[]).unwrap();
         assert!(text.contains("dataDir=/data\n"), "{variables}: {text}");
+        let id = fs::read_to_string(container.0.path().join("data/myid")).unwrap();
+        assert_eq!(id, "1", "{variables}");
     }
 }
 
