@@ -180,7 +180,7 @@ pub(super) fn send_srvr(address: SocketAddr) -> io::Result<String> {
 }
 
 /// Checks that the server on loopback responds. At a connection limit, the response is a reset.
-pub(super) fn check_local_server(port: u16) -> io::Result<()> {
+fn check_local_server(port: u16) -> io::Result<()> {
     use io::ErrorKind::{BrokenPipe, ConnectionReset, NotConnected};
     match send_srvr((Ipv4Addr::LOCALHOST, port).into()) {
         Err(error) if ![ConnectionReset, BrokenPipe, NotConnected].contains(&error.kind()) => {

@@ -5,6 +5,7 @@
 //! the result for its next start.
 
 pub(super) mod backup;
+mod identity;
 mod key_store;
 mod membership;
 mod reconfig;
@@ -249,10 +250,13 @@ impl PodSupervisor<'_> {
         let Membership { version, size } = stored;
         let described = format!("the stored membership ({size} members, version {version:x})");
         if doubt.is_none() && stored != Membership::UNKNOWN && self.stale_check.is_pending() {
-            let report = Pod0Report::query(&self.addresses, &self.client).await;
+            let is_suspended = self.store.is_suspended();
+            let report = Pod0Report::query(&self.addresses, &self.client, is_suspended).await;
             match self.stale_check.on_report(&report, stored, &self.addresses) {
                 Verdict::Use => {}
-                Verdict::Suspend => doubt = Some("a standalone server has pod 0's address"),
+                Verdict::Suspend => {
+                    doubt = Some("an unidentified standalone server has pod 0's address")
+                }
                 Verdict::Discard => {
                     eprintln!("discarding {described}, because pod 0 serves without this pod");
                     self.stop_server()?;
@@ -299,6 +303,7 @@ impl PodSupervisor<'_> {
                     &self.environment,
                     &self.paths,
                     &self.client,
+                    &self.addresses,
                 )?);
                 return Ok(status);
             }

@@ -53,6 +53,11 @@ impl PodAddresses {
         format!("{}-{ordinal}.{}", self.set, self.domain)
     }
 
+    /// Returns `None` if the port is invalid, which an ensemble member reports.
+    pub(super) fn quorum_port(&self) -> Option<u16> {
+        self.server_ports.split(':').next()?.parse().ok()
+    }
+
     fn server_id(&self, ordinal: u8) -> i64 {
         i64::from(self.first_id) + i64::from(ordinal)
     }

@@ -1,17 +1,20 @@
 //! Runs a pod's server as a child process.
 //!
 //! Invariant: the liveness probe expects a response only from when the server has opened its client
-//! port until the handle is dropped, which stops the server.
+//! port until it has exited, so that the kubelet also restarts a server that hangs while it stops.
 
 use std::fs;
-use std::net::ToSocketAddrs;
+use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 
 use ox_config::{Config, ConfigSources, EnvironmentVariables};
 use ox_proto::EnsembleConfig;
 use rustix::process::{Pid, Signal, kill_process};
+use tokio::net::TcpStream;
 
+use super::identity::IdentityListener;
+use super::membership::PodAddresses;
 use super::reconfig::ReconfigClient;
 use crate::bitnami::{self, ServerPaths};
 use crate::environment::Environment;
@@ -24,16 +27,25 @@ pub(super) struct ServerProcess {
     conf: PathBuf,
     is_standalone: bool,
     is_loaded: bool,
+    identity: Option<IdentityListener>,
 }
 
 impl ServerProcess {
-    /// Starts a server that has no quorum or election port.
+    /// Starts a server that has no quorum or election port, and identifies it to the other pods.
     pub(super) fn start_standalone(
         environment: &Environment,
         paths: &ServerPaths,
         client: &ReconfigClient,
+        addresses: &PodAddresses,
     ) -> Result<Self, StartupError> {
-        Self::spawn(&base_environment(environment, client)?, paths, true)
+        let mut server = Self::spawn(&base_environment(environment, client)?, paths, true)?;
+        if let Some(port) = addresses.quorum_port() {
+            // The server does not need the port, so another container may be using it.
+            let report = |error| eprintln!("cannot send this pod's name on port {port}: {error}");
+            let listener = IdentityListener::bind(port, &addresses.host_name(0));
+            server.identity = listener.map_err(report).ok();
+        }
+        Ok(server)
     }
 
     /// Starts an ensemble member that only `client` may reconfigure. `own_line` and `members` are
@@ -75,6 +87,7 @@ impl ServerProcess {
             conf: paths.conf.clone(),
             is_standalone,
             is_loaded: false,
+            identity: None,
         })
     }
 
@@ -86,13 +99,16 @@ impl ServerProcess {
         self.is_loaded
     }
 
-    /// Arms the liveness probe once the server has loaded its data and opened its client port.
+    /// Arms the liveness probe once the server has opened its client port, even if it never
+    /// responds. It loads its data before that.
     pub(super) async fn poll_loading(&mut self, port: u16) -> Result<(), StartupError> {
         if self.is_loaded {
             return Ok(());
         }
-        let check = tokio::task::spawn_blocking(move || bitnami::check_local_server(port));
-        if let Ok(Ok(())) = check.await {
+        if TcpStream::connect((Ipv4Addr::LOCALHOST, port))
+            .await
+            .is_ok()
+        {
             let marker = self.conf.join(bitnami::NOT_LISTENING_FILE);
             fs::remove_file(&marker).map_err(io_error_context("remove", &marker))?;
             self.is_loaded = true;
@@ -238,11 +254,51 @@ pub(super) fn configured_command(
 
 impl Drop for ServerProcess {
     fn drop(&mut self) {
-        // The next start reports an error.
-        let _ = disarm_liveness_probe(&self.conf);
         if let Ok(None) = self.child.try_wait() {
             self.signal(Signal::TERM);
             let _ = self.child.wait();
         }
+        // The next start reports an error.
+        let _ = disarm_liveness_probe(&self.conf);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::process::Stdio;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn liveness_probe_is_armed_from_an_open_port_until_the_exit() {
+        let conf = tempfile::tempdir().unwrap();
+        let marker = conf.path().join(bitnami::NOT_LISTENING_FILE);
+        disarm_liveness_probe(conf.path()).unwrap();
+        // Waiting for the process closes its input.
+        let mut command = Command::new("sh");
+        command.args(["-c", "trap '' TERM; echo; read line; ls -A"]);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut server = ServerProcess {
+            child: command.current_dir(&conf).spawn().unwrap(),
+            conf: conf.path().into(),
+            is_standalone: false,
+            is_loaded: false,
+            identity: None,
+        };
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let port = socket.local_addr().unwrap().port();
+        server.poll_loading(port).await.unwrap();
+        assert!(marker.exists());
+        let _silent = socket.listen(1).unwrap();
+        server.poll_loading(port).await.unwrap();
+        assert!(!marker.exists());
+
+        let mut output = server.child.stdout.take().unwrap();
+        output.read_exact(&mut [0]).unwrap();
+        drop(server);
+        assert_eq!(std::io::read_to_string(output).unwrap(), "");
+        assert!(marker.exists());
     }
 }

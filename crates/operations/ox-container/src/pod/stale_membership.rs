@@ -5,22 +5,22 @@
 //! memberships. This check covers the scale-ups that [`super::scale_up`] is not told about.
 //!
 //! Invariants: a cached DNS answer can lead to another release's server, so a membership is discarded
-//! only for a configuration that names pod 0's host. If pod 0 does not serve, nothing is concluded,
-//! so that the other members can form a quorum without it.
+//! only for a configuration or an [`identity`] that names pod 0's host. If pod 0 does not serve,
+//! nothing is concluded, so that the other members can form a quorum without it.
 
 use std::net::IpAddr;
 use std::time::Duration;
 
 use ox_proto::EnsembleConfig;
 use tokio::net::lookup_host;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::timeout;
 
 use super::membership::{Membership, PodAddresses};
 use super::reconfig::ReconfigClient;
-use super::server;
+use super::{identity, server};
 
-/// The longest that an unreachable pod 0 delays the start of another pod's server.
-const MODE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limits the lookup, `srvr` and the identity query, each of which delays the start of the server.
+const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 const CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -30,8 +30,10 @@ const MAX_CONFIG_ATTEMPTS: u8 = 5;
 /// What answers at pod 0's host name.
 enum Pod0State {
     NotServing,
-    /// A standalone server at this address. It has no configuration that identifies it.
-    Standalone(IpAddr),
+    /// A standalone server at this address that sends no host name, as in releases 0.1 and 0.2.
+    Unidentified(IpAddr),
+    /// A standalone server with this host name.
+    Standalone(String),
     /// A member of a quorum. Contains its configuration, if that could be read.
     Member(Option<EnsembleConfig>),
 }
@@ -43,10 +45,18 @@ pub(super) struct Pod0Report {
 }
 
 impl Pod0Report {
-    pub(super) async fn query(addresses: &PodAddresses, client: &ReconfigClient) -> Self {
+    pub(super) async fn query(
+        addresses: &PodAddresses,
+        client: &ReconfigClient,
+        is_suspended: bool,
+    ) -> Self {
         let (host, port) = (addresses.host_name(0), addresses.client_port);
-        let deadline = Instant::now() + MODE_TIMEOUT;
-        let found = timeout_at(deadline, lookup_host((&*host, port))).await.ok();
+        let lookup = lookup_host((&*host, port));
+        let found = match is_suspended {
+            // The result may end the suspension, however long it takes.
+            true => Some(lookup.await),
+            false => timeout(STEP_TIMEOUT, lookup).await.ok(),
+        };
         let resolved: Option<Vec<_>> =
             found.map(|found| found.into_iter().flatten().map(|it| it.ip()).collect());
         let first_mode = async {
@@ -57,9 +67,13 @@ impl Pod0Report {
             }
             None
         };
-        let state = match timeout_at(deadline, first_mode).await.ok().flatten() {
+        let state = match timeout(STEP_TIMEOUT, first_mode).await.ok().flatten() {
             None => Pod0State::NotServing,
-            Some((ip, mode)) if mode == "standalone" => Pod0State::Standalone(ip),
+            Some((ip, mode)) if mode == "standalone" => {
+                let query = async { identity::query((ip, addresses.quorum_port()?).into()).await };
+                let name = timeout(STEP_TIMEOUT, query).await.ok().flatten();
+                name.map_or(Pod0State::Unidentified(ip), Pod0State::Standalone)
+            }
             Some(_) => {
                 let config = timeout(CONFIG_TIMEOUT, client.fetch_config(&host, port)).await;
                 let config = config.unwrap_or_else(|elapsed| Err(elapsed.into()));
@@ -84,9 +98,11 @@ pub(super) enum Verdict {
 pub(super) struct StaleMembershipCheck {
     ordinal: u8,
     attempts_left: u8,
-    /// Where a standalone server has answered. Pod 0 keeps its address while it restarts its server
-    /// as an ensemble of one, whereas a stale DNS answer expires.
+    /// Where an unidentified server has answered. Pod 0 keeps its address while it restarts its
+    /// server as an ensemble of one, whereas a stale DNS answer expires.
     standalone_at: Option<IpAddr>,
+    /// The last standalone server of another release that was logged.
+    ignored_host: Option<String>,
 }
 
 impl StaleMembershipCheck {
@@ -95,6 +111,7 @@ impl StaleMembershipCheck {
             ordinal,
             attempts_left: if ordinal > 0 { MAX_CONFIG_ATTEMPTS } else { 0 },
             standalone_at: None,
+            ignored_host: None,
         }
     }
 
@@ -118,7 +135,16 @@ impl StaleMembershipCheck {
         }
         match &report.state {
             Pod0State::NotServing => {}
-            Pod0State::Standalone(ip) => self.standalone_at = Some(*ip),
+            Pod0State::Unidentified(ip) => self.standalone_at = Some(*ip),
+            Pod0State::Standalone(host) => {
+                self.standalone_at = None;
+                if host.eq_ignore_ascii_case(&addresses.host_name(0)) {
+                    return Verdict::Discard;
+                }
+                if self.ignored_host.replace(host.clone()).as_ref() != Some(host) {
+                    eprintln!("pod 0's name resolves to {host} of another release; ignoring it");
+                }
+            }
             Pod0State::Member(Some(config)) if addresses.names_pod_0(config) => {
                 self.standalone_at = None;
                 let is_listed = addresses.lists(config, self.ordinal);
@@ -200,9 +226,22 @@ mod tests {
     }
 
     #[test]
-    fn standalone_server_suspends_the_membership_while_the_name_has_its_address() {
+    fn standalone_server_is_judged_by_its_host_name() {
+        for (host, verdict) in [("zk-0.TEST", Discard), ("zk-0.other", Use)] {
+            let mut check = StaleMembershipCheck::new(2);
+            let unidentified = Pod0State::Unidentified(ip(1));
+            assert_eq!(judge(&mut check, Some(1), unidentified), Suspend);
+            let state = Pod0State::Standalone(host.to_owned());
+            assert_eq!(judge(&mut check, Some(1), state), verdict);
+            assert_eq!(judge(&mut check, Some(1), Pod0State::NotServing), Use);
+            assert!(check.is_pending());
+        }
+    }
+
+    #[test]
+    fn unidentified_server_suspends_the_membership_while_the_name_has_its_address() {
         let mut check = StaleMembershipCheck::new(2);
-        let standalone = Pod0State::Standalone(ip(1));
+        let standalone = Pod0State::Unidentified(ip(1));
         assert_eq!(judge(&mut check, Some(1), standalone), Suspend);
         assert_eq!(judge(&mut check, None, Pod0State::NotServing), Suspend);
         for _ in 0..=MAX_CONFIG_ATTEMPTS {
