@@ -658,6 +658,26 @@ fn version_comes_from_dynamic_file_name() {
 }
 
 #[test]
+fn superseded_version_in_static_file_causes_no_warning() {
+    let fixture = |version: &str| {
+        let name = "zoo.cfg.dynamic.1a";
+        let text = format!(
+            "dataDir={{dir}}\ninitLimit=10\nsyncLimit=5\ndynamicConfigFile={{dir}}/{name}\n\
+             version={version}"
+        );
+        let lines = "server.1=127.0.0.1:1:2;3\nserver.2=127.0.0.1:4:5;6\nserver.3=127.0.0.1:7:8;9";
+        ConfigFixture::with_file(&text)
+            .add_file("myid", "1")
+            .add_file(name, lines)
+    };
+    for (version, warnings) in [("19", 0), ("1a", 0), ("1b", 1), ("x", 1)] {
+        let start = fixture(version);
+        assert_eq!(start.load_warnings().len(), warnings, "{version}");
+        assert_eq!(load_ensemble_settings(&start).members.version, 0x1a);
+    }
+}
+
+#[test]
 fn version_in_static_file_is_used() {
     assert_eq!(
         load_ensemble_settings(&three_member_fixture(1, "version=1a"))
