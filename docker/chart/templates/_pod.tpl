@@ -3,12 +3,14 @@
 {{/* Arguments: the root context and a security context value. OpenShift assigns the user and group IDs itself. */}}
 {{- define "oxkeeper.securityContext" -}}
 {{- $context := omit (last .) "enabled" }}
-{{- $mode := dig "compatibility" "openshift" "adaptSecurityContext" "" (first .).Values.global | default "auto" }}
-{{- if not (has $mode (list "auto" "force" "disabled")) }}
-  {{- fail "global.compatibility.openshift.adaptSecurityContext must be auto, force or disabled" }}
+{{- /* A parent chart shares `global`, so null and unknown values mean auto. */}}
+{{- $mode := (first .).Values.global }}
+{{- range $key := list "compatibility" "openshift" "adaptSecurityContext" }}
+  {{- $mode = get (kindIs "map" $mode | ternary $mode dict) $key }}
 {{- end }}
+{{- $mode = toString $mode }}
 {{- $isOpenShift := (first .).Capabilities.APIVersions.Has "security.openshift.io/v1" }}
-{{- if or (eq $mode "force") (and (eq $mode "auto") $isOpenShift) }}
+{{- if or (eq $mode "force") (and (ne $mode "disabled") $isOpenShift) }}
   {{- $context = omit $context "fsGroup" "runAsUser" "runAsGroup" }}
 {{- end }}
 {{- toJson $context }}

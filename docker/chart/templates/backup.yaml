@@ -6,7 +6,7 @@
 {{- $certificates := include "oxkeeper.certificates" . | fromJson }}
 {{- $context := include "oxkeeper.securityContext" (list $ .Values.containerSecurityContext) }}
 {{- $arguments := list (print "/backups/" $name ".tar") (print "--keep=" (int $backup.keep)) }}
-{{- /* A single replica has no quorum port, so the job reads its volumes, on the same node. */}}
+{{- /* A single replica serves no data on the quorum port, so the job reads its volumes, on the same node. */}}
 {{- $isStandalone := eq (int .Values.replicaCount) 1 }}
 {{- $disks := list }}
 {{- if $isStandalone }}

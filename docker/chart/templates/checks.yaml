@@ -9,6 +9,9 @@
   {{- if has $path (concat $unchecked $withoutEffect) }}
   {{- else if hasKey $.known $key }}
     {{- if and $known (kindIs "map" $known) }}
+      {{- if or (kindIs "bool" $value) (kindIs "string" $value) }}
+        {{- fail (print $path " must be a map; see `helm show values`") }}
+      {{- end }}
       {{- include "oxkeeper.refuseUnknown" (dict "given" $value "known" $known "path" (print $path ".")) }}
     {{- else if and (kindIs "bool" $known) (not (kindIs "bool" $value)) }}
       {{- fail (print $path " must be true or false, without quotes") }}

@@ -17,6 +17,5 @@ kind: ConfigMap
 metadata: {{ include "oxkeeper.metadata" (dict "root" $ "name" $name) }}
 data:
   replicas: {{ quote $replicas }}
-  {{- with $added }}
-  added: {{ join " " . | quote }}
-  {{- end }}
+  {{- /* The kubelet updates existing keys atomically, but adds new ones afterwards. */}}
+  added: {{ join " " $added | quote }}

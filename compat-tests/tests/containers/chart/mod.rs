@@ -46,6 +46,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             rendered_manifests::check_cert_manager_resources,
         ),
         (
+            "default_secrets_checksum_is_unchanged",
+            rendered_manifests::check_secrets_checksum,
+        ),
+        (
             "security_context_adapts_to_openshift",
             rendered_manifests::check_openshift_modes,
         ),
