@@ -103,7 +103,10 @@ def install(release, workload):
     expect_tools_work(release)
     expect_no_restarts(release, pods)
     exposed = [port for port in (2181, 2888, 3888, 3889) if is_listening(pods[0]["status"]["podIP"], port)]
-    expect(exposed == [2181], f"a single replica listens on {exposed}")
+    expect(exposed == [2181, 2888], f"a single replica listens on {exposed}")
+    with socket.create_connection((pods[0]["status"]["podIP"], 2888), timeout=30) as connection:
+        identity = connection.makefile().read()
+    expect(identity == f"oxkeeper standalone {release.host_name(pod_name(pods[0]))}\n", f"port 2888 sent {identity!r}")
     release.namespace.kubectl("delete", "pod", pod_name(pods[0]), "--wait=false")
     release.await_ready(replaced=pods)
 
@@ -471,12 +474,11 @@ def reused_address(release: Release, workload: Workload) -> None:
     host = release.host_name(f"{release.full_name}-0")
     for file, text in originals.items():
         file.write_text(f"{text}{stranger['status']['podIP']} {host}\n")
-    wait_until("both pods wait", lambda: all("has pod 0's address" in release.log_of(it) for it in (1, 2)))
+    wait_until("both pods ignore it", lambda: all("of another release" in release.log_of(it) for it in (1, 2)))
+    workload.await_progress()
     for file, text in originals.items():
         file.write_text(text)
-    wait_until("both pods resume", lambda: all(re.search("using .* again", release.log_of(it)) for it in (1, 2)))
-    release.await_ready()
-    workload.await_progress()
+    expect_no_restarts(release, pods)
     release.set_first_ordinal(0)
     namespace.kubectl("scale", "statefulset", release.full_name, "--replicas=3")
     await_members(release, 3)
