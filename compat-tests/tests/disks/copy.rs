@@ -116,6 +116,19 @@ fn copy_is_lossless() -> Result<(), SkipReason> {
 /// Copies `server` through a proxy, which calls `interfere` before it forwards the first read of
 /// `/z/last`.
 fn copy_with_interference(server: SocketAddr, to: &Path, interfere: fn(&mut Client)) -> Output {
+    copy_through_proxy(server, to, move |pass| {
+        if pass == 1 {
+            interfere(&mut Client::connect(server));
+        }
+    })
+}
+
+/// Like [`copy_with_interference`], but calls `interfere` in every pass, with its number.
+fn copy_through_proxy(
+    server: SocketAddr,
+    to: &Path,
+    interfere: impl Fn(u32) + Send + 'static,
+) -> Output {
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
     let proxy = listener.local_addr().expect("an address").to_string();
     let forwarder = thread::spawn(move || -> io::Result<bool> {
@@ -123,17 +136,19 @@ fn copy_with_interference(server: SocketAddr, to: &Path, interfere: fn(&mut Clie
         let mut upstream = TcpStream::connect(server)?;
         let (mut from, mut to) = (upstream.try_clone()?, client.try_clone()?);
         thread::spawn(move || io::copy(&mut from, &mut to).and(to.shutdown(Shutdown::Write)));
-        let (mut length, mut has_interfered) = ([0; 4], false);
+        let (mut length, mut passes) = ([0; 4], 0);
         while client.read_exact(&mut length).is_ok() {
             let mut frame = vec![0; u32::from_be_bytes(length) as usize];
             client.read_exact(&mut frame)?;
-            if !has_interfered && frame.windows(7).any(|bytes| bytes == b"/z/last") {
-                interfere(&mut Client::connect(server));
-                has_interfered = true;
+            if frame[4..8] == op::GET_DATA.to_be_bytes()
+                && frame.windows(7).any(|bytes| bytes == b"/z/last")
+            {
+                passes += 1;
+                interfere(passes);
             }
             upstream.write_all(&[&length[..], &frame].concat())?;
         }
-        Ok(has_interfered)
+        Ok(passes > 0)
     });
     let output = run_oxkeeper(&["copy", &proxy, "--to", &to.display().to_string()]);
     assert!(forwarder.join().expect("the proxy").expect("forward"));
@@ -169,6 +184,19 @@ fn changes_are_detected() -> Result<(), SkipReason> {
         assert!(output.status.code() == Some(1) && !to.exists());
     }
     client.create("/z/last", b"", 0);
+    let address = source.address();
+    for (writing_pass, message) in [(2, "changed during the copy, at /a;"), (0, "is not idle")] {
+        let output = copy_through_proxy(address, &to, move |pass| {
+            let mut client = Client::connect(address);
+            if pass == writing_pass {
+                set_data(&mut client, "/a");
+            }
+            client.close();
+        });
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(printed.contains(message), "{printed}");
+        assert!(output.status.code() == Some(1) && !to.exists());
+    }
     client.create("/z/lock-", b"", EPHEMERAL_SEQUENTIAL);
     let output = copy_with_interference(source.address(), &to, |_| {});
     let printed = String::from_utf8_lossy(&output.stderr);
@@ -200,6 +228,8 @@ fn bad_input_is_refused() -> Result<(), SkipReason> {
     let command = [&command[..], &["--digest-auth-file", &credentials]].concat();
     expect_success(&command);
     assert!(expect_failure(&command).contains("already contains data"));
+    let printed = expect_failure(&["copy", &address, "--to", &path("new/version-2/")]);
+    assert!(printed.contains("use its parent"), "{printed}");
     fs::create_dir_all(path("used/other")).expect("create the directory");
     let printed = expect_failure(&["copy", &address, "--to", &path("used")]);
     assert!(printed.contains("is not empty"), "{printed}");

@@ -269,7 +269,25 @@ fn counters_survive() -> Result<(), SkipReason> {
     let version_1 = "oxkeeper export 1\n\n/app\n\nend\n".to_owned();
     let far = text.replace("sequence 20", "sequence 20000000");
     let locked = text.replace("sequence 20", "sequence 20\nacl world:anyone:cr");
+    let container = "oxkeeper export 2\n\n/lock\ncontainer\nsequence 9\n\nend\n";
+    let large = text.replace("sequence 20", "sequence 9000000");
+    for (text, line, is_printed) in [
+        (container, "sequence counter", false),
+        (
+            &large,
+            "MB to each member's transaction log. oxkeeper copy",
+            true,
+        ),
+    ] {
+        fs::write(&file, text).expect("write the file");
+        let (plan, _) = expect_success(&["import", &file, &address]);
+        assert_eq!(plan.contains(line), is_printed, "{plan}");
+    }
+    let restricted = text.replace("sequence 20", "sequence 20\nacl world:anyone:ra");
+    fs::write(&file, restricted).expect("write the file");
+    run_oxkeeper(&["import", &file, &address, "--under", "/relaxed", "--yes"]);
     for (under, text, code, warning, next) in [
+        ("/relaxed", &text, 0, "", 20),
         ("/new", &text, 0, "", 20),
         ("/far", &far, 3, "/far/app from 0 to 20000000", 0),
         ("/locked", &locked, 3, "create and delete permissions", 0),

@@ -28,6 +28,9 @@ const KEEPER_PATH: &str = "/keeper";
 /// The default of `jute.maxbuffer`.
 const DEFAULT_MAX_BUFFER: usize = 0xfffff;
 
+/// How often the source is read again while its zxid keeps advancing.
+const MAX_VERIFICATIONS: u32 = 5;
+
 #[derive(clap::Args)]
 pub(crate) struct CopyArgs {
     /// A running Oxkeeper, Apache ZooKeeper or ClickHouse Keeper server. It is not modified
@@ -64,7 +67,20 @@ fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, Call
         let source = Source::identify(client).await?;
         let totals = source.read(|znode| Ok(spool.push(&znode)?)).await?;
         // Sessions also consume zxids, so a later zxid does not prove a change.
-        if last_zxid(client).await? != source.zxid {
+        let mut before_pass = source.zxid;
+        for verifications in 0.. {
+            let after_pass = last_zxid(client).await?;
+            if after_pass == before_pass {
+                break;
+            } else if verifications == MAX_VERIFICATIONS {
+                return Err(format!(
+                    "the source is not idle: it committed transactions during each of \
+                     {MAX_VERIFICATIONS} verifications. Stop its clients, including health checks \
+                     that open sessions, and run the command again"
+                )
+                .into());
+            }
+            before_pass = after_pass;
             progress.set_message("verifying".into());
             let mut copied = spool.reader()?;
             let compare = |znode: StoredZnode| match copied.next_equals(&znode)? {

@@ -96,6 +96,8 @@ enum Command {
     /// 1 if no backup was made, and 3 if the backup or its source data is corrupt.
     Backup(backup::BackupArgs),
     /// Restore a backup or an earlier state, to a new data directory or into a running ensemble
+    ///
+    /// With --into, exits with 3 if a sequence counter cannot be restored, even in a preview.
     Restore(restore::RestoreArgs),
     /// Evaluate Oxkeeper against an existing installation, without changing it
     #[command(subcommand)]
@@ -119,7 +121,7 @@ enum Command {
     ///
     /// Prints the changes, and applies them only with --yes. Znodes in the subtree that are not in the
     /// file are deleted, except for ephemeral znodes. Exits with 3 if a sequence counter cannot be
-    /// restored.
+    /// restored, even in a preview.
     Import(import::ImportArgs),
     /// Copy an idle server over the client protocol into a new data directory
     ///

@@ -29,6 +29,12 @@ const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
 /// The exit code if everything but some sequence counters can be restored.
 const EXIT_COUNTERS_LOST: u8 = 3;
 
+/// Why a sequence counter cannot be raised under its znode's ACL.
+const NEEDS_PERMISSIONS: &str = "that needs the create and delete permissions";
+
+/// The growth of the transaction log, in megabytes, above which the plan suggests another method.
+const LARGE_LOG_MEGABYTES: usize = 100;
+
 /// Prints the changes that would bring the subtree at `subtree_root` to the desired state, and
 /// applies them if `confirmed` is set.
 ///
@@ -86,6 +92,21 @@ fn multi_failure_cause(result: &OpResult) -> Option<Error> {
     }
 }
 
+/// Returns a note on the cost of raising the sequence counters, if there are any.
+fn describe_log_volume(advances: &[SequenceCounterUpdate]) -> Option<String> {
+    let sizes = advances
+        .iter()
+        .map(SequenceCounterUpdate::estimated_log_bytes);
+    let megabytes = sizes.reduce(usize::saturating_add)?.div_ceil(1_000_000);
+    let advice = match LARGE_LOG_MEGABYTES < megabytes {
+        true => ". oxkeeper copy and oxkeeper restore --to keep them without this cost",
+        false => "",
+    };
+    Some(format!(
+        "raising the sequence counters adds up to about {megabytes} MB to each member's transaction log{advice}"
+    ))
+}
+
 /// Prints changes and applies them in batches.
 struct ChangeApplier<'a> {
     client: &'a Client,
@@ -121,7 +142,11 @@ impl ChangeApplier<'_> {
         for acl in &plan.acls {
             self.print_change(acl)?;
         }
-        for note in &plan.notes {
+        for note in plan
+            .notes
+            .iter()
+            .chain(&describe_log_volume(&plan.advances))
+        {
             self.print_line(match self.json {
                 true => format_json(&json!({"note": note.to_string()})),
                 false => format!("# {note}"),
@@ -135,11 +160,20 @@ impl ChangeApplier<'_> {
         let mut lost_counters: Vec<_> = unreachable
             .map(|counter| counter.describe_failure("it is too far behind"))
             .collect();
+        let mut denied = Vec::new();
         for advance in &plan.advances {
-            lost_counters.extend(self.advance_sequence_counter(advance).await?);
+            match self.advance_sequence_counter(advance).await? {
+                Some(NEEDS_PERMISSIONS) => denied.push(advance),
+                reason => lost_counters.extend(reason.map(|it| advance.describe_failure(it))),
+            }
         }
         for acl in &plan.acls {
             self.set_acl(acl).await?;
+        }
+        // The new ACLs may permit what the old ones denied.
+        for advance in denied {
+            let reason = self.advance_sequence_counter(advance).await?;
+            lost_counters.extend(reason.map(|it| advance.describe_failure(it)));
         }
         let changes = format_count(self.applied, "change");
         let transactions = format_count(self.transactions, "transaction");
@@ -211,34 +245,34 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
-    /// Returns a warning if an ACL or a quota prevents the update, which a rerun would not change.
+    /// Returns the reason if an ACL or a quota prevents the update.
     async fn advance_sequence_counter(
         &mut self,
         advance: &SequenceCounterUpdate,
-    ) -> Result<Option<String>, CallerError> {
+    ) -> Result<Option<&'static str>, CallerError> {
+        if !self.confirmed {
+            self.transactions += advance.request_count(MAX_REQUEST_BYTES);
+            self.applied += 1;
+            return Ok(None);
+        }
         for ops in advance.build_multi_requests(MAX_REQUEST_BYTES) {
-            if self.confirmed {
-                let error = match self.client.multi(&ops).await {
-                    Ok(results) => results.iter().find_map(multi_failure_cause),
-                    Err(error) => Some(error),
-                };
-                match error {
-                    None => {}
-                    Some(Error::Server(ErrorCode::NoAuth)) => {
-                        let reason = "that needs the create and delete permissions";
-                        return Ok(Some(advance.describe_failure(reason)));
-                    }
-                    Some(Error::Server(ErrorCode::QuotaExceeded)) => {
-                        let reason = "its quota allows no further child";
-                        return Ok(Some(advance.describe_failure(reason)));
-                    }
-                    Some(error) => {
-                        let error = operation_error(&advance.to_string(), &error);
-                        return Err(self.add_progress_to_error(error));
-                    }
+            let error = match self.client.multi(&ops).await {
+                Ok(results) => results.iter().find_map(multi_failure_cause),
+                Err(error) => Some(error),
+            };
+            match error {
+                None => self.transactions += 1,
+                // The server deletes empty containers and expired TTL znodes at any time.
+                Some(Error::Server(ErrorCode::NoNode)) => break,
+                Some(Error::Server(ErrorCode::NoAuth)) => return Ok(Some(NEEDS_PERMISSIONS)),
+                Some(Error::Server(ErrorCode::QuotaExceeded)) => {
+                    return Ok(Some("its quota allows no further child"));
+                }
+                Some(error) => {
+                    let error = operation_error(&advance.to_string(), &error);
+                    return Err(self.add_progress_to_error(error));
                 }
             }
-            self.transactions += 1;
         }
         self.applied += 1;
         Ok(None)

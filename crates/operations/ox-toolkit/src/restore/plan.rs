@@ -218,6 +218,9 @@ impl RestorePlan {
             false => 0,
         };
         self.sequences.visit_znode(&desired.path, counter, recorded);
+        if desired.kind == OwnerKind::Container {
+            self.sequences.mark_as_container();
+        }
         let Some(current) = current else {
             return Some(ZnodeChange::Create(build_create_request(desired)));
         };

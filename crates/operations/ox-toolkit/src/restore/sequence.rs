@@ -28,6 +28,8 @@ pub struct SequenceCounterUpdate {
     to: i64,
     /// The value of the counter in the export or backup, or 0 if it is unknown.
     recorded: i64,
+    /// Raising the counter of a container without children would make the server delete it.
+    is_empty_container: bool,
 }
 
 impl SequenceCounterUpdate {
@@ -43,11 +45,8 @@ impl SequenceCounterUpdate {
         )
     }
 
-    /// Returns the multi requests that advance the counter, each at most `max_bytes` bytes long.
-    pub fn build_multi_requests(
-        &self,
-        max_bytes: usize,
-    ) -> impl Iterator<Item = Vec<MultiOp>> + use<> {
+    /// Returns the operations that raise the counter by one, and their size in bytes.
+    fn step(&self) -> ([MultiOp; 2], usize) {
         let path = path::join_child(&self.path, PLACEHOLDER_CHILD_NAME);
         let step = [
             MultiOp::Create(build_create_request(DesiredZnode::empty(path.clone()))),
@@ -55,8 +54,32 @@ impl SequenceCounterUpdate {
         ];
         let mut bytes = Vec::new();
         MultiOp::encode_all(&step, &mut bytes);
-        let per_transaction = (max_bytes / bytes.len()).max(1);
-        let steps = usize::try_from(self.to - self.from).unwrap_or(0);
+        (step, bytes.len())
+    }
+
+    fn step_count(&self) -> usize {
+        usize::try_from(self.to - self.from).unwrap_or(0)
+    }
+
+    /// Returns approximately how many bytes the update adds to the transaction log.
+    pub fn estimated_log_bytes(&self) -> usize {
+        self.step_count().saturating_mul(self.step().1)
+    }
+
+    /// Returns the number of requests that [`Self::build_multi_requests`] builds.
+    pub fn request_count(&self, max_bytes: usize) -> usize {
+        let per_transaction = (max_bytes / self.step().1).max(1);
+        self.step_count().div_ceil(per_transaction)
+    }
+
+    /// Returns the multi requests that advance the counter, each at most `max_bytes` bytes long.
+    pub fn build_multi_requests(
+        &self,
+        max_bytes: usize,
+    ) -> impl Iterator<Item = Vec<MultiOp>> + use<> {
+        let (step, step_bytes) = self.step();
+        let per_transaction = (max_bytes / step_bytes).max(1);
+        let steps = self.step_count();
         (0..steps).step_by(per_transaction).map(move |done| {
             let count = per_transaction.min(steps - done);
             step.iter().cycle().take(2 * count).cloned().collect()
@@ -92,6 +115,7 @@ impl SequenceCounterTracker {
                 .extend((left.from < left.to.max(left.recorded)).then_some(left));
         }
         if let Some(parent) = self.branch.last_mut() {
+            parent.is_empty_container = false;
             parent.from += i64::from(counter.is_none());
             parent.to = parent
                 .to
@@ -102,7 +126,15 @@ impl SequenceCounterTracker {
             from: counter.map_or(0, i64::from),
             to: 0,
             recorded: recorded.into(),
+            is_empty_container: false,
         });
+    }
+
+    /// Records that the last visited znode is a container.
+    pub(super) fn mark_as_container(&mut self) {
+        if let Some(last) = self.branch.last_mut() {
+            last.is_empty_container = true;
+        }
     }
 
     /// Returns the sequence counters to advance. A counter that is too far behind its recorded value
@@ -113,6 +145,7 @@ impl SequenceCounterTracker {
         unreachable: &mut Vec<SequenceCounterUpdate>,
     ) -> Vec<SequenceCounterUpdate> {
         self.too_low.append(&mut self.branch);
+        self.too_low.retain(|update| !update.is_empty_container);
         self.too_low.retain_mut(|update| {
             let (from, named, recorded) = (update.from, update.to, update.recorded);
             let is_reachable = |target: &i64| target - from <= MAX_COUNTER_INCREMENTS;
@@ -179,6 +212,7 @@ mod tests {
             .map(|ops| ops.len())
             .collect();
         assert_eq!(sizes, [6, 6, 2]);
+        assert_eq!(advances[0].request_count(400), sizes.len());
     }
 
     #[test]

@@ -75,6 +75,10 @@ pub enum TargetError {
         target: PathBuf,
         source_dir: PathBuf,
     },
+    #[error(
+        "{} is named version-2, which is created inside the destination; use its parent, {}", dir.display(), parent.display()
+    )]
+    IsVersionDir { dir: PathBuf, parent: PathBuf },
     #[error(transparent)]
     Io(#[from] IoFailure),
     #[error(transparent)]
@@ -101,6 +105,13 @@ impl RestoreTarget {
 
     /// Validates `dir` as the destination for data that is not read from local files.
     pub fn validate_empty_dir(dir: &Path) -> Result<Self, TargetError> {
+        let resolved = fs::canonicalize(dir).or_else(|_| std::path::absolute(dir));
+        if let Ok(dir) = resolved
+            && dir.ends_with(VERSION_DIR_NAME)
+            && let Some(parent) = dir.parent().map(Path::to_path_buf)
+        {
+            return Err(TargetError::IsVersionDir { dir, parent });
+        }
         if let Some(process) = running_server_pid(dir)? {
             let dir = dir.to_path_buf();
             return Err(TargetError::InUse { dir, process });
