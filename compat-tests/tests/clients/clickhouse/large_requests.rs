@@ -87,6 +87,11 @@ pub(crate) fn refusals_name_the_key_and_keep_the_session() -> Result<(), SkipRea
         ),
         (
             op::MULTI_READ,
+            multi_body(op::EXISTS, (0..80_000).map(|_| get_data("/q", true))),
+            "too many operations. Raise clickhouse.maxReadBytes",
+        ),
+        (
+            op::MULTI_READ,
             padded_multi_read(9, 0),
             "response is too large. Raise clickhouse.maxReadBytes",
         ),
@@ -97,28 +102,85 @@ pub(crate) fn refusals_name_the_key_and_keep_the_session() -> Result<(), SkipRea
         client.send(3, op::MULTI_READ, &padded_multi_read(7, 1));
         client.receive(3);
     }
+    for _ in 0..20 {
+        client.send(4, op::MULTI_READ, &padded_multi_read(9, 0));
+        client.receive_with_error(4, BAD_ARGUMENTS);
+    }
+    assert!(server.read_log().matches("response is too large").count() < 10);
+    // The most watches that fit into `jute.maxbuffer`, and more operations without watches.
+    for (count, watch) in [(69_000, true), (100_000, false)] {
+        let request = multi_body(op::EXISTS, (0..count).map(|_| get_data("/", watch)));
+        client.send(5, op::MULTI_READ, &request);
+        client.receive(5);
+    }
     Ok(())
 }
 
 pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start_server(home.path(), 1 << 30)?;
-    let mut stalled = ExtendedClient::connect(&server, XID_64);
-    let header = JuteWriter::new().write_int(200 << 20).write_long(1);
+    let header = JuteWriter::new().write_int(256 << 20).write_long(1);
     // This exceeds the socket buffers, so the server has admitted the request when the write returns.
     let start = header
         .write_int(op::MULTI_READ)
         .write_raw(&vec![0; 50 << 20]);
-    stalled.stream.write_all(&start.0).expect("send");
+    let stall = || {
+        let mut stalled = ExtendedClient::connect(&server, XID_64);
+        stalled.stream.write_all(&start.0).expect("send");
+        stalled
+    };
+    let first = stall();
 
     let mut client = ExtendedClient::connect(&server, COMPRESSED);
     create_large_znode(&mut client);
     client.send(2, op::GET_DATA, &get_data("/large", false));
     client.receive(2);
-    assert!(!server.read_log().contains("stalled client"));
     client.send(3, op::MULTI_READ, &padded_multi_read(1, 2));
     client.receive(3);
+    assert!(!server.read_log().contains("stalled client"));
+
+    // Two reservations fill the budget, and single bytes do not keep them.
+    for mut stalled in [first, stall()] {
+        thread::spawn(move || {
+            while stalled.stream.write_all(&[0]).is_ok() {
+                thread::sleep(Duration::from_millis(500));
+            }
+        });
+    }
+    client.send(4, op::MULTI_READ, &padded_multi_read(1, 2));
+    client.receive(4);
     server.wait_for_log("disconnecting a stalled client");
+    Ok(())
+}
+
+/// Each response exceeds the memory limit for all other clients.
+pub(crate) fn unread_responses_are_bounded_and_block_no_bystander() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start_server(home.path(), 141_000_000)?;
+    let mut bystander = ExtendedClient::connect(&server, XID_64);
+    create_large_znode(&mut bystander);
+    let start_read = || {
+        let mut reader = ExtendedClient::connect(&server, XID_64);
+        reader.send(1, op::MULTI_READ, &padded_multi_read(140, 0));
+        reader.stream.read_exact(&mut [0; 4]).expect("a response");
+        reader
+    };
+    let mut readers = vec![start_read()];
+    bystander.send(2, op::GET_DATA, &get_data("/large", false));
+    bystander.receive(2);
+    bystander.send(
+        3,
+        op::CREATE,
+        &create_request_body("/b", &vec![0; 200_000], 0),
+    );
+    bystander.receive(3);
+    bystander.send(4, op::MULTI_READ, &padded_multi_read(3, 0));
+    bystander.receive(4);
+    assert!(!server.read_log().contains("stalled client"));
+    // The fourth response has no room until a reader is disconnected.
+    readers.extend([start_read(), start_read(), start_read()]);
+    server.wait_for_log("disconnecting a stalled client");
+    drop(readers);
     Ok(())
 }
 

@@ -56,6 +56,7 @@ const TESTS: &[(&str, TestFn)] = &[
     ("large_reads_are_served_concurrently", large_requests::large_reads_are_served_concurrently),
     ("refusals_name_the_key_and_keep_the_session", large_requests::refusals_name_the_key_and_keep_the_session),
     ("stalled_large_read_blocks_no_other_client", large_requests::stalled_large_read_blocks_no_other_client),
+    ("unread_large_reads_are_bounded_and_block_no_bystander", large_requests::unread_responses_are_bounded_and_block_no_bystander),
     ("long_transfer_of_a_large_read_keeps_the_session", large_requests::long_transfer_keeps_the_session),
     ("keeper_words_need_the_key_and_the_whitelist", commands::keeper_words_need_the_key_and_the_whitelist),
     ("keeper_words_snapshot_and_move_the_leader", commands::keeper_words_snapshot_and_move_the_leader),

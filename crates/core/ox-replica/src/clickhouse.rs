@@ -4,8 +4,9 @@
 //! transaction (`prep/clickhouse.rs`), so no other member needs to know the extensions. The
 //! specification is `docs/internals/clickhouse.md`.
 
-use std::sync::Arc;
+use std::fmt::Debug;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use ox_proto::Id;
 use ox_proto::clickhouse::{Feature, FeatureSet};
@@ -29,7 +30,24 @@ const MAX_FRAME_BODY_BYTES: usize = 0x7fff_ff00;
 
 /// The ratio between the limits of a read's response and its request, and the memory that is
 /// reserved for each byte of a large request, which is held both encoded and decoded.
-pub(crate) const REQUEST_MEMORY_FACTOR: usize = 4;
+const REQUEST_MEMORY_FACTOR: usize = 4;
+
+/// The size of an encoded operation with an empty path.
+const MIN_OP_BYTES: usize = 14;
+
+/// The memory that is reserved for a decoded operation, in addition to its path.
+const DECODED_OP_BYTES: usize = 64;
+
+/// The lower bound for the limit on a multiRead's operations. ClickHouse reads a KeeperMap table in
+/// blocks of about 65,000 rows.
+const MIN_MAX_OPS: usize = 1 << 20;
+
+/// Limits how often refused requests are logged. The server provides it, because it needs a clock.
+pub trait RefusalLimiter: Debug + Send + Sync {
+    /// Records a refusal. Returns the number of refusals with this `reason` to report, or `None` if
+    /// logging is suppressed.
+    fn record_refusal(&self, reason: &'static str) -> Option<u64>;
+}
 
 /// The features that work under any leader.
 const LOCAL_FEATURES: &[Feature] = &[
@@ -61,6 +79,10 @@ struct Shared {
     /// The maximum size of a multiRead request, which is advertised as the maximum request size.
     max_request_size: usize,
     max_response_size: usize,
+    max_ops: usize,
+    /// The lower limit for a multiRead that sets a watch, and therefore blocks all other reads.
+    max_ops_with_watches: usize,
+    refusal_limiter: OnceLock<Box<dyn RefusalLimiter>>,
     availability_zone: Option<String>,
     /// Written only by the request processor. It selects the offered features, but the safety of a
     /// write does not depend on it.
@@ -84,7 +106,11 @@ impl ClickHouseExtensions {
         availability_zone: Option<String>,
     ) -> Self {
         let max_request_size = max_packet.max(max_read_bytes / REQUEST_MEMORY_FACTOR);
+        let ops_per_packet = max_packet / MIN_OP_BYTES;
         Self(Arc::new(Shared {
+            max_ops: (max_read_bytes / 256).max(MIN_MAX_OPS).max(ops_per_packet),
+            max_ops_with_watches: (max_read_bytes / 8192).max(ops_per_packet),
+            refusal_limiter: OnceLock::new(),
             // ClickHouse refuses to connect if the size is outside this range.
             max_request_size: max_request_size.clamp(1024, i32::MAX as usize),
             max_response_size: (max_read_bytes.max(max_packet.saturating_mul(2)))
@@ -92,6 +118,34 @@ impl ClickHouseExtensions {
             availability_zone,
             leader_has_extensions: AtomicBool::new(true),
         }))
+    }
+
+    /// Limits the logging of refusals. Only the first call has an effect.
+    pub fn set_refusal_limiter(&self, limiter: Box<dyn RefusalLimiter>) {
+        self.0.refusal_limiter.get_or_init(|| limiter);
+    }
+
+    /// Returns the number of refusals to report, or `None` if this one is not logged.
+    fn record_refusal(&self, reason: &'static str) -> Option<u64> {
+        let limiter = self.0.refusal_limiter.get();
+        limiter.map_or(Some(1), |limiter| limiter.record_refusal(reason))
+    }
+
+    /// Returns the limit on the size of a response.
+    pub fn max_response_size(&self) -> usize {
+        self.0.max_response_size
+    }
+
+    /// Returns the most memory that is reserved for one request or one response.
+    pub fn max_reservation(&self) -> usize {
+        (self.request_memory(self.0.max_request_size)).max(self.0.max_response_size)
+    }
+
+    /// Returns the memory to reserve for a multiRead request of `length` bytes.
+    fn request_memory(&self, length: usize) -> usize {
+        let ops = (length / MIN_OP_BYTES).min(self.0.max_ops);
+        (length.saturating_mul(REQUEST_MEMORY_FACTOR))
+            .saturating_add(ops.saturating_mul(DECODED_OP_BYTES))
     }
 
     /// Returns the features that a new session is offered.

@@ -26,8 +26,8 @@ use ox_proto::{
 use ox_state::Database;
 
 use crate::auth::AuthSettings;
+use crate::clickhouse::ClickHouseExtensions;
 use crate::clickhouse::decode::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
-use crate::clickhouse::{ClickHouseExtensions, REQUEST_MEMORY_FACTOR};
 use crate::listing::{ListingResponse, find_large_listing};
 use crate::partial_close;
 use crate::read::{ReadContext, closes_connection};
@@ -169,6 +169,8 @@ pub struct ConnectionState {
     partial: Vec<u8>,
     /// The number of bytes of a refused packet that have yet to be received and discarded.
     bytes_to_skip: usize,
+    /// See [`Self::max_unreserved_response`].
+    max_unreserved_response: usize,
     /// Requests that have been neither served nor passed to the request processor.
     waiting: VecDeque<ClientRequest>,
     /// The number of reads that this client has submitted to the request processor. It is reset to
@@ -188,6 +190,7 @@ impl ConnectionState {
             ids,
             partial: Vec::new(),
             bytes_to_skip: 0,
+            max_unreserved_response: usize::MAX,
             waiting: VecDeque::new(),
             reads_in_core: 0,
             is_refused: false,
@@ -228,9 +231,20 @@ impl ConnectionState {
         };
         let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(0);
         match self.limits.packet < length {
-            true => length.saturating_mul(REQUEST_MEMORY_FACTOR),
+            true => (self.clickhouse.as_ref()).map_or(0, |it| it.request_memory(length)),
             false => 0,
         }
+    }
+
+    /// Returns the size above which memory must be reserved before a response is built. It is
+    /// `usize::MAX` until the client sends one of ClickHouse's reads.
+    #[inline]
+    pub fn max_unreserved_response(&self) -> usize {
+        self.max_unreserved_response
+    }
+
+    fn limit_unreserved_responses(&mut self) {
+        self.max_unreserved_response = self.limits.packet.saturating_add(HIGH_WATER_MARK_BYTES);
     }
 
     /// Returns the size of the request queue in bytes, excluding heap memory owned by the requests.
@@ -417,7 +431,7 @@ impl ConnectionState {
                         return Ok(false);
                     };
                     let mut body = Decoder::new(body).with_limit(self.limits.record);
-                    (decoder.decode_large_read(&mut body), length)
+                    (decoder.decode_large_read(&mut body, &self.ids), length)
                 }
             };
         self.waiting.push_back(ClientRequest {
@@ -430,6 +444,7 @@ impl ConnectionState {
             body: None,
         });
         self.bytes_to_skip = 4 + length;
+        self.limit_unreserved_responses();
         Ok(true)
     }
 
@@ -458,6 +473,9 @@ impl ConnectionState {
                 && decoder.may_decode(op, body.remaining())
                 && let Some((op, work)) = decoder.decode(header.r#type, body.clone()) =>
             {
+                if matches!(work, RequestPayload::ClickHouseRead(_)) {
+                    self.limit_unreserved_responses();
+                }
                 // Even a standalone server retains an extended write, to build its response.
                 let is_retained =
                     self.forwards && work.is_write() || work.as_extended_write().is_some();

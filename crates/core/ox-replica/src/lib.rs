@@ -52,7 +52,7 @@ mod txn_match;
 pub use audit::{AuditClient, AuditEntry, AuditedOperation};
 pub use auth::{AuthOutcome, AuthSettings, DigestAlgorithm};
 pub use batch::TxnBatch;
-pub use clickhouse::{ClickHouseExtensions, ClickHouseRead};
+pub use clickhouse::{ClickHouseExtensions, ClickHouseRead, RefusalLimiter};
 pub use connection::{
     AuthCallback, AuthDecision, AuthRequest, ConnectionState, DatabaseAccess,
     HIGH_WATER_MARK_BYTES, MAX_CONNECT_REQUEST_BYTES, PacketLimits, ProtocolError, ReadBatch,

@@ -2,15 +2,18 @@
 //!
 //! Each function sets every field explicitly, so a new field causes a compile error here.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ox_config::{Config, EnsembleSettings, SnapshotCompression};
 use ox_metrics::process;
 use ox_net::AddressFamilies;
+use ox_net::LogRateLimiter;
 use ox_proto::{ServerId, TxnRecord};
 use ox_replica::{
     AuthSettings, ClickHouseExtensions, LocalSessions, ProcessorSettings, ReaperSettings,
+    RefusalLimiter,
 };
 use ox_store::{MemberSettings, StoreSettings};
 use ox_tree::TreeOptions;
@@ -20,6 +23,7 @@ use ox_zab::{
     ZabSettings,
 };
 use ox_zab_net::{ElectionSettings, LinkSettings};
+use parking_lot::Mutex;
 
 use crate::clients::table::ConnectionLimits;
 use crate::clock::duration_ms;
@@ -128,9 +132,22 @@ pub(crate) fn clickhouse_extensions(config: &Config) -> Option<ClickHouseExtensi
     let create = || {
         let limit = (config.clickhouse_max_read_bytes())
             .unwrap_or_else(|| default_read_limit(process::memory_limit()));
-        ClickHouseExtensions::with_read_limit(config.limits.jute_max_buffer, limit, zone)
+        let extensions =
+            ClickHouseExtensions::with_read_limit(config.limits.jute_max_buffer, limit, zone);
+        extensions.set_refusal_limiter(Box::<RefusalLog>::default());
+        extensions
     };
     settings.extensions.then(create)
+}
+
+/// Rate-limits each reason separately, so that one refusal does not hide another.
+#[derive(Debug, Default)]
+struct RefusalLog(Mutex<HashMap<&'static str, LogRateLimiter>>);
+
+impl RefusalLimiter for RefusalLog {
+    fn record_refusal(&self, reason: &'static str) -> Option<u64> {
+        self.0.lock().entry(reason).or_default().record_event()
+    }
 }
 
 /// Returns the default of `clickhouse.maxReadBytes` for a server with `available` bytes of memory.

@@ -179,6 +179,7 @@ impl LoadedState {
             ox_store::load_stored_configs(&storage.dirs, files, &database.tree, state, &mut peer)?;
         }
         peer.set_startup_state(found.data);
+        let extensions = settings::clickhouse_extensions(&config);
         let context = Arc::new(ServerContext {
             clock: ServerClock::start(),
             current: CurrentConfig::new(&config),
@@ -188,12 +189,13 @@ impl LoadedState {
             clients: ClientRegistry::new(
                 settings::connection_limits(&config),
                 config.limits.jute_max_buffer,
+                (extensions.as_ref()).map_or(0, ox_replica::ClickHouseExtensions::max_reservation),
             ),
             throttles: ServerThrottles::new(config.throttles.clone()),
             members: Arc::default(),
             control: ControlEndpoint::default(),
             leadership_requests: HandlerSlot::default(),
-            clickhouse: settings::clickhouse_extensions(&config),
+            clickhouse: extensions,
             status: Arc::default(),
             metrics,
             diagnostics: Arc::default(),

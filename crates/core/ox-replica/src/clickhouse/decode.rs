@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use ox_jute::Decoder;
+use ox_jute::{Decoder, Jute as _};
 use ox_proto::clickhouse::{self as code, ExtendedRead, ExtendedWrite, ReadOp, WriteOp};
-use ox_proto::{ErrorCode, Id, OpCode, Request, WriteOperation};
+use ox_proto::{ErrorCode, Id, MultiHeader, OpCode, Request, WriteOperation};
 use ox_tree::DataTree;
 
 use super::{
@@ -84,19 +84,52 @@ impl ExtensionDecoder {
             | (_, code::CREATE_IF_NOT_EXISTS) => ("write", max_packet, "jute.maxbuffer"),
             _ => return OversizedPacket::Invalid,
         };
-        tracing::warn!(
-            client = client_address(ids),
-            bytes = length,
-            limit,
-            "refusing a ClickHouse {kind}: the request is too large. Raise {key} on every member"
-        );
+        if let Some(refused) = self.extensions.record_refusal(kind) {
+            tracing::warn!(
+                client = client_address(ids),
+                bytes = length,
+                limit,
+                refused,
+                "refusing a ClickHouse {kind}: the request is too large. Raise {key} on every member"
+            );
+        }
         OversizedPacket::Refused
     }
 
-    /// Decodes the body of an [`OversizedPacket::Read`].
-    pub(crate) fn decode_large_read(&self, body: &mut Decoder<'_>) -> RequestPayload {
-        let read = ExtendedRead::decode(OpCode::MultiRead.code(), body);
-        read.map_or(MALFORMED, |read| self.read_payload(read))
+    /// Returns the memory to reserve for an [`OversizedPacket::Read`] of `length` bytes.
+    #[cold]
+    pub(crate) fn request_memory(&self, length: usize) -> usize {
+        self.extensions.request_memory(length)
+    }
+
+    /// Decodes the body of an [`OversizedPacket::Read`], up to the limit on its operations. A
+    /// smaller packet cannot exceed that limit.
+    pub(crate) fn decode_large_read(&self, body: &mut Decoder<'_>, ids: &[Id]) -> RequestPayload {
+        let (mut ops, mut limit) = (Vec::new(), self.extensions.0.max_ops);
+        while ops.len() <= limit {
+            let code = match MultiHeader::decode(body) {
+                Ok(header) if header.done => return self.read_payload(ExtendedRead::Multi(ops)),
+                Ok(header) if header.r#type != OpCode::MultiRead.code() => header.r#type,
+                _ => return MALFORMED,
+            };
+            let Ok(ExtendedRead::Single(op)) = ExtendedRead::decode(code, body) else {
+                return MALFORMED;
+            };
+            if op.sets_watch() {
+                limit = self.extensions.0.max_ops_with_watches;
+            }
+            ops.push(op);
+        }
+        if let Some(refused) = self.extensions.record_refusal("operations") {
+            tracing::warn!(
+                client = client_address(ids),
+                limit,
+                refused,
+                "refusing a ClickHouse multiRead: it has too many operations. Raise {MAX_READ_KEY} \
+                 on every member"
+            );
+        }
+        TOO_LARGE
     }
 
     /// Classifies a client whose feature detection is about to be served from `tree`.

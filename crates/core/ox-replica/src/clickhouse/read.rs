@@ -102,7 +102,7 @@ impl ClickHouseRead {
                     return (ErrorCode::Ok, Vec::new());
                 }
                 Err(failure @ (Failure::TooLarge | Failure::TooRepetitive)) => {
-                    log_refusal(&failure, limit, ids);
+                    log_refusal(&failure, &self.extensions, ids);
                     out.truncate(start);
                     return (ErrorCode::BadArguments, Vec::new());
                 }
@@ -123,20 +123,26 @@ impl ClickHouseRead {
     }
 }
 
-fn log_refusal(failure: &Failure, limit: usize, ids: &[Id]) {
-    let client = client_address(ids);
+fn log_refusal(failure: &Failure, extensions: &ClickHouseExtensions, ids: &[Id]) {
+    let (client, limit) = (client_address(ids), extensions.0.max_response_size);
     match failure {
-        Failure::TooLarge => tracing::warn!(
-            client,
-            limit,
-            "refusing a ClickHouse read: the response is too large. Raise {MAX_READ_KEY} on every \
+        Failure::TooLarge if let Some(refused) = extensions.record_refusal("response") => {
+            tracing::warn!(
+                client,
+                limit,
+                refused,
+                "refusing a ClickHouse read: the response is too large. Raise {MAX_READ_KEY} on every \
              member"
-        ),
-        Failure::TooRepetitive => tracing::warn!(
-            client,
-            "refusing a ClickHouse read: it lists the same znodes too many times"
-        ),
-        Failure::Code(_) => {}
+            )
+        }
+        Failure::TooRepetitive if let Some(refused) = extensions.record_refusal("repetition") => {
+            tracing::warn!(
+                client,
+                refused,
+                "refusing a ClickHouse read: it lists the same znodes too many times"
+            )
+        }
+        _ => {}
     }
 }
 

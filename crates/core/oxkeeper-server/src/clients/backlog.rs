@@ -59,6 +59,33 @@ impl ClientMemoryBudget {
         }
     }
 
+    /// Creates a budget in which one reservation of `largest` bytes blocks no other. Requests are
+    /// admitted below half of the limit, so they cannot block their own responses either.
+    pub(crate) fn for_large_reads(largest: usize) -> Self {
+        Self {
+            limit: MEMORY_LIMIT_BYTES.max(largest.saturating_add(1).saturating_mul(2)),
+            ..Self::new(0)
+        }
+    }
+
+    /// Reserves `bytes` if [`Self::has_room`], in one atomic step.
+    pub(crate) fn try_reserve(
+        self: &Arc<Self>,
+        bytes: usize,
+        may_be_stalled: bool,
+    ) -> Option<MemoryReservation> {
+        let limit = self.admission_limit(may_be_stalled);
+        let add = |held: usize| held.checked_add(bytes).filter(|_| held < limit);
+        (self
+            .held
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, add))
+        .ok()?;
+        Some(MemoryReservation {
+            backlog: Arc::clone(self),
+            bytes,
+        })
+    }
+
     /// Returns the number of bytes of memory that client connections are using.
     pub(crate) fn used_bytes(&self) -> usize {
         self.held.load(Ordering::SeqCst)
@@ -68,11 +95,14 @@ impl ClientMemoryBudget {
     /// large response. If the client may be stalled, only half of the memory limit is considered
     /// available.
     pub(crate) fn has_room(&self, may_be_stalled: bool) -> bool {
-        let limit = match may_be_stalled {
+        self.used_bytes() < self.admission_limit(may_be_stalled)
+    }
+
+    fn admission_limit(&self, may_be_stalled: bool) -> usize {
+        match may_be_stalled {
             true => self.limit / 2,
             false => self.limit,
-        };
-        self.used_bytes() < limit
+        }
     }
 
     /// Returns whether the server is under memory pressure. Pressure starts when a client has to

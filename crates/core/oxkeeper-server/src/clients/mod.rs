@@ -35,8 +35,8 @@ pub struct ClientRegistry {
     pub(crate) turns: TurnQueue,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
-    /// Tracks ClickHouse's multiRead requests above `jute.maxbuffer`. One of them can exceed
-    /// `backlog`, where it would block its own response and those of all other clients.
+    /// Tracks ClickHouse's large requests and responses. One of them can exceed `backlog`, where it
+    /// would block all other clients.
     pub(crate) large_reads: Arc<ClientMemoryBudget>,
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.
@@ -44,8 +44,9 @@ pub struct ClientRegistry {
 }
 
 impl ClientRegistry {
-    /// Creates an empty set of connections. `max_frame` is the maximum request size in bytes.
-    pub(crate) fn new(limits: ConnectionLimits, max_frame: usize) -> Self {
+    /// Creates an empty set of connections. `max_frame` is the maximum request size in bytes,
+    /// and `max_large_read` is the largest reservation for one of ClickHouse's reads.
+    pub(crate) fn new(limits: ConnectionLimits, max_frame: usize, max_large_read: usize) -> Self {
         Self {
             table: ConnectionTable::new(limits),
             addresses: Arc::default(),
@@ -53,7 +54,7 @@ impl ClientRegistry {
             resumes: ResumeQueue::new(),
             turns: TurnQueue::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
-            large_reads: Arc::new(ClientMemoryBudget::new(max_frame)),
+            large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
         }
     }

@@ -2,7 +2,7 @@
 //! the request processor.
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
-//! before the connection waits; ClickHouse's large multiReads have a budget of their own. A client
+//! before the connection waits; ClickHouse's large requests and responses have a budget of their own. A client
 //! is disconnected for its memory usage only if a budget is full and it has been stalled for
 //! [`STALL_TIMEOUT`].
 
@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ox_replica::HIGH_WATER_MARK_BYTES;
 use tokio::time::sleep;
 
 use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
@@ -17,6 +18,40 @@ use crate::clients::backlog::{ClientMemoryBudget, MemoryReservation, STALL_TIMEO
 
 /// How often a waiting connection checks whether its client is stalled or its buffers can be freed.
 const MEMORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How much of a large multiRead must arrive per [`STALL_TIMEOUT`] while other clients wait for its
+/// memory. This is about 26 kbit/s.
+const MIN_UPLOAD_BYTES: usize = 16 << 10;
+
+/// Detects a client that keeps a reservation by sending a few bytes at a time.
+struct UploadProgress {
+    /// The position in the input when the client last made progress.
+    position: usize,
+    waited: Duration,
+    checked_at: Instant,
+}
+
+impl UploadProgress {
+    fn new(position: usize) -> Self {
+        Self {
+            position,
+            waited: Duration::ZERO,
+            checked_at: Instant::now(),
+        }
+    }
+
+    fn is_stalled(&mut self, position: usize, now: Instant) -> bool {
+        // A longer gap between two checks is the server's delay, not the client's.
+        self.waited += now
+            .saturating_duration_since(self.checked_at)
+            .min(MEMORY_CHECK_INTERVAL);
+        self.checked_at = now;
+        if MIN_UPLOAD_BYTES <= position.abs_diff(self.position) {
+            (self.position, self.waited) = (position, Duration::ZERO);
+        }
+        STALL_TIMEOUT <= self.waited
+    }
+}
 
 /// Tracks how much memory a connection buffers, and whether its client has stopped making progress.
 pub(super) struct MemoryUsage {
@@ -31,6 +66,9 @@ pub(super) struct MemoryUsage {
     reserved_for_request: usize,
     /// The reservation for a multiRead above `jute.maxbuffer`, until it has been served.
     large_read: Option<MemoryReservation>,
+    upload: Option<Box<UploadProgress>>,
+    /// The reservation for a large response to ClickHouse, until it has been sent.
+    pub(super) large_response: Option<MemoryReservation>,
     /// The time at which the client last sent or received data, if the server is waiting for the
     /// client.
     pub(super) idle_since: Option<Instant>,
@@ -47,9 +85,21 @@ impl MemoryUsage {
             waits_for_room: false,
             reserved_for_request: 0,
             large_read: None,
+            upload: None,
+            large_response: None,
             idle_since: None,
             large_buffers_used_at: None,
         }
+    }
+
+    /// Keeps `reservation` until a periodic check finds that the response has been sent.
+    pub(super) fn hold_large_response(&mut self, reservation: MemoryReservation) {
+        self.large_response = Some(reservation);
+        self.large_buffers_used_at = Some(Instant::now());
+    }
+
+    fn large_response_bytes(&self) -> usize {
+        (self.large_response.as_ref()).map_or(0, MemoryReservation::bytes)
     }
 
     /// Returns whether the connection must periodically check for a stalled client and unused
@@ -77,7 +127,8 @@ impl ClientConnection {
             self.memory.large_buffers_used_at = Some(Instant::now());
         }
         let unsent = match self.is_writing() {
-            true => self.outgoing.capacity() + self.client.unaccounted_bytes(),
+            true => (self.outgoing.capacity() + self.client.unaccounted_bytes())
+                .saturating_sub(self.memory.large_response_bytes()),
             false => 0,
         };
         let bytes =
@@ -138,8 +189,9 @@ impl ClientConnection {
         let budget = &self.context.clients.large_reads;
         // The reservation for the previous request does not admit a larger one.
         self.memory.large_read.take_if(|held| held.bytes() < bytes);
-        if self.memory.large_read.is_none() && budget.has_room(true) {
-            self.memory.large_read = Some(MemoryReservation::new(budget, bytes));
+        if self.memory.large_read.is_none() {
+            self.memory.large_read = budget.try_reserve(bytes, true);
+            self.memory.upload = None;
         }
         self.memory.waits_for_room = self.memory.large_read.is_none();
         // A waiting connection keeps the block that it has already decompressed.
@@ -154,15 +206,15 @@ impl ClientConnection {
     /// Waits until the budget that blocks this connection may have room.
     async fn wait_for_room(&self) {
         let clients = &self.context.clients;
-        match self.conversation.large_read_bytes() > 0 && !self.conversation.has_queued_requests() {
-            true => clients.large_reads.wait_for_room(true).await,
-            false => {
-                clients
-                    .backlog
-                    .wait_for_room(self.memory.may_be_stalled)
-                    .await
+        let has_extended_reads = self.conversation.max_unreserved_response() < usize::MAX;
+        let (budget, may_be_stalled) = match self.conversation.has_queued_requests() {
+            false if self.conversation.large_read_bytes() > 0 => (&clients.large_reads, true),
+            true if has_extended_reads && self.has_memory_available() => {
+                (&clients.large_reads, false)
             }
-        }
+            _ => (&clients.backlog, self.memory.may_be_stalled),
+        };
+        budget.wait_for_room(may_be_stalled).await;
     }
 
     /// Returns the memory that the partly received request needs if it is large, and otherwise 0.
@@ -185,6 +237,7 @@ impl ClientConnection {
         &mut self,
         is_reading: bool,
     ) -> Result<bool, CloseReason> {
+        self.release_sent_response();
         self.check_stalled(is_reading)?;
         self.shrink_buffers();
         if self.memory.waits_for_room {
@@ -205,11 +258,36 @@ impl ClientConnection {
         Ok(false)
     }
 
+    fn release_sent_response(&mut self) {
+        if self.memory.large_response.is_some()
+            && !self.is_writing()
+            && self.client.queued_bytes() < HIGH_WATER_MARK_BYTES
+        {
+            (self.outgoing, self.sent) = (Vec::new(), 0);
+            self.memory.large_response = None;
+        }
+    }
+
+    /// Returns whether an admitted large multiRead is arriving too slowly to count as progress.
+    fn is_upload_stalled(&mut self, is_reading: bool) -> bool {
+        if self.memory.large_read.is_none() || !is_reading || self.is_writing() {
+            self.memory.upload = None;
+            return false;
+        }
+        // A compressed block reaches the packet only when it is complete.
+        let position = (self.conversation.partial_packet().len())
+            .wrapping_add(self.socket.codec_input_bytes());
+        let upload =
+            (self.memory.upload).get_or_insert_with(|| Box::new(UploadProgress::new(position)));
+        upload.is_stalled(position, Instant::now())
+    }
+
     /// Returns an error if the client has been stalled for too long while other clients are waiting
     /// for the memory that it holds.
     fn check_stalled(&mut self, is_reading: bool) -> Result<(), CloseReason> {
         let large_read = (self.memory.large_read.as_ref()).map_or(0, MemoryReservation::bytes);
-        let held = self.memory.held.bytes() + large_read;
+        let large = large_read + self.memory.large_response_bytes();
+        let held = self.memory.held.bytes() + large;
         let writing = self.is_writing();
         let is_waited_for =
             writing || is_reading && self.memory.reserved_for_request + large_read > 0;
@@ -218,10 +296,11 @@ impl ClientConnection {
             return Ok(());
         }
         let since = *self.memory.idle_since.get_or_insert_with(Instant::now);
+        let is_stalled = self.is_upload_stalled(is_reading) || STALL_TIMEOUT <= since.elapsed();
         let clients = &self.context.clients;
         let blocks_others = self.memory.held.bytes() > 0 && clients.backlog.is_under_pressure()
-            || large_read > 0 && clients.large_reads.is_under_pressure();
-        if since.elapsed() < STALL_TIMEOUT || !blocks_others {
+            || large > 0 && clients.large_reads.is_under_pressure();
+        if !is_stalled || !blocks_others {
             return Ok(());
         }
         if writing {
@@ -260,5 +339,25 @@ impl ClientConnection {
             self.conversation.shrink_buffers();
             self.client.shrink_buffers();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn trickle_is_a_stall_but_a_slow_link_or_a_busy_server_is_not() {
+        let stalls = |bytes_per_check: usize, seconds_per_check: u64, checks: u16| {
+            let mut upload = UploadProgress::new(0);
+            let start = upload.checked_at;
+            (1..=checks).any(|check| {
+                let now = start + Duration::from_secs(seconds_per_check * u64::from(check));
+                upload.is_stalled(bytes_per_check * usize::from(check), now)
+            })
+        };
+        assert!(stalls(1, 1, 5));
+        assert!(!stalls(7000, 1, 1000));
+        assert!(!stalls(1, 60, 2));
     }
 }

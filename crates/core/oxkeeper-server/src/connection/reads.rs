@@ -54,11 +54,32 @@ impl ClientConnection {
             session,
             auth: &context.security.auth,
             max_response_size: match has_room {
-                true => usize::MAX,
+                true => self.conversation.max_unreserved_response(),
                 false => READ_BUFFER_SIZE,
             },
         };
-        let pause = match reads.change_watches {
+        let mut pause = self.lock_and_queue_responses(reads, &context, reader);
+        if pause == ReadStopReason::TooLong && has_room {
+            pause = self.queue_large_response(&context, reader);
+        }
+        if pause == ReadStopReason::Close {
+            self.client.close();
+        }
+        self.is_paused = pause == ReadStopReason::Paused;
+        let is_listing = pause == ReadStopReason::LargeListing;
+        self.memory.waits_for_room = pause == ReadStopReason::TooLong || is_listing && !has_room;
+        context.touch_session(&self.client);
+        is_listing && has_room
+    }
+
+    #[inline]
+    fn lock_and_queue_responses(
+        &mut self,
+        reads: ox_replica::ReadBatch,
+        context: &ServerContext,
+        reader: ReadContext<'_>,
+    ) -> ReadStopReason {
+        match reads.change_watches {
             true => self.queue_responses(
                 reads,
                 DatabaseAccess::Exclusive(&mut context.storage.database.write()),
@@ -69,15 +90,39 @@ impl ClientConnection {
                 DatabaseAccess::Shared(&context.storage.database.read()),
                 reader,
             ),
-        };
-        if pause == ReadStopReason::Close {
-            self.client.close();
         }
-        self.is_paused = pause == ReadStopReason::Paused;
-        let is_listing = pause == ReadStopReason::LargeListing;
-        self.memory.waits_for_room = pause == ReadStopReason::TooLong || is_listing && !has_room;
-        context.touch_session(&self.client);
-        is_listing && has_room
+    }
+
+    /// Repeats a ClickHouse client's read with memory reserved for the largest possible response.
+    #[cold]
+    #[inline(never)]
+    fn queue_large_response(
+        &mut self,
+        context: &ServerContext,
+        reader: ReadContext<'_>,
+    ) -> ReadStopReason {
+        let reads = self.conversation.next_read_batch(0);
+        // Earlier responses are sent first.
+        let (Some(reads), Some(extensions), 0) =
+            (reads, &context.clickhouse, self.client.queued_bytes())
+        else {
+            return ReadStopReason::Done;
+        };
+        let budget = &context.clients.large_reads;
+        self.memory.large_response = None;
+        let Some(mut reservation) = budget.try_reserve(extensions.max_response_size(), false)
+        else {
+            return ReadStopReason::TooLong;
+        };
+        let reader = ReadContext {
+            max_response_size: usize::MAX,
+            ..reader
+        };
+        let pause = self.lock_and_queue_responses(reads, context, reader);
+        self.client.shrink_buffers();
+        reservation.resize_to(self.client.queued_bytes());
+        self.memory.hold_large_response(reservation);
+        pause
     }
 
     /// Queues the responses and updates the metrics.

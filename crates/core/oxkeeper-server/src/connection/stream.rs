@@ -20,6 +20,8 @@ pub(super) struct ClientStream {
     codec: Option<Box<Codec>>,
     /// Whether the codec has received bytes since the last call to [`Self::take_progress`].
     has_progress: bool,
+    /// The number of bytes that the codec has received. It wraps around.
+    codec_input_bytes: usize,
 }
 
 impl ClientStream {
@@ -28,6 +30,7 @@ impl ClientStream {
             socket,
             codec: None,
             has_progress: false,
+            codec_input_bytes: 0,
         }
     }
 
@@ -50,6 +53,10 @@ impl ClientStream {
     /// while a block is incomplete, although the client is not stalled.
     pub(super) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.has_progress)
+    }
+
+    pub(super) fn codec_input_bytes(&self) -> usize {
+        self.codec_input_bytes
     }
 
     pub(super) async fn readable(&self) -> io::Result<()> {
@@ -85,7 +92,10 @@ impl ClientStream {
         if !codec.has_requests() {
             match self.socket.read_available(buffer)? {
                 0 => return Ok(0),
-                count => codec.receive(&buffer[..count]).map_err(invalid)?,
+                count => {
+                    codec.receive(&buffer[..count]).map_err(invalid)?;
+                    self.codec_input_bytes = self.codec_input_bytes.wrapping_add(count);
+                }
             }
             self.has_progress = true;
         }
