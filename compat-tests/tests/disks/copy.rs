@@ -162,7 +162,8 @@ fn changes_are_detected() -> Result<(), SkipReason> {
     for path in ["/a", "/z", "/z/last"] {
         client.create(path, b"", 0);
     }
-    let changes: [(fn(&mut Client), &str); 5] = [
+    type Change = fn(&mut Client);
+    let changes: [(Change, &str); 5] = [
         (|client| set_data(client, "/a"), "/a;"),
         (|client| set_acl(client, "/a", OPEN_ACL), "/a;"),
         (|client| drop(client.create("/a/new", b"", 0)), "/a;"),
@@ -185,7 +186,10 @@ fn changes_are_detected() -> Result<(), SkipReason> {
     }
     client.create("/z/last", b"", 0);
     let address = source.address();
-    for (writing_pass, message) in [(2, "changed during the copy, at /a;"), (0, "is not idle")] {
+    for (writing_pass, message) in [
+        (2, "changed during the copy, at /a;"),
+        (0, "zxid kept advancing"),
+    ] {
         let output = copy_through_proxy(address, &to, move |pass| {
             let mut client = Client::connect(address);
             if pass == writing_pass {
@@ -195,8 +199,13 @@ fn changes_are_detected() -> Result<(), SkipReason> {
         });
         let printed = String::from_utf8_lossy(&output.stderr);
         assert!(printed.contains(message), "{printed}");
-        assert!(output.status.code() == Some(1) && !to.exists());
+        let is_copied = writing_pass == 0;
+        assert_eq!(
+            (output.status.success(), to.exists()),
+            (is_copied, is_copied)
+        );
     }
+    fs::remove_dir_all(&to).expect("remove the copy");
     client.create("/z/lock-", b"", EPHEMERAL_SEQUENTIAL);
     let output = copy_with_interference(source.address(), &to, |_| {});
     let printed = String::from_utf8_lossy(&output.stderr);

@@ -29,7 +29,7 @@ const KEEPER_PATH: &str = "/keeper";
 const DEFAULT_MAX_BUFFER: usize = 0xfffff;
 
 /// How often the source is read again while its zxid keeps advancing.
-const MAX_VERIFICATIONS: u32 = 5;
+const MAX_VERIFICATIONS: u32 = 2;
 
 #[derive(clap::Args)]
 pub(crate) struct CopyArgs {
@@ -51,6 +51,8 @@ pub(crate) struct CopyArgs {
 struct Totals {
     znodes: u64,
     ephemerals: u64,
+    /// Whether the zxid advanced during the last verification.
+    is_unsettled: bool,
     max_data_len: usize,
 }
 
@@ -65,20 +67,15 @@ fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, Call
     let progress = ProgressIndicator::show("copying");
     let (zxid, totals) = with_session(&server, async |client| {
         let source = Source::identify(client).await?;
-        let totals = source.read(|znode| Ok(spool.push(&znode)?)).await?;
-        // Sessions also consume zxids, so a later zxid does not prove a change.
+        let mut totals = source.read(|znode| Ok(spool.push(&znode)?)).await?;
+        // A later zxid does not prove a change. Sessions also consume zxids, and so does every ping
+        // and sync in ClickHouse Keeper.
         let mut before_pass = source.zxid;
         for verifications in 0.. {
             let after_pass = last_zxid(client).await?;
-            if after_pass == before_pass {
+            totals.is_unsettled = after_pass != before_pass;
+            if !totals.is_unsettled || verifications == MAX_VERIFICATIONS {
                 break;
-            } else if verifications == MAX_VERIFICATIONS {
-                return Err(format!(
-                    "the source is not idle: it committed transactions during each of \
-                     {MAX_VERIFICATIONS} verifications. Stop its clients, including health checks \
-                     that open sessions, and run the command again"
-                )
-                .into());
             }
             before_pass = after_pass;
             progress.set_message("verifying".into());
@@ -123,6 +120,12 @@ fn print_warnings(totals: &Totals) {
             "warning: skipped {}. Their sessions are still open, and later writes to the source are \
              not in the copy",
             format_count(totals.ephemerals, "ephemeral znode")
+        );
+    }
+    if totals.is_unsettled {
+        eprintln!(
+            "warning: no znode changed, but the source's zxid kept advancing, as it does for health \
+             checks and in ClickHouse Keeper. Writes after the last verification are not in the copy"
         );
     }
     if totals.max_data_len > DEFAULT_MAX_BUFFER {
