@@ -194,6 +194,7 @@ impl ConfluentPaths {
                 .to_owned(),
             members: value("ZOOKEEPER_SERVERS"),
             directories: directories.map(Path::to_owned).into(),
+            has_run: directories.into_iter().any(has_data),
         };
         let variables = environment.settings().filter(|&(name, value)| {
             let is_candidate = name.starts_with("ZOOKEEPER_") || name.starts_with("ZOO_");
@@ -201,6 +202,14 @@ impl ConfluentPaths {
         });
         IgnoredVariables::classify(variables, &in_effect)
     }
+}
+
+/// Returns whether `directories` have data from a server that ignored Confluent's variables. Data
+/// under Confluent's `root` counts only once Oxkeeper has used it.
+pub(super) fn has_run_without_variables(directories: &[PathBuf], root: &Path) -> bool {
+    let is_used = |dir: &PathBuf| dir.join("version-2").join(LOCK_FILE_NAME).exists();
+    let mut with_data = directories.iter().filter(|dir| has_data(dir));
+    with_data.any(|dir| !dir.starts_with(root) || directories.iter().any(is_used))
 }
 
 /// Returns whether a variable has its value from the image, or applies whichever image is emulated.

@@ -251,13 +251,16 @@ fn find_confluent_variables(
         let (key, dir) = line.split_once('=')?;
         matches!(key.trim(), "dataDir" | "dataLogDir").then(|| Path::new(dir.trim()))
     });
+    let directories = configured_dirs.chain(data_dirs.iter().copied());
+    let directories: Vec<_> = directories.map(Path::to_owned).collect();
     let in_effect = SettingsInEffect {
         id: stored_id.unwrap_or_else(|| value(id_variable, "1")),
         members: value("ZOO_SERVERS", "") + &zoo_cfg,
-        directories: configured_dirs
-            .chain(data_dirs.iter().copied())
-            .map(Path::to_owned)
-            .collect(),
+        has_run: confluent::has_run_without_variables(
+            &directories,
+            confluent::VOLUME_ROOT.as_ref(),
+        ),
+        directories,
     };
     // Platforms inject the JVM's own variables into containers of any image.
     let variables = environment

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use super::confluent::JVM_FLAG_VARS;
 use super::failure::StartupError;
-use super::files::has_data;
 
 /// Parts of the names of variables and system properties that set membership, storage or security.
 const CRITICAL_KEYWORDS: &[&str] = &[
@@ -61,6 +60,8 @@ pub(super) struct SettingsInEffect {
     /// Any text that contains the members' addresses.
     pub(super) members: String,
     pub(super) directories: Vec<PathBuf>,
+    /// Whether the server has already run with these settings, and must therefore keep starting.
+    pub(super) has_run: bool,
 }
 
 /// The names of variables that have no effect.
@@ -76,10 +77,8 @@ impl IgnoredVariables {
         in_effect: &SettingsInEffect,
     ) -> Self {
         let (mut critical, mut other) = (Vec::new(), Vec::new());
-        // A server with data has already run without these settings, and must keep starting.
-        let is_new = !in_effect.directories.iter().any(|dir| has_data(dir));
         for (name, value) in variables {
-            match is_new && in_effect.is_changed_by(name, value.trim()) {
+            match !in_effect.has_run && in_effect.is_changed_by(name, value.trim()) {
                 true => critical.push(name.escape_debug().to_string()),
                 false => other.push(name.escape_debug().to_string()),
             }
@@ -165,6 +164,7 @@ mod tests {
             id: "1\n".to_owned(),
             members: "server.1=a:1:2;3 server.2=b:1:2;3".to_owned(),
             directories: vec!["/data".into()],
+            has_run: false,
         };
         for (variable, expected) in [
             ("ZOOKEEPER_SERVER_ID=2", true),

@@ -271,3 +271,16 @@ fn generated_files_configure_a_member_with_its_system_properties() {
     assert_eq!((ensemble.id.0, ensemble.members.members.len()), (2, 3));
     assert_eq!(config.client.unwrap().port, 7);
 }
+
+#[test]
+fn data_from_confluents_image_has_run_with_its_variables() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = [root.path().join("data")];
+    let version_dir = dirs[0].join("version-2");
+    fs::create_dir_all(&version_dir).unwrap();
+    fs::write(version_dir.join("snapshot.0"), "").unwrap();
+    assert!(has_run_without_variables(&dirs, "/elsewhere".as_ref()));
+    assert!(!has_run_without_variables(&dirs, root.path()));
+    fs::write(version_dir.join(LOCK_FILE_NAME), "").unwrap();
+    assert!(has_run_without_variables(&dirs, root.path()));
+}
