@@ -161,6 +161,8 @@ pub(crate) fn unread_responses_are_bounded_and_block_no_bystander() -> Result<()
     create_large_znode(&mut bystander);
     let start_read = || {
         let mut reader = ExtendedClient::connect(&server, XID_64);
+        let timeout = Some(Duration::from_secs(60));
+        (reader.stream.set_read_timeout(timeout)).expect("set the timeout");
         reader.send(1, op::MULTI_READ, &padded_multi_read(140, 0));
         reader.stream.read_exact(&mut [0; 4]).expect("a response");
         reader

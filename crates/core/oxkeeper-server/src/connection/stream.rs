@@ -14,6 +14,9 @@ use super::socket::ClientSocket;
 /// The maximum number of response bytes that are encoded at a time.
 const ENCODE_CHUNK_BYTES: usize = 32 << 10;
 
+/// The most chunks that one forced send encodes, which is enough for a socket's send buffer.
+const MAX_FORCED_CHUNKS: usize = 256;
+
 /// The byte stream of a client connection.
 pub(super) struct ClientStream {
     socket: ClientSocket,
@@ -119,9 +122,30 @@ impl ClientStream {
         let Some(codec) = &mut self.codec else {
             return self.socket.force_send(bytes);
         };
-        let count = self.socket.force_send(codec.output())?;
-        codec.consume_output(count);
-        Ok(0)
+        // Fill the socket's buffer. With one chunk per call, its free space would pass for progress
+        // for minutes.
+        let (mut encoded, mut has_sent) = (0, false);
+        let mut chunks = bytes.chunks(ENCODE_CHUNK_BYTES).take(MAX_FORCED_CHUNKS);
+        loop {
+            if codec.output().is_empty()
+                && let Some(chunk) = chunks.next()
+            {
+                codec.write_responses(chunk);
+                encoded += chunk.len();
+                continue;
+            }
+            match self.socket.force_send(codec.output()) {
+                Ok(0) => return Ok(encoded),
+                Ok(count) => codec.consume_output(count),
+                Err(error)
+                    if error.kind() == ErrorKind::WouldBlock && (has_sent || encoded > 0) =>
+                {
+                    return Ok(encoded);
+                }
+                Err(error) => return Err(error),
+            }
+            has_sent = true;
+        }
     }
 
     pub(super) async fn has_hung_up(&self) -> bool {
