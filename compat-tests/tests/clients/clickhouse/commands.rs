@@ -34,6 +34,7 @@ pub(crate) fn keeper_words_need_the_key_and_the_whitelist() -> Result<(), SkipRe
     server.terminate();
 
     let setup = setup.with_config("clickhouse.availabilityZone", "eu-1a");
+    let setup = setup.with_config("clickhouse.maxReadBytes", "8000000");
     let server = setup.with_config(EXTENSIONS_KEY, "true").start()?;
     let send = |word| server.four_letter_word(word).expect("a response");
     for word in ["csnp", "rqld", "ydld"] {
@@ -43,7 +44,7 @@ pub(crate) fn keeper_words_need_the_key_and_the_whitelist() -> Result<(), SkipRe
     let mut client = Client::connect(server.address());
     let mut read = |path| client.get(path).and_then(|(data, _)| data).expect(path);
     assert_eq!(read("/keeper/availability_zone"), b"eu-1a");
-    assert_eq!(read("/keeper/max_request_size"), b"1048575");
+    assert_eq!(read("/keeper/max_request_size"), b"2000000");
     let flags = read("/keeper/feature_flags");
     let bits: String = send("ftfl")
         .lines()

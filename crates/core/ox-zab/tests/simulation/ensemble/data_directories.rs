@@ -676,7 +676,7 @@ fn snapshot_that_an_older_release_may_have_restored_ends_no_term() {
         dir.with_cluster_id(OUR_CLUSTER)
     };
     for (has_term_history, expected) in [
-        (false, QuarantinePolicy::All),
+        (false, QuarantinePolicy::Temporarily),
         (true, QuarantinePolicy::UntilPurge),
     ] {
         let mut world = start_ensemble(&[1, 2].map(|id| {
