@@ -231,6 +231,8 @@ impl ClusterStatus {
             _ if serving > 0 && config.is_none() && !is_standalone => Health::Unknown,
             _ if serving > 0 && (may_have_quorum || is_standalone) => Health::Degraded,
             _ if unknown > 0 && may_have_quorum => Health::Unknown,
+            // A follower stays connected to its leader while new connections fail, as without DNS.
+            _ if serving > 0 && leader_zxid.is_none() => Health::Unknown,
             _ => Health::Unavailable,
         };
         let total = self.members.len();
@@ -383,6 +385,7 @@ mod tests {
             ([&looking, &unknown, &unknown], Health::Unknown, None),
             ([&looking, &dead, &unknown], Health::Unavailable, None),
             ([&leader, &dead, &dead], Health::Unavailable, None),
+            ([&follower, &dead, &dead], Health::Unknown, None),
         ] {
             let numbered = (1..).zip(members).map(|(id, member)| MemberStatus {
                 id: Some(id),
