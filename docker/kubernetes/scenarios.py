@@ -18,6 +18,7 @@ import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import images
@@ -40,6 +41,7 @@ from workload import CLIENT_COUNT, Workload, member_count, session
 HERE = Path(__file__).resolve().parent
 APACHE_JARS = Path(os.environ["OX_CACHE"], "jars-3.9.5")
 PREVIOUS_SOURCE = Path("/var/lib/previous")
+POD_CONFIG = "/opt/bitnami/zookeeper/conf/zoo.cfg"
 DNS_CACHE_SECONDS = 30
 TLS_PORTS = {3181: "client", 3888: "quorum"}
 # A server logs this when it has joined a quorum.
@@ -366,6 +368,7 @@ def restore_with_retained_claim(release, workload):
     pods = release.install(replicaCount=3)
     volumes = [namespace.bound_volume(f"data-{pod_name(pod)}") for pod in pods]
     wait_until("the configuration version is a zxid", lambda: config_version(release) >> 32)
+    await_healthy(release)
     backup = ("/oxkeeper", "backup", "localhost:2181", "/bitnami/zookeeper/backup.tar")
     namespace.kubectl("exec", pod_name(pods[0]), "--", *backup)
     release.scale(4)
@@ -544,19 +547,23 @@ def probes(release: Release, workload: Workload) -> None:
     expect_no_restarts(release, [pod])
 
 
+def run_tool(release: Release, *arguments: str, codes: tuple[int, ...] = (0,)) -> subprocess.CompletedProcess:
+    """Runs a command in pod 0, with only the pod's variables."""
+    command = ["kubectl", "--namespace", release.namespace.name, "exec", f"{release.full_name}-0", "--", *arguments]
+    result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    expect(result.returncode in codes, f"{' '.join(arguments)}: {result.stdout}{result.stderr}")
+    return result
+
+
+def await_healthy(release: Release) -> None:
+    """Waits until pod 0 reaches all members. That takes a while, because DNS caches the absence of a name."""
+    status = ("/oxkeeper", "cluster", "status", POD_CONFIG)
+    wait_until("the ensemble is healthy", lambda: run_tool(release, *status, codes=(0, 3)).returncode == 0)
+
+
 def expect_tools_work(release: Release) -> None:
-    """Runs the tools in pod 0, with only the pod's variables."""
-    pod, config = f"{release.full_name}-0", "/opt/bitnami/zookeeper/conf/zoo.cfg"
-
-    def tool(*arguments: str, codes: tuple[int, ...] = (0,)) -> subprocess.CompletedProcess:
-        command = ["kubectl", "--namespace", release.namespace.name, "exec", pod, "--", *arguments]
-        result = subprocess.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
-        expect(result.returncode in codes, f"{' '.join(arguments)}: {result.stdout}{result.stderr}")
-        return result
-
-    # A new ensemble is degraded until DNS, which caches the absence of a name, lets its members query each other.
-    status = ("oxkeeper", "cluster", "status", config)
-    wait_until("the ensemble is healthy", lambda: tool(*status, codes=(0, 3)).returncode == 0)
+    tool, config = partial(run_tool, release), POD_CONFIG
+    await_healthy(release)
     tool("oxkeeper", "status", config)
     tool("oxkeeper", "cluster", "sessions", config)
     tool("oxkeeper", "backup", config, "/tmp/backup.tar")
