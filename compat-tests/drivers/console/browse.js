@@ -192,7 +192,9 @@ const steps = {
   },
   async "the logs tell the history of a znode"() {
     await go("#/tree/live");
-    await press("summary", "History");
+    await has("summary", "History");
+    // The summary moves when the znode above it has loaded, so a click at its position can miss.
+    await page.$$eval("summary", (all) => all.find((it) => it.textContent === "History").click());
     await has(".changes", "before");
   },
   async "nothing sticks out at any size, in light and dark"() {
