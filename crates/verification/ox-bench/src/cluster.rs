@@ -69,6 +69,11 @@ impl Cluster {
         })
     }
 
+    /// Returns the servers. An ensemble's leader comes first.
+    pub(crate) fn servers(&self) -> &[ServerProcess] {
+        &self.servers
+    }
+
     /// Returns the total CPU time used by the servers so far.
     pub(crate) fn cpu_time(&self) -> Result<Duration, Error> {
         self.servers.iter().map(ServerProcess::cpu_time).sum()

@@ -6,24 +6,35 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+use ox_proto::{OpCode, SyncRequest};
+
 use crate::Error;
+use crate::cluster::{Cluster, Topology};
 use crate::load;
 use crate::pool::ConnectionPool;
 use crate::report::{BenchmarkReport, print_table_header, print_table_row};
-use crate::server::{ServerDir, ServerProcess, ServerSpec};
+use crate::server::{ServerProcess, ServerSpec};
 use crate::workload::{Workload, WorkloadZnodes};
 
-/// The per-request instruction budget of each workload, for the `quick` build profile on x86-64.
-/// Each budget is about one sixth above the measured count, to allow for other CPUs, C libraries
-/// and compilers. Lower a budget after optimizing the corresponding request.
-const INSTRUCTION_BUDGETS: [(Workload, u64); 7] = [
-    (Workload::Get, 2_850),
-    (Workload::Exists, 2_800),
-    (Workload::Children, 11_300),
-    (Workload::Set, 9_900),
-    (Workload::Multi, 52_000),
-    (Workload::Create, 15_000),
-    (Workload::Delete, 11_600),
+/// The per-request instruction budgets, for the `quick` build profile on x86-64. Each is about one
+/// sixth above the measured count, to allow for other CPUs, C libraries and compilers. Lower a
+/// budget after optimizing the corresponding request.
+const STANDALONE_BUDGETS: [(Workload, [u64; 1]); 7] = [
+    (Workload::Get, [2_850]),
+    (Workload::Exists, [2_800]),
+    (Workload::Children, [11_300]),
+    (Workload::Set, [9_900]),
+    (Workload::Multi, [52_000]),
+    (Workload::Create, [15_000]),
+    (Workload::Delete, [11_600]),
+];
+
+/// The budgets of the leader and of a follower, for requests that are sent to the leader.
+const ENSEMBLE_BUDGETS: [(Workload, [u64; 2]); 4] = [
+    (Workload::Set, [99_900, 99_900]),
+    (Workload::Multi, [99_900, 99_900]),
+    (Workload::Create, [99_900, 99_900]),
+    (Workload::Delete, [99_900, 99_900]),
 ];
 
 /// The number of requests sent per workload. It is small enough that no snapshot is triggered.
@@ -46,64 +57,97 @@ pub(crate) fn run(
         report.record_skipped("instruction budgets", reason);
         return Ok(());
     }
-    let dir =
-        tempfile::tempdir_in(data_dir).map_err(Error::io("creating the profile directory"))?;
-    let file = format!("--callgrind-out-file={}/out", dir.path().display());
-    let server_dir = ServerDir::new(
-        &spec.with_wrapper_command(&["valgrind", "--tool=callgrind", &file]),
-        data_dir,
-    )?;
-    let (server, _) = server_dir.start(&[])?;
-    let mut znodes = WorkloadZnodes::create_initial_znodes(&server.endpoints())?;
-    let mut client = ConnectionPool::open(&server.endpoints(), 1)?;
     print_table_header(
         "Instructions per request",
         "Request",
         ["Instructions", "Budget"],
     );
-    for (number, (workload, budget)) in (1..).zip(INSTRUCTION_BUDGETS) {
-        let mut requests = znodes.request_generator(workload, 1);
-        let mut left = 0..REQUESTS_PER_WORKLOAD;
-        send_callgrind_command(&server, "zero")?;
-        load::run_closed_loop(&mut client, BATCH_SIZE, Duration::MAX, |index, out| {
-            if left.next().is_some() {
-                requests(index, out);
-            }
-        })?;
-        send_callgrind_command(&server, "dump")?;
-        let profile = data_dir.join(format!("callgrind.{workload:?}").to_lowercase());
-        let text = fs::rename(dir.path().join(format!("out.{number}")), &profile)
-            .and_then(|()| fs::read_to_string(&profile))
-            .map_err(Error::io("reading a callgrind profile"))?;
-        let total = text
-            .lines()
-            .find_map(|line| line.strip_prefix("totals: ")?.parse::<u64>().ok());
-        let total =
-            total.ok_or_else(|| Error::Other(format!("no totals in {}", profile.display())))?;
-        let each = total / REQUESTS_PER_WORKLOAD;
-        print_table_row(
-            workload.name(),
-            [each, budget].map(|count| count.to_string()),
-        );
-        report.check_budget(
-            &format!("instructions per {}", workload.name()),
-            budget,
-            each,
-        );
-    }
-    server.stop()
+    let mut profiler = Profiler {
+        spec,
+        data_dir,
+        report,
+    };
+    profiler.check(Topology::Standalone, ["standalone"], &STANDALONE_BUDGETS)?;
+    profiler.check(Topology::Ensemble, ["leader", "follower"], &ENSEMBLE_BUDGETS)
 }
 
-/// Sends a command to callgrind and waits for it to complete.
-fn send_callgrind_command(server: &ServerProcess, command: &str) -> Result<(), Error> {
-    let mut vgdb = Command::new("vgdb");
-    vgdb.arg(format!("--pid={}", server.pid())).arg(command);
-    let output = vgdb.output().map_err(Error::io("vgdb"))?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(Error::Other(format!(
-            "{vgdb:?}: {}",
-            String::from_utf8_lossy(&output.stderr)
-        ))),
+struct Profiler<'a> {
+    spec: &'a ServerSpec,
+    data_dir: &'a Path,
+    report: &'a mut BenchmarkReport,
+}
+
+impl Profiler<'_> {
+    /// Sends each workload to the first server of a new cluster, and checks the counts of its first
+    /// `N` servers, which have the given roles.
+    fn check<const N: usize>(
+        &mut self,
+        topology: Topology,
+        roles: [&str; N],
+        budgets: &[(Workload, [u64; N])],
+    ) -> Result<(), Error> {
+        let dir = tempfile::tempdir_in(self.data_dir)
+            .map_err(Error::io("creating the profile directory"))?;
+        let file = format!("--callgrind-out-file={}/%p", dir.path().display());
+        let spec = (self.spec).with_wrapper_command(&["valgrind", "--tool=callgrind", &file]);
+        let cluster = Cluster::start(&spec, topology, self.data_dir)?;
+        let servers = &cluster.servers()[..N];
+        let mut znodes = WorkloadZnodes::create_initial_znodes(&servers[0].endpoints())?;
+        let mut client = ConnectionPool::open(&servers[0].endpoints(), 1)?;
+        // A sync on these sessions waits until every server has applied the workload.
+        let mut members = ConnectionPool::open(&cluster.endpoints, cluster.servers().len())?;
+        for (number, (workload, budgets)) in (1..).zip(budgets) {
+            let mut requests = znodes.request_generator(*workload, 1);
+            let mut left = 0..REQUESTS_PER_WORKLOAD;
+            members.call_on_all(OpCode::Sync, &sync_request())?;
+            send_callgrind_command(servers, "zero")?;
+            load::run_closed_loop(&mut client, BATCH_SIZE, Duration::MAX, |index, out| {
+                if left.next().is_some() {
+                    requests(index, out);
+                }
+            })?;
+            members.call_on_all(OpCode::Sync, &sync_request())?;
+            send_callgrind_command(servers, "dump")?;
+            for ((server, role), budget) in servers.iter().zip(roles).zip(*budgets) {
+                let dump = dir.path().join(format!("{}.{number}", server.pid()));
+                let profile = format!("callgrind.{role}.{workload:?}").to_lowercase();
+                let total = keep_profile(&dump, &self.data_dir.join(profile))?;
+                let each = total / REQUESTS_PER_WORKLOAD;
+                let name = format!("{}, {role}", workload.name());
+                print_table_row(&name, [each, budget].map(|count| count.to_string()));
+                (self.report).check_budget(&format!("instructions per {name}"), budget, each);
+            }
+        }
+        Ok(())
     }
+}
+
+fn sync_request() -> SyncRequest {
+    let path = Some("/".into());
+    SyncRequest { path }
+}
+
+/// Moves a callgrind dump to `profile`, and returns its number of instructions.
+fn keep_profile(dump: &Path, profile: &Path) -> Result<u64, Error> {
+    let text = fs::rename(dump, profile)
+        .and_then(|()| fs::read_to_string(profile))
+        .map_err(Error::io("reading a callgrind profile"))?;
+    let total = text
+        .lines()
+        .find_map(|line| line.strip_prefix("totals: ")?.parse().ok());
+    total.ok_or_else(|| Error::Other(format!("no totals in {}", profile.display())))
+}
+
+/// Sends a command to each server's callgrind and waits for it to complete.
+fn send_callgrind_command(servers: &[ServerProcess], command: &str) -> Result<(), Error> {
+    for server in servers {
+        let mut vgdb = Command::new("vgdb");
+        vgdb.arg(format!("--pid={}", server.pid())).arg(command);
+        let output = vgdb.output().map_err(Error::io("vgdb"))?;
+        if !output.status.success() {
+            let message = String::from_utf8_lossy(&output.stderr);
+            return Err(Error::Other(format!("{vgdb:?}: {message}")));
+        }
+    }
+    Ok(())
 }
