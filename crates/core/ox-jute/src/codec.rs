@@ -101,6 +101,7 @@ impl<'a> Decoder<'a> {
         self.rest
     }
 
+    #[inline]
     fn run<O>(
         &mut self,
         mut parser: impl Parser<&'a [u8], Output = O, Error = ParseError<'a>>,
@@ -228,11 +229,13 @@ pub fn decode<T: Jute>(bytes: &[u8]) -> Result<T, DecodeError> {
 
 /// Writes a length-prefixed byte string. The length always fits in a jute int, because input sizes
 /// are limited; an overflow indicates a bug.
+#[inline]
 fn encode_slice(bytes: &[u8], out: &mut Vec<u8>) {
     encode_length(bytes.len(), out);
     out.extend_from_slice(bytes);
 }
 
+#[inline]
 fn encode_length(length: usize, out: &mut Vec<u8>) {
     let length = i32::try_from(length).expect("a record's lengths fit a jute int");
     out.extend_from_slice(&length.to_be_bytes());
@@ -296,7 +299,7 @@ impl Jute for String {
     const NAME: &'static str = "ustring";
 
     fn encode(&self, out: &mut Vec<u8>) {
-        if self.is_ascii() {
+        if text::is_ascii(self.as_bytes()) {
             return encode_slice(self.as_bytes(), out);
         }
         encode_length(text::encoded_len(self), out);
@@ -312,6 +315,7 @@ impl Jute for String {
 impl Jute for Bytes {
     const NAME: &'static str = "buffer";
 
+    #[inline]
     fn encode(&self, out: &mut Vec<u8>) {
         encode_slice(self, out);
     }
@@ -344,6 +348,7 @@ macro_rules! nullable {
         impl Jute for Option<$type> {
             const NAME: &'static str = <$type as Jute>::NAME;
 
+            #[inline]
             fn encode(&self, out: &mut Vec<u8>) {
                 match self {
                     Some(value) => value.encode(out),

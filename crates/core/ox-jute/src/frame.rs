@@ -30,6 +30,7 @@ impl<'a> FrameSplitter<'a> {
     }
 
     /// Returns the payload of the next frame, or `None` if it is incomplete.
+    #[inline]
     pub fn next_frame(&mut self) -> Result<Option<&'a [u8]>, FrameError> {
         let Some((prefix, rest)) = self.rest.split_first_chunk::<4>() else {
             return Ok(None);
@@ -59,6 +60,7 @@ impl<'a> FrameSplitter<'a> {
 
 /// Reserves space for a frame's length prefix in `out`, and returns its offset, to be passed to
 /// [`end_frame`].
+#[inline]
 pub fn start_frame(out: &mut Vec<u8>) -> usize {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
@@ -66,6 +68,7 @@ pub fn start_frame(out: &mut Vec<u8>) -> usize {
 }
 
 /// Completes a frame started by [`start_frame`] by filling in its length.
+#[inline]
 pub fn end_frame(out: &mut [u8], start: usize) {
     let (_, frame) = out.split_at_mut(start);
     let length = i32::try_from(frame.len() - 4).expect("a frame's length fits a jute int");

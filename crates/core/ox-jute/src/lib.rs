@@ -14,4 +14,4 @@ pub use codec::{DecodeError, Decoder, Jute, decode, null_error_to_none};
 #[expect(deprecated, reason = "client programs may still use these names")]
 pub use deprecated::{Frames, null_later};
 pub use frame::{FrameError, FrameSplitter, end_frame, start_frame};
-pub use text::decode as decode_text;
+pub use text::{decode as decode_text, is_ascii};

@@ -31,6 +31,7 @@ macro_rules! records {
         impl $crate::Jute for $name {
             const NAME: &'static str = stringify!($name);
 
+            #[inline]
             fn encode(&self, out: &mut Vec<u8>) {
                 if const { $(<$type as $crate::Jute>::WIDTH > 0)&&* } {
                     let (mut bytes, mut at) = ([0; 0 $(+ <$type as $crate::Jute>::WIDTH)*], 0);

@@ -7,10 +7,26 @@
 
 /// Decodes UTF-8 as the JDK does: malformed sequences become U+FFFD.
 #[inline]
+#[expect(
+    unsafe_code,
+    reason = "`from_utf8` checks short input one byte at a time"
+)]
 pub fn decode(bytes: &[u8]) -> String {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => text.to_owned(),
-        Err(_) => decode_lossy(bytes),
+    match is_ascii(bytes) {
+        // SAFETY: ASCII is valid UTF-8.
+        true => unsafe { std::str::from_utf8_unchecked(bytes) }.to_owned(),
+        false => decode_lossy(bytes),
+    }
+}
+
+/// Returns whether all bytes are ASCII. For the length of a typical path, this executes a quarter as
+/// many instructions as [`slice::is_ascii`].
+#[inline]
+pub fn is_ascii(bytes: &[u8]) -> bool {
+    let is_ascii_word = |word: &[u8; 8]| u64::from_ne_bytes(*word) & 0x8080_8080_8080_8080 == 0;
+    match bytes.last_chunk() {
+        Some(last) => is_ascii_word(last) && bytes.as_chunks().0.iter().all(is_ascii_word),
+        None => bytes.iter().all(u8::is_ascii),
     }
 }
 
@@ -84,6 +100,19 @@ mod tests {
         assert_decodes_to(b"\xed\xa0", "\u{fffd}");
         assert_decodes_to(b"\xed\xa0:\xed", "\u{fffd}:\u{fffd}");
         assert_decodes_to(b"\xf0\x9f\x98\x80", "\u{1f600}");
+    }
+
+    #[test]
+    fn non_ascii_byte_is_found_at_any_position() {
+        for length in 0..40 {
+            let bytes = vec![0x7f; length];
+            assert!(is_ascii(&bytes));
+            for at in 0..length {
+                let mut other = bytes.clone();
+                other[at] = 0x80;
+                assert!(!is_ascii(&other), "byte {at} of {length}");
+            }
+        }
     }
 
     #[test]

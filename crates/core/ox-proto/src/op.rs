@@ -22,7 +22,8 @@ macro_rules! op_codes {
             }
 
             /// Returns the operation for a numeric opcode, or `None` if the opcode is unknown.
-            pub fn from_code(code: i32) -> Option<Self> {
+            #[inline]
+pub fn from_code(code: i32) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$name),)*
                     _ => None,

@@ -28,20 +28,50 @@ pub fn is_valid(path: &str) -> bool {
     let Some(names) = path.strip_prefix('/') else {
         return false;
     };
-    let is_name = |name: &[u8]| !matches!(name, b"" | b"." | b"..");
-    // Fast path: nearly all paths are printable ASCII, and have no name that is empty or starts
-    // with a dot. The compiler vectorizes this loop, because it has no branches.
-    let pairs = path.bytes().zip(names.bytes());
-    let needs_slow_path = pairs.fold(false, |found, (before, byte)| {
-        found | !matches!(byte, b' '..=b'~') | (before == b'/') & matches!(byte, b'.' | b'/')
-    });
-    match needs_slow_path {
-        false => !names.ends_with('/'),
-        true => {
-            names.as_bytes().split(|byte| *byte == b'/').all(is_name)
-                && names.chars().all(is_valid_char)
-        }
+    match is_plain(path.as_bytes()) {
+        true => !names.ends_with('/'),
+        false => has_valid_names(names),
     }
+}
+
+/// Returns a word in which every byte is `byte`.
+const fn repeat_byte(byte: u8) -> u64 {
+    u64::from_ne_bytes([byte; 8])
+}
+
+/// Returns whether the bytes after the first are printable ASCII, and no slash is followed by a
+/// slash or a dot. This holds for nearly all paths, and is checked eight bytes at a time.
+#[inline]
+fn is_plain(path: &[u8]) -> bool {
+    let is_plain_window = |window: &[u8; 9]| {
+        let ([before @ .., _], [_, bytes @ ..]) = (*window, *window);
+        let (before, bytes) = (u64::from_le_bytes(before), u64::from_le_bytes(bytes));
+        // Each term sets the high bit of an offending byte. Carries arise only from such bytes.
+        let unprintable =
+            bytes | bytes.wrapping_add(repeat_byte(1)) | bytes.wrapping_sub(repeat_byte(b' '));
+        // A dot differs from a slash only in the lowest bit.
+        let pairs = (before ^ repeat_byte(b'/')) | ((bytes | repeat_byte(1)) ^ repeat_byte(b'/'));
+        (unprintable | pairs.wrapping_sub(repeat_byte(1))) & repeat_byte(0x80) == 0
+    };
+    let Some(last) = path.last_chunk() else {
+        let mut padded = [b'a'; 9];
+        padded[..path.len()].copy_from_slice(path);
+        return is_plain_window(&padded);
+    };
+    let mut rest = path;
+    while let Some(window) = rest.first_chunk() {
+        if !is_plain_window(window) {
+            return false;
+        }
+        rest = &rest[8..];
+    }
+    is_plain_window(last)
+}
+
+#[cold]
+fn has_valid_names(names: &str) -> bool {
+    let is_name = |name: &[u8]| !matches!(name, b"" | b"." | b"..");
+    names.as_bytes().split(|byte| *byte == b'/').all(is_name) && names.chars().all(is_valid_char)
 }
 
 fn is_valid_char(c: char) -> bool {
@@ -50,14 +80,29 @@ fn is_valid_char(c: char) -> bool {
 }
 
 /// Splits a path at its last `/` into the parent path and the znode name. For typical znode names,
-/// this executes a quarter as many instructions as `rsplit_once`.
+/// this is several times as fast as `rsplit_once`.
 #[inline]
 pub fn split_parent_and_name(path: &str) -> Option<(&str, &str)> {
-    let at = path.bytes().rposition(|byte| byte == b'/')?;
+    let at = find_last_slash(path.as_bytes())?;
     Some((&path[..at], &path[at + 1..]))
 }
 
+#[inline]
+fn find_last_slash(mut path: &[u8]) -> Option<usize> {
+    while let Some((before, word)) = path.split_last_chunk() {
+        // The last byte is the lowest, so a borrow can only mark bytes that precede a slash.
+        let word = u64::from_be_bytes(*word) ^ repeat_byte(b'/');
+        let slashes = word.wrapping_sub(repeat_byte(1)) & !word & repeat_byte(0x80);
+        if slashes != 0 {
+            return Some(path.len() - 1 - slashes.trailing_zeros() as usize / 8);
+        }
+        path = before;
+    }
+    path.iter().rposition(|byte| *byte == b'/')
+}
+
 /// Returns the parent path. The root is its own parent.
+#[inline]
 pub fn parent_path(path: &str) -> &str {
     match split_parent_and_name(path) {
         None | Some(("", _)) => ROOT_PATH,
@@ -121,6 +166,21 @@ mod tests {
             "/\u{1f600}",
         ] {
             assert!(!is_valid(path), "{path:?}");
+        }
+    }
+
+    #[test]
+    fn any_pair_of_characters_is_checked_at_any_position() {
+        let letters = [
+            '/', '.', '0', '-', ' ', '~', '\0', '\u{1f}', '\u{7f}', '\u{80}', '\u{af}',
+        ];
+        let pairs = letters.iter().flat_map(|&a| letters.map(|b| [a, b]));
+        for [a, b] in pairs {
+            for (before, after) in (0..20).flat_map(|before| (0..20).map(move |it| (before, it))) {
+                let path = format!("/{}{a}{b}{}", "x".repeat(before), "x".repeat(after));
+                assert_eq!(is_valid(&path), has_valid_names(&path[1..]), "{path:?}");
+                assert_eq!(split_parent_and_name(&path), path.rsplit_once('/'));
+            }
         }
     }
 

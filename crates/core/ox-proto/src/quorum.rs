@@ -123,18 +123,27 @@ impl QuorumPacket {
 
     /// Encodes a packet without identities directly from a data slice.
     pub fn write(r#type: PacketType, zxid: Zxid, data: Option<&[u8]>, out: &mut Vec<u8>) {
-        r#type.code().encode(out);
-        zxid.encode(out);
-        match data {
-            None => (-1_i32).encode(out),
-            Some(data) => {
-                i32::try_from(data.len())
-                    .expect("a packet's data fits a jute buffer")
-                    .encode(out);
-                out.extend_from_slice(data);
-            }
-        }
+        Self::write_without_identities(r#type, zxid, data, out);
         (-1_i32).encode(out);
+    }
+
+    /// Encodes all fields but the last.
+    #[inline]
+    fn write_without_identities(
+        r#type: PacketType,
+        zxid: Zxid,
+        data: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) {
+        let length = data.map_or(Ok(-1), |data| i32::try_from(data.len()));
+        let mut header = [0; 16];
+        r#type.code().store(&mut header[..4]);
+        zxid.0.store(&mut header[4..12]);
+        (length.expect("a packet's data fits a jute buffer")).store(&mut header[12..]);
+        out.extend_from_slice(&header);
+        if let Some(data) = data {
+            out.extend_from_slice(data);
+        }
     }
 
     /// Parses the packet at the start of `bytes`. Returns the packet and its length, or `None` if
@@ -156,6 +165,7 @@ impl QuorumPacket {
     ///
     /// # Errors
     /// Fails in the same cases as [`Self::parse`].
+    #[inline]
     pub fn peek_type_and_length(
         bytes: &[u8],
         limit: usize,
@@ -167,6 +177,7 @@ impl QuorumPacket {
         }
     }
 
+    #[inline]
     fn scan_type_and_length(
         bytes: &[u8],
         limit: usize,
@@ -192,9 +203,7 @@ impl Jute for QuorumPacket {
     const NAME: &'static str = "QuorumPacket";
 
     fn encode(&self, out: &mut Vec<u8>) {
-        self.r#type.code().encode(out);
-        self.zxid.encode(out);
-        self.data.encode(out);
+        Self::write_without_identities(self.r#type, self.zxid, self.data.as_deref(), out);
         match self.authinfo.as_deref() {
             None => (-1_i32).encode(out),
             Some(ids) => {
@@ -206,22 +215,22 @@ impl Jute for QuorumPacket {
         }
     }
 
+    #[inline]
     fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             r#type: PacketType::from_code(input.read_int()?),
             zxid: Jute::decode(input)?,
             data: input.read_buffer()?,
-            authinfo: decode_identities(input)?,
+            authinfo: match input.read_int()? {
+                -1 => None,
+                count => Some(decode_identities(input, count)?),
+            },
         })
     }
 }
 
-/// Decodes a vector of identities, keeping the first [`QuorumPacket::MAX_IDENTITIES`].
-fn decode_identities(input: &mut Decoder<'_>) -> Result<Option<Arc<[Id]>>, DecodeError> {
-    let count = input.read_int()?;
-    if count == -1 {
-        return Ok(None);
-    }
+/// Decodes `count` identities, keeping the first [`QuorumPacket::MAX_IDENTITIES`].
+fn decode_identities(input: &mut Decoder<'_>, count: i32) -> Result<Arc<[Id]>, DecodeError> {
     let mut ids = Vec::new();
     for _ in 0..count {
         if ids.len() < QuorumPacket::MAX_IDENTITIES {
@@ -231,7 +240,7 @@ fn decode_identities(input: &mut Decoder<'_>) -> Result<Option<Arc<[Id]>>, Decod
             input.read_slice()?;
         }
     }
-    Ok(Some(ids.into()))
+    Ok(ids.into())
 }
 
 /// The payload of FOLLOWERINFO and OBSERVERINFO.

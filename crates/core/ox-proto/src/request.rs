@@ -263,6 +263,7 @@ impl MultiOp {
     }
 
     /// Returns the target path.
+    #[inline]
     pub fn path(&self) -> &str {
         match self {
             Self::Create(create) => &create.path,
@@ -317,6 +318,7 @@ impl MultiOp {
         }
     }
 
+    #[inline]
     pub(crate) fn decode(code: i32, input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(match OpCode::from_code(code) {
             Some(OpCode::Create) => Self::Create(decode_create(OpCode::Create, input)?),
@@ -429,6 +431,7 @@ pub enum WatchChange {
 
 impl Request {
     /// Returns the path that the request targets, or `None` if it has no path or several.
+    #[inline]
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Write(write) => write.path(),
@@ -494,6 +497,7 @@ impl Request {
 
 impl WriteOperation {
     /// Returns the path that the write targets, or `None` if it has no path or several.
+    #[inline]
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Create(request) => Some(&request.path),
@@ -555,6 +559,7 @@ impl ReadOperation {
     }
 }
 
+#[inline]
 fn decode_write_request<T: Jute>(
     input: &mut Decoder<'_>,
     constructor: impl FnOnce(T) -> WriteOperation,

@@ -3,7 +3,7 @@
 //! Source: `org.apache.zookeeper.server.util.SerializeUtils`; storage.md 4.
 
 use bytes::Bytes;
-use ox_jute::{DecodeError, Decoder, Jute, records};
+use ox_jute::{DecodeError, Decoder, Jute, end_frame, records, start_frame};
 
 use crate::{Acl, OpCode, SessionId, Zxid};
 
@@ -86,6 +86,7 @@ pub enum Txn {
 
 impl Txn {
     /// Returns the opcode stored with the transaction.
+    #[inline]
     pub fn opcode(&self) -> OpCode {
         match self {
             Self::Create(_) => OpCode::Create,
@@ -106,6 +107,7 @@ impl Txn {
     }
 
     /// Returns the path that the transaction modifies, or `None` if it has no path or several.
+    #[inline]
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Create(txn) | Self::Create2(txn) => Some(&txn.path),
@@ -122,6 +124,7 @@ impl Txn {
     }
 
     /// Returns the parent's sequence counter after this transaction, if it creates a znode.
+    #[inline]
     pub fn parent_cversion(&self) -> Option<i32> {
         match self {
             Self::Create(txn) | Self::Create2(txn) => Some(txn.parent_cversion),
@@ -151,6 +154,7 @@ impl Txn {
         }
     }
 
+    #[inline]
     fn decode(op: OpCode, input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         Ok(match op {
             OpCode::Create => Self::Create(decode_create(input)?),
@@ -231,11 +235,9 @@ impl Jute for MultiTxn {
                 "{op:?} is not valid in a multi and would make the log unreadable"
             );
             op.code().encode(out);
-            let start = out.len();
-            out.extend_from_slice(&[0; 4]);
+            let start = start_frame(out);
             txn.encode(out);
-            let length = i32::try_from(out.len() - start - 4).expect("a txn fits a jute buffer");
-            out[start..start + 4].copy_from_slice(&length.to_be_bytes());
+            end_frame(out, start);
         }
     }
 
@@ -322,11 +324,13 @@ impl Jute for TxnHeader {
     const NAME: &'static str = "TxnHeader";
 
     fn encode(&self, out: &mut Vec<u8>) {
-        self.client_id.encode(out);
-        self.cxid.encode(out);
-        self.zxid.encode(out);
-        self.time.encode(out);
-        self.op.code().encode(out);
+        let mut bytes = [0; 32];
+        self.client_id.0.store(&mut bytes[..8]);
+        self.cxid.store(&mut bytes[8..12]);
+        self.zxid.0.store(&mut bytes[12..20]);
+        self.time.store(&mut bytes[20..28]);
+        self.op.code().store(&mut bytes[28..]);
+        out.extend_from_slice(&bytes);
     }
 
     fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
