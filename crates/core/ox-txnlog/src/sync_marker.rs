@@ -70,12 +70,17 @@ impl SyncMarker {
     /// Formats the content of the `oxkeeper.synced` file as one line of text. The fields have fixed
     /// widths, so that a new line fully overwrites the old one.
     fn format_line(&self, salt: ChecksumSalt) -> String {
-        let message = format!(
-            "{:<20} {:020} {:08x}",
-            self.log, self.offset, self.first_checksum
-        );
-        let check = compute_checksum(message.as_bytes()) ^ salt;
-        format!("{message} {check:08x}\n")
+        // This runs after every sync, and `format!` pads one character at a time.
+        const NAME_PADDING: &str = "                    ";
+        let mut line = String::with_capacity(64);
+        line.push_str(&self.log);
+        line.push_str(NAME_PADDING.get(self.log.len()..).unwrap_or_default());
+        push_field::<10, 20>(&mut line, self.offset);
+        push_field::<16, 8>(&mut line, self.first_checksum.into());
+        let check = compute_checksum(line.as_bytes()) ^ salt;
+        push_field::<16, 8>(&mut line, check.into());
+        line.push('\n');
+        line
     }
 
     fn parse(line: &str, salt: ChecksumSalt) -> Option<Self> {
@@ -151,6 +156,17 @@ impl SyncMarker {
     }
 }
 
+/// Appends a space and the last `WIDTH` digits of `value`, with leading zeros.
+fn push_field<const RADIX: u64, const WIDTH: usize>(line: &mut String, mut value: u64) {
+    let mut digits = [0; WIDTH];
+    for digit in digits.iter_mut().rev() {
+        *digit = b"0123456789abcdef"[usize::try_from(value % RADIX).expect("a digit")];
+        value /= RADIX;
+    }
+    line.push(' ');
+    line.push_str(str::from_utf8(&digits).expect("digits are ASCII"));
+}
+
 /// Returns the raw text of the `oxkeeper.synced` file in `dir`, and the checksum salt for that
 /// file.
 fn read_line(disk: &dyn Disk, dir: &Path) -> io::Result<Option<(String, ChecksumSalt)>> {
@@ -221,6 +237,21 @@ impl MarkerFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fields_have_fixed_widths() {
+        let longest = "log.7fffffffffffffff";
+        for (log, offset, first_checksum) in [("log.1", 16, 0xab), (longest, u64::MAX, u32::MAX)] {
+            let marker = SyncMarker {
+                log: log.into(),
+                offset,
+                first_checksum,
+            };
+            let message = format!("{log:<20} {offset:020} {first_checksum:08x}");
+            let check = compute_checksum(message.as_bytes()) ^ 7;
+            assert_eq!(marker.format_line(7), format!("{message} {check:08x}\n"));
+        }
+    }
     use crate::RealDisk;
 
     fn build_marker(log: &str, offset: u64) -> SyncMarker {
