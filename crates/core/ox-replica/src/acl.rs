@@ -78,23 +78,18 @@ pub(crate) fn resolve_acl(
 }
 
 /// Returns the ACL to store if the request's ACL is a single `world:anyone` entry, and `None`
-/// otherwise. This fast path for the common case moves the strings out of the request instead of
-/// copying them.
-pub(crate) fn take_world_acl(request_acl: Option<&mut [RawAcl]>) -> Option<Vec<Acl>> {
-    let [
-        RawAcl {
-            perms,
-            scheme: Some(scheme),
-            id: Some(id),
-        },
-    ] = request_acl?
-    else {
-        return None;
-    };
-    (scheme == "world" && id == "anyone").then(|| {
-        let id = Id::new(std::mem::take(scheme), std::mem::take(id));
-        vec![Acl { perms: *perms, id }]
-    })
+/// otherwise. This fast path for the common case reuses the request's allocations.
+#[inline]
+pub(crate) fn take_world_acl(request_acl: &mut Option<Vec<RawAcl>>) -> Option<Vec<Acl>> {
+    let entries = request_acl.take_if(|entries| {
+        matches!(&entries[..], [RawAcl { scheme: Some(scheme), id: Some(id), .. }]
+            if scheme == "world" && id == "anyone")
+    })?;
+    let entries = entries.into_iter().map(|RawAcl { perms, scheme, id }| Acl {
+        perms,
+        id: Id::new(scheme.unwrap_or_default(), id.unwrap_or_default()),
+    });
+    Some(entries.collect())
 }
 
 /// Returns whether Apache ZooKeeper would throw a `NullPointerException` while checking this ACL

@@ -89,8 +89,9 @@ enum QueuedRequest {
     /// A write that is waiting for its transaction to commit, or a sync request that is waiting for
     /// the leader.
     Write(Option<Box<AuditContext>>, Option<RetainedRequest>),
-    /// A read that is waiting for the preceding write to complete.
-    Read(ClientRequest),
+    /// A read that is waiting for the preceding write to complete. It is boxed to keep the far more
+    /// common writes small.
+    Read(Box<ClientRequest>),
 }
 
 impl ClientQueue {
@@ -112,7 +113,8 @@ impl ClientQueue {
     /// Queues a read behind the pending writes.
     pub(crate) fn push_read(&mut self, request: ClientRequest) {
         assert!(!self.is_empty(), "a queued read must follow a write");
-        self.waiting.push_back(QueuedRequest::Read(request));
+        self.waiting
+            .push_back(QueuedRequest::Read(Box::new(request)));
     }
 
     /// Returns the write at the head of the queue if it uses ClickHouse's extensions.
@@ -135,8 +137,14 @@ impl ClientQueue {
         }
     }
 
+    /// Returns whether the head of the queue is a read.
+    #[inline]
+    pub(crate) fn has_ready_read(&self) -> bool {
+        matches!(self.waiting.front(), Some(QueuedRequest::Read(_)))
+    }
+
     /// Removes and returns the head of the queue if it is a read.
-    pub(crate) fn pop_read(&mut self) -> Option<ClientRequest> {
+    pub(crate) fn pop_read(&mut self) -> Option<Box<ClientRequest>> {
         match self
             .waiting
             .pop_front_if(|first| matches!(first, QueuedRequest::Read(_)))
@@ -177,7 +185,7 @@ impl ClientQueue {
     pub(crate) fn take_requests(&mut self, max_record: usize) -> Vec<ClientRequest> {
         let requests = self.waiting.drain(..).filter_map(|queued| match queued {
             QueuedRequest::Write(_, request) => Some(request?.decode(max_record)),
-            QueuedRequest::Read(request) => Some(request),
+            QueuedRequest::Read(request) => Some(*request),
         });
         requests.collect()
     }

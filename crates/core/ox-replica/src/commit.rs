@@ -23,6 +23,9 @@ use crate::{hold, reply, sequence_warning};
 /// clients from sharing the buffers of their watch events.
 const ZNODES_PER_STEP: usize = 256;
 
+/// The number of transactions whose znodes are prefetched together.
+const PREFETCH_INTERVAL_TXNS: u32 = 16;
+
 impl ServerRole {
     /// Applies a committed transaction, or begins to if it deletes many ephemeral znodes while this
     /// server is serving reads.
@@ -65,7 +68,9 @@ impl ServerRole {
     /// Applies a committed transaction. Then sends, in order, the watch events that it triggers,
     /// the response to the write, and the responses to the reads queued behind the write.
     fn apply_and_respond(&mut self, context: &mut EventContext<'_>, zxid: Zxid) {
-        prefetch_pending_znodes(context, zxid);
+        if zxid.counter().is_multiple_of(PREFETCH_INTERVAL_TXNS) {
+            self.prefetch_pending_znodes(context, zxid);
+        }
         let Some(PendingTxn { ref record, origin }) = context.pending.pop_front() else {
             panic!("committed zxid {zxid} is not in the log");
         };
@@ -101,7 +106,7 @@ impl ServerRole {
         if is_no_op_txn(record) && !is_enabled(Mutant::H07) {
             context.on_session_moved(record.header.client_id);
         }
-        if !matches!(self, Self::Idle(_)) {
+        if context.digest_check.has_mismatch() && !matches!(self, Self::Idle(_)) {
             context
                 .digest_check
                 .report_mismatch(context.peer, context.counters, context.now);
@@ -121,16 +126,21 @@ impl ServerRole {
     }
 
     fn apply_txn(&mut self, context: &mut EventContext<'_>, record: &TxnRecord) -> TxnOutcome {
-        let outcome = match self {
-            Self::Leader(leading) => apply_to_tree_and_fire_watches(
-                context,
-                record,
-                &leading.znode_digests(record.header.zxid),
-            ),
-            Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
-                apply_to_tree_and_fire_watches(context, record, &[])
-            }
-        };
+        let TxnRecord { header, txn, .. } = record;
+        let outcome = change_tree(
+            context,
+            header,
+            |_| {},
+            |tree, on_change| match &*self {
+                Self::Leader(leading) => {
+                    let mut prepared = leading.prepared_changes(header.zxid);
+                    tree.apply_prepared_txn(header, txn, &mut || prepared.next(), on_change)
+                }
+                Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
+                    tree.apply_txn(header, txn, on_change)
+                }
+            },
+        );
         let session = record.header.client_id;
         match &record.txn {
             Txn::CreateSession(txn) => {
@@ -169,37 +179,23 @@ impl ServerRole {
         }
         outcome
     }
-}
 
-/// Prefetches the znodes that the next pending transactions modify into the CPU cache. Runs once
-/// every 16 transactions, on leaders and learners alike.
-fn prefetch_pending_znodes(context: &EventContext<'_>, zxid: Zxid) {
-    const PREFETCH_BATCH_SIZE: u32 = 16;
-    if zxid.counter().is_multiple_of(PREFETCH_BATCH_SIZE) {
-        let next = context.pending.iter().take(PREFETCH_BATCH_SIZE as usize);
+    /// Prefetches into the CPU cache the znodes that the transactions from `zxid` on will modify.
+    #[inline(never)]
+    fn prefetch_pending_znodes(&self, context: &EventContext<'_>, zxid: Zxid) {
+        let tree = &context.database.tree;
+        if let Self::Leader(leading) = self {
+            let last = Zxid(zxid.0.saturating_add(i64::from(PREFETCH_INTERVAL_TXNS) - 1));
+            return tree
+                .prefetch_handles(leading.prepared_changes(last).filter_map(|it| it.handle));
+        }
+        let next = context.pending.iter().take(PREFETCH_INTERVAL_TXNS as usize);
         let parts = next.flat_map(|pending| match &pending.record.txn {
             Txn::Multi(multi) => &multi.txns[..],
             txn => std::slice::from_ref(txn),
         });
-        context
-            .database
-            .tree
-            .prefetch_paths(parts.filter_map(Txn::path));
+        tree.prefetch_paths(parts.filter_map(Txn::path));
     }
-}
-
-/// Applies a transaction to the tree and fires the resulting watches.
-fn apply_to_tree_and_fire_watches(
-    context: &mut EventContext<'_>,
-    record: &TxnRecord,
-    digests: &[u32],
-) -> TxnOutcome {
-    change_tree(
-        context,
-        &record.header,
-        |_| {},
-        |tree, on_change| tree.apply_prepared_txn(&record.header, &record.txn, digests, on_change),
-    )
 }
 
 /// Runs `apply` with a callback that fires the watches for each change of a transaction. `on_event`
@@ -225,6 +221,9 @@ fn change_tree<T>(
             let audited = AuditEntry::ephemeral_deleted(session, change.path);
             effects.audited.push(audited);
         }
+        if watches.is_empty() {
+            return;
+        }
         let trigger = match change.kind {
             ChangeKind::Created => WatchTrigger::Created,
             ChangeKind::Deleted => WatchTrigger::Deleted,
@@ -235,7 +234,12 @@ fn change_tree<T>(
         watches.fire_watches(trigger, change.path, &mut |client, event, path, acl_of| {
             let (acl, is_public) = match acl_of {
                 AclSource::Node => (change.acl, &mut is_node_public),
-                AclSource::Parent => (change.parent_acl, &mut is_parent_public),
+                AclSource::Parent => (
+                    change
+                        .parent_acl
+                        .expect("only a create or delete fires child watches"),
+                    &mut is_parent_public,
+                ),
             };
             let permits = |ids: &[Id]| auth.has_permission(acl, Acl::READ, ids);
             let may_read = *is_public.get_or_insert_with(|| permits(&[]))
@@ -279,7 +283,8 @@ fn respond_to_write(
         intent.on_committed(record, &mut context.effects.audited);
     }
     let is_open = state.session.is_some();
-    let has_moved = is_session_moved_error(outcome);
+    let has_follow_up = state.queue.has_ready_read() || state.active_session().is_none();
+    let has_moved = outcome.error != ErrorCode::Ok && is_session_moved_error(outcome);
     if is_open && !has_moved {
         let (xid, zxid) = (response_info.xid, record.header.zxid);
         context
@@ -296,6 +301,8 @@ fn respond_to_write(
     // Close the connection if its session has closed or moved to another server.
     if is_open && (has_moved || is_unsupported || matches!(record.txn, Txn::CloseSession(_))) {
         context.close_connection(client);
+    } else if !has_follow_up {
+        return;
     }
     context.serve_queued_reads(client);
 }

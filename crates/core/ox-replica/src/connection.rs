@@ -643,8 +643,13 @@ impl ConnectionState {
         if count == 0 {
             return Vec::new();
         }
-        if count == self.waiting.len() && self.waiting.capacity() <= SMALL_QUEUE_CAPACITY {
+        let capacity = self.waiting.capacity();
+        if count == self.waiting.len() && capacity <= SMALL_QUEUE_CAPACITY {
             return std::mem::take(&mut self.waiting).into();
+        }
+        if count == self.waiting.len() && capacity <= 2 * count {
+            // Handing over the buffer is cheaper than copying the requests out of it.
+            return std::mem::replace(&mut self.waiting, VecDeque::with_capacity(capacity)).into();
         }
         self.waiting.drain(..count).collect()
     }

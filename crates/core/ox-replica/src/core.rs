@@ -237,6 +237,7 @@ impl Core {
 
     /// Returns the next action that the caller must perform, such as sending a response or
     /// appending to the log. The action may be performed immediately.
+    #[inline]
     pub fn poll_output(&mut self) -> Option<CoreOutput<'_>> {
         self.effects.poll()
     }

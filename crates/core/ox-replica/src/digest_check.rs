@@ -123,6 +123,11 @@ impl DigestCheck {
         }
     }
 
+    #[inline]
+    pub(crate) fn has_mismatch(&self) -> bool {
+        self.mismatch.is_some()
+    }
+
     /// Reports a digest mismatch if the digests still differ. Call this only after the server has
     /// caught up with the leader. After a restart, the tree may come from a fuzzy snapshot, which
     /// is consistent only once the leader's next transactions have been applied.

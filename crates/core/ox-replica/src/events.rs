@@ -88,7 +88,7 @@ pub enum CoreOutput<'a> {
         client: ClientId,
     },
     /// Perform a disk request after all earlier appends.
-    Disk(DiskRequest),
+    Disk(Box<DiskRequest>),
     /// Perform a network action on the connections to other ensemble members.
     Network(NetworkAction),
     /// Send a snapshot (SNAP) to a learner.
@@ -98,7 +98,7 @@ pub enum CoreOutput<'a> {
         /// The first chunk of the snapshot, which may be the entire snapshot.
         begin: Vec<u8>,
         /// The serializer for the remaining chunks, if any.
-        image: SyncSnapshotEncoder,
+        image: Box<SyncSnapshotEncoder>,
     },
     /// The server's mode has changed.
     Mode {
@@ -124,7 +124,8 @@ pub struct ResponseInfo {
 
 #[derive(Debug)]
 enum QueuedOutput {
-    Append(TxnBatch),
+    /// An output that borrows nothing from the queue.
+    Ready(CoreOutput<'static>),
     Send {
         client: ClientId,
         frames: Range<usize>,
@@ -136,34 +137,6 @@ enum QueuedOutput {
         timeout_ms: i32,
         created: Option<Zxid>,
         frame: Range<usize>,
-    },
-    Pause {
-        client: ClientId,
-        is_paused: bool,
-    },
-    Confirmed {
-        client: ClientId,
-        at_ms: i64,
-    },
-    Aborted {
-        client: ClientId,
-    },
-    Close {
-        client: ClientId,
-    },
-    Release {
-        client: ClientId,
-    },
-    Disk(DiskRequest),
-    Network(NetworkAction),
-    State {
-        link: LinkId,
-        begin: Vec<u8>,
-        image: Box<SyncSnapshotEncoder>,
-    },
-    Mode {
-        mode: Option<ServerMode>,
-        epoch: u32,
     },
 }
 
@@ -199,17 +172,14 @@ impl OutputQueue {
     const BURST_THRESHOLD_EVENTS: usize = 64;
 
     /// Returns the next output.
+    #[inline]
     pub(crate) fn poll(&mut self) -> Option<CoreOutput<'_>> {
         self.end_burst();
         let Some(step) = self.steps.pop_front() else {
-            self.bytes.clear();
-            self.bytes.shrink_to(Self::MAX_RETAINED_BYTES);
-            self.answers.clear();
-            self.event = None;
-            return self.log.take_if_not_empty().map(CoreOutput::Append);
+            return self.finish_turn().map(CoreOutput::Append);
         };
         Some(match step {
-            QueuedOutput::Append(batch) => CoreOutput::Append(batch),
+            QueuedOutput::Ready(output) => output,
             QueuedOutput::Send {
                 client,
                 frames,
@@ -232,23 +202,20 @@ impl OutputQueue {
                 created,
                 frame: &self.bytes[frame],
             },
-            QueuedOutput::Pause { client, is_paused } => CoreOutput::Pause { client, is_paused },
-            QueuedOutput::Confirmed { client, at_ms } => CoreOutput::Confirmed { client, at_ms },
-            QueuedOutput::Aborted { client } => CoreOutput::Aborted { client },
-            QueuedOutput::Close { client } => CoreOutput::Close { client },
-            QueuedOutput::Release { client } => CoreOutput::Release { client },
-            QueuedOutput::Disk(request) => CoreOutput::Disk(request),
-            QueuedOutput::Network(output) => CoreOutput::Network(output),
-            QueuedOutput::State { link, begin, image } => CoreOutput::State {
-                link,
-                begin,
-                image: *image,
-            },
-            QueuedOutput::Mode { mode, epoch } => CoreOutput::Mode { mode, epoch },
         })
     }
 
+    /// Resets the empty queue, and returns the transactions to log.
+    fn finish_turn(&mut self) -> Option<TxnBatch> {
+        self.bytes.clear();
+        self.bytes.shrink_to(Self::MAX_RETAINED_BYTES);
+        self.answers.clear();
+        self.event = None;
+        self.log.take_if_not_empty()
+    }
+
     /// Queues a response.
+    #[inline]
     pub(crate) fn push_response(
         &mut self,
         client: ClientId,
@@ -364,6 +331,12 @@ impl OutputQueue {
         false
     }
 
+    #[inline]
+    fn push_ready(&mut self, output: CoreOutput<'static>) {
+        self.push(QueuedOutput::Ready(output));
+    }
+
+    #[inline]
     fn push(&mut self, output: QueuedOutput) {
         self.end_burst();
         self.steps.push_back(output);
@@ -371,10 +344,11 @@ impl OutputQueue {
 
     fn end_batch(&mut self) {
         if let Some(batch) = self.log.take_if_not_empty() {
-            self.push(QueuedOutput::Append(batch));
+            self.push_ready(CoreOutput::Append(batch));
         }
     }
 
+    #[inline]
     fn end_burst(&mut self) {
         if std::mem::take(&mut self.consecutive_events) > Self::BURST_THRESHOLD_EVENTS {
             self.newest_events.clear();
@@ -397,25 +371,25 @@ impl OutputQueue {
     /// Closes a connection after its output.
     pub(crate) fn close(&mut self, client: ClientId) {
         if !(self.held.as_mut()).is_some_and(|held| held.close_later(client)) {
-            self.push(QueuedOutput::Close { client });
+            self.push_ready(CoreOutput::Close { client });
         }
     }
 
     pub(crate) fn push_pause(&mut self, client: ClientId, is_paused: bool) {
-        self.push(QueuedOutput::Pause { client, is_paused });
+        self.push_ready(CoreOutput::Pause { client, is_paused });
     }
 
     pub(crate) fn push_confirmation(&mut self, client: ClientId, at_ms: i64) {
-        self.push(QueuedOutput::Confirmed { client, at_ms });
+        self.push_ready(CoreOutput::Confirmed { client, at_ms });
     }
 
     pub(crate) fn push_abort(&mut self, client: ClientId) {
-        self.push(QueuedOutput::Aborted { client });
+        self.push_ready(CoreOutput::Aborted { client });
     }
 
     pub(crate) fn push_release(&mut self, client: ClientId) {
         self.discard_held_output(client);
-        self.push(QueuedOutput::Release { client });
+        self.push_ready(CoreOutput::Release { client });
     }
 
     /// Withholds responses and watch events from now on.
@@ -466,21 +440,22 @@ impl OutputQueue {
     pub(crate) fn push_snapshot_transfer(&mut self, link: LinkId, database: &Database) {
         let mut begin = Vec::new();
         let image = Box::new(SyncSnapshotEncoder::begin_snapshot(database, &mut begin));
-        self.push(QueuedOutput::State { link, begin, image });
+        self.push_ready(CoreOutput::State { link, begin, image });
     }
 
-    pub(crate) fn push_disk_request(&mut self, request: DiskRequest) {
+    pub(crate) fn push_disk_request(&mut self, request: Box<DiskRequest>) {
         self.end_batch();
-        self.push(QueuedOutput::Disk(request));
+        self.push_ready(CoreOutput::Disk(request));
     }
 
+    #[inline]
     pub(crate) fn push_network_output(&mut self, output: NetworkAction) {
-        self.push(QueuedOutput::Network(output));
+        self.push_ready(CoreOutput::Network(output));
     }
 
     pub(crate) fn push_mode_change(&mut self, mode: Option<ServerMode>, epoch: u32) {
         self.end_batch();
-        self.push(QueuedOutput::Mode { mode, epoch });
+        self.push_ready(CoreOutput::Mode { mode, epoch });
     }
 
     fn write(&mut self, write: impl FnOnce(&mut Vec<u8>)) -> Range<usize> {
@@ -526,7 +501,7 @@ mod tests {
             });
             match n {
                 2 => effects.push_event(client, Zxid(2), EventType::NodeDeleted, "/"),
-                4 => effects.push_disk_request(DiskRequest::Reload),
+                4 => effects.push_disk_request(Box::new(DiskRequest::Reload)),
                 _ => {}
             }
         }

@@ -11,16 +11,16 @@ use bytes::{Bytes, BytesMut};
 use ox_jute::Decoder;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{
-    CreateSessionTxn, ErrorCode, ErrorTxn, Id, Request, ServerId, SessionId, Txn, TxnHeader,
-    TxnRecord, WriteOperation, Zxid,
+    CreateSessionTxn, EnsembleConfig, ErrorCode, ErrorTxn, Id, Request, ServerId, SessionId, Txn,
+    TxnHeader, TxnRecord, WriteOperation, Zxid,
 };
 use ox_session::{ClientId, SessionTracker, first_session_id};
+use ox_tree::PreparedChange;
 
 use crate::audit::AuditContext;
 use crate::client_queue::RetainedRequest;
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
 use crate::local_requests::SessionUpgrade;
-use crate::pending::ZnodeDigests;
 use crate::prep::{PrepareContext, TxnPreparer};
 use crate::reaper::ZnodeReaper;
 use crate::reconfig::{ReconfigPlanner, config_from_txn};
@@ -232,13 +232,17 @@ impl LeaderRole {
         }
     }
 
-    /// Returns the digests of the znodes that proposal `zxid` creates or updates, provided that it
-    /// is the oldest outstanding proposal.
-    pub(crate) fn znode_digests(&self, zxid: Zxid) -> ZnodeDigests {
-        self.prep.znode_digests(zxid)
+    /// Iterates over the operations of the outstanding proposals up to `zxid`, in order.
+    #[inline]
+    pub(crate) fn prepared_changes(
+        &self,
+        zxid: Zxid,
+    ) -> impl Iterator<Item = &PreparedChange> + Clone {
+        self.prep.prepared_changes(zxid)
     }
 
     /// Updates the leader's state after a transaction is applied.
+    #[inline]
     pub(crate) fn on_applied(&mut self, record: &TxnRecord) {
         let zxid = record.header.zxid;
         self.prep.on_applied(zxid);
@@ -346,22 +350,22 @@ impl LeaderRole {
         context: &mut EventContext<'_>,
         client: ClientId,
         session: SessionId,
-        request: ClientRequest,
+        request: &mut ClientRequest,
         cached_session_check: &mut Option<Result<(), ErrorCode>>,
     ) {
-        let (answers, retained) = (request.response_info(), RetainedRequest::new(&request));
-        let write = match request.work {
+        let (answers, retained) = (request.response_info(), RetainedRequest::new(request));
+        let write = match &mut request.work {
             RequestPayload::Request(Request::Write(write)) => Ok(write),
-            RequestPayload::Undecodable(error) => Err(error),
+            RequestPayload::Undecodable(error) => Err(*error),
             RequestPayload::Request(Request::Sync(_)) if !context.peer.is_standalone() => {
                 context.clients.get(client).queue.push_write(None, retained);
-                self.syncs.push_back((client, request));
+                self.syncs.push_back((client, request.take()));
                 return context.peer.add_sync(context.now.monotonic_ms, None);
             }
             RequestPayload::Request(Request::Sync(_) | Request::Read(_) | Request::Watch(_))
             | RequestPayload::Refused(_)
             | RequestPayload::ClickHouseRead(_) => {
-                return context.respond_in_order(client, session, request);
+                return context.respond_in_order(client, session, request.take());
             }
         };
         let intent = match &write {
@@ -405,7 +409,7 @@ impl LeaderRole {
         &mut self,
         context: &mut EventContext<'_>,
         txn_request: TxnRequest<'_>,
-        write: Result<WriteOperation, ErrorCode>,
+        write: Result<&mut WriteOperation, ErrorCode>,
     ) {
         if let Ok(WriteOperation::CloseSession) = write {
             self.tracker.begin_close(txn_request.session);
@@ -427,17 +431,18 @@ impl LeaderRole {
 
     /// Prepares and proposes the next transaction. A failed request is proposed as an error
     /// transaction, so that responses stay in order.
+    #[inline]
     fn prepare_and_propose(
         &mut self,
         context: &mut EventContext<'_>,
         txn_request: TxnRequest<'_>,
-        prepare_txn: impl FnOnce(&mut TxnPreparer, PrepareContext<'_>) -> Result<Txn, ErrorCode>,
+        prepare_txn: impl FnOnce(&mut TxnPreparer, &PrepareContext<'_>) -> Result<Txn, ErrorCode>,
     ) {
         let Some(zxid) = Self::allocate_zxid(context) else {
             return;
         };
         self.prep.begin_txn();
-        let txn = prepare_txn(&mut self.prep, txn_request.prepare_context(context, zxid))
+        let txn = prepare_txn(&mut self.prep, &txn_request.prepare_context(context, zxid))
             .unwrap_or_else(error_txn);
         if let Some(rejection) = self.prep.take_rejection() {
             rejection.record(context.database, txn_request.session);
@@ -450,7 +455,8 @@ impl LeaderRole {
         self.log_and_propose(context, header, txn, txn_request.origin);
     }
 
-    /// Encodes a transaction into the log batch and proposes it to the quorum.
+    /// Queues a transaction until it commits, and proposes it.
+    #[inline]
     fn log_and_propose(
         &mut self,
         context: &mut EventContext<'_>,
@@ -458,32 +464,24 @@ impl LeaderRole {
         txn: Txn,
         origin: Option<ProposalOrigin>,
     ) {
-        let (now, zxid) = (context.now.monotonic_ms, header.zxid);
-        let digest = self
-            .prep
-            .txn_digest()
-            .filter(|_| !matches!(txn, Txn::Error(_)));
+        let digest = (self.prep.txn_digest()).filter(|_| !matches!(txn, Txn::Error(_)));
         let record = TxnRecord {
             header,
             txn,
             digest,
         };
-        let PendingTxn { record, .. } =
-            context.pending.push_back_mut(PendingTxn { record, origin });
+        context.pending.push_back(PendingTxn { record, origin });
+        self.propose_newest(context);
+    }
+
+    /// Encodes the newest pending transaction into the log batch and proposes it to the quorum.
+    fn propose_newest(&mut self, context: &mut EventContext<'_>) {
+        let PendingTxn { record, .. } = context.pending.back_mut().expect("it was just queued");
+        let (now, zxid) = (context.now.monotonic_ms, record.header.zxid);
         let log = &mut context.effects.log;
         let mut payload = log.push(zxid, |out| record.encode(out));
-        let (length, longest) = (payload.len(), context.settings.max_record);
-        // Apache ZooKeeper would write this record and then fail to read it at its next start.
-        if length > longest {
-            tracing::warn!(
-                session = %header.client_id,
-                zxid = %header.zxid,
-                "rejecting a request: its transaction is {length} bytes, but jute.maxbuffer \
-                 allows at most {longest} bytes",
-            );
-            self.prep.roll_back();
-            record.txn = error_txn(ErrorCode::MarshallingError);
-            (record.header.op, record.digest) = (record.txn.opcode(), None);
+        if payload.len() > context.settings.max_record {
+            self.reject_oversized(record, payload.len(), context.settings.max_record);
             log.pop();
             payload = log.push(zxid, |out| record.encode(out));
         }
@@ -494,18 +492,27 @@ impl LeaderRole {
             true => Bytes::new(),
             false => self.copy_to_shared_learner_buffer(payload),
         };
-        let Some(config) = config_from_txn(&record.txn) else {
-            return context.peer.propose(now, zxid, shared);
-        };
-        // The configuration is stored first. At startup, a record without it may be taken for a
-        // copy of another ensemble's.
-        log.pop();
-        (context.peer).propose_reconfig(now, zxid, Bytes::clone(&shared), config);
-        while let Some(request) = context.peer.poll_disk_request() {
-            context.effects.push_disk_request(request);
+        if let Txn::Reconfig(_) = record.txn
+            && let Some(config) = config_from_txn(&record.txn)
+        {
+            return propose_reconfig(context, zxid, shared, config);
         }
-        let log = &mut context.effects.log;
-        log.push(zxid, |out| out.extend_from_slice(&shared));
+        context.peer.propose(now, zxid, shared);
+    }
+
+    /// Replaces a transaction with an error. Apache ZooKeeper would write the record, and then fail
+    /// to read it at its next start.
+    #[cold]
+    fn reject_oversized(&mut self, record: &mut TxnRecord, length: usize, longest: usize) {
+        tracing::warn!(
+            session = %record.header.client_id,
+            zxid = %record.header.zxid,
+            "rejecting a request: its transaction is {length} bytes, but jute.maxbuffer \
+             allows at most {longest} bytes",
+        );
+        self.prep.roll_back();
+        record.txn = error_txn(ErrorCode::MarshallingError);
+        (record.header.op, record.digest) = (record.txn.opcode(), None);
     }
 
     /// Copies the payload into a buffer that is shared by all learners, including those that
@@ -565,7 +572,7 @@ impl LeaderRole {
         let txn_request = TxnRequest::server_initiated(SessionId::NONE);
         let txn = self
             .prep
-            .prepare_delete_container(txn_request.prepare_context(context, zxid), path);
+            .prepare_delete_container(&txn_request.prepare_context(context, zxid), path);
         if let Some(txn) = txn {
             tracing::info!("Attempting to delete candidate container: {path}");
             let header = txn_request.build_txn_header(context, zxid, &txn);
@@ -577,6 +584,25 @@ impl LeaderRole {
     pub(crate) fn assert_invariants(&self) {
         self.prep.assert_invariants();
     }
+}
+
+/// Proposes the reconfiguration at the end of the log batch. The configuration is stored first. At
+/// startup, a record without it may be taken for a copy of another ensemble's.
+#[cold]
+fn propose_reconfig(
+    context: &mut EventContext<'_>,
+    zxid: Zxid,
+    payload: Bytes,
+    config: EnsembleConfig,
+) {
+    let now = context.now.monotonic_ms;
+    context.effects.log.pop();
+    (context.peer).propose_reconfig(now, zxid, Bytes::clone(&payload), config);
+    while let Some(request) = context.peer.poll_disk_request() {
+        context.effects.push_disk_request(Box::new(request));
+    }
+    let log = &mut context.effects.log;
+    log.push(zxid, |out| out.extend_from_slice(&payload));
 }
 
 fn error_txn(error: ErrorCode) -> Txn {

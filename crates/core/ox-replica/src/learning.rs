@@ -223,13 +223,15 @@ impl LearnerRole {
         context: &mut EventContext<'_>,
         client: ClientId,
         session: SessionId,
-        request: ClientRequest,
+        request: &mut ClientRequest,
     ) {
-        let (answers, retained) = (request.response_info(), RetainedRequest::new(&request));
+        let (answers, retained) = (request.response_info(), RetainedRequest::new(request));
         let write = match request.work {
-            RequestPayload::Request(Request::Write(write)) => write,
+            RequestPayload::Request(Request::Write(ref mut write)) => {
+                std::mem::replace(write, WriteOperation::CloseSession)
+            }
             RequestPayload::Request(Request::Sync(_)) if !is_enabled(Mutant::R03) => {
-                return self.forward_sync(context, client, session, request);
+                return self.forward_sync(context, client, session, request.take());
             }
             // Forwarding this would permanently stall an Apache ZooKeeper leader (quorum.md 6.6).
             RequestPayload::Undecodable(error) => {
@@ -239,12 +241,16 @@ impl LearnerRole {
                 {
                     context.effects.audited.push(intent.on_failed(session));
                 }
-                return context.respond_in_order(client, session, request.into_rejected(error));
+                return context.respond_in_order(
+                    client,
+                    session,
+                    request.take().into_rejected(error),
+                );
             }
             RequestPayload::Request(Request::Sync(_) | Request::Read(_) | Request::Watch(_))
             | RequestPayload::Refused(_)
             | RequestPayload::ClickHouseRead(_) => {
-                return context.respond_in_order(client, session, request);
+                return context.respond_in_order(client, session, request.take());
             }
         };
         let (mut op, mut ids) = (request.op, &request.ids);

@@ -22,6 +22,7 @@ pub(crate) enum SessionUpgrade {
 impl SessionUpgrade {
     /// Determines whether `write` requires upgrading the local session to a global one and, if so,
     /// removes the session from the local session tracker.
+    #[inline]
     pub(crate) fn begin_if_needed(
         context: &mut EventContext<'_>,
         session: SessionId,
@@ -30,6 +31,11 @@ impl SessionUpgrade {
         if !context.is_local_session(session) || !creates_ephemerals(write) {
             return Self::NotNeeded;
         }
+        Self::begin(context, session)
+    }
+
+    #[cold]
+    fn begin(context: &mut EventContext<'_>, session: SessionId) -> Self {
         let taken = match context.settings.local_sessions {
             LocalSessions::Off | LocalSessions::On => None,
             LocalSessions::Upgrading => context

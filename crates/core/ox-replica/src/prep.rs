@@ -4,6 +4,7 @@
 //! applies successfully on every server. Source: `PrepRequestProcessor.java`; client-protocol.md
 //! 4.3 to 4.7, 5.3 and 10.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,16 +18,17 @@ use ox_proto::{
     path,
 };
 use ox_state::{Limit, ResourceLimits};
+use ox_tree::acl::is_open_acl;
 use ox_tree::{
-    CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
-    is_unknown_extended_type, next_cversion, owner_kind,
+    CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, PreparedChange, TreeOptions,
+    ephemeral_owner_for_ttl, is_unknown_extended_type, next_cversion, owner_kind,
 };
 
 use crate::acl::{self, AclPermissionCache};
 use crate::auth::AuthSettings;
 use crate::clickhouse::KEEPER_PATH;
 use crate::limits::{WriteRejection, is_acl_growth, is_exempt_lock};
-use crate::pending::{PendingNode, PendingView, ZnodeDigests};
+use crate::pending::{PendingNode, PendingView};
 use crate::quota::{PendingQuotas, UsageDelta, ZnodeChange};
 use crate::reaper::is_collectable;
 use crate::reconfig::ReconfigPlanner;
@@ -50,8 +52,8 @@ pub(crate) struct TxnPreparer {
     reserves_keeper_path: bool,
     max_record: usize,
     reaper: ReaperSettings,
-    /// The shared open ACL (`world:anyone:cdrwa`).
-    open: Arc<[Acl]>,
+    /// The open ACL (`world:anyone:cdrwa`).
+    open: [Acl; 1],
     /// The cached results of the ACL checks for the current transaction. The entries stay valid
     /// because an ACL that the transaction replaces is not freed until the cache is cleared.
     acl_cache: AclPermissionCache,
@@ -60,7 +62,6 @@ pub(crate) struct TxnPreparer {
 }
 
 /// The context in which a request is prepared.
-#[derive(Clone, Copy)]
 pub(crate) struct PrepareContext<'a> {
     /// The committed tree. Use [`TxnPreparer::existing_node`] to include pending changes.
     pub(crate) tree: &'a DataTree,
@@ -99,13 +100,14 @@ impl TxnPreparer {
             reserves_keeper_path: settings.clickhouse.is_some(),
             max_record: settings.max_record,
             reaper: settings.reaper,
-            open: [Acl::world(Acl::ALL)].into(),
+            open: [Acl::world(Acl::ALL)],
             acl_cache: AclPermissionCache::default(),
             rejection: None,
         }
     }
 
     /// Starts a transaction, which [`roll_back`](Self::roll_back) can undo.
+    #[inline]
     pub(crate) fn begin_txn(&mut self) {
         self.pending.begin_proposal();
         self.quotas.begin_proposal();
@@ -124,6 +126,7 @@ impl TxnPreparer {
     }
 
     /// Returns the digest for the transaction that was just prepared.
+    #[inline]
     pub(crate) fn txn_digest(&self) -> Option<TxnDigest> {
         self.options.digest.then(|| TxnDigest {
             version: TxnDigest::FORMAT_VERSION,
@@ -131,13 +134,17 @@ impl TxnPreparer {
         })
     }
 
-    /// Returns the digests of the znodes that proposal `zxid` creates or updates, provided that it
-    /// is the oldest outstanding proposal.
-    pub(crate) fn znode_digests(&self, zxid: Zxid) -> ZnodeDigests {
-        self.pending.znode_digests(zxid)
+    /// Iterates over the operations of the outstanding proposals up to `zxid`, in order.
+    #[inline]
+    pub(crate) fn prepared_changes(
+        &self,
+        zxid: Zxid,
+    ) -> impl Iterator<Item = &PreparedChange> + Clone {
+        self.pending.prepared_changes(zxid)
     }
 
     /// Drops the pending changes of the applied transaction `zxid`.
+    #[inline]
     pub(crate) fn on_applied(&mut self, zxid: Zxid) {
         self.pending.on_applied(zxid);
         self.quotas.on_applied(zxid);
@@ -148,11 +155,13 @@ impl TxnPreparer {
         self.pending.assert_invariants();
     }
 
-    /// Prepares the transaction for any write request.
+    /// Prepares the transaction for any write request. Like the methods for each type of request, it
+    /// moves the paths, data and ACLs into the transaction.
+    #[inline]
     pub(crate) fn prepare_write(
         &mut self,
-        cx: PrepareContext<'_>,
-        write: WriteOperation,
+        cx: &PrepareContext<'_>,
+        write: &mut WriteOperation,
     ) -> Result<Txn, ErrorCode> {
         match write {
             WriteOperation::Create(create) => self.prepare_create(cx, create),
@@ -160,8 +169,8 @@ impl TxnPreparer {
             WriteOperation::SetData(request) => self.prepare_set_data(cx, request),
             WriteOperation::SetAcl(request) => self.prepare_set_acl(cx, request),
             WriteOperation::Multi(ops) => self.prepare_multi(cx, ops),
-            WriteOperation::Extended(write) => self.prepare_extended_write(cx, &write),
-            WriteOperation::Reconfig(request) => self.prepare_reconfig(cx, &request),
+            WriteOperation::Extended(write) => self.prepare_extended_write(cx, write),
+            WriteOperation::Reconfig(request) => self.prepare_reconfig(cx, request),
             // A session can be closed through any server (quorum.md 5.8).
             WriteOperation::CloseSession => Ok(self.prepare_close_session(cx)),
         }
@@ -170,29 +179,32 @@ impl TxnPreparer {
     /// Prepares the transaction for a create request of any type.
     pub(crate) fn prepare_create(
         &mut self,
-        cx: PrepareContext<'_>,
-        create: Create,
+        cx: &PrepareContext<'_>,
+        create: &mut Create,
     ) -> Result<Txn, ErrorCode> {
-        let mode = self.create_mode(&create)?;
+        let mode = self.create_mode(create)?;
         if mode.is_ephemeral() {
             cx.ephemerals?;
         }
         cx.writes?;
-        if !path::contains_slash_and_no_nul(&create.path) {
+        let is_valid = path::is_valid(&create.path);
+        if !is_valid && !path::contains_slash_and_no_nul(&create.path) {
             return Err(ErrorCode::BadArguments);
         }
-        let acl = self.resolve_acl(cx, create.acl)?;
+        let acl = self.resolve_acl(cx, &mut create.acl)?;
         let above = path::parent_path(&create.path).len();
         let mut parent = self.node_if_permitted(cx, &create.path[..above], Acl::CREATE)?;
         let path = match mode.is_sequential() {
             true if is_enabled(Mutant::T04) => format!("{}{:010}", create.path, parent.children),
             true => format!("{}{:010}", create.path, parent.sequence),
-            false => create.path,
+            false => take(&mut create.path),
         };
-        if !path::is_valid(&path) {
+        // A sequence number can make a path valid, but never invalid.
+        if !is_valid && !path::is_valid(&path) {
             return Err(ErrorCode::BadArguments);
         }
-        if self.pending.contains(cx.tree, &path) {
+        let hash = cx.tree.path_hash(&path);
+        if self.pending.contains_with_hash(cx.tree, &path, hash) {
             return Err(ErrorCode::NodeExists);
         }
         if self.reserves_keeper_path && path == KEEPER_PATH {
@@ -201,7 +213,7 @@ impl TxnPreparer {
         if self.is_ephemeral(&parent.stat) {
             return Err(ErrorCode::NoChildrenForEphemerals);
         }
-        let data = create.data;
+        let data = create.data.take();
         check_quota_data(&path, data.as_deref())?;
         let growth = UsageDelta::from_data_lengths(None, Some(data.as_ref().map_or(0, Bytes::len)));
         self.check_quota(cx, &path, growth)?;
@@ -232,18 +244,22 @@ impl TxnPreparer {
         {
             return Err(self.reject(WriteRejection::Limit(Limit::Ephemerals)));
         }
-        let mut node = PendingNode::new(new_node_stat(cx, owner), self.shared_acl(&acl));
-        node.set_data(cx.tree, &path, data.as_deref());
         parent.sequence = parent.sequence.wrapping_add(1);
-        let parent_cversion = parent.sequence;
-        if let Some(cversion) = next_cversion(parent.stat.cversion, parent_cversion) {
-            parent.stat.cversion = cversion;
-            parent.stat.pzxid = cx.zxid.0;
-        }
         parent.children += 1;
-        self.pending
-            .record_update(cx.tree, cx.zxid, &path[..above], parent);
-        self.pending.record_create(cx.zxid, &path, node);
+        let (parent_cversion, handle) = (parent.sequence, parent.handle());
+        let after = match next_cversion(parent.stat.cversion, parent_cversion) {
+            Some(cversion) => (cversion, cx.zxid.0),
+            None => (parent.stat.cversion, parent.stat.pzxid),
+        };
+        (self.pending).record_child_change(cx.tree, cx.zxid, &path[..above], &mut parent, after);
+        let mut node = PendingNode::new(new_node_stat(cx, owner), restricted_acl(&acl), hash);
+        (self.pending).record_create(
+            cx.tree,
+            cx.zxid,
+            (&path, data.as_deref()),
+            &mut node,
+            handle,
+        );
         self.record_usage(cx, &path, data.as_deref(), growth);
         Ok(match create.op {
             OpCode::CreateContainer => Txn::CreateContainer(CreateContainerTxn {
@@ -297,19 +313,20 @@ impl TxnPreparer {
     /// Prepares the transaction for a delete request.
     pub(crate) fn prepare_delete(
         &mut self,
-        cx: PrepareContext<'_>,
-        request: DeleteRequest,
+        cx: &PrepareContext<'_>,
+        request: &mut DeleteRequest,
     ) -> Result<Txn, ErrorCode> {
         cx.writes?;
-        let path = request.path;
-        check_deletable(&path)?;
-        let parent = self.node_if_permitted(cx, path::parent_path(&path), Acl::DELETE)?;
-        let node = self.existing_node(cx, &path)?;
+        let path = request.path.as_str();
+        check_deletable(path)?;
+        let mut parent = self.node_if_permitted(cx, path::parent_path(path), Acl::DELETE)?;
+        let mut node = self.existing_node(cx, path)?;
         check_version(request.version, node.stat.version)?;
         if node.children > 0 {
             return Err(ErrorCode::NotEmpty);
         }
-        self.record_pending_delete(cx, &path, &node, parent);
+        self.record_pending_delete(cx, path, &mut node, &mut parent);
+        let path = take(&mut request.path);
         Ok(Txn::Delete(DeleteTxn { path }))
     }
 
@@ -317,75 +334,64 @@ impl TxnPreparer {
     /// since it was selected for deletion, so all conditions are checked again.
     pub(crate) fn prepare_delete_container(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         path: &str,
     ) -> Option<Txn> {
-        let node = self.existing_node(cx, path).ok()?;
-        let parent = self.existing_node(cx, path::parent_path(path)).ok()?;
+        let mut node = self.existing_node(cx, path).ok()?;
+        let mut parent = self.existing_node(cx, path::parent_path(path)).ok()?;
         let (stat, children) = (&node.stat, node.children);
         let collectable = is_collectable(&self.reaper, &self.options, cx.time, stat, children);
         if !collectable || check_deletable(path).is_err() {
             return None;
         }
-        self.record_pending_delete(cx, path, &node, parent);
+        self.record_pending_delete(cx, path, &mut node, &mut parent);
         Some(Txn::DeleteContainer(DeleteTxn {
             path: path.to_owned(),
         }))
     }
 
+    #[inline]
     fn record_pending_delete(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         path: &str,
-        node: &PendingNode,
-        mut parent: PendingNode,
+        node: &mut PendingNode,
+        parent: &mut PendingNode,
     ) {
-        // A restored tree can hold zxids from the future, and a delete never lowers `pzxid`.
-        parent.stat.pzxid = parent.stat.pzxid.max(cx.zxid.0);
-        parent.children -= 1;
-        self.pending
-            .record_update(cx.tree, cx.zxid, path::parent_path(path), parent);
+        let growth = UsageDelta::from_data_lengths(Some(node.length), None);
+        let parent_path = path::parent_path(path);
+        (self.pending).record_deleted_children(cx.tree, cx.zxid, parent_path, parent, 1);
         self.pending.record_delete(cx.zxid, path, node);
-        self.record_usage(
-            cx,
-            path,
-            None,
-            UsageDelta::from_data_lengths(Some(node.length), None),
-        );
+        self.record_usage(cx, path, None, growth);
     }
 
     /// Prepares the transaction for a setData request.
     pub(crate) fn prepare_set_data(
         &mut self,
-        cx: PrepareContext<'_>,
-        request: SetDataRequest,
+        cx: &PrepareContext<'_>,
+        request: &mut SetDataRequest,
     ) -> Result<Txn, ErrorCode> {
-        let SetDataRequest {
-            path,
-            data,
-            version,
-        } = request;
+        let (path, data) = (request.path.as_str(), request.data.as_deref());
         cx.writes?;
-        check_path(&path)?;
-        let mut node = self.node_if_permitted(cx, &path, Acl::WRITE)?;
-        check_quota_data(&path, data.as_deref())?;
-        let length = data.as_ref().map_or(0, Bytes::len);
+        check_path(path)?;
+        let mut node = self.node_if_permitted(cx, path, Acl::WRITE)?;
+        check_quota_data(path, data)?;
+        let length = data.map_or(0, <[u8]>::len);
         let growth = UsageDelta::from_data_lengths(Some(node.length), Some(length));
-        self.check_quota(cx, &path, growth)?;
+        self.check_quota(cx, path, growth)?;
         let version =
-            check_version(version, node.stat.version)? - i32::from(is_enabled(Mutant::T06));
+            check_version(request.version, node.stat.version)? - i32::from(is_enabled(Mutant::T06));
         if length > node.length {
             self.check_memory(cx)?;
         }
         node.stat.version = version;
         node.stat.mzxid = cx.zxid.0;
         node.stat.mtime = cx.time;
-        node.set_data(cx.tree, &path, data.as_deref());
-        self.pending.record_update(cx.tree, cx.zxid, &path, node);
-        self.record_usage(cx, &path, data.as_deref(), growth);
+        (self.pending).record_set_data(cx.tree, cx.zxid, (path, data), &mut node);
+        self.record_usage(cx, path, data, growth);
         Ok(Txn::SetData(SetDataTxn {
-            path,
-            data,
+            path: take(&mut request.path),
+            data: request.data.take(),
             version,
         }))
     }
@@ -393,31 +399,31 @@ impl TxnPreparer {
     /// Prepares the transaction for a setACL request.
     pub(crate) fn prepare_set_acl(
         &mut self,
-        cx: PrepareContext<'_>,
-        request: SetAclRequest,
+        cx: &PrepareContext<'_>,
+        request: &mut SetAclRequest,
     ) -> Result<Txn, ErrorCode> {
-        let SetAclRequest { path, acl, version } = request;
+        let (path, version) = (take(&mut request.path), request.version);
         cx.writes?;
         check_path(&path)?;
-        let acl = self.resolve_acl(cx, acl)?;
+        let acl = self.resolve_acl(cx, &mut request.acl)?;
         let mut node = self.node_if_permitted(cx, &path, Acl::ADMIN)?;
         let version = check_version(version, node.stat.aversion)?;
-        if is_acl_growth(cx.limits, cx.tree, &node.acl, &acl) {
+        let previous = node.acl.as_deref().unwrap_or(&self.open);
+        if is_acl_growth(cx.limits, cx.tree, previous, &acl) {
             self.check_memory(cx)?;
         }
-        node.stat.aversion = version;
-        node.acl = self.shared_acl(&acl);
-        self.pending.record_update(cx.tree, cx.zxid, &path, node);
+        node.acl = restricted_acl(&acl);
+        (self.pending).record_set_acl(cx.tree, cx.zxid, &path, &mut node, version);
         Ok(Txn::SetAcl(SetAclTxn { path, acl, version }))
     }
 
     /// Prepares the transaction for a version check in a multi.
     pub(crate) fn prepare_version_check(
         &mut self,
-        cx: PrepareContext<'_>,
-        request: CheckVersionRequest,
+        cx: &PrepareContext<'_>,
+        request: &mut CheckVersionRequest,
     ) -> Result<Txn, ErrorCode> {
-        let CheckVersionRequest { path, version } = request;
+        let (path, version) = (take(&mut request.path), request.version);
         cx.writes?;
         check_path(&path)?;
         let node = self.node_if_permitted(cx, &path, Acl::READ)?;
@@ -431,19 +437,17 @@ impl TxnPreparer {
     /// instead.
     pub(crate) fn prepare_multi(
         &mut self,
-        cx: PrepareContext<'_>,
-        ops: Vec<MultiOp>,
+        cx: &PrepareContext<'_>,
+        ops: &mut [MultiOp],
     ) -> Result<Txn, ErrorCode> {
         cx.tree.prefetch_paths(ops.iter().map(MultiOp::path));
-        self.prepare_operations(cx, ops.into_iter(), |prep, op| {
-            prep.prepare_multi_op(cx, op)
-        })
+        self.prepare_operations(cx, ops.iter_mut(), |prep, op| prep.prepare_multi_op(cx, op))
     }
 
     /// Prepares a multi transaction with the part that `prepare` returns for each operation.
     fn prepare_operations<Op>(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         ops: impl ExactSizeIterator<Item = Op>,
         mut prepare: impl FnMut(&mut Self, Op) -> Result<Txn, ErrorCode>,
     ) -> Result<Txn, ErrorCode> {
@@ -476,13 +480,18 @@ impl TxnPreparer {
         let exception = Txn::Error(ErrorTxn {
             err: ErrorCode::MarshallingError.code(),
         });
-        match txns.contains(&exception) {
+        match failed && txns.contains(&exception) {
             true => Err(ErrorCode::MarshallingError),
             false => Ok(Txn::Multi(MultiTxn { txns })),
         }
     }
 
-    fn prepare_multi_op(&mut self, cx: PrepareContext<'_>, op: MultiOp) -> Result<Txn, ErrorCode> {
+    #[inline]
+    fn prepare_multi_op(
+        &mut self,
+        cx: &PrepareContext<'_>,
+        op: &mut MultiOp,
+    ) -> Result<Txn, ErrorCode> {
         match op {
             MultiOp::Create(create) => {
                 let mut txn = self.prepare_create(cx, create)?;
@@ -499,7 +508,7 @@ impl TxnPreparer {
     /// Prepares a reconfiguration, which requires write permission on `/zookeeper/config`.
     fn prepare_reconfig(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         request: &ReconfigRequest,
     ) -> Result<Txn, ErrorCode> {
         let planned = cx.members.compute_new_config(request);
@@ -518,8 +527,7 @@ impl TxnPreparer {
         node.stat.version = -1;
         node.stat.mzxid = cx.zxid.0;
         node.stat.mtime = cx.time;
-        node.set_data(cx.tree, &path, Some(&data));
-        self.pending.record_update(cx.tree, cx.zxid, &path, node);
+        (self.pending).record_set_data(cx.tree, cx.zxid, (&path, Some(&data)), &mut node);
         Ok(Txn::Reconfig(SetDataTxn {
             path,
             data: Some(data),
@@ -529,7 +537,7 @@ impl TxnPreparer {
 
     /// Prepares a closeSession transaction, which deletes the session's ephemeral znodes, including
     /// those whose creation is still pending.
-    pub(crate) fn prepare_close_session(&mut self, cx: PrepareContext<'_>) -> Txn {
+    pub(crate) fn prepare_close_session(&mut self, cx: &PrepareContext<'_>) -> Txn {
         if self.can_close_in_bulk(cx) {
             return self.prepare_bulk_close(cx);
         }
@@ -539,57 +547,48 @@ impl TxnPreparer {
             paths.clear();
         }
         for path in &paths {
-            let parent = self
+            let mut parent = self
                 .existing_node(cx, path::parent_path(path))
                 .expect("a znode has a parent");
-            let node = self.existing_node(cx, path).expect("an owned znode exists");
-            self.record_pending_delete(cx, path, &node, parent);
+            let mut node = self.existing_node(cx, path).expect("an owned znode exists");
+            self.record_pending_delete(cx, path, &mut node, &mut parent);
         }
         Txn::CloseSession(CloseSessionTxn {
             paths_to_delete: self.close_session_lists.then(|| self.fit_path_list(paths)),
         })
     }
 
-    /// Returns a shared copy of an ACL, avoiding an allocation for the common open ACL.
-    fn shared_acl(&self, acl: &[Acl]) -> Arc<[Acl]> {
-        match *acl == *self.open {
-            true => Arc::clone(&self.open),
-            false => acl.into(),
-        }
-    }
-
     fn resolve_acl(
         &self,
-        cx: PrepareContext<'_>,
-        mut request_acl: Option<Vec<RawAcl>>,
+        cx: &PrepareContext<'_>,
+        request_acl: &mut Option<Vec<RawAcl>>,
     ) -> Result<Vec<Acl>, ErrorCode> {
-        match acl::take_world_acl(request_acl.as_deref_mut()) {
+        match acl::take_world_acl(request_acl) {
             Some(acl) => Ok(acl),
             None => acl::resolve_acl(&self.auth, request_acl.as_deref(), cx.ids, self.max_record),
         }
     }
 
-    fn existing_node(&self, cx: PrepareContext<'_>, path: &str) -> Result<PendingNode, ErrorCode> {
-        self.pending
-            .lookup_node(cx.tree, path)
-            .ok_or(ErrorCode::NoNode)
+    #[inline]
+    fn existing_node(&self, cx: &PrepareContext<'_>, path: &str) -> Result<PendingNode, ErrorCode> {
+        self.pending.lookup_node(cx.tree, path)
     }
 
     /// Returns the znode if the client has permission `perm` on it.
+    #[inline]
     fn node_if_permitted(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         path: &str,
         perm: i32,
     ) -> Result<PendingNode, ErrorCode> {
-        let node = self.existing_node(cx, path)?;
-        match self
-            .acl_cache
-            .has_permission(&self.auth, &node.acl, perm, cx.ids)
+        let node = self.existing_node(cx, path);
+        if let Ok(PendingNode { acl: Some(acl), .. }) = &node
+            && !self.acl_cache.has_permission(&self.auth, acl, perm, cx.ids)
         {
-            true => Ok(node),
-            false => Err(ErrorCode::NoAuth),
+            return Err(ErrorCode::NoAuth);
         }
+        node
     }
 
     fn is_ephemeral(&self, stat: &StatPersisted) -> bool {
@@ -597,9 +596,10 @@ impl TxnPreparer {
         matches!(kind, OwnerKind::Ephemeral(_))
     }
 
+    #[inline]
     fn check_quota(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         path: &str,
         growth: UsageDelta,
     ) -> Result<(), ErrorCode> {
@@ -614,7 +614,7 @@ impl TxnPreparer {
 
     /// Rejects a write that grows the tree if the memory limit is reached. Outstanding proposals are
     /// not counted, because backpressure bounds their size.
-    fn check_memory(&mut self, cx: PrepareContext<'_>) -> Result<(), ErrorCode> {
+    fn check_memory(&mut self, cx: &PrepareContext<'_>) -> Result<(), ErrorCode> {
         match cx.limits.is_memory_exhausted(cx.tree) {
             true => Err(self.reject(WriteRejection::Limit(Limit::Memory))),
             false => Ok(()),
@@ -629,7 +629,7 @@ impl TxnPreparer {
     #[inline]
     fn record_usage(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         path: &str,
         data: Option<&[u8]>,
         growth: UsageDelta,
@@ -644,7 +644,13 @@ impl TxnPreparer {
     }
 }
 
-fn new_node_stat(cx: PrepareContext<'_>, ephemeral_owner: i64) -> StatPersisted {
+/// Returns a shared copy of an ACL, or `None` for the open ACL.
+#[inline]
+fn restricted_acl(acl: &[Acl]) -> Option<Arc<[Acl]>> {
+    (!is_open_acl(acl)).then(|| acl.into())
+}
+
+fn new_node_stat(cx: &PrepareContext<'_>, ephemeral_owner: i64) -> StatPersisted {
     StatPersisted {
         czxid: cx.zxid.0,
         mzxid: cx.zxid.0,
@@ -676,7 +682,8 @@ fn check_quota_data(path: &str, data: Option<&[u8]>) -> Result<(), ErrorCode> {
 }
 
 fn check_deletable(path: &str) -> Result<(), ErrorCode> {
-    match path::contains_slash_and_no_nul(path) && !path::is_reserved(path) {
+    let is_acceptable = path::is_valid(path) || path::contains_slash_and_no_nul(path);
+    match is_acceptable && !path::is_reserved(path) {
         true => Ok(()),
         false => Err(ErrorCode::BadArguments),
     }
@@ -707,7 +714,8 @@ fn reencode_multi_op_acl(operation: &mut Txn) {
     };
     for Id { scheme, id } in acl.iter_mut().map(|entry| &mut entry.id) {
         for text in [scheme, id] {
-            if text.chars().any(|letter| '\u{ffff}' < letter) {
+            if !ox_jute::is_ascii(text.as_bytes()) && text.chars().any(|letter| '\u{ffff}' < letter)
+            {
                 let mut record = Vec::new();
                 text.encode(&mut record);
                 *text = ox_jute::decode(&record).expect("a string that was just written");

@@ -68,6 +68,17 @@ impl ClientRequest {
         }
     }
 
+    /// Moves the request out, leaving one without a payload.
+    pub(crate) fn take(&mut self) -> Self {
+        let empty = RequestPayload::Undecodable(ErrorCode::MarshallingError);
+        Self {
+            work: std::mem::replace(&mut self.work, empty),
+            ids: Arc::clone(&self.ids),
+            body: self.body.take(),
+            ..*self
+        }
+    }
+
     /// Converts the request into one that fails with `error`. The error response is still sent in
     /// request order.
     pub(crate) fn into_rejected(self, error: ErrorCode) -> Self {
@@ -104,6 +115,7 @@ impl RequestPayload {
     }
 
     /// Returns the request's path, or `None` if it has no single path.
+    #[inline]
     pub fn path(&self) -> Option<&str> {
         match self {
             Self::Request(request) => request.path(),
@@ -129,6 +141,7 @@ impl RequestPayload {
     }
 
     /// Returns whether the request creates a transaction, and thus waits for a commit.
+    #[inline]
     pub fn is_write(&self) -> bool {
         match self {
             Self::Request(Request::Write(_)) | Self::Undecodable(_) => true,
@@ -147,6 +160,7 @@ impl RequestPayload {
     }
 
     /// Returns whether a learner must forward the request to the leader.
+    #[inline]
     pub fn needs_leader(&self) -> bool {
         matches!(self, Self::Request(Request::Sync(_))) || self.is_write()
     }

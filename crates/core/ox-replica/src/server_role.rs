@@ -392,7 +392,7 @@ impl ServerRole {
         &mut self,
         context: &mut EventContext<'_>,
         client: ClientId,
-        requests: Vec<ClientRequest>,
+        mut requests: Vec<ClientRequest>,
     ) {
         let Some(session) = context
             .clients
@@ -409,7 +409,7 @@ impl ServerRole {
             context.database.tree.prefetch_paths(paths);
         }
         let (mut is_touched, mut may_write) = (false, None);
-        for request in requests {
+        for request in &mut requests {
             if !is_touched && !self.touch_session(context, session, context.now.monotonic_ms) {
                 // The session may still exist in the next epoch, but this request is lost.
                 let state = context.clients.get(client);
@@ -420,10 +420,15 @@ impl ServerRole {
             // Touch the session once per batch, unless a request can change the session.
             is_touched = !request.work.is_close_session() && context.local.is_none();
             if request.work.is_close_session() && context.is_local_session(session) {
-                return local_requests::close_local_session(context, client, session, request);
+                return local_requests::close_local_session(
+                    context,
+                    client,
+                    session,
+                    request.take(),
+                );
             }
             // A rejected request closes the connection, and no later request may take effect.
-            let may_close = closes_connection(&request);
+            let may_close = closes_connection(request);
             match self {
                 Self::Idle(_) => {}
                 Self::Leader(leading) => {
@@ -433,7 +438,7 @@ impl ServerRole {
                     learning.handle_client_request(context, client, session, request)
                 }
                 Self::ReadOnly(role) => {
-                    role.handle_client_request(context, client, session, request)
+                    role.handle_client_request(context, client, session, request.take())
                 }
             }
             if may_close && context.clients.get(client).session.is_none() {

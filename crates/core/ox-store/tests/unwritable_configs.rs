@@ -211,9 +211,12 @@ fn can_elect_leader(servers: &[i64]) -> bool {
                     PeerOutput::Network(NetworkAction::Notify { to, notification }) => {
                         due.push((to, PeerInput::Notification { from, notification }));
                     }
-                    PeerOutput::Disk(
-                        DiskRequest::StorePendingConfig(_) | DiskRequest::StoreActiveConfig(_),
-                    ) => {
+                    PeerOutput::Disk(request)
+                        if matches!(
+                            *request,
+                            DiskRequest::StorePendingConfig(_) | DiskRequest::StoreActiveConfig(_)
+                        ) =>
+                    {
                         due.push((from, PeerInput::Done(DiskCompletion::ConfigStored)));
                     }
                     _ => {}

@@ -17,6 +17,12 @@ pub fn grants_permission(acl: &[Acl], perm_mask: i32, ids: &[Id]) -> bool {
         || ids.iter().any(|id| id.scheme == "super")
 }
 
+/// Returns whether `acl` is exactly the open ACL (`world:anyone:cdrwa`).
+#[inline]
+pub fn is_open_acl(acl: &[Acl]) -> bool {
+    matches!(acl, [Acl { perms: Acl::ALL, id }] if id.scheme == "world" && id.id == "anyone")
+}
+
 fn matches_any_identity(acl_id: &Id, ids: &[Id]) -> bool {
     (acl_id.scheme == "world" && acl_id.id == "anyone")
         || ids

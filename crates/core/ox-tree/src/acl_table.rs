@@ -13,6 +13,8 @@ use foldhash::fast::{FixedState, FoldHasher};
 use hashbrown::{HashMap, HashTable};
 use ox_proto::Acl;
 
+use crate::acl::is_open_acl;
+
 /// The ID of the open ACL (`world:anyone:cdrwa`), which is always present in the table.
 pub(crate) const OPEN_ACL_NUMBER: u32 = 0;
 
@@ -51,11 +53,16 @@ impl AclTable {
         self.bytes
     }
 
+    #[inline]
     pub(crate) fn get_acl(&self, number: u32) -> &Arc<[Acl]> {
         match number {
             OPEN_ACL_NUMBER => &self.open,
-            _ => &self.entries[&number].list,
+            _ => self.restricted_acl(number),
         }
+    }
+
+    fn restricted_acl(&self, number: u32) -> &Arc<[Acl]> {
+        &self.entries[&number].list
     }
 
     /// Returns all ACLs except the open ACL, with their IDs, sorted by ID.
@@ -79,7 +86,7 @@ impl AclTable {
 
     /// Interns the ACL `list`, increments its reference count and returns its ID.
     pub(crate) fn intern_acl(&mut self, list: &[Acl]) -> u32 {
-        if *list == *self.open {
+        if is_open_acl(list) {
             return OPEN_ACL_NUMBER;
         }
         let hash = hash_acl(&self.seed, list);

@@ -72,8 +72,7 @@ impl DataTree {
                 ephemeral_owner,
                 ..node.stat_persisted()
             };
-            others.wrapping_add(node.digest_prefix().finalize_with_stat(&stat).into())
-                == stored_digest
+            others.wrapping_add(node_digest(&node.path(), node.data(), &stat)) == stored_digest
         })
     }
 

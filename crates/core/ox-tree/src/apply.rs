@@ -13,10 +13,12 @@ use ox_proto::{
     Acl, ErrorCode, SessionId, SetDataTxn, Stat, StatPersisted, Txn, TxnHeader, Zxid, path,
 };
 
+use crate::acl_table::OPEN_ACL_NUMBER;
+use crate::blob::Modification;
 use crate::owner::{CONTAINER_OWNER, ephemeral_owner_for_ttl, is_unknown_extended_type};
 use crate::sequence::next_cversion;
 use crate::slab::ROOT_ID;
-use crate::tree::{DataTree, NewNode};
+use crate::tree::{DataTree, NewNode, PreparedChange};
 
 /// The type of a change to a znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +37,8 @@ pub struct ZnodeChange<'a> {
     pub path: &'a str,
     /// The znode's ACL, or its last ACL if it was deleted.
     pub acl: &'a Arc<[Acl]>,
-    pub parent_acl: &'a Arc<[Acl]>,
+    /// The parent's ACL, if the parent's children have changed.
+    pub parent_acl: Option<&'a Arc<[Acl]>>,
 }
 
 /// The result of a transaction.
@@ -73,6 +76,9 @@ impl From<Result<Option<Stat>, ErrorCode>> for TxnOutcome {
 
 pub(crate) type OnChange<'a> = dyn FnMut(&ZnodeChange<'_>) + 'a;
 
+/// Returns what was prepared for the next operation that changes a znode.
+type NextPrepared<'a, 'b> = dyn FnMut() -> Option<&'b PreparedChange> + 'a;
+
 /// The arguments common to the four create transactions.
 struct CreateArgs<'a> {
     path: &'a str,
@@ -80,7 +86,7 @@ struct CreateArgs<'a> {
     acl: &'a [Acl],
     owner: i64,
     parent_cversion: i32,
-    digest: Option<u32>,
+    prepared: Option<&'a PreparedChange>,
 }
 
 impl DataTree {
@@ -92,22 +98,22 @@ impl DataTree {
         txn: &Txn,
         on_change: &mut OnChange<'_>,
     ) -> TxnOutcome {
-        self.apply_prepared_txn(header, txn, &[], on_change)
+        self.apply_prepared_txn(header, txn, &mut || None, on_change)
     }
 
-    /// Like [`Self::apply_txn`], but reuses the digests computed while preparing the transaction.
-    /// `digests` holds the digest of each znode that the transaction creates or updates, in order.
+    /// Like [`Self::apply_txn`], but reuses the results of preparing the transaction on this tree.
+    /// `prepared` is called for each operation that changes a znode, except in a closeSession.
     pub fn apply_prepared_txn(
         &mut self,
         header: &TxnHeader,
         txn: &Txn,
-        mut digests: &[u32],
+        prepared: &mut NextPrepared<'_, '_>,
         on_change: &mut OnChange<'_>,
     ) -> TxnOutcome {
         let outcome = match txn {
-            Txn::Multi(multi) => self.apply_multi(header, &multi.txns, digests, on_change),
+            Txn::Multi(multi) => self.apply_multi(header, &multi.txns, prepared, on_change),
             _ => self
-                .apply_single_txn(header, txn, &mut digests, on_change)
+                .apply_single_txn(header, txn, prepared, on_change)
                 .into(),
         };
         self.advance_last_zxid(header.zxid);
@@ -121,7 +127,7 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txns: &[Txn],
-        mut digests: &[u32],
+        prepared: &mut NextPrepared<'_, '_>,
         on_change: &mut OnChange<'_>,
     ) -> TxnOutcome {
         let failed = txns.iter().any(|txn| matches!(txn, Txn::Error(_)));
@@ -138,7 +144,7 @@ impl DataTree {
                     TxnOutcome::from_error_code(ErrorCode::Ok)
                 }
                 _ => self
-                    .apply_single_txn(header, txn, &mut digests, on_change)
+                    .apply_single_txn(header, txn, prepared, on_change)
                     .into(),
             })
             .collect();
@@ -154,10 +160,9 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txn: &Txn,
-        digests: &mut &[u32],
+        prepared: &mut NextPrepared<'_, '_>,
         on_change: &mut OnChange<'_>,
     ) -> Result<Option<Stat>, ErrorCode> {
-        let mut next_digest = || digests.split_off_first().copied();
         match txn {
             Txn::Create(create) | Txn::Create2(create) => {
                 let owner = match create.ephemeral {
@@ -175,7 +180,7 @@ impl DataTree {
                     acl: &create.acl,
                     owner,
                     parent_cversion: create.parent_cversion,
-                    digest: next_digest(),
+                    prepared: prepared(),
                 };
                 let created = self.create_node(header, &creation, on_change);
                 // Apache ZooKeeper does this only for plain creates. Doing it for the others would
@@ -195,7 +200,7 @@ impl DataTree {
                     acl: &txn.acl,
                     owner: CONTAINER_OWNER,
                     parent_cversion: txn.parent_cversion,
-                    digest: next_digest(),
+                    prepared: prepared(),
                 };
                 self.create_node(header, &creation, on_change)
             }
@@ -207,18 +212,19 @@ impl DataTree {
                     // Apache ZooKeeper accepts a request without a TTL and crashes here.
                     owner: ephemeral_owner_for_ttl(txn.ttl).ok_or(ErrorCode::BadArguments)?,
                     parent_cversion: txn.parent_cversion,
-                    digest: next_digest(),
+                    prepared: prepared(),
                 };
                 self.create_node(header, &creation, on_change)
             }
             Txn::Delete(txn) | Txn::DeleteContainer(txn) => self
-                .delete_node(header.zxid, &txn.path, on_change)
+                .delete_prepared_node(header.zxid, &txn.path, prepared(), on_change)
                 .map(|()| None),
             Txn::SetData(txn) | Txn::Reconfig(txn) => self
-                .apply_set_data(header, txn, next_digest(), on_change)
+                .apply_set_data(header, txn, prepared(), on_change)
                 .map(Some),
             Txn::SetAcl(txn) => {
-                let id = self.resolve_path(&txn.path).ok_or(ErrorCode::NoNode)?;
+                let id = self.resolve_prepared(&txn.path, prepared());
+                let id = id.ok_or(ErrorCode::NoNode)?;
                 self.set_acl(id, &txn.acl);
                 self.set_aversion(id, txn.version);
                 Ok(Some(self.node_stat(id)))
@@ -245,8 +251,9 @@ impl DataTree {
         on_change: &mut OnChange<'_>,
     ) -> Result<Option<Stat>, ErrorCode> {
         let (parent_path, name) = split_parent_and_name(args.path).ok_or(ErrorCode::NoNode)?;
-        let parent = self.resolve_path(parent_path).ok_or(ErrorCode::NoNode)?;
-        let hash = self.hash_path(args.path);
+        let parent = self.resolve_prepared(parent_path, args.prepared);
+        let parent = parent.ok_or(ErrorCode::NoNode)?;
+        let hash = (args.prepared).map_or_else(|| self.hash_path(args.path), |it| it.hash.0);
         if let Some(existing) = self.resolve_path_with_hash(args.path, hash) {
             // The snapshot that contained this znode may lack its ACL (ZOOKEEPER-4846).
             self.set_acl(existing, args.acl);
@@ -264,28 +271,32 @@ impl DataTree {
             ..StatPersisted::default()
         };
         let acl = self.acls.intern_acl(args.acl);
+        let digest = match args.prepared {
+            Some(prepared) => prepared.digest,
+            None => self.digest_of(args.path, args.data, &stat),
+        };
+        let bytes = args.data.map_or(0, <[u8]>::len);
         let id = self.insert_with_hash(
             parent,
             args.path,
             hash,
             NewNode {
-                stat,
+                stat: stat.clone(),
                 acl,
                 data: args.data,
-                digest: args.digest,
+                digest: Some(digest),
             },
         );
-        self.ttl_changes.created += u64::from(self.is_ttl_node(id));
+        self.ttl_changes.created += u64::from(args.owner != 0 && self.is_ttl_node(id));
         // Quota usage is updated below, but as in Apache ZooKeeper, the response reflects the data
         // that the client sent.
-        let response_stat = self.node_stat(id);
-        let bytes = args.data.map_or(0, <[u8]>::len);
+        let response_stat = self.node_by_id(id).client_stat(&stat, bytes);
         self.update_quota_on_create(parent_path, name, args.path, bytes);
         on_change(&ZnodeChange {
             kind: ChangeKind::Created,
             path: args.path,
             acl: self.node_acl(id),
-            parent_acl: self.node_acl(parent),
+            parent_acl: Some(self.node_acl(parent)),
         });
         Ok(Some(response_stat))
     }
@@ -304,11 +315,26 @@ impl DataTree {
         path: &str,
         on_change: &mut OnChange<'_>,
     ) -> Result<(), ErrorCode> {
-        let (parent_path, _) = split_parent_and_name(path).ok_or(ErrorCode::NoNode)?;
-        let id = self.resolve_path(path);
-        let parent = match id {
+        self.delete_prepared_node(zxid, path, None, on_change)
+    }
+
+    fn delete_prepared_node(
+        &mut self,
+        zxid: Zxid,
+        path: &str,
+        prepared: Option<&PreparedChange>,
+        on_change: &mut OnChange<'_>,
+    ) -> Result<(), ErrorCode> {
+        let hash = prepared.map_or_else(|| self.hash_path(path), |it| it.hash.0);
+        let id = match prepared {
+            Some(_) => self.resolve_prepared(path, prepared),
+            None => self.resolve_path_with_hash(path, hash),
+        };
+        let parent = match id.filter(|&id| id != ROOT_ID) {
             Some(id) => self.parent_id(id),
-            None => self.resolve_path(parent_path).ok_or(ErrorCode::NoNode)?,
+            None => split_parent_and_name(path)
+                .and_then(|(parent_path, _)| self.resolve_path(parent_path))
+                .ok_or(ErrorCode::NoNode)?,
         };
         // This is needed even if the znode is already gone: the snapshot included the deletion, but
         // perhaps not its effect on the parent.
@@ -319,29 +345,33 @@ impl DataTree {
         let id = id.ok_or(ErrorCode::NoNode)?;
         // If the znode has children, it was recreated later, and their transactions follow this
         // one.
-        let mut below: Vec<u32> = match self.child_ids(id) {
-            [] => Vec::new(),
-            _ => self.walk_subtree(id).skip(1).collect(),
-        };
-        while let Some(id) = below.pop() {
-            let path = self.node_path(id);
-            self.remove_and_update_usage(id, &path);
+        if !self.child_ids(id).is_empty() {
+            self.remove_descendants(id);
         }
-        let acl = Arc::clone(self.node_acl(id));
-        self.remove_and_update_usage(id, path);
+        let acl = self.node_by_id(id).restricted_acl().cloned();
+        self.remove_and_update_usage(id, path, hash);
         on_change(&ZnodeChange {
             kind: ChangeKind::Deleted,
             path,
-            acl: &acl,
-            parent_acl: self.node_acl(parent),
+            acl: acl.as_ref().unwrap_or(self.acls.get_acl(OPEN_ACL_NUMBER)),
+            parent_acl: Some(self.node_acl(parent)),
         });
         Ok(())
     }
 
-    fn remove_and_update_usage(&mut self, id: u32, path: &str) {
+    #[cold]
+    fn remove_descendants(&mut self, id: u32) {
+        let below: Vec<u32> = self.walk_subtree(id).skip(1).collect();
+        for id in below.into_iter().rev() {
+            let path = self.node_path(id);
+            self.remove_and_update_usage(id, &path, self.hash_path(&path));
+        }
+    }
+
+    fn remove_and_update_usage(&mut self, id: u32, path: &str, hash: u32) {
         let bytes = self.data_len(id);
         self.ttl_changes.deleted += u64::from(self.is_ttl_node(id));
-        self.remove(id, path);
+        self.remove_with_hash(id, path, hash);
         self.update_quota_on_delete(path, bytes);
     }
 
@@ -349,22 +379,32 @@ impl DataTree {
         &mut self,
         header: &TxnHeader,
         txn: &SetDataTxn,
-        digest: Option<u32>,
+        prepared: Option<&PreparedChange>,
         on_change: &mut OnChange<'_>,
     ) -> Result<Stat, ErrorCode> {
         let (path, data) = (txn.path.as_str(), txn.data.as_deref());
-        let id = self.resolve_path(path).ok_or(ErrorCode::NoNode)?;
-        let old_bytes = self.data_len(id);
-        self.set_data(id, data, txn.version, header.zxid, header.time, digest);
-        self.update_quota_on_set_data(path, old_bytes, data.map_or(0, <[u8]>::len));
-        let node = self.node_by_id(id);
+        let id = self
+            .resolve_prepared(path, prepared)
+            .ok_or(ErrorCode::NoNode)?;
+        let modification = Modification {
+            zxid: header.zxid.0,
+            time: header.time,
+        };
+        let digest = prepared.map(|it| it.digest);
+        let (old_bytes, mut stat) =
+            self.set_data((id, path), data, txn.version, modification, digest);
+        if self.has_quotas() {
+            self.update_quota_on_set_data(path, old_bytes, data.map_or(0, <[u8]>::len));
+            // The znode may be the one that stores the usage.
+            stat = self.node_stat(id);
+        }
         on_change(&ZnodeChange {
             kind: ChangeKind::DataChanged,
             path,
-            acl: node.acl(),
-            parent_acl: self.node_acl(self.parent_id(id)),
+            acl: self.node_acl(id),
+            parent_acl: None,
         });
-        Ok(node.stat())
+        Ok(stat)
     }
 
     /// Deletes the ephemeral znodes listed in a closeSession transaction, and then any other znodes
@@ -391,6 +431,7 @@ impl DataTree {
         self.node_by_id(id).stat()
     }
 
+    #[inline]
     pub(crate) fn parent_id(&self, id: u32) -> u32 {
         self.parent_directory(id)
             .map_or(ROOT_ID, |directory| directory.node)

@@ -18,53 +18,62 @@ static EMPTY_HASHER: LazyLock<Hasher> = LazyLock::new(Hasher::new);
 /// Computes the digest of one znode. The digest is 0 for znodes below `/zookeeper/`, because their
 /// content differs between servers.
 pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> i64 {
-    DigestPrefix::new(path, data)
-        .finalize_with_stat(stat)
-        .into()
+    match is_excluded_from_digest(path) {
+        true => 0,
+        false => compute_digest(path, data, stat).into(),
+    }
 }
 
-/// The intermediate state of a znode's digest, after its path and data have been hashed but before
-/// its stat is added.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DigestPrefix {
-    /// The CRC-32 of the path and data, or `None` if the znode is excluded from the digest.
-    crc: Option<u32>,
+/// Computes the digest of a znode that is not excluded from the tree digest.
+pub fn compute_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
+    let path = if path == path::ROOT_PATH { "" } else { path };
+    compute_crc32(&[path.as_bytes(), data.unwrap_or_default(), &stat_bytes(stat)])
 }
 
-impl DigestPrefix {
-    /// The placeholder value for a znode that is excluded from the tree digest.
-    pub(crate) const EXCLUDED: Self = Self { crc: None };
+/// Returns the value to XOR into a znode's digest when its `cversion` and `pzxid` change.
+///
+/// A CRC is linear: flipping a bit of the input flips a set of digest bits that depends only on the
+/// distance from the end. A change of the stat therefore needs neither the path nor the data.
+#[inline]
+pub fn child_change_delta(before: (i32, i64), after: (i32, i64)) -> u32 {
+    let cversion = u32::from_le_bytes((before.0 ^ after.0).to_be_bytes());
+    let pzxid = u64::from_le_bytes((before.1 ^ after.1).to_be_bytes());
+    flip_stat_bits(CVERSION_OFFSET, cversion.into()) ^ flip_stat_bits(PZXID_OFFSET, pzxid)
+}
 
-    pub fn new(path: &str, data: Option<&[u8]>) -> Self {
-        if is_excluded_from_digest(path) {
-            return Self::EXCLUDED;
-        }
-        let path = if path == path::ROOT_PATH { "" } else { path };
-        Self::from_parts(&[path.as_bytes(), data.unwrap_or_default()])
-    }
+/// Like [`child_change_delta`], for a change of the `aversion`.
+pub fn aversion_delta(before: i32, after: i32) -> u32 {
+    let bits = u32::from_le_bytes((before ^ after).to_be_bytes());
+    flip_stat_bits(AVERSION_OFFSET, bits.into())
+}
 
-    /// Computes the partial digest of a znode's path and data, which are given as a sequence of
-    /// byte slices.
-    #[inline]
-    pub(crate) fn from_parts(parts: &[&[u8]]) -> Self {
-        Self {
-            crc: Some(compute_crc32(parts)),
-        }
-    }
+/// The length of [`stat_bytes`], and the offsets of three fields in it.
+const STAT_BYTES: usize = 60;
+const PZXID_OFFSET: usize = 16;
+const CVERSION_OFFSET: usize = 44;
+const AVERSION_OFFSET: usize = 48;
 
-    /// Completes the digest with the znode's stat.
-    pub fn finalize_with_stat(self, stat: &StatPersisted) -> u32 {
-        self.crc.map_or(0, |crc| {
-            // Continuing a CRC is equivalent to XORing it into the next four bytes.
-            let mut bytes = stat_bytes(stat);
-            for (byte, mask) in bytes.iter_mut().zip(crc.to_le_bytes()) {
-                *byte ^= mask;
-            }
-            let mut hasher = EMPTY_HASHER.clone();
-            hasher.update(&bytes);
-            hasher.finalize()
-        })
+/// The digest bits that each bit of [`stat_bytes`] flips, counting from the lowest bit of each byte.
+static STAT_BIT_DELTAS: [u32; 8 * STAT_BYTES] = {
+    const POLYNOMIAL: u32 = 0xedb8_8320;
+    let mut deltas = [0; 8 * STAT_BYTES];
+    let (mut bit, mut delta) = (deltas.len(), 1);
+    while 0 < bit {
+        bit -= 1;
+        delta = (delta >> 1) ^ ((delta & 1) * POLYNOMIAL);
+        deltas[bit] = delta;
     }
+    deltas
+};
+
+#[inline]
+fn flip_stat_bits(offset: usize, mut bits: u64) -> u32 {
+    let mut delta = 0;
+    while bits != 0 {
+        delta ^= STAT_BIT_DELTAS[8 * offset + bits.trailing_zeros() as usize];
+        bits &= bits - 1;
+    }
+    delta
 }
 
 /// Computes the digest of a znode. The znode must not be the root or be excluded from the tree
@@ -76,7 +85,7 @@ pub(crate) fn compute_leaf_digest(parent: &str, name_and_data: &[u8], stat: &Sta
 /// Computes the CRC-32 of several slices. Short slices are concatenated first, because the overhead
 /// of each CRC call exceeds the cost of hashing a hundred bytes.
 #[inline]
-fn compute_crc32(parts: &[&[u8]]) -> u32 {
+fn compute_crc32<const N: usize>(parts: &[&[u8]; N]) -> u32 {
     const MAX_CONCATENATED_BYTES: usize = 256;
     let mut hasher = EMPTY_HASHER.clone();
     if MAX_CONCATENATED_BYTES < parts.iter().map(|part| part.len()).sum() {
@@ -93,12 +102,14 @@ fn compute_crc32(parts: &[&[u8]]) -> u32 {
 }
 
 /// Returns whether the path is excluded from the digest.
+#[inline]
 pub(crate) fn is_excluded_from_digest(path: &str) -> bool {
     path.starts_with("/zookeeper/")
 }
 
-fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
-    let mut bytes = [0; 60];
+#[inline]
+fn stat_bytes(stat: &StatPersisted) -> [u8; STAT_BYTES] {
+    let mut bytes = [0; STAT_BYTES];
     let fields = [
         &stat.czxid.to_be_bytes()[..],
         &stat.mzxid.to_be_bytes(),
@@ -122,6 +133,18 @@ fn stat_bytes(stat: &StatPersisted) -> [u8; 60] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn deltas_match_recomputed_digests(before: (i32, i64, i32), after: (i32, i64, i32), data: Vec<u8>) {
+            let digest = |(cversion, pzxid, aversion)| {
+                let stat = StatPersisted { cversion, pzxid, aversion, ctime: 7, ..StatPersisted::default() };
+                compute_digest("/a", Some(&data), &stat)
+            };
+            let delta = child_change_delta((before.0, before.1), (after.0, after.1));
+            assert_eq!(digest(before) ^ delta ^ aversion_delta(before.2, after.2), digest(after));
+        }
+    }
 
     #[test]
     fn znode_digests_match_known_values() {

@@ -35,8 +35,8 @@ pub use quota::{
 };
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
 pub use tree::{
-    ChildListing, DataTree, EphemeralDeletion, EphemeralGroup, NodeRef, SubtreeSize,
-    TreeFingerprint,
+    ChildListing, DataTree, EphemeralDeletion, EphemeralGroup, NodeHandle, NodeRef, PathHash,
+    PreparedChange, SubtreeSize, TreeFingerprint,
 };
 
 #[cfg(test)]

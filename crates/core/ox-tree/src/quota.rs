@@ -116,6 +116,7 @@ pub enum QuotaNode {
 impl QuotaNode {
     /// Parses the path of a `zookeeper_limits` or `zookeeper_stats` znode. Returns the path that
     /// the quota applies to and the kind of quota znode, or `None` for any other path.
+    #[inline]
     pub fn parse_path(path: &str) -> Option<(&str, Self)> {
         if !path.starts_with(path::QUOTA_PATH) {
             return None;
@@ -280,6 +281,7 @@ fn quota_target_path(parent: &str) -> Option<&str> {
 /// Returns whether `data` is valid for the znode at `path`. For limits and stats znodes, the data
 /// must be parsable and the quota must apply to a path below the root. Other znodes accept any
 /// data.
+#[inline]
 pub fn accepts_quota_data(path: &str, data: Option<&[u8]>) -> bool {
     if !path.starts_with(path::QUOTA_PATH) {
         return true;
@@ -325,6 +327,7 @@ impl DataTree {
     }
 
     /// Updates the quota usage after a znode's data has changed.
+    #[inline]
     pub(crate) fn update_quota_on_set_data(
         &mut self,
         path: &str,
@@ -367,7 +370,14 @@ impl DataTree {
         }
     }
 
+    #[inline]
     fn update_usage(&mut self, path: &str, bytes_delta: i64, count_delta: i64) {
+        if self.has_quotas() {
+            self.update_nearest_usage(path, bytes_delta, count_delta);
+        }
+    }
+
+    fn update_nearest_usage(&mut self, path: &str, bytes_delta: i64, count_delta: i64) {
         let Some(governed) = self.governed.find_nearest_quota_path(path) else {
             return;
         };
@@ -431,6 +441,7 @@ impl DataTree {
     }
 
     /// Returns whether any path has a quota.
+    #[inline]
     pub fn has_quotas(&self) -> bool {
         !self.governed.0.is_empty()
     }

@@ -26,6 +26,7 @@ mod listing;
 mod lookup;
 mod mutation;
 mod node;
+mod prepared;
 mod sizes;
 
 pub use ephemerals::{EphemeralDeletion, EphemeralGroup};
@@ -33,6 +34,7 @@ pub use history::TreeFingerprint;
 pub use listing::ChildListing;
 use listing::OpenListing;
 pub use node::NodeRef;
+pub use prepared::{NodeHandle, PathHash, PreparedChange};
 pub use sizes::SubtreeSize;
 use sizes::allocation_size;
 
@@ -150,7 +152,6 @@ impl DataTree {
             node: ROOT_ID,
             ..Directory::default()
         });
-        tree.directories[ROOT_ID].prefix = tree.compute_digest_prefix(ROOT_ID);
         tree.update_digest(ROOT_ID);
         tree
     }

@@ -6,7 +6,6 @@
 //! equals its `czxid` and its `cversion` is 0.
 
 use crate::blob::ZnodeBlob;
-use crate::digest::DigestPrefix;
 use crate::slab::{NO_ID, ROOT_ID};
 
 /// The fields that every znode needs. Prefetching reads the first and the last.
@@ -145,9 +144,6 @@ pub(crate) struct Directory {
     pub(crate) node: u32,
     /// The ID of the entry that lists that znode, or a sentinel ID for the root.
     pub(crate) parent: u32,
-    /// The partial digest of the znode's path and data. It is cached so that adding a child does
-    /// not require hashing the parent's data again.
-    pub(crate) prefix: DigestPrefix,
 }
 
 /// The default value marks a vacant slot in the slab.
@@ -163,7 +159,6 @@ impl Default for Directory {
             cversion: 0,
             node: 0,
             parent: NO_ID,
-            prefix: DigestPrefix::EXCLUDED,
         }
     }
 }

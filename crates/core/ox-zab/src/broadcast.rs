@@ -75,6 +75,7 @@ impl BroadcastState {
     ///
     /// # Panics
     /// Panics if `zxid` does not follow the previous proposal.
+    #[inline]
     pub(crate) fn add_proposal(&mut self, zxid: Zxid, now: i64) {
         assert!(
             zxid.follows(self.last_proposed),
@@ -100,11 +101,11 @@ impl BroadcastState {
     }
 
     /// Records an ACK from `server` for a single proposal. ACKs are not cumulative, and those of
-    /// non-voters are ignored.
-    pub(crate) fn record_ack(&mut self, server: ServerId, zxid: Zxid) {
-        if let Some(proposal) = self.find_proposal(zxid) {
-            proposal.acks.add(server);
-        }
+    /// non-voters are ignored. Returns whether the proposal is still outstanding.
+    #[inline]
+    pub(crate) fn record_ack(&mut self, server: ServerId, zxid: Zxid) -> bool {
+        let proposal = self.find_proposal(zxid);
+        proposal.map(|proposal| proposal.acks.add(server)).is_some()
     }
 
     /// Discards the ACKs from `server` for zxids greater than `after_zxid`. The server
@@ -172,7 +173,10 @@ impl BroadcastState {
         } else if needs_flush(oldest.zxid) {
             return None;
         }
-        let oldest = (self.outstanding).pop_front_if(|oldest| oldest.acks.has_all_quorums())?;
+        if !oldest.acks.has_all_quorums() {
+            return None;
+        }
+        let oldest = self.outstanding.pop_front()?;
         self.committed = oldest.zxid;
         Some((oldest.zxid, oldest.acks))
     }
@@ -191,6 +195,7 @@ impl BroadcastState {
         self.unflushed_since
     }
 
+    #[inline]
     fn find_proposal(&mut self, zxid: Zxid) -> Option<&mut OutstandingProposal> {
         let oldest = self.outstanding.front()?.zxid;
         // Fast path: the proposals usually belong to one epoch, so their zxids are consecutive.
@@ -233,7 +238,7 @@ mod tests {
                 Propose(counter) => broadcast.add_proposal(zxid_in_epoch_1(counter), 0),
                 Flushed(counter) => broadcast.on_flushed(zxid_in_epoch_1(counter), 0),
                 Ack(server, counter) => {
-                    broadcast.record_ack(ServerId(server), zxid_in_epoch_1(counter))
+                    broadcast.record_ack(ServerId(server), zxid_in_epoch_1(counter));
                 }
                 Forget(server, after) => {
                     broadcast.discard_acks(ServerId(server), zxid_in_epoch_1(after))

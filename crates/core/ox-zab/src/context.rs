@@ -56,6 +56,7 @@ pub(crate) struct RoleContext<'a> {
 }
 
 impl RoleContext<'_> {
+    #[inline]
     pub(crate) fn push_output(&mut self, output: impl Into<PeerOutput>) {
         self.outputs.push_back(output.into());
     }
@@ -106,6 +107,7 @@ impl RoleContext<'_> {
         });
     }
 
+    #[inline]
     pub(crate) fn send(&mut self, link: LinkId, packet: QuorumPacket) {
         self.push_output(NetworkAction::Send { link, packet });
     }

@@ -15,13 +15,14 @@ use crate::recovery::TermHistory;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
+/// An input event. Every write moves several of these, so large and rare payloads are boxed.
 #[derive(Clone, Debug, Hash)]
 pub enum PeerInput {
     /// A vote from another server.
     Notification {
         /// The sender, as identified by the connection.
         from: ServerId,
-        notification: Notification,
+        notification: Box<Notification>,
     },
     /// A server has closed its only election connection.
     PeerDisconnected {

@@ -83,6 +83,7 @@ impl LogHistory {
     ///
     /// # Panics
     /// Panics if `zxid` does not follow the last entry.
+    #[inline]
     pub(crate) fn append(&mut self, zxid: Zxid, payload: Bytes) {
         assert!(
             zxid.follows(self.last),
@@ -108,6 +109,7 @@ impl LogHistory {
         self.is_ahead
     }
 
+    #[inline]
     fn push(&mut self, zxid: Zxid, payload: Bytes) {
         self.last = zxid;
         self.bytes += payload.len();
@@ -144,11 +146,13 @@ impl LogHistory {
     }
 
     /// Marks all entries up to and including `zxid` as committed.
+    #[inline]
     pub(crate) fn commit_up_to(&mut self, zxid: Zxid) {
         self.committed = self.committed.max(zxid);
         self.evict_old_entries();
     }
 
+    #[inline]
     fn evict_old_entries(&mut self) {
         while let Some(oldest) = self.entries.front()
             && oldest.zxid <= self.committed.min(self.flushed)

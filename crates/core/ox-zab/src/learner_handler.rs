@@ -3,8 +3,6 @@
 //! Invariant: a synchronizing learner receives no broadcast packets before UPTODATE. Source:
 //! `LearnerHandler.java`; quorum.md 6.3.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
@@ -112,6 +110,7 @@ impl LearnerHandler {
     }
 
     /// Sends a broadcast packet, or buffers it until the learner is up to date.
+    #[inline]
     pub(crate) fn forward_packet(
         &mut self,
         cx: &mut RoleContext<'_>,
@@ -243,9 +242,9 @@ impl LearnerRegistration {
     }
 }
 
-/// The handlers of all learners, by connection.
+/// The handlers of all learners, sorted by connection. Every proposal and commit iterates over them.
 #[derive(Clone, Debug, Hash, Default)]
-pub(crate) struct LearnerHandlers(BTreeMap<LinkId, LearnerHandler>);
+pub(crate) struct LearnerHandlers(Vec<(LinkId, LearnerHandler)>);
 
 impl LearnerHandlers {
     /// Registers a newly accepted connection.
@@ -257,19 +256,24 @@ impl LearnerHandlers {
         // Real learners identify themselves immediately, so evicting the oldest connection spares
         // them.
         if unidentified.clone().count() >= MAX_UNIDENTIFIED_LINKS
-            && let Some((&oldest, _)) =
+            && let Some(&(oldest, _)) =
                 unidentified.min_by_key(|(_, handler)| handler.last_packet_at)
         {
             self.drop_link(cx, oldest, "too many unidentified connections");
         }
-        self.0.insert(link, LearnerHandler::new(cx.now));
+        let handler = LearnerHandler::new(cx.now);
+        match self.position(link) {
+            Ok(at) => self.0[at].1 = handler,
+            Err(at) => self.0.insert(at, (link, handler)),
+        }
         let after_ms = cx.settings.init_timeout_ms();
         cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
     }
 
     /// Removes the handler of a closed connection.
     pub(crate) fn on_closed(&mut self, link: LinkId) {
-        if let Some(handler) = self.0.remove(&link)
+        if let Ok(at) = self.position(link)
+            && let (_, handler) = self.0.remove(at)
             && handler.state != HandlerState::Connected
         {
             tracing::info!(sid = handler.server.0, "learner disconnected");
@@ -278,7 +282,7 @@ impl LearnerHandlers {
 
     /// Closes a learner's connection and logs `reason`.
     pub(crate) fn drop_link(&mut self, cx: &mut RoleContext<'_>, link: LinkId, reason: &str) {
-        if let Some(handler) = self.0.get(&link) {
+        if let Some(handler) = self.get(link) {
             tracing::warn!(
                 sid = handler.server.0,
                 "closing the connection to a learner: {reason}"
@@ -307,18 +311,24 @@ impl LearnerHandlers {
 
     /// Closes all connections.
     pub(crate) fn close_all(&mut self, cx: &mut RoleContext<'_>) {
-        for &link in self.0.keys() {
+        for (link, _) in self.0.drain(..) {
             cx.close(link);
         }
-        self.0.clear();
+    }
+
+    #[inline]
+    fn position(&self, link: LinkId) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&link, |(link, _)| *link)
     }
 
     pub(crate) fn get(&self, link: LinkId) -> Option<&LearnerHandler> {
-        self.0.get(&link)
+        Some(&self.0[self.position(link).ok()?].1)
     }
 
+    #[inline]
     pub(crate) fn get_mut(&mut self, link: LinkId) -> Option<&mut LearnerHandler> {
-        self.0.get_mut(&link)
+        let at = self.position(link).ok()?;
+        Some(&mut self.0[at].1)
     }
 
     /// Returns the learner handler for the connection `link`. The handler must exist.
@@ -327,7 +337,7 @@ impl LearnerHandlers {
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &LearnerHandler> {
-        self.0.values()
+        self.0.iter().map(|(_, handler)| handler)
     }
 
     /// Returns the ID of each learner that is serving clients, with a flag that is `true` for a
@@ -344,12 +354,12 @@ impl LearnerHandlers {
             |handler: &LearnerHandler| handler.state == HandlerState::Serving && !handler.votes;
         let observers = self.0.iter().filter(|(_, handler)| observes(handler));
         observers
-            .map(|(&link, handler)| (link, handler.server))
+            .map(|(link, handler)| (*link, handler.server))
             .collect()
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = (LinkId, &mut LearnerHandler)> {
-        self.0.iter_mut().map(|(&link, handler)| (link, handler))
+        self.0.iter_mut().map(|(link, handler)| (*link, handler))
     }
 
     /// Returns the connections whose handlers match `predicate`.
@@ -358,7 +368,7 @@ impl LearnerHandlers {
         predicate: impl Fn(&LearnerHandler) -> bool,
     ) -> Vec<LinkId> {
         let wanted = self.0.iter().filter(|(_, handler)| predicate(handler));
-        wanted.map(|(&link, _)| link).collect()
+        wanted.map(|(link, _)| *link).collect()
     }
 
     /// Records a learner's identity.
@@ -501,7 +511,20 @@ impl LearnerHandlers {
 
 /// Builds the commit packet for `zxid`: COMMIT for a follower, or INFORM with the transaction for
 /// an observer. For a reconfiguration, the packet also carries the designated leader.
+#[inline]
 pub(crate) fn build_commit_packet(
+    cx: &RoleContext<'_>,
+    zxid: Zxid,
+    is_voter: bool,
+    designated_leader: Option<ServerId>,
+) -> QuorumPacket {
+    match (is_voter, designated_leader) {
+        (true, None) => QuorumPacket::without_data(PacketType::Commit, zxid),
+        _ => build_commit_packet_with_data(cx, zxid, is_voter, designated_leader),
+    }
+}
+
+fn build_commit_packet_with_data(
     cx: &RoleContext<'_>,
     zxid: Zxid,
     is_voter: bool,
@@ -512,12 +535,7 @@ pub(crate) fn build_commit_packet(
         entry.expect("uncommitted entries are in memory")
     };
     let Some(leader) = designated_leader else {
-        return match is_voter {
-            true => QuorumPacket::without_data(PacketType::Commit, zxid),
-            false => {
-                QuorumPacket::with_data(PacketType::Inform, zxid, Bytes::clone(&entry().payload))
-            }
-        };
+        return QuorumPacket::with_data(PacketType::Inform, zxid, Bytes::clone(&entry().payload));
     };
     let mut data = leader.0.to_be_bytes().to_vec();
     if is_voter {

@@ -19,19 +19,21 @@ use ox_proto::{
 
 use crate::event::{DiskRequest, LinkId};
 
-/// An action that the Zab state machine asks its caller to perform.
+/// An action that the Zab state machine asks its caller to perform. Every write moves several of
+/// these, so large and rare payloads are boxed.
 #[derive(Clone, Debug, Hash, PartialEq)]
 pub enum PeerOutput {
     /// An action for the request processor, which owns the database and the client sessions.
     Core(ProcessorAction),
     /// A disk request, to be performed in order. Completion is reported with
     /// [`PeerInput::Done`](crate::PeerInput::Done).
-    Disk(DiskRequest),
+    Disk(Box<DiskRequest>),
     /// An action for the network layer, which owns the connections to other members.
     Network(NetworkAction),
 }
 
 impl From<ProcessorAction> for PeerOutput {
+    #[inline]
     fn from(output: ProcessorAction) -> Self {
         Self::Core(output)
     }
@@ -39,11 +41,12 @@ impl From<ProcessorAction> for PeerOutput {
 
 impl From<DiskRequest> for PeerOutput {
     fn from(request: DiskRequest) -> Self {
-        Self::Disk(request)
+        Self::Disk(Box::new(request))
     }
 }
 
 impl From<NetworkAction> for PeerOutput {
+    #[inline]
     fn from(output: NetworkAction) -> Self {
         Self::Network(output)
     }
@@ -144,7 +147,7 @@ pub enum NetworkAction {
     /// Send a vote, replacing any unsent vote for the same server.
     Notify {
         to: ServerId,
-        notification: Notification,
+        notification: Box<Notification>,
     },
     /// Connect to the election ports of all disconnected members.
     DialPeers,

@@ -91,7 +91,7 @@ pub struct InitialMembership {
 ///         match output {
 ///             PeerOutput::Core(ProcessorAction::Serve { epoch, .. }) => break 'serving epoch,
 ///             PeerOutput::Core(output) => unreachable!("unexpected output: {output:?}"),
-///             PeerOutput::Disk(request) => inputs.push_back(PeerInput::Done(done(request))),
+///             PeerOutput::Disk(request) => inputs.push_back(PeerInput::Done(done(*request))),
 ///             PeerOutput::Network(_) => {} // There is no other member.
 ///         }
 ///     }
@@ -287,7 +287,10 @@ impl Peer {
 
     /// Handles one input event. `now` is in monotonic milliseconds.
     pub fn handle_input(&mut self, now: i64, input: PeerInput) {
-        self.update_shared_state(now, &input);
+        match input {
+            PeerInput::Received { .. } | PeerInput::Receiving { .. } => self.heard_at = now,
+            _ => self.update_shared_state(now, &input),
+        }
         match self.state {
             RoleState::Standalone(_) | RoleState::Leading(_) => self.handle_as_leader(now, input),
             RoleState::Learning(_) => self.handle_as_learner(now, input),
@@ -339,19 +342,16 @@ impl Peer {
         }
     }
 
-    /// Updates the role-independent state before the current role handles `input`.
+    /// Updates the role-independent state before the current role handles an `input` other than a
+    /// packet.
+    #[inline(never)]
     fn update_shared_state(&mut self, now: i64, input: &PeerInput) {
-        if let PeerInput::Notification { .. }
-        | PeerInput::Received { .. }
-        | PeerInput::Receiving { .. } = input
-        {
-            self.heard_at = now;
-        }
         match *input {
             PeerInput::Notification {
                 from,
                 ref notification,
             } => {
+                self.heard_at = now;
                 self.silent_leader.take_if(|it| *it == from);
                 self.with_recovery(now, |it, view| it.on_peer_status(view, from, notification));
                 self.with_recovery(now, |it, view| it.on_vote(view, from, notification));
@@ -432,6 +432,7 @@ impl Peer {
     }
 
     /// Returns the next effect to perform.
+    #[inline]
     pub fn poll_output(&mut self) -> Option<PeerOutput> {
         self.outputs.pop_front()
     }
@@ -441,7 +442,7 @@ impl Peer {
         let is_for_disk = |output: &PeerOutput| matches!(output, PeerOutput::Disk(_));
         let at = self.outputs.iter().position(is_for_disk)?;
         match self.outputs.remove(at)? {
-            PeerOutput::Disk(request) => Some(request),
+            PeerOutput::Disk(request) => Some(*request),
             PeerOutput::Core(_) | PeerOutput::Network(_) => None,
         }
     }
@@ -535,11 +536,16 @@ impl Peer {
 
     /// Propagates configuration changes. Once this server is serving clients as leader or learner,
     /// also updates its vote with the established epoch.
+    #[inline]
     fn publish_role_once_serving(&mut self, now: i64) {
         self.propagate_configs();
-        if self.is_established {
-            return;
+        if !self.is_established {
+            self.establish_epoch_if_serving(now);
         }
+    }
+
+    #[cold]
+    fn establish_epoch_if_serving(&mut self, now: i64) {
         let epoch = match &self.state {
             RoleState::Leading(leader) if leader.is_serving() => leader.epoch(),
             RoleState::Learning(learner) if learner.is_serving() => learner.epoch(),
@@ -554,16 +560,23 @@ impl Peer {
     }
 
     /// Passes changed configurations to the election and to the observer master selector.
+    #[inline]
     fn propagate_configs(&mut self) {
         if self.configs.take_changed_flag() {
-            let (committed, last_seen) = (self.configs.committed(), self.configs.last_seen());
-            self.masters.set_voters(committed);
-            let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
-            let role = self.configs.role();
-            self.election.set_configs(committed, last_seen, role);
+            self.on_configs_changed();
         }
     }
 
+    #[cold]
+    fn on_configs_changed(&mut self) {
+        let (committed, last_seen) = (self.configs.committed(), self.configs.last_seen());
+        self.masters.set_voters(committed);
+        let (committed, last_seen) = (Arc::clone(committed), Arc::clone(last_seen));
+        let role = self.configs.role();
+        self.election.set_configs(committed, last_seen, role);
+    }
+
+    #[inline]
     fn split_role_and_context(&mut self, now: i64) -> (&mut RoleState, RoleContext<'_>) {
         let context = RoleContext {
             now,

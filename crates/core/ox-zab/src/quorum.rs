@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{EnsembleConfig, ServerId};
-use smallvec::{SmallVec, smallvec};
 
 /// Returns whether `servers` contains a quorum of `config`. Non-voters are ignored.
 pub fn contains_quorum(config: &EnsembleConfig, servers: &BTreeSet<ServerId>) -> bool {
@@ -43,8 +42,44 @@ fn has_quorum(config: &EnsembleConfig, is_counted: impl Fn(ServerId) -> bool) ->
     won > groups / 2
 }
 
-/// One bit per voter, stored inline for up to 128 voters.
-type VoterBitSet = SmallVec<[u64; 2]>;
+/// A set of voter indexes. It allocates only for indexes from 64 on.
+#[derive(Clone, Debug, Default, Hash)]
+struct VoterBitSet {
+    low: u64,
+    high: Vec<usize>,
+}
+
+impl VoterBitSet {
+    #[inline]
+    fn insert(&mut self, index: usize) {
+        if index < 64 {
+            self.low |= 1 << index;
+        } else if let Err(at) = self.high.binary_search(&index) {
+            self.high.insert(at, index);
+        }
+    }
+
+    fn remove(&mut self, index: usize) {
+        match index {
+            ..64 => self.low &= !(1 << index),
+            _ => self.high.retain(|other| *other != index),
+        }
+    }
+
+    fn contains(&self, index: usize) -> bool {
+        match index {
+            ..64 => self.low & (1 << index) != 0,
+            _ => self.high.binary_search(&index).is_ok(),
+        }
+    }
+
+    /// Returns the number of indexes that are in both sets.
+    #[inline]
+    fn count_common(&self, other: &Self) -> usize {
+        let high = self.high.iter().filter(|index| other.contains(**index));
+        (self.low & other.low).count_ones() as usize + high.count()
+    }
+}
 
 /// The ensemble configurations that each require a quorum, and their voters. This value is cheap to
 /// clone, and is shared by the [`AckTracker`]s created from it.
@@ -62,7 +97,7 @@ struct VoterTable {
 #[derive(Clone, Debug, Hash)]
 enum QuorumRule {
     /// A majority of the voters in `mask`.
-    Majority { mask: VoterBitSet, voters: u32 },
+    Majority { mask: VoterBitSet, voters: usize },
     /// A hierarchical quorum of weighted groups.
     Hierarchical,
 }
@@ -108,16 +143,18 @@ impl RequiredQuorums {
     }
 
     /// Creates an ACK tracker for these quorums with no acknowledgements yet. It does not allocate
-    /// for up to 128 voters.
+    /// for up to 64 voters.
+    #[inline]
     pub fn new_ack_tracker(&self) -> AckTracker {
         AckTracker {
             quorums: self.clone(),
-            added: empty_bits(self.0.voters.len()),
+            added: VoterBitSet::default(),
         }
     }
 }
 
 impl VoterTable {
+    #[inline]
     fn voter_index(&self, server: ServerId) -> Option<usize> {
         self.voters.binary_search(&server).ok()
     }
@@ -128,10 +165,10 @@ impl QuorumRule {
         if !config.groups.is_empty() {
             return Self::Hierarchical;
         }
-        let (mut mask, mut voters) = (empty_bits(all_voters.len()), 0);
+        let (mut mask, mut voters) = (VoterBitSet::default(), 0);
         for (index, &server) in all_voters.iter().enumerate() {
             if config.is_voter(server) {
-                set_bit(&mut mask, index);
+                mask.insert(index);
                 voters += 1;
             }
         }
@@ -155,22 +192,23 @@ impl AckTracker {
 
     /// Records an acknowledgement from `server`. Returns `false` if it is not a voter in any
     /// configuration.
+    #[inline]
     pub fn add(&mut self, server: ServerId) -> bool {
         let mut index = self.quorums.0.voter_index(server);
         if index.is_none() && is_enabled(Mutant::M04) {
             let voters = self.quorums.0.voters.len();
-            index = (0..voters).find(|&index| !is_set(&self.added, index));
+            index = (0..voters).find(|&index| !self.added.contains(index));
         }
         let Some(index) = index else {
             return false;
         };
-        set_bit(&mut self.added, index);
+        self.added.insert(index);
         true
     }
 
     pub fn remove(&mut self, server: ServerId) {
         if let Some(index) = self.quorums.0.voter_index(server) {
-            self.added[index / 64] &= !(1 << (index % 64));
+            self.added.remove(index);
         }
     }
 
@@ -179,7 +217,7 @@ impl AckTracker {
         self.quorums
             .0
             .voter_index(server)
-            .is_some_and(|index| is_set(&self.added, index))
+            .is_some_and(|index| self.added.contains(index))
     }
 
     /// Returns whether the servers that have acknowledged form a quorum in every configuration.
@@ -187,29 +225,10 @@ impl AckTracker {
     pub fn has_all_quorums(&self) -> bool {
         let table = &*self.quorums.0;
         table.configs.iter().all(|(config, rule)| match rule {
-            QuorumRule::Majority { mask, voters } => {
-                let both = self
-                    .added
-                    .iter()
-                    .zip(mask)
-                    .map(|(added, mask)| added & mask);
-                both.map(u64::count_ones).sum::<u32>() > voters / 2
-            }
+            QuorumRule::Majority { mask, voters } => self.added.count_common(mask) > voters / 2,
             QuorumRule::Hierarchical => has_quorum(config, |server| self.contains(server)),
         })
     }
-}
-
-fn empty_bits(voters: usize) -> VoterBitSet {
-    smallvec![0; voters.div_ceil(64)]
-}
-
-fn set_bit(bits: &mut VoterBitSet, index: usize) {
-    bits[index / 64] |= 1 << (index % 64);
-}
-
-fn is_set(bits: &VoterBitSet, index: usize) -> bool {
-    bits[index / 64] & (1 << (index % 64)) != 0
 }
 
 #[cfg(test)]

@@ -129,7 +129,10 @@ impl ReplayedFollower {
             data: None,
         };
         let from = LEADER_ID;
-        follower.handle_input(PeerInput::Notification { from, notification });
+        follower.handle_input(PeerInput::Notification {
+            from,
+            notification: Box::new(notification),
+        });
         let (server, link) = (LEADER_ID, Some(LEADER_LINK));
         follower.handle_input(PeerInput::Dialed { server, link });
         follower
@@ -159,7 +162,7 @@ impl ReplayedFollower {
                         .handle_input(0, PeerInput::Flushed(record.header.zxid));
                 }
                 PeerOutput::Disk(request) => {
-                    let done = match request {
+                    let done = match *request {
                         DiskRequest::AcceptEpoch(epoch) => DiskCompletion::EpochAccepted(epoch),
                         DiskRequest::AnnounceEpoch(epoch) => DiskCompletion::EpochAnnounced(epoch),
                         DiskRequest::StoreCurrentEpoch(epoch) => {

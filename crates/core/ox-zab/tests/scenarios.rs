@@ -352,7 +352,7 @@ impl ScenarioRunner {
             [from, state, leader, last, round, epoch, ref data @ ..] if from.ends_with(':') => {
                 PeerInput::Notification {
                     from: ServerId(parse_number(&from[..from.len() - 1])),
-                    notification: Notification {
+                    notification: Box::new(Notification {
                         state: Some(parse_peer_state(state)),
                         leader: ServerId(parse_number(leader)),
                         zxid: parse_zxid(last),
@@ -361,7 +361,7 @@ impl ScenarioRunner {
                         version: 2,
                         config: None,
                         data: parse_data_status(data),
-                    },
+                    }),
                 }
             }
             ref other => panic!("unknown command: {other:?}"),

@@ -68,7 +68,11 @@ pub(crate) fn run(
         report,
     };
     profiler.check(Topology::Standalone, ["standalone"], &STANDALONE_BUDGETS)?;
-    profiler.check(Topology::Ensemble, ["leader", "follower"], &ENSEMBLE_BUDGETS)
+    profiler.check(
+        Topology::Ensemble,
+        ["leader", "follower"],
+        &ENSEMBLE_BUDGETS,
+    )
 }
 
 struct Profiler<'a> {

@@ -91,17 +91,22 @@ impl LeaderRole {
             && let Some(ids) = forward::envelope_sender(ids)
         {
             let txn_request = TxnRequest { ids, ..txn_request };
-            return self.propose_write(context, txn_request, forward::open(&mut body));
+            let mut write = forward::open(&mut body);
+            return self.propose_write(context, txn_request, write.as_mut().map_err(|it| *it));
         }
         // A check outside a multi must never be logged (storage.md 3.4).
         if op == Some(OpCode::Check) {
             let check = CheckVersionRequest::decode(&mut body);
             return self.prepare_and_propose(context, txn_request, |prep, cx| {
-                prep.prepare_version_check(cx, check.map_err(|_| ErrorCode::MarshallingError)?)?;
+                prep.prepare_version_check(
+                    cx,
+                    &mut check.map_err(|_| ErrorCode::MarshallingError)?,
+                )?;
                 Err(ErrorCode::Unimplemented)
             });
         }
-        let write = match op.and_then(|op| Request::decode(op, &mut body)) {
+        let mut request = op.and_then(|op| Request::decode(op, &mut body));
+        let write = match &mut request {
             Some(Ok(Request::Write(write))) => Ok(write),
             Some(Err(_)) => Err(ErrorCode::MarshallingError),
             Some(Ok(Request::Sync(_) | Request::Read(_) | Request::Watch(_))) | None => {

@@ -15,29 +15,38 @@ use crate::partial_close::LARGE_SESSION_EPHEMERALS;
 impl TxnPreparer {
     /// Returns whether [`Self::prepare_bulk_close`] applies. Enforced quotas need the change of each
     /// znode.
-    pub(super) fn can_close_in_bulk(&self, cx: PrepareContext<'_>) -> bool {
+    pub(super) fn can_close_in_bulk(&self, cx: &PrepareContext<'_>) -> bool {
         LARGE_SESSION_EPHEMERALS < cx.tree.session_ephemeral_count(cx.session)
             && !self.pending.is_closed_in_bulk(cx.session)
             && !self.quotas.has_enforced_quotas(cx.tree)
     }
 
-    pub(super) fn prepare_bulk_close(&mut self, cx: PrepareContext<'_>) -> Txn {
+    pub(super) fn prepare_bulk_close(&mut self, cx: &PrepareContext<'_>) -> Txn {
         let changed = self.pending.pending_data_lengths().map(|(path, _)| path);
         let groups = cx.tree.ephemeral_groups(cx.session, changed);
         let paths_to_delete = (self.close_session_lists).then(|| self.list_ephemerals(cx, &groups));
         for path in self.pending.changed_ephemeral_paths(cx.session) {
             let parent = self.existing_node(cx, path::parent_path(&path));
-            let node = self
+            let mut node = self
                 .existing_node(cx, &path)
                 .expect("an owned znode exists");
-            self.record_pending_delete(cx, &path, &node, parent.expect("a znode has a parent"));
+            self.record_pending_delete(
+                cx,
+                &path,
+                &mut node,
+                &mut parent.expect("a znode has a parent"),
+            );
         }
         for group in &groups {
             let path = group.parent.path();
             let mut parent = self.existing_node(cx, &path).expect("a znode has a parent");
-            parent.stat.pzxid = parent.stat.pzxid.max(cx.zxid.0);
-            parent.children -= group.count;
-            self.pending.record_update(cx.tree, cx.zxid, &path, parent);
+            (self.pending).record_deleted_children(
+                cx.tree,
+                cx.zxid,
+                &path,
+                &mut parent,
+                group.count,
+            );
         }
         let digest = groups.iter().map(|group| group.digest).sum();
         self.pending.record_bulk_close(cx.zxid, cx.session, digest);
@@ -47,7 +56,7 @@ impl TxnPreparer {
     /// Returns the list for the transaction, without building all paths if they cannot fit.
     fn list_ephemerals(
         &self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         groups: &[EphemeralGroup<'_>],
     ) -> Vec<String> {
         // Pending changes can remove no more than their own paths from the list.

@@ -47,7 +47,7 @@ impl TxnPreparer {
     /// Prepares the multi transaction for an extended write.
     pub(super) fn prepare_extended_write(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         write: &ExtendedWrite,
     ) -> Result<Txn, ErrorCode> {
         if has_keeper_znode(cx.tree) {
@@ -66,7 +66,7 @@ impl TxnPreparer {
         let mut txn = self.prepare_operations(cx, ops.iter().cloned(), |prep, op| {
             let descendants = descendants.push_mut(Vec::new());
             match op {
-                WriteOp::Standard(op) => prep.prepare_multi_op(cx, op),
+                WriteOp::Standard(mut op) => prep.prepare_multi_op(cx, &mut op),
                 WriteOp::CheckNotExists(request) => prep.prepare_absence_check(cx, request),
                 WriteOp::CreateIfNotExists(create) => prep.prepare_optional_create(cx, create),
                 WriteOp::CheckStat(request) => prep.prepare_stat_check(cx, *request),
@@ -89,14 +89,14 @@ impl TxnPreparer {
 
     fn prepare_absence_check(
         &mut self,
-        cx: PrepareContext<'_>,
-        request: CheckVersionRequest,
+        cx: &PrepareContext<'_>,
+        mut request: CheckVersionRequest,
     ) -> Result<Txn, ErrorCode> {
         let path = request.path.clone();
         if is_enabled(Mutant::K01) && cx.tree.get_node(&path).is_none() {
             return Ok(no_change(path));
         }
-        match self.prepare_version_check(cx, request) {
+        match self.prepare_version_check(cx, &mut request) {
             Ok(_) => Err(ErrorCode::NodeExists),
             Err(ErrorCode::NoNode | ErrorCode::BadVersion) => Ok(no_change(path)),
             Err(error) => Err(error),
@@ -105,7 +105,7 @@ impl TxnPreparer {
 
     fn prepare_optional_create(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         create: Create,
     ) -> Result<Txn, ErrorCode> {
         cx.writes?;
@@ -113,7 +113,7 @@ impl TxnPreparer {
             return Err(ErrorCode::BadArguments);
         }
         let path = create.path.clone();
-        match self.prepare_multi_op(cx, MultiOp::Create(create)) {
+        match self.prepare_multi_op(cx, &mut MultiOp::Create(create)) {
             Err(ErrorCode::NodeExists) if !is_enabled(Mutant::K02) => Ok(no_change(path)),
             other => other,
         }
@@ -121,7 +121,7 @@ impl TxnPreparer {
 
     fn prepare_optional_delete(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         mut request: DeleteRequest,
     ) -> Result<Txn, ErrorCode> {
         cx.writes?;
@@ -130,7 +130,7 @@ impl TxnPreparer {
             request.version = -1;
         }
         let path = request.path.clone();
-        match self.prepare_delete(cx, request) {
+        match self.prepare_delete(cx, &mut request) {
             Err(ErrorCode::NoNode | ErrorCode::BadVersion | ErrorCode::NotEmpty) => {
                 Ok(no_change(path))
             }
@@ -140,7 +140,7 @@ impl TxnPreparer {
 
     fn prepare_stat_check(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         request: CheckStatRequest,
     ) -> Result<Txn, ErrorCode> {
         cx.writes?;
@@ -184,7 +184,7 @@ impl TxnPreparer {
     /// Returns the deletions of a subtree, children first, or none if it does not exist.
     fn prepare_recursive_removal(
         &mut self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         request: &RecursiveRequest,
         budget: &mut RemovalBudget,
     ) -> Result<Vec<Txn>, ErrorCode> {
@@ -204,12 +204,12 @@ impl TxnPreparer {
         // Each path sorts after its parent.
         paths.sort_unstable_by(|a, b| b.cmp(a));
         let deletions = paths.into_iter().map(|path| {
-            let node = match is_enabled(Mutant::K04) {
+            let mut node = match is_enabled(Mutant::K04) {
                 true => self.existing_node(cx, &path)?,
                 false => self.node_if_permitted(cx, &path, Acl::DELETE)?,
             };
-            let parent = self.existing_node(cx, path::parent_path(&path))?;
-            self.record_pending_delete(cx, &path, &node, parent);
+            let mut parent = self.existing_node(cx, path::parent_path(&path))?;
+            self.record_pending_delete(cx, &path, &mut node, &mut parent);
             Ok(Txn::Delete(DeleteTxn { path }))
         });
         deletions.collect()
@@ -219,7 +219,7 @@ impl TxnPreparer {
     /// most `limit`.
     fn collect_subtree(
         &self,
-        cx: PrepareContext<'_>,
+        cx: &PrepareContext<'_>,
         root: &str,
         mut limit: usize,
         budget: &mut RemovalBudget,

@@ -452,7 +452,7 @@ impl TestServer {
                 }
                 CoreOutput::Mode { mode, .. } => self.mode = mode,
                 CoreOutput::Disk(request) => {
-                    self.peer_requests.push_back(PeerRequest::Disk(request))
+                    self.peer_requests.push_back(PeerRequest::Disk(*request))
                 }
                 CoreOutput::Network(output) if self.name.is_empty() => {
                     panic!("a standalone server has no peers: {output:?}")

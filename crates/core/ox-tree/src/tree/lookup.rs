@@ -76,6 +76,7 @@ impl DataTree {
 
     /// Returns the `Directory` entry that holds the path and children of this znode's parent.
     /// Returns `None` for the root.
+    #[inline]
     pub(crate) fn parent_directory(&self, id: u32) -> Option<&Directory> {
         let parent = self.parent_directory_id(id);
         (parent != NO_ID).then(|| &self.directories[parent])
@@ -91,6 +92,7 @@ impl DataTree {
         node.link.own().map(|own| &self.directories[own])
     }
 
+    #[inline]
     pub(crate) fn child_ids(&self, id: u32) -> &[u32] {
         self.directory_by_id(id)
             .map_or(&[], |directory| &directory.children)
@@ -101,6 +103,7 @@ impl DataTree {
             .map_or(0, |directory| directory.descendants)
     }
 
+    #[inline]
     pub(crate) fn is_ttl_node(&self, id: u32) -> bool {
         self.nodes[id].acl.is_owned() && self.owned.is_ttl_node(id)
     }
@@ -115,15 +118,24 @@ impl DataTree {
         self.nodes[id].blob.data_len()
     }
 
+    #[inline]
     pub(crate) fn node_acl(&self, id: u32) -> &Arc<[Acl]> {
         self.acls.get_acl(self.nodes[id].acl.acl_number())
     }
 
+    /// Returns the `aversion` of a znode for which it is not 0.
+    #[cold]
+    pub(super) fn stored_aversion(&self, id: u32) -> i32 {
+        self.aversions.get(&id).copied().unwrap_or_default()
+    }
+
+    #[inline]
     pub(crate) fn pzxid(&self, id: u32) -> i64 {
         self.directory_by_id(id)
             .map_or(self.nodes[id].czxid, |directory| directory.pzxid)
     }
 
+    #[inline]
     pub(crate) fn cversion(&self, id: u32) -> i32 {
         self.directory_by_id(id)
             .map_or(0, |directory| directory.cversion)

@@ -3,12 +3,13 @@
 //! Invariant: each keeps the path index, child lists, digest and data size up to date. The callers in
 //! `apply` and `image` handle quotas and the order of changes within a transaction.
 
-use ox_proto::{Acl, StatPersisted, Zxid, path};
+use ox_proto::{Acl, Stat, StatPersisted, Zxid, path};
 
 use super::sizes::allocation_size;
 use super::{DataTree, NewNode};
 use crate::acl_table::OPEN_ACL_NUMBER;
 use crate::blob::{Modification, ZnodeBlob};
+use crate::digest::child_change_delta;
 use crate::sequence::SEQUENCE_WARNING_THRESHOLD;
 use crate::slab::{NO_ID, ROOT_ID};
 use crate::znode::{AclAndFlags, Directory, DirectoryLink, Znode};
@@ -65,8 +66,13 @@ impl DataTree {
         self.update_digest(id);
     }
 
-    /// Removes the leaf znode `id`, whose path is `path`.
+    #[cfg(test)]
     pub(crate) fn remove(&mut self, id: u32, path: &str) {
+        self.remove_with_hash(id, path, self.hash_path(path));
+    }
+
+    /// Removes the leaf znode `id`, given its path and the hash of that path.
+    pub(crate) fn remove_with_hash(&mut self, id: u32, path: &str, hash: u32) {
         debug_assert!(
             id != ROOT_ID && self.child_ids(id).is_empty(),
             "only leaves can be removed"
@@ -83,7 +89,7 @@ impl DataTree {
         if let Some(own) = node.link.own() {
             self.heap_bytes -= self.directories.remove(own).path.len();
         }
-        self.index.remove(self.hash_path(path), id);
+        self.index.remove(hash, id);
         self.adjust_ancestors(parent, -1, -node.blob.name().len().cast_signed(), -length);
         self.heap_bytes -= allocation_size(node.blob.allocated_len());
         let siblings = &mut self.directories[parent].children;
@@ -116,18 +122,27 @@ impl DataTree {
         self.update_digest(id);
     }
 
+    /// Applies a setData to the znode `id` at `path`. Returns its previous data length and its new
+    /// stat.
+    #[inline]
     pub(crate) fn set_data(
         &mut self,
-        id: u32,
+        (id, path): (u32, &str),
         data: Option<&[u8]>,
         version: i32,
-        zxid: Zxid,
-        time: i64,
+        modification: Modification,
         digest: Option<u32>,
-    ) {
-        self.set_blob(id, data, Some(Modification { zxid: zxid.0, time }));
+    ) -> (usize, Stat) {
+        let old_length = self.set_blob(id, data, Some(modification));
         self.nodes[id].version = version;
-        self.update_digest_with_precomputed(id, digest);
+        let node = self.node_by_id(id);
+        let stored = node.stat_with_modification(Some(modification));
+        let stat = node.client_stat(&stored, data.map_or(0, <[u8]>::len));
+        // The stat of a parent also depends on its children, so its digest is always recomputed.
+        let digest = digest.filter(|_| node.znode.link.own().is_none());
+        let digest = digest.unwrap_or_else(|| self.digest_of(path, data, &stored));
+        self.update_digest_with_precomputed(id, Some(digest));
+        (old_length, stat)
     }
 
     pub(crate) fn set_acl(&mut self, id: u32, acl: &[Acl]) {
@@ -145,17 +160,22 @@ impl DataTree {
 
     /// Sets a znode's `cversion` and `pzxid` after one of its children was created or deleted.
     pub(crate) fn record_child_change(&mut self, id: u32, cversion: i32, pzxid: i64) {
-        self.set_cversion_and_pzxid(id, cversion, pzxid);
-        self.update_digest(id);
+        let directory = self.get_or_create_directory(id);
+        let before = &self.directories[directory];
+        if self.is_in_digest(&before.path) {
+            let delta = child_change_delta((before.cversion, before.pzxid), (cversion, pzxid));
+            self.set_digest(id, self.nodes[id].digest ^ delta);
+        }
+        self.set_cversion_and_pzxid(directory, cversion, pzxid);
     }
 
-    fn set_cversion_and_pzxid(&mut self, id: u32, cversion: i32, pzxid: i64) {
-        let directory = self.get_or_create_directory(id);
+    #[inline]
+    fn set_cversion_and_pzxid(&mut self, directory: u32, cversion: i32, pzxid: i64) {
         let directory = &mut self.directories[directory];
         directory.cversion = cversion;
         directory.pzxid = pzxid;
         if cversion >= SEQUENCE_WARNING_THRESHOLD {
-            self.high_counters.insert(id);
+            self.high_counters.insert(directory.node);
         }
     }
 
@@ -167,7 +187,12 @@ impl DataTree {
             self.insert_built_in_znode(path::CONFIG_PATH);
         }
         if let Some(id) = self.resolve_path(path::CONFIG_PATH) {
-            self.set_data(id, Some(text.as_bytes()), -1, version, time, None);
+            let modification = Modification {
+                zxid: version.0,
+                time,
+            };
+            let data = Some(text.as_bytes());
+            self.set_data((id, path::CONFIG_PATH), data, -1, modification, None);
         }
     }
 
@@ -176,11 +201,18 @@ impl DataTree {
         self.last_zxid = self.last_zxid.max(zxid);
     }
 
-    fn set_blob(&mut self, id: u32, data: Option<&[u8]>, modification: Option<Modification>) {
+    /// Replaces the data and the modification, and returns the previous data length.
+    #[inline(always)]
+    fn set_blob(
+        &mut self,
+        id: u32,
+        data: Option<&[u8]>,
+        modification: Option<Modification>,
+    ) -> usize {
         let node = &mut self.nodes[id];
         let (old_length, before) = (node.blob.data_len(), node.blob.allocated_len());
         node.blob.set_data(data, modification);
-        let (after, link) = (node.blob.allocated_len(), node.link);
+        let after = node.blob.allocated_len();
         if before != after {
             self.heap_bytes += allocation_size(after);
             self.heap_bytes -= allocation_size(before);
@@ -192,9 +224,7 @@ impl DataTree {
             self.longest_data = self.longest_data.max(length);
             self.adjust_ancestors(self.parent_directory_id(id), 0, 0, growth);
         }
-        if let Some(directory) = link.own() {
-            self.directories[directory].prefix = self.compute_digest_prefix(id);
-        }
+        old_length
     }
 
     /// Sets a znode's ACL and its stat, except for `mzxid` and `mtime`. The znode must not have
@@ -210,10 +240,13 @@ impl DataTree {
             node.acl.set_owned(true);
             self.owned.insert(id, stat.ephemeral_owner, &self.options);
         }
-        self.store_aversion(id, stat.aversion);
+        if stat.aversion != 0 {
+            self.store_aversion(id, stat.aversion);
+        }
         let is_plain = stat.cversion == 0 && stat.pzxid == stat.czxid;
         if !is_plain || self.nodes[id].link.own().is_some() {
-            self.set_cversion_and_pzxid(id, stat.cversion, stat.pzxid);
+            let directory = self.get_or_create_directory(id);
+            self.set_cversion_and_pzxid(directory, stat.cversion, stat.pzxid);
         }
     }
 
@@ -231,19 +264,28 @@ impl DataTree {
     /// the ephemeral owner.
     fn remove_from_side_tables(&mut self, id: u32) {
         let acl = self.nodes[id].acl;
-        self.acls.decrement_ref_count(acl.acl_number());
+        if acl.acl_number() != OPEN_ACL_NUMBER {
+            self.acls.decrement_ref_count(acl.acl_number());
+        }
         if acl.is_owned() {
             self.owned.remove(id, &self.options);
         }
-        self.store_aversion(id, 0);
-        self.high_counters.remove(&id);
+        if acl.has_aversion() {
+            self.store_aversion(id, 0);
+        }
+        if !self.high_counters.is_empty() {
+            self.high_counters.remove(&id);
+        }
         self.nodes[id].acl = AclAndFlags::new(OPEN_ACL_NUMBER);
     }
 
+    #[inline]
     fn get_or_create_directory(&mut self, id: u32) -> u32 {
-        if let Some(directory) = self.nodes[id].link.own() {
-            return directory;
-        }
+        (self.nodes[id].link.own()).unwrap_or_else(|| self.create_directory(id))
+    }
+
+    #[inline(never)]
+    fn create_directory(&mut self, id: u32) -> u32 {
         let path = self.node_path(id);
         self.heap_bytes += path.len();
         let directory = self.directories.insert(Directory {
@@ -256,7 +298,6 @@ impl DataTree {
             cversion: 0,
             node: id,
             parent: self.parent_directory_id(id),
-            prefix: self.compute_digest_prefix(id),
         });
         self.nodes[id].link = DirectoryLink::owner_of(directory);
         directory
@@ -266,7 +307,7 @@ impl DataTree {
 /// Returns a path's contribution to the data size, which Apache ZooKeeper counts in UTF-16 code
 /// units. Valid paths contain no surrogate pairs.
 fn path_size(path: &str) -> usize {
-    match path.is_ascii() {
+    match ox_jute::is_ascii(path.as_bytes()) {
         true => path.len(),
         false => path.chars().count(),
     }

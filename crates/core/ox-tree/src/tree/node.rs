@@ -6,7 +6,8 @@ use std::sync::Arc;
 use ox_proto::{Acl, Stat, StatPersisted};
 
 use super::DataTree;
-use crate::digest::DigestPrefix;
+use crate::acl_table::OPEN_ACL_NUMBER;
+use crate::blob::Modification;
 use crate::owner::{OwnerKind, owner_kind};
 use crate::znode::Znode;
 
@@ -40,10 +41,14 @@ impl<'a> NodeRef<'a> {
     /// ephemeral znodes have an owner.
     #[inline]
     pub fn stat(&self) -> Stat {
-        let stored = self.stat_persisted();
+        self.client_stat(&self.stat_persisted(), self.znode.blob.data_len())
+    }
+
+    /// Like [`Self::stat`], given the result of [`Self::stat_persisted`] and the data length.
+    #[inline]
+    pub(crate) fn client_stat(&self, stored: &StatPersisted, data_length: usize) -> Stat {
         // Both fit, because they are bounded by what a log record or a client's request can hold.
         let num_children = i32::try_from(self.child_count()).unwrap_or(i32::MAX);
-        let data_length = self.znode.blob.data_len();
         let ephemeral_owner = match owner_kind(stored.ephemeral_owner, &self.tree.options()) {
             OwnerKind::Ephemeral(session) => session.0,
             OwnerKind::Persistent | OwnerKind::Container | OwnerKind::Ttl(_) => 0,
@@ -66,16 +71,25 @@ impl<'a> NodeRef<'a> {
     /// Returns the stat in the form that is stored in snapshots and used to compute the digest.
     #[inline]
     pub fn stat_persisted(&self) -> StatPersisted {
+        self.stat_with_modification(self.znode.blob.modification())
+    }
+
+    /// Like [`Self::stat_persisted`], given the znode's last modification.
+    #[inline(always)]
+    pub(super) fn stat_with_modification(
+        &self,
+        modification: Option<Modification>,
+    ) -> StatPersisted {
         let (tree, id, node) = (self.tree, self.id, self.znode);
         let (cversion, pzxid) = match tree.directory_for_znode(node) {
             Some(directory) => (directory.cversion, directory.pzxid),
             None => (0, node.czxid),
         };
         let aversion = match node.acl.has_aversion() {
-            true => tree.aversions.get(&id).copied().unwrap_or_default(),
+            true => tree.stored_aversion(id),
             false => 0,
         };
-        let (mzxid, mtime) = match node.blob.modification() {
+        let (mzxid, mtime) = match modification {
             Some(modification) => (modification.zxid, modification.time),
             None => (node.czxid, node.ctime),
         };
@@ -97,21 +111,15 @@ impl<'a> NodeRef<'a> {
     }
 
     /// Returns this znode's contribution to the tree digest.
+    #[inline]
     pub fn digest(&self) -> u32 {
         self.znode.digest
     }
 
-    /// Returns the partial digest of this znode, which covers its path and data but not its stat.
-    pub fn digest_prefix(&self) -> DigestPrefix {
-        self.tree.digest_prefix(self.id)
-    }
-
-    /// Like [`Self::digest_prefix`], but returns `None` unless the prefix is cached. It is cached
-    /// for znodes that have or once had children.
-    pub fn cached_digest_prefix(&self) -> Option<DigestPrefix> {
-        self.tree
-            .directory_for_znode(self.znode)
-            .map(|directory| directory.prefix)
+    /// Like [`Self::acl`], but returns `None` for the open ACL (`world:anyone:cdrwa`).
+    #[inline]
+    pub fn restricted_acl(&self) -> Option<&'a Arc<[Acl]>> {
+        (self.znode.acl.acl_number() != OPEN_ACL_NUMBER).then(|| self.acl())
     }
 
     #[inline]

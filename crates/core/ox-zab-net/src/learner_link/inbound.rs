@@ -145,12 +145,12 @@ impl InboundDecoder {
     /// Decodes all complete packets, up to the first one that is followed by a snapshot. An error
     /// is reported only after the preceding packets have been returned.
     fn decode_packets(&mut self) -> Result<DecodeOutcome, CloseReason> {
-        let (complete, mut failure) = self.complete_packets_length();
+        let (count, complete, mut failure) = self.measure_complete_packets();
         // The packets share one allocation, which is safe for memory use because they have similar
         // lifetimes.
         let bytes = Bytes::copy_from_slice(&self.buffer[..complete]);
         let mut input = Decoder::zero_copy(&bytes).with_limit(self.max_length);
-        let mut packets = Vec::new();
+        let mut packets = Vec::with_capacity(count);
         let mut taken = 0;
         while taken < complete {
             let packet = match QuorumPacket::decode(&mut input) {
@@ -177,20 +177,20 @@ impl InboundDecoder {
         }
     }
 
-    /// Returns the total length of the complete packets at the start of the buffer, stopping at a
+    /// Returns the number and total length of the complete packets at the start of the buffer, stopping at a
     /// packet that may be followed by a snapshot. Also returns any decoding error that occurs after
     /// those packets.
-    fn complete_packets_length(&self) -> (usize, Option<CloseReason>) {
-        let mut length = 0;
+    fn measure_complete_packets(&self) -> (usize, usize, Option<CloseReason>) {
+        let (mut count, mut length) = (0, 0);
         loop {
             match QuorumPacket::peek_type_and_length(&self.buffer[length..], self.max_length) {
-                Ok(None) => return (length, None),
-                Err(error) => return (length, Some(CloseReason::Malformed(error))),
+                Ok(None) => return (count, length, None),
+                Err(error) => return (count, length, Some(CloseReason::Malformed(error))),
                 Ok(Some((r#type, more))) => {
-                    length += more;
+                    (count, length) = (count + 1, length + more);
                     let is_snap = r#type == PacketType::Snap;
                     if is_snap && !matches!(self.snapshots, SnapPacketPolicy::Unexpected) {
-                        return (length, None);
+                        return (count, length, None);
                     }
                 }
             }

@@ -61,6 +61,13 @@ struct Barrier {
     response: QuorumPacket,
 }
 
+impl Confirmations {
+    #[inline]
+    fn has_barriers(&self) -> bool {
+        !(self.syncs.is_empty() && self.revalidations.is_empty())
+    }
+}
+
 impl Leader {
     /// Queues a SYNC response behind all proposals so far and a confirmation of leadership.
     pub(crate) fn add_sync(&mut self, cx: &mut RoleContext<'_>, link: Option<LinkId>) {
@@ -223,7 +230,9 @@ impl Leader {
         {
             self.answer_probe(cx, probe);
         }
-        self.release_barriers(cx, |it| it.round <= confirmed && it.awaits <= committed);
+        if self.confirmations.has_barriers() {
+            self.release_barriers(cx, |it| it.round <= confirmed && it.awaits <= committed);
+        }
     }
 
     /// Sends the unconfirmed round, if there is one, to a follower.
@@ -249,12 +258,14 @@ impl Leader {
     }
 
     /// Releases the barriers that precede `zxid`, whose acknowledgement by a quorum confirms them.
+    #[inline]
     pub(super) fn release_barriers_before(&mut self, cx: &mut RoleContext<'_>, zxid: Zxid) {
-        if !is_enabled(Mutant::R06) {
+        if self.confirmations.has_barriers() && !is_enabled(Mutant::R06) {
             self.release_barriers(cx, |it| it.after < zxid);
         }
     }
 
+    #[inline(never)]
     fn release_barriers(&mut self, cx: &mut RoleContext<'_>, is_ready: impl Fn(&Barrier) -> bool) {
         while let Some(sync) = self.confirmations.syncs.pop_front_if(|it| is_ready(it)) {
             match sync.link {

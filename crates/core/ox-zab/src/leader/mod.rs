@@ -351,6 +351,18 @@ impl Leader {
         };
         handler.last_packet_at = cx.now;
         match handler.state {
+            // Accepted at any time after NEWLEADER was sent: ZooKeeper 3.8.0 may acknowledge
+            // proposals before NEWLEADER (ZOOKEEPER-4685).
+            _ if packet.r#type == PacketType::Ack
+                && packet.zxid.counter() != 0
+                && handler.has_queued_new_leader() =>
+            {
+                let (server, votes) = (handler.server, handler.votes);
+                handler.on_ack(packet.zxid, cx.now);
+                if votes && self.is_serving() && self.broadcast.record_ack(server, packet.zxid) {
+                    self.commit_ready_proposals(cx);
+                }
+            }
             HandlerState::Connected => self.on_learner_info(cx, link, &packet),
             HandlerState::AwaitingEpochAck => self.on_epoch_ack(cx, link, &packet),
             HandlerState::AwaitingNewLeaderAck
@@ -367,7 +379,8 @@ impl Leader {
         }
     }
 
-    /// Handles a packet from a learner that has been sent NEWLEADER.
+    /// Handles a packet from a learner that has been sent NEWLEADER, except the ACK of a proposal.
+    #[inline(never)]
     fn on_packet_after_new_leader(
         &mut self,
         cx: &mut RoleContext<'_>,
@@ -378,19 +391,7 @@ impl Leader {
         let handler = self.handler_mut(link);
         let data = packet.data.unwrap_or_default();
         match packet.r#type {
-            // Accepted at any time: ZooKeeper 3.8.0 may acknowledge proposals before NEWLEADER
-            // (ZOOKEEPER-4685).
-            PacketType::Ack if packet.zxid.counter() == 0 => {
-                self.on_new_leader_ack(cx, link, packet.zxid)
-            }
-            PacketType::Ack => {
-                let (server, votes) = (handler.server, handler.votes);
-                handler.on_ack(packet.zxid, cx.now);
-                if votes && is_serving {
-                    self.broadcast.record_ack(server, packet.zxid);
-                    self.commit_ready_proposals(cx);
-                }
-            }
+            PacketType::Ack => self.on_new_leader_ack(cx, link, packet.zxid),
             _ if handler.state == HandlerState::AwaitingNewLeaderAck => {
                 let reason = format!(
                     "expected an ACK of NEWLEADER, received {}",

@@ -16,13 +16,14 @@ use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 
 use super::Leader;
 use crate::context::RoleContext;
-use crate::learner_handler::build_commit_packet;
+use crate::learner_handler::{LearnerHandler, build_commit_packet};
 use crate::output::ProcessorAction;
 use crate::quorum::AckTracker;
 
 impl Leader {
     /// Returns the zxid of the next proposal, or `None` if the leader accepts no requests or the
     /// epoch's counter is exhausted.
+    #[inline]
     pub(crate) fn next_zxid(&self) -> Option<Zxid> {
         let last = self
             .accepts_requests()
@@ -121,12 +122,14 @@ impl Leader {
     /// Disconnects learners whose buffered packets exceed the limit. This also catches a learner
     /// that keeps sending packets but never acknowledges NEWLEADER, which the read timeout does not
     /// detect.
+    #[inline]
     fn drop_lagging_learners(&mut self, cx: &mut RoleContext<'_>) {
         let limit = cx.settings.leader.max_buffered_bytes;
-        for link in self
-            .handlers
-            .links_matching(|handler| limit < handler.buffered_memory())
-        {
+        let is_lagging = |handler: &LearnerHandler| limit < handler.buffered_memory();
+        if !self.handlers.values().any(is_lagging) {
+            return;
+        }
+        for link in self.handlers.links_matching(is_lagging) {
             self.drop_link(
                 cx,
                 link,

@@ -140,6 +140,12 @@ impl Learner {
         }
         self.outstanding.pop_front();
         self.confirmed = self.confirmed.max(zxid);
+        // The usual case needs no queue: nothing is waiting for the disk.
+        if self.steps.is_empty() && commit.designated.is_none() && !cx.history.is_backlogged() {
+            self.perform_commit(cx, &commit)?;
+            self.serve_if_ready(cx);
+            return Ok(());
+        }
         self.steps.push_back(PendingAction::Commit(commit));
         self.apply_pending_actions(cx)
     }
@@ -204,6 +210,7 @@ impl Learner {
         Ok(())
     }
 
+    #[inline]
     fn perform_commit(
         &mut self,
         cx: &mut RoleContext<'_>,
@@ -243,12 +250,17 @@ impl Learner {
     /// A fuzzy snapshot includes transactions after its zxid, so clients could otherwise read data
     /// that is newer than the zxid in the response. An Oxkeeper leader sends the commits for those
     /// transactions after UPTODATE, followed by a ping.
+    #[inline]
     fn serve_if_ready(&mut self, cx: &mut RoleContext<'_>) {
         let committed = cx.history.committed_zxid();
         let is_complete = self.serves_from.is_some_and(|from| from <= committed);
-        if self.serves || !is_complete || self.confirmed < committed {
-            return;
+        if !self.serves && is_complete && committed <= self.confirmed {
+            self.start_serving(cx);
         }
+    }
+
+    #[cold]
+    fn start_serving(&mut self, cx: &mut RoleContext<'_>) {
         self.serves = true;
         if let (false, Some(link), Some(limit)) =
             (self.observes, self.link, cx.settings.observers.master_limit)

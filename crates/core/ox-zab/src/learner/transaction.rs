@@ -25,6 +25,7 @@ impl CommitNotice {
 
     /// Decodes a commit or inform packet. In COMMITANDACTIVATE and INFORMANDACTIVATE, the data
     /// starts with the designated leader's ID.
+    #[inline]
     pub(super) fn from_packet(packet: &QuorumPacket) -> Result<Self, DisconnectReason> {
         let zxid = packet.zxid;
         let activates = matches!(
@@ -57,6 +58,7 @@ pub(super) struct ReceivedProposal {
 impl ReceivedProposal {
     /// Decodes a proposal from the leader of `epoch`, and validates it against the previous zxid,
     /// `last_zxid`.
+    #[inline]
     pub(super) fn from_packet(
         packet: QuorumPacket,
         last_zxid: Option<Zxid>,
@@ -90,6 +92,7 @@ impl ReceivedProposal {
 
     /// Appends the proposal to the history unless it is already there. It is written to disk only
     /// if `has_log` is set.
+    #[inline]
     pub(super) fn append_to_history(
         self,
         cx: &mut RoleContext<'_>,

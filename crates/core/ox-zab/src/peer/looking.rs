@@ -215,6 +215,7 @@ impl Peer {
                     {
                         status.lineage.cluster = ClusterId::UNASSIGNED;
                     }
+                    let notification = Box::new(notification);
                     let notify = NetworkAction::Notify { to, notification };
                     self.split_role_and_context(now).1.push_output(notify);
                 }

@@ -77,11 +77,11 @@ impl Peer {
             self.next_zxid(),
             "a proposal must have the next zxid"
         );
-        self.history.append(zxid, Bytes::clone(&payload));
         let (state, mut cx) = self.split_role_and_context(now);
         if let Some(leader) = state.leader_mut() {
             leader.propose(&mut cx, zxid, &payload);
         }
+        self.history.append(zxid, payload);
         self.publish_role_once_serving(now);
         self.assert_invariants();
     }

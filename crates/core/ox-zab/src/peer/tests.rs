@@ -39,15 +39,22 @@ impl SingleVoterEnsemble {
     fn process_outputs(&mut self) {
         while let Some(output) = self.peer.poll_output() {
             let done = match output {
-                PeerOutput::Disk(DiskRequest::AcceptEpoch(epoch)) => {
+                PeerOutput::Disk(request) if let DiskRequest::AcceptEpoch(epoch) = *request => {
                     DiskCompletion::EpochAccepted(epoch)
                 }
-                PeerOutput::Disk(DiskRequest::StoreCurrentEpoch(epoch)) => {
+                PeerOutput::Disk(request)
+                    if let DiskRequest::StoreCurrentEpoch(epoch) = *request =>
+                {
                     DiskCompletion::CurrentEpochStored(epoch)
                 }
-                PeerOutput::Disk(
-                    DiskRequest::StoreMetadata(_) | DiskRequest::StoreTermHistory(_),
-                ) => DiskCompletion::MetadataStored,
+                PeerOutput::Disk(request)
+                    if matches!(
+                        *request,
+                        DiskRequest::StoreMetadata(_) | DiskRequest::StoreTermHistory(_)
+                    ) =>
+                {
+                    DiskCompletion::MetadataStored
+                }
                 output => {
                     self.seen.push(output);
                     continue;

@@ -644,10 +644,10 @@ impl CoreTask {
                     let clients = self.clients.iter().flatten();
                     self.to_wake.extend(clients.map(|client| client.id));
                 }
-                CoreOutput::Disk(request) => self.log.push_disk_request(request),
+                CoreOutput::Disk(request) => self.log.push_disk_request(*request),
                 CoreOutput::State { link, begin, image } => {
                     if let Some(quorum) = &self.quorum {
-                        quorum.send_snapshot(link, &begin, image);
+                        quorum.send_snapshot(link, &begin, *image);
                     }
                 }
                 CoreOutput::Network(output) => {

@@ -247,7 +247,7 @@ impl QuorumTransport {
                     Some(notification) => {
                         inputs.push(CoreInput::Peer(ox_zab::PeerInput::Notification {
                             from,
-                            notification,
+                            notification: Box::new(notification),
                         }))
                     }
                     None => tracing::warn!(

@@ -210,7 +210,10 @@ impl<'a> PeerDriver<'a> {
             config: None,
             data: None,
         };
-        PeerInput::Notification { from, notification }
+        PeerInput::Notification {
+            from,
+            notification: Box::new(notification),
+        }
     }
 
     fn deliver_packet(&mut self) {
@@ -326,7 +329,7 @@ impl<'a> PeerDriver<'a> {
                 }
                 PeerOutput::Disk(request) => {
                     if !matches!(
-                        request,
+                        *request,
                         DiskRequest::AcceptEpoch(_)
                             | DiskRequest::AnnounceEpoch(_)
                             | DiskRequest::StoreCurrentEpoch(_)
@@ -339,7 +342,7 @@ impl<'a> PeerDriver<'a> {
                         // The database has been replaced.
                         self.committed = Zxid::ZERO;
                     }
-                    self.disk.push_back(PendingDiskOperation::Request(request));
+                    self.disk.push_back(PendingDiskOperation::Request(*request));
                 }
                 PeerOutput::Core(ProcessorAction::Commit(zxid)) => {
                     assert!(self.committed < zxid, "{zxid} after {}", self.committed);

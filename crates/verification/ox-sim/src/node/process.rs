@@ -261,9 +261,9 @@ impl ServerProcess {
                 }
                 CoreOutput::State { link, begin, image } => {
                     env.count_fault("snapshot sent");
-                    self.links.send_snapshot(link, &begin, image);
+                    self.links.send_snapshot(link, &begin, *image);
                 }
-                CoreOutput::Disk(request) => self.work.queue_request(request),
+                CoreOutput::Disk(request) => self.work.queue_request(*request),
                 CoreOutput::Network(output) => {
                     match output {
                         NetworkAction::Notify { to, notification } => {

@@ -74,7 +74,7 @@ impl ElectionConnections {
         if recipient == self.own {
             inputs.push(PeerInput::Notification {
                 from: recipient,
-                notification: notification.clone(),
+                notification: Box::new(notification.clone()),
             });
             return;
         }
@@ -306,7 +306,10 @@ impl ElectionConnections {
             }
             let message: Vec<u8> = kept.arrived.drain(..4 + length).skip(4).collect();
             if let Some(notification) = Notification::parse(&message) {
-                inputs.push(PeerInput::Notification { from, notification });
+                inputs.push(PeerInput::Notification {
+                    from,
+                    notification: Box::new(notification),
+                });
             }
         }
     }

@@ -321,7 +321,7 @@ impl SmallEnsembleSim {
         });
         let input = ox_zab::PeerInput::Notification {
             from: server_id_for_node(from),
-            notification,
+            notification: Box::new(notification),
         };
         let incarnation = self.server_incarnation(to);
         self.deliver_input(to, incarnation, CoreInput::Peer(input));

@@ -434,7 +434,7 @@ impl SmallEnsembleSim {
                 // Only the full simulation withholds output.
                 CoreOutput::Confirmed { .. } | CoreOutput::Aborted { .. } => continue,
                 CoreOutput::Release { client } => OwnedOutput::Release(client),
-                CoreOutput::Disk(request) => OwnedOutput::Disk(request),
+                CoreOutput::Disk(request) => OwnedOutput::Disk(*request),
                 CoreOutput::Network(output) => OwnedOutput::Network(output),
                 CoreOutput::State {
                     link,
@@ -527,7 +527,7 @@ impl SmallEnsembleSim {
     fn execute_network_output(&mut self, node_index: NodeIndex, output: NetworkAction) {
         match output {
             NetworkAction::Notify { to, notification } => {
-                self.send_vote(node_index, to, notification)
+                self.send_vote(node_index, to, *notification)
             }
             NetworkAction::Dial { server } => self.connect_servers(node_index, server, false),
             NetworkAction::DialMaster { server } => self.connect_servers(node_index, server, true),

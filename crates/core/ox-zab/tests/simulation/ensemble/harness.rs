@@ -434,9 +434,9 @@ impl SimulatedEnsemble {
             PeerOutput::Disk(request) => {
                 let server = self.servers.get_mut(&id).unwrap();
                 if server.disk_hangs {
-                    server.queued_requests.push(request);
+                    server.queued_requests.push(*request);
                 } else {
-                    let done = PeerInput::Done(server.complete_disk_request(request));
+                    let done = PeerInput::Done(server.complete_disk_request(*request));
                     self.due.push_back((id, ServerEvent::Input(done)));
                 }
             }

@@ -34,7 +34,7 @@ fn learner_connecting_during_election_is_served_by_leader() {
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     assert_eq!(peer.state(), PeerState::Leading);
     let outputs: Vec<_> = std::iter::from_fn(|| peer.poll_output()).collect();
-    assert!(outputs.contains(&PeerOutput::Disk(DiskRequest::AcceptEpoch(1))));
+    assert!(outputs.contains(&PeerOutput::from(DiskRequest::AcceptEpoch(1))));
     assert!(!outputs.contains(&NetworkAction::Close { link }.into()));
     let mut sent = Vec::new();
     for output in outputs {

@@ -22,7 +22,13 @@ pub(crate) fn looking_vote(leader: i64, round: i64) -> Notification {
 
 pub(crate) fn deliver_vote(peer: &mut Peer, now: i64, from: i64, notification: Notification) {
     let from = ServerId(from);
-    peer.handle_input(now, PeerInput::Notification { from, notification });
+    peer.handle_input(
+        now,
+        PeerInput::Notification {
+            from,
+            notification: Box::new(notification),
+        },
+    );
 }
 
 /// Creates the peer with the highest server ID, and has `electors` elect it as leader in round 1.
@@ -92,7 +98,7 @@ fn leader_steps_down_when_absent_voters_have_another_leader() {
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     let asked = std::iter::from_fn(|| peer.poll_output()).filter_map(|output| match output {
         PeerOutput::Network(NetworkAction::Notify { to, notification }) => {
-            Some((to.0, notification))
+            Some((to.0, *notification))
         }
         _ => None,
     });

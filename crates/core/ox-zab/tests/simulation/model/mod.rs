@@ -286,7 +286,13 @@ impl ModelState {
                 notification,
             } => {
                 let (from, notification) = (server_id(from), Rc::unwrap_or_clone(notification));
-                self.handle_input(to, PeerInput::Notification { from, notification });
+                self.handle_input(
+                    to,
+                    PeerInput::Notification {
+                        from,
+                        notification: Box::new(notification),
+                    },
+                );
             }
             ScheduledEvent::Dial {
                 index,

@@ -138,7 +138,7 @@ impl ModelState {
                 PeerOutput::Core(action) => {
                     self.handle_processor_action(index, action, &mut replies)
                 }
-                PeerOutput::Disk(request) => self.handle_disk_request(index, request),
+                PeerOutput::Disk(request) => self.handle_disk_request(index, *request),
                 PeerOutput::Network(action) => self.handle_network_action(index, action),
             }
         }
@@ -277,7 +277,7 @@ impl ModelState {
                 self.schedule_now(ScheduledEvent::Vote {
                     from,
                     to,
-                    notification: Rc::new(notification),
+                    notification: Rc::new(*notification),
                 });
             }
             NetworkAction::DialPeers | NetworkAction::Members { .. } => {}

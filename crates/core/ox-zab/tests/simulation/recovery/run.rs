@@ -227,7 +227,7 @@ impl Run {
                 Some(PeerOutput::Core(action)) => self.perform_processor_action(id, action),
                 Some(PeerOutput::Network(action)) => self.perform_network_action(id, action),
                 Some(PeerOutput::Disk(request)) => {
-                    self.events.push_back((id, Event::Disk(request)))
+                    self.events.push_back((id, Event::Disk(*request)))
                 }
                 None => return peer.on_applied(database.tip().digest),
             }
@@ -276,10 +276,10 @@ impl Run {
     fn perform_network_action(&mut self, id: ServerId, action: NetworkAction) {
         match action {
             NetworkAction::Notify { to, notification } if self.delivers_votes => {
-                self.notify(id, to, notification)
+                self.notify(id, to, *notification)
             }
             NetworkAction::Notify { notification, .. } => {
-                self.processes.get_mut(&id).unwrap().last_vote = Some(notification);
+                self.processes.get_mut(&id).unwrap().last_vote = Some(*notification);
             }
             NetworkAction::Dial { server } if self.processes.contains_key(&server) => {
                 self.next_link += 1;
@@ -327,7 +327,13 @@ impl Run {
         notification
             .data
             .take_if(|_| self.protocol(from, to) == Software::Apache);
-        self.queue(to, PeerInput::Notification { from, notification });
+        self.queue(
+            to,
+            PeerInput::Notification {
+                from,
+                notification: Box::new(notification),
+            },
+        );
     }
 
     fn send(&mut self, from: ServerId, link: LinkId, mut packet: QuorumPacket) {

@@ -16,7 +16,7 @@ use ox_jute::decode;
 use ox_metrics::peers::PeerStats;
 use ox_metrics::stages::WriteStage;
 use ox_metrics::{Metrics, Summary};
-use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, TxnHeader, Zxid};
+use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_replica::{
     ClientRequest, Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch,
 };
@@ -182,6 +182,7 @@ impl WriteLatencyTracker {
     }
 
     /// Updates the latency metrics for an output of the request processor.
+    #[inline]
     pub(crate) fn on_output(&mut self, output: &CoreOutput<'_>) {
         match output {
             CoreOutput::Mode { mode, .. } => self.on_mode_change(*mode),
@@ -362,7 +363,7 @@ impl WriteLatencyTracker {
         let (Some((first, _)), Some((last, payload))) = (batch.iter().next(), batch.last()) else {
             return;
         };
-        let made = |payload| decode(payload).map_or(self.wall_ms, |header: TxnHeader| header.time);
+        let made = |payload| txn_time(payload).unwrap_or(self.wall_ms);
         if self.mode.is_some() {
             self.paths.push(last, batch);
         }
@@ -448,6 +449,12 @@ fn ack_source(input: &CoreInput) -> Option<LinkId> {
         return None;
     };
     (packet.r#type == PacketType::Ack && packet.zxid.counter() != 0).then_some(*link)
+}
+
+/// Returns the time in the header of an encoded transaction, which follows the session, the cxid and
+/// the zxid.
+fn txn_time(payload: &[u8]) -> Option<i64> {
+    Some(i64::from_be_bytes(*payload.get(20..)?.first_chunk()?))
 }
 
 /// Returns the elapsed milliseconds, clamped at zero to tolerate clock skew.
