@@ -250,12 +250,16 @@ sim-seed: ## replay one simulator run with a trace; SEED=n, and SMALL=yes for a 
 ##@ Benchmarks
 
 BENCH_FLAGS = --jars $(or $(OX_CACHE),.cache)/jars-3.10.0 --curator-jars $(or $(OX_CACHE),.cache)/clients/curator-5.9.0 \
-    --data $(TARGET)/bench $(ONLY:%=--only %) $(BASELINE:%=--baseline %)
+    --data $(TARGET)/bench $(ONLY:%=--only %) $(BASELINE:%=--baseline %) $(AGAINST:%=--against %)
+
+# Built together, ox-bench reuses the server's dependencies. It must enable no additional features in them,
+# or the server would differ from that of `make build`.
+BENCH_PACKAGES := --locked -p oxkeeper -p ox-bench
 
 .PHONY: bench
-bench: build ## compare with Apache ZooKeeper and check for regressions (about 13 minutes); ONLY=clients,tls, BASELINE=<binary>
+bench: ## compare with Apache ZooKeeper and check for regressions (about 13 minutes); ONLY=clients,tls, BASELINE=<binary>, AGAINST=apache,floor
 	compat-tests/fetch.sh failover
-	cargo build --release --locked -p ox-bench
+	cargo build --release $(BENCH_PACKAGES)
 	$(TARGET)/release/ox-bench --server $(RELEASE) $(BENCH_FLAGS)
 	$(if $(ONLY),,$(MAKE) --no-print-directory bench-latency)
 
@@ -267,9 +271,9 @@ bench-latency: $(if $(BINARY),,build) test-programs fetch ## check the latency b
 	    clients::idle_session
 
 .PHONY: bench-quick
-bench-quick: quick ## run one short round of the main benchmarks with the quick build (about 3 minutes)
+bench-quick: ## run one short round of the main benchmarks with the quick build (about 3 minutes)
 	compat-tests/fetch.sh failover
-	cargo build --profile quick --locked -p ox-bench
+	cargo build --profile quick $(BENCH_PACKAGES)
 	$(TARGET)/quick/ox-bench --server $(QUICK) --quick $(BENCH_FLAGS)
 
 # Targets for packages, images, test servers and Kerberos.

@@ -1,10 +1,13 @@
 //! Measures rows on several servers in interleaved rounds, and prints a table with the ratios.
 
+use std::iter::once;
+
 use rustix::process::{Resource, getrlimit};
 
 use crate::contender::Contender;
 use crate::report::{
-    BenchmarkReport, format_number, format_ratio, print_line, print_table_header, print_table_row,
+    BenchmarkReport, NO_VALUE, format_number, format_ratio, print_line, print_table_header,
+    print_table_row,
 };
 use crate::sample::{BenchmarkSample, Metric};
 use crate::server::ServerImplementation;
@@ -36,11 +39,7 @@ pub(crate) fn run(
         names.retain(|name| *name != "floor");
         names.push("floor");
     }
-    let caption = match names.is_empty() {
-        true => title.to_owned(),
-        false => format!("{title} (in parentheses: ratio to {})", names.join("; ")),
-    };
-    print_table_header(&caption, "Workload", Metric::ALL.map(Metric::name));
+    print_table_header(title, "Workload", column_names(&names));
     let (mut measured, mut notes) = (Vec::new(), Vec::new());
     let same_pool = |a: &Row, b: &Row| a.concurrency.connections == b.concurrency.connections;
     for rows in rows.chunk_by(same_pool) {
@@ -53,6 +52,16 @@ pub(crate) fn run(
         bars.extend(chart_bar(row, samples, contenders));
     }
     Ok(bars)
+}
+
+/// Returns a column for each metric, followed by one for its ratio to each of the `others`.
+fn column_names(others: &[&str]) -> Vec<String> {
+    let columns = Metric::ALL.into_iter().flat_map(|metric| {
+        let quantity = metric.name().trim_end_matches(", µs");
+        let ratio = move |other| format!("{quantity}, ratio to {other}");
+        once(metric.name().to_owned()).chain(others.iter().map(ratio))
+    });
+    columns.collect()
 }
 
 fn has(contenders: &[Contender], implementation: ServerImplementation) -> bool {
@@ -134,19 +143,15 @@ fn print_row(row: Row, samples: &RowSamples, contenders: &[Contender]) {
             contenders,
         ))
         .collect();
-    let cell = |metric: Metric| {
+    let cells = |metric: Metric| {
         let value = format_number(metric.median_value(&samples[0]));
-        let ratio = |theirs: &&[BenchmarkSample]| match theirs.is_empty() {
-            true => "-".to_owned(),
+        let ratio = move |theirs: &&[BenchmarkSample]| match theirs.is_empty() {
+            true => NO_VALUE.to_owned(),
             false => format_ratio(metric.median_ratio(&samples[0], theirs)),
         };
-        let ratios: Vec<_> = others.iter().map(ratio).collect();
-        match ratios.is_empty() {
-            true => value,
-            false => format!("{value} ({})", ratios.join("; ")),
-        }
+        once(value).chain(others.iter().map(ratio))
     };
-    print_table_row(&row.name(), Metric::ALL.map(cell));
+    print_table_row(&row.name(), Metric::ALL.into_iter().flat_map(cells));
 }
 
 fn chart_bar(row: Row, samples: &RowSamples, contenders: &[Contender]) -> Option<plot::ChartBar> {
@@ -220,6 +225,20 @@ fn is_regression(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_ratio_has_its_own_column() {
+        let names = column_names(&["baseline", "Apache 3.10.0"]);
+        assert_eq!(names.len(), 3 * Metric::ALL.len());
+        assert_eq!(
+            names[6..9],
+            [
+                "p50, µs",
+                "p50, ratio to baseline",
+                "p50, ratio to Apache 3.10.0"
+            ]
+        );
+    }
 
     #[test]
     fn regression_must_be_confirmed_by_nine_of_ten_rounds() {

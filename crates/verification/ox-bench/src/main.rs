@@ -82,7 +82,7 @@ struct Arguments {
     /// Run one short round with less data, as a smoke test.
     #[arg(long)]
     quick: bool,
-    /// Run only these benchmarks. `scale`, `tenfold` and `files` run only if listed here.
+    /// Run only these benchmarks. `large`, `scale`, `tenfold` and `files` run only if listed here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Run only these workloads.
@@ -192,14 +192,23 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
     let data_dir = prepare_data_dir(&arguments.data)?;
     let mut report = BenchmarkReport::default();
     let mut specs = vec![ServerSpec::for_oxkeeper(&arguments.server)?];
-    for binary in &arguments.baseline {
-        specs.push(ServerSpec::for_baseline_build(binary)?);
+    for (number, binary) in (1..).zip(&arguments.baseline) {
+        let mut spec = ServerSpec::for_oxkeeper(binary)?;
+        spec.name = match arguments.baseline.len() {
+            1 => "baseline".to_owned(),
+            _ => format!("baseline {number}"),
+        };
+        specs.push(spec);
     }
     if benchmarks != [Benchmark::Instructions] {
         machine::print_machine_info(&data_dir)?;
         specs.extend(available_references(&arguments, &mut report));
         for spec in &specs {
-            print_line(format!("server       {}", spec.command_line()));
+            print_line(format!(
+                "server       {}: {}",
+                spec.name,
+                spec.command_line()
+            ));
         }
     }
     let mut plan = BenchmarkPlan {

@@ -13,15 +13,27 @@ pub(crate) fn print_line(line: impl Display) {
 }
 
 /// Prints a title and the header of a table.
-pub(crate) fn print_table_header<const N: usize>(title: &str, first: &str, columns: [&str; N]) {
+pub(crate) fn print_table_header(
+    title: &str,
+    first: &str,
+    columns: impl IntoIterator<Item = impl Into<String>>,
+) {
+    let columns: Vec<String> = columns.into_iter().map(Into::into).collect();
+    let rule = vec!["---".to_owned(); columns.len()];
     print_line(format!("\n### {title}\n"));
-    print_table_row(first, columns.map(str::to_owned));
-    print_table_row("---", columns.map(|_| "---".to_owned()));
+    print_table_row(first, columns);
+    print_table_row("---", rule);
 }
 
-pub(crate) fn print_table_row<const N: usize>(first: &str, cells: [String; N]) {
-    print_line(format!("| {first} | {} |", cells.join(" | ")));
+pub(crate) fn print_table_row(first: &str, cells: impl IntoIterator<Item = String>) {
+    print_line(format!(
+        "| {first} | {} |",
+        Vec::from_iter(cells).join(" | ")
+    ));
 }
+
+/// The content of a cell that was not measured.
+pub(crate) const NO_VALUE: &str = "-";
 
 /// Formats a non-negative number as an integer with three significant digits and thousands
 /// separators.

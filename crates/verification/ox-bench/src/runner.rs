@@ -38,6 +38,8 @@ pub(crate) enum Benchmark {
     Stalls,
     /// One million znodes with realistic paths.
     Million,
+    /// Like `million` with ten million znodes, also on Apache ZooKeeper. Needs 18 GB of memory.
+    Large,
     /// Like `million` with 50 million znodes. Needs 16 GB of memory and 20 GB of disk space.
     Scale,
     /// Crash recovery and failover with ten million znodes.
@@ -121,9 +123,33 @@ impl Runner {
             Benchmark::Ensemble => vec![sections::ensemble(!self.plan.workloads.is_empty())],
             Benchmark::Latency => sections::latency(),
             Benchmark::Observers => vec![sections::observers()],
+            Benchmark::Million => {
+                return self.run_large_tree(1_000_000, |_, spec| spec.is_oxkeeper());
+            }
+            Benchmark::Large => {
+                return self.run_large_tree(self.plan.scale_down(10_000_000), |_, spec| {
+                    spec.implementation != ServerImplementation::Floor
+                });
+            }
+            Benchmark::Scale => {
+                return self
+                    .run_large_tree(self.plan.scale_down(50_000_000), |index, _| index == 0);
+            }
             _ => return self.run_measurement(benchmark),
         };
         tables.into_iter().try_for_each(|table| self.compare(table))
+    }
+
+    /// Measures a large tree on the servers whose index and spec satisfy `includes`.
+    fn run_large_tree(
+        &mut self,
+        znodes: u64,
+        includes: fn(usize, &ServerSpec) -> bool,
+    ) -> Result<(), Error> {
+        self.running = None;
+        let specs = self.specs.iter().enumerate();
+        let specs = specs.filter_map(|(index, spec)| includes(index, spec).then_some(spec));
+        large_tree::run(&self.plan, &Vec::from_iter(specs), znodes, &mut self.report)
     }
 
     /// Runs a benchmark that starts its own servers.
@@ -140,11 +166,7 @@ impl Runner {
             match benchmark {
                 Benchmark::Idle => idle::run(plan, spec, report)?,
                 Benchmark::Stalls => stalls::run(plan, spec)?,
-                Benchmark::Million => large_tree::run(plan, spec, 1_000_000, report)?,
                 _ if index > 0 => {}
-                Benchmark::Scale => {
-                    large_tree::run(plan, spec, plan.scale_down(50_000_000), report)?;
-                }
                 Benchmark::Tenfold => ten_million_znodes::run(plan, spec, report)?,
                 Benchmark::Instructions => instructions::run(spec, &plan.data_dir, report)?,
                 Benchmark::Files => {

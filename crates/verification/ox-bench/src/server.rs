@@ -14,14 +14,10 @@ use crate::floor::IoBackend;
 use crate::pool::Endpoints;
 use crate::{Error, interrupt};
 
-/// The JVM flags: a fixed heap that is faulted in at startup, and G1 with a short pause goal.
-const JVM_FLAGS: [&str; 5] = [
-    "-Xms2g",
-    "-Xmx2g",
-    "-XX:+AlwaysPreTouch",
-    "-XX:+UseG1GC",
-    "-XX:MaxGCPauseMillis=50",
-];
+/// The default heap of the JVM, which is fixed and faulted in at startup.
+const JVM_HEAP_FLAGS: [&str; 3] = ["-Xms2g", "-Xmx2g", "-XX:+AlwaysPreTouch"];
+/// G1 with a short pause goal.
+const JVM_GC_FLAGS: [&str; 2] = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=50"];
 
 /// Disables Apache ZooKeeper's logging. Logback's default level is DEBUG, at which the server builds
 /// messages for every request even if no appender writes them.
@@ -57,15 +53,6 @@ impl ServerSpec {
             name: "Oxkeeper".into(),
             command: vec![binary.display().to_string(), "serve".into()],
             implementation: ServerImplementation::Oxkeeper,
-        })
-    }
-
-    /// Creates the spec for another Oxkeeper build to compare against. The spec is named after the
-    /// binary's file name.
-    pub(crate) fn for_baseline_build(binary: &Path) -> Result<Self, Error> {
-        Ok(Self {
-            name: binary.file_name().unwrap_or_default().display().to_string(),
-            ..Self::for_oxkeeper(binary)?
         })
     }
 
@@ -110,13 +97,27 @@ impl ServerSpec {
             return Err("java not found in PATH".into());
         }
         let mut command = vec!["java".to_owned()];
-        command.extend(JVM_FLAGS.map(str::to_owned));
+        command.extend(JVM_HEAP_FLAGS.map(str::to_owned));
+        command.extend(JVM_GC_FLAGS.map(str::to_owned));
         command.extend(["-cp".into(), format!("{}/*", jars.display())]);
         Ok(Self {
             name: format!("Apache {version}"),
             command,
             implementation: ServerImplementation::Apache,
         })
+    }
+
+    /// Returns a copy of this spec in which a JVM has a fixed heap of the given size. The heap is not
+    /// faulted in at startup, because that would count as startup time.
+    pub(crate) fn with_heap(&self, gibibytes: u64) -> Self {
+        let mut spec = self.clone();
+        if self.implementation == ServerImplementation::Apache {
+            spec.command
+                .retain(|word| !JVM_HEAP_FLAGS.contains(&&word[..]));
+            spec.command
+                .extend(["-Xms", "-Xmx"].map(|flag| format!("{flag}{gibibytes}g")));
+        }
+        spec
     }
 
     pub(crate) fn is_oxkeeper(&self) -> bool {
@@ -377,6 +378,30 @@ impl ServerProcess {
     pub(crate) fn memory_bytes(&self, field: &str) -> Result<u64, Error> {
         read_memory_status_bytes(self.child.id(), field)
             .ok_or_else(|| Error::Other(format!("no {field} in /proc/<pid>/status")))
+    }
+
+    /// Runs a full garbage collection in a JVM, and returns the heap that remains in use, in bytes.
+    pub(crate) fn live_heap_bytes(&self) -> Result<u64, Error> {
+        let jcmd = |command| {
+            let output = Command::new("jcmd")
+                .arg(self.pid().to_string())
+                .arg(command)
+                .output();
+            let output = output.map_err(Error::io("running jcmd"))?;
+            let text = String::from_utf8_lossy(&output.stdout).into_owned();
+            match output.status.success() {
+                true => Ok(text),
+                false => Err(Error::Other(format!("jcmd {command} failed: {text}"))),
+            }
+        };
+        jcmd("GC.run")?;
+        let text = jcmd("GC.heap_info")?;
+        let used = text
+            .split_once(" used ")
+            .and_then(|(_, rest)| rest.split_once('K'));
+        let kibibytes: Option<u64> = used.and_then(|(number, _)| number.parse().ok());
+        let bytes = kibibytes.map(|kibibytes| kibibytes * 1024);
+        bytes.ok_or_else(|| Error::Other(format!("no heap usage in the output of jcmd: {text}")))
     }
 
     /// Sends SIGKILL without waiting for the process to exit, because the kernel takes a while to

@@ -1,12 +1,13 @@
 //! Measures ten million znodes that clients created: crash recovery, the memory of sessions and
 //! watches, and leader failover.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use crate::cluster::format_server_lines;
-use crate::large_tree::print_seconds;
 use crate::pool::ConnectionPool;
-use crate::report::{BenchmarkReport, format_number, print_table_header, print_table_row};
+use crate::report::{
+    BenchmarkReport, format_number, format_ratio, print_table_header, print_table_row,
+};
 use crate::server::{DISABLE_SNAPSHOTS_PROPERTY, ServerDir, ServerProcess, ServerSpec, free_ports};
 use crate::template::RequestTemplate;
 use crate::workload::PATH_DIGITS;
@@ -55,6 +56,10 @@ pub(crate) fn run(
     server.stop()?;
     let empty_dir = || ServerDir::new(spec, &plan.data_dir);
     measure_failover([empty_dir()?, empty_dir()?, server_dir])
+}
+
+fn print_seconds(what: &str, elapsed: Duration) {
+    print_table_row(what, [format!("{} s", format_ratio(elapsed.as_secs_f64()))]);
 }
 
 /// Prints and returns the memory that the server has gained since `before`, divided by `count`.
