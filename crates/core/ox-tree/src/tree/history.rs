@@ -13,6 +13,8 @@ use crate::slab::{NO_ID, ROOT_ID};
 /// be compared with its replacement after it has been freed.
 pub struct TreeFingerprint {
     last_zxid: Zxid,
+    /// The highest zxid among the writes. It exceeds `last_zxid` in a tree from a fuzzy snapshot.
+    newest_write: i64,
     /// The sorted hashes of each znode's creation and last modification.
     writes: Vec<u64>,
 }
@@ -30,14 +32,17 @@ impl DataTree {
     /// Summarizes this tree's history for [`TreeFingerprint::latest_shared_zxid`].
     pub fn fingerprint(&self) -> TreeFingerprint {
         let mut writes = Vec::with_capacity(2 * self.node_count());
+        let mut newest_write = 0;
         for id in self.replicated_ids() {
             let [modified, created] = self.writes(id);
+            newest_write = newest_write.max(modified.0).max(created.0);
             writes.push(self.hash_write(id, created));
             writes.extend((modified != created).then(|| self.hash_write(id, modified)));
         }
         writes.sort_unstable();
         TreeFingerprint {
             last_zxid: self.last_zxid(),
+            newest_write,
             writes,
         }
     }
@@ -81,7 +86,12 @@ impl TreeFingerprint {
         }
         let mut latest = 0;
         for id in other.replicated_ids() {
-            let is_later = |write: &Write| latest < write.0 && self.contains(other, id, *write);
+            if latest == self.newest_write {
+                break;
+            }
+            let is_later = |write: &Write| {
+                latest < write.0 && write.0 <= self.newest_write && self.contains(other, id, *write)
+            };
             if let Some((zxid, _)) = other.writes(id).into_iter().find(is_later) {
                 latest = zxid;
             }
@@ -153,6 +163,15 @@ mod tests {
         let ours = build_tree(&[("/a", 1, 10), ("/b", 2, 20), ("/c", 3, 30)]);
         let theirs = build_tree(&[("/b", 2, 20), ("/a", 6, 60), ("/d", 7, 70)]);
         assert_eq!(ours.latest_shared_zxid(&theirs), Some(Zxid(2)));
+    }
+
+    #[test]
+    fn write_after_the_last_zxid_of_a_fuzzy_tree_is_shared() {
+        let mut ours = build_tree(&[("/a", 1, 10), ("/b", 5, 50)]);
+        ours.set_last_zxid(Zxid(1));
+        let theirs = build_tree(&[("/b", 5, 50), ("/a", 1, 10), ("/c", 7, 70)]);
+        assert_eq!(ours.latest_shared_zxid(&theirs), Some(Zxid(5)));
+        assert_eq!(build_tree(&[]).latest_shared_zxid(&theirs), Some(Zxid(0)));
     }
 
     #[test]

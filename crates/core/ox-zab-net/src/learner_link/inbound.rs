@@ -86,9 +86,14 @@ impl InboundDecoder {
         &mut self.buffer
     }
 
+    /// Returns whether the stream is within a snapshot.
+    pub fn is_in_snapshot(&self) -> bool {
+        matches!(self.stage, DecodeStage::Image(_))
+    }
+
     /// Returns whether the next decoding step feeds data to the snapshot sink, which may block.
     pub fn may_block(&self) -> bool {
-        matches!(self.stage, DecodeStage::Image(_)) && !self.buffer.is_empty()
+        self.is_in_snapshot() && !self.buffer.is_empty()
     }
 
     /// Returns whether the stream is at a packet boundary.

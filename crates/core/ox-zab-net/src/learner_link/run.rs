@@ -19,6 +19,10 @@ use super::outbound::{SendQueueItem, Source};
 /// The buffer space reserved for each read.
 const READ_BUFFER_SIZE: usize = 64 << 10;
 
+/// The buffer space reserved for each read of a snapshot. It is larger because the data of each read
+/// is handed to a blocking thread.
+const SNAPSHOT_READ_BUFFER_SIZE: usize = 512 << 10;
+
 /// The maximum capacity in bytes of an empty receive buffer. A larger buffer is freed once it is
 /// empty.
 const MAX_IDLE_CAPACITY: usize = 1 << 20;
@@ -116,6 +120,9 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
         {
             reported_at = Some(Instant::now());
             emit_event(shared, events, LinkEvent::Receiving { link }).await;
+        }
+        if decoder.is_in_snapshot() {
+            decoder.buffer_mut().reserve(SNAPSHOT_READ_BUFFER_SIZE);
         }
         if read_with_timeout(shared, &mut reader, decoder.buffer_mut()).await? == 0 {
             return match decoder.is_at_packet_boundary() {
