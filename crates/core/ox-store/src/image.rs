@@ -108,6 +108,13 @@ impl IncrementalSnapshot {
         Ok(())
     }
 
+    /// See [`SnapshotWriter::set_syncs_often`]. This has no effect before the first chunk is written.
+    pub fn set_syncs_often(&mut self, syncs_often: bool) {
+        if let Some(file) = &mut self.file {
+            file.set_syncs_often(syncs_often);
+        }
+    }
+
     /// Completes the snapshot. When this returns, the file is durable and has its final name.
     pub fn finish(self) -> Result<SnapshotFile, SnapshotError> {
         self.flush_and_finish_with(SnapshotWriter::finish)

@@ -143,6 +143,10 @@ impl<W: Write> SnappyWriter<W> {
         })
     }
 
+    pub(super) fn get_mut(&mut self) -> &mut W {
+        &mut self.output
+    }
+
     fn end_block(&mut self) -> io::Result<()> {
         if self.block.is_empty() {
             return Ok(());

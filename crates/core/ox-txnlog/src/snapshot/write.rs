@@ -75,6 +75,12 @@ impl SnapshotWriter {
         self.target.zxid = zxid;
     }
 
+    /// Sets whether the file is synced after each write of the buffer, instead of every 8 MiB. This
+    /// is slower, but a concurrent sync of the log then waits for little data.
+    pub fn set_syncs_often(&mut self, syncs_often: bool) {
+        self.output.file_mut().syncs_often = syncs_often;
+    }
+
     /// Writes the next part of the serialized tree.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), SnapshotError> {
         self.frame.update_checksum(bytes);
@@ -224,6 +230,7 @@ impl SnapshotOutput {
                 file,
                 written: 0,
                 unsynced: 0,
+                syncs_often: false,
             },
         );
         Ok(match compression {
@@ -243,6 +250,14 @@ impl SnapshotOutput {
         }
     }
 
+    fn file_mut(&mut self) -> &mut PeriodicSyncFile {
+        match self {
+            Self::Plain(output) => output.get_mut(),
+            Self::Gz(output) => output.get_mut().get_mut(),
+            Self::Snappy(output) => output.get_mut().get_mut(),
+        }
+    }
+
     fn finish_into_file(self) -> io::Result<Box<dyn DiskFile>> {
         let output = match self {
             Self::Plain(output) => output,
@@ -253,11 +268,12 @@ impl SnapshotOutput {
     }
 }
 
-/// A file that is synced every [`SYNC_INTERVAL_BYTES`] bytes.
+/// A file that is synced every [`SYNC_INTERVAL_BYTES`] bytes, or after every write.
 struct PeriodicSyncFile {
     file: Box<dyn DiskFile>,
     written: u64,
     unsynced: usize,
+    syncs_often: bool,
 }
 
 impl Write for PeriodicSyncFile {
@@ -265,7 +281,7 @@ impl Write for PeriodicSyncFile {
         self.file.write_at([bytes, &[]], self.written)?;
         self.written += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.unsynced >= SYNC_INTERVAL_BYTES {
+        if self.syncs_often || self.unsynced >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;
             self.unsynced = 0;
         }
@@ -274,5 +290,31 @@ impl Write for PeriodicSyncFile {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::TestDir;
+
+    #[test]
+    fn written_bytes_are_synced_at_once_only_on_request() {
+        let states = std::iter::successors(Some(1_u32), |n| Some(n.wrapping_mul(1_664_525)));
+        let noise: Vec<u8> = states.map(|n| n.to_be_bytes()[0]).take(400_000).collect();
+        for compression in [
+            SnapshotCompression::None,
+            SnapshotCompression::Gz,
+            SnapshotCompression::Snappy,
+        ] {
+            let test_dir = TestDir::new();
+            let mut writer = SnapshotWriter::create(&test_dir.dirs, Zxid(1), compression).unwrap();
+            for syncs_often in [false, true, false] {
+                writer.set_syncs_often(syncs_often);
+                writer.write(&noise).unwrap();
+                let is_synced = writer.output.file_mut().unsynced == 0;
+                assert_eq!(is_synced, syncs_often, "{compression:?}");
+            }
+        }
     }
 }

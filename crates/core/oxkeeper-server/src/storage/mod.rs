@@ -6,6 +6,7 @@ mod maintenance_lock;
 pub(crate) mod purge;
 pub(crate) mod repair_request;
 pub(crate) mod snapshot;
+mod snapshot_pacer;
 
 use std::time::Instant;
 

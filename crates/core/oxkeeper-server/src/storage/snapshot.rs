@@ -15,22 +15,15 @@ use ox_txnlog::SnapshotError;
 use tokio_util::sync::CancellationToken;
 
 use super::ServerStorage;
+use super::snapshot_pacer::SnapshotPacer;
 use ox_txnlog::error_chain;
 
 /// The number of znodes that are serialized each time the database read lock is acquired. It is
 /// kept small because a writer that is waiting for the lock also blocks other readers.
 const ZNODES_PER_CHUNK: usize = 200;
 
-/// The pause between snapshot chunks. It limits CPU usage under heavy load, when snapshots run back
-/// to back. It adds ten seconds per million znodes to the duration of a snapshot.
-const CHUNK_PAUSE: Duration = Duration::from_millis(2);
-
-/// The number of transactions that may be committed during a snapshot before the pause between its
-/// chunks is shortened. The limit exists because crash recovery may have to replay twice this many
-/// transactions. The pause is also shortened if there have been no writes for [`IDLE_THRESHOLD`].
-const MAX_TXNS_DURING_SNAPSHOT: i64 = 1_000_000;
-const SHORT_CHUNK_PAUSE: Duration = Duration::from_micros(200);
-const IDLE_THRESHOLD: Duration = Duration::from_millis(100);
+/// The interval at which a complete snapshot checks whether the log has caught up with it.
+const LOG_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// How long a snapshot may run before a shutdown aborts it.
 const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -89,7 +82,7 @@ pub fn take_snapshot<T>(
         shutdown_token.is_cancelled() && started.elapsed() > SHUTDOWN_GRACE_PERIOD
             || storage.maintenance.is_preempted()
     };
-    let image = write_tree_in_chunks(storage, &give_up)?;
+    let image = write_tree_in_chunks(storage, metrics, &give_up)?;
     let Some(image) = image.filter(|_| wait_for_log(storage, &give_up)) else {
         tracing::info!("Snapshot aborted: the server is shutting down or resynchronizing");
         return Ok(None);
@@ -111,7 +104,7 @@ fn wait_for_log(storage: &ServerStorage, should_abort: &dyn Fn() -> bool) -> boo
         if should_abort() {
             return false;
         }
-        sleep(CHUNK_PAUSE);
+        sleep(LOG_POLL_INTERVAL);
     }
     true
 }
@@ -119,6 +112,7 @@ fn wait_for_log(storage: &ServerStorage, should_abort: &dyn Fn() -> bool) -> boo
 /// Writes the data tree to a snapshot in chunks. Returns `None` if the snapshot was aborted.
 fn write_tree_in_chunks(
     storage: &ServerStorage,
+    metrics: &Metrics,
     should_abort: &dyn Fn() -> bool,
 ) -> Result<Option<IncrementalSnapshot>, SnapshotError> {
     let (dirs, compression) = (&storage.dirs, storage.settings.compression);
@@ -128,7 +122,7 @@ fn write_tree_in_chunks(
         image.start_zxid(),
         dirs.snap.display()
     );
-    let (mut before, mut written) = (image.start_zxid(), Instant::now());
+    let mut pacer = SnapshotPacer::new(Instant::now(), image.start_zxid());
     loop {
         image.write_buffered_chunk()?;
         if should_abort() {
@@ -141,17 +135,12 @@ fn write_tree_in_chunks(
                 database.tree.last_zxid(),
             )
         };
-        if before != last {
-            (before, written) = (last, Instant::now());
-        }
-        let is_quiet = IDLE_THRESHOLD <= written.elapsed();
         match progress {
-            SnapshotProgress::More
-                if is_quiet || MAX_TXNS_DURING_SNAPSHOT <= last.0 - image.start_zxid().0 =>
-            {
-                sleep(SHORT_CHUNK_PAUSE)
+            SnapshotProgress::More => {
+                let pace = pacer.on_chunk(Instant::now(), last, metrics.proposal_size.last());
+                image.set_syncs_often(pace.syncs_often());
+                sleep(pace.pause());
             }
-            SnapshotProgress::More => sleep(CHUNK_PAUSE),
             SnapshotProgress::Complete => return Ok(Some(image)),
             SnapshotProgress::Replaced => return Ok(None),
         }
