@@ -217,13 +217,14 @@ fn measure(
     })
 }
 
-/// Links the snapshot `seed` into a data directory, and reads it so that every server finds it in
-/// the page cache.
+/// Copies the snapshot `seed` into a data directory, which also leaves it in the page cache. A link
+/// would not do, because Apache ZooKeeper rewrites the file at startup.
 fn install_seed(seed: &Path, server_dir: &ServerDir) -> io::Result<()> {
     let dir = server_dir.data_files_dir();
+    let copy = dir.join(seed.file_name().unwrap_or_default());
     fs::create_dir_all(&dir)?;
-    fs::hard_link(seed, dir.join(seed.file_name().unwrap_or_default()))?;
-    io::copy(&mut File::open(seed)?, &mut io::sink()).map(drop)
+    fs::copy(seed, &copy)?;
+    File::open(copy)?.sync_all()
 }
 
 /// Returns the path of a table's parts without their numbers, in the layout of ClickHouse.
