@@ -10,7 +10,9 @@ use ox_mutant::{Mutant, is_enabled};
 use ox_proto::Zxid;
 use ox_state::{Database, DatabaseState};
 use ox_tree::image::SnapshotTreeWriter;
-use ox_txnlog::{DataDirs, SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter};
+use ox_txnlog::{
+    DataDirs, SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, SyncInterval,
+};
 
 use crate::settings::StoreSettings;
 
@@ -35,6 +37,7 @@ pub struct IncrementalSnapshot {
     bytes: Vec<u8>,
     /// The snapshot file writer, or `None` until the first chunk is written.
     file: Option<SnapshotWriter>,
+    sync_interval: SyncInterval,
     /// The last applied zxid at the time when the most recent chunk was serialized.
     last: Zxid,
     digest: i64,
@@ -62,6 +65,7 @@ impl IncrementalSnapshot {
             image: SnapshotTreeWriter::begin(&database.tree, sessions, &mut bytes),
             bytes,
             file: None,
+            sync_interval: SyncInterval::default(),
             last: applied,
             digest: database.tree.digest(),
         }
@@ -103,16 +107,15 @@ impl IncrementalSnapshot {
                 self.file.insert(file)
             }
         };
+        file.set_sync_interval(self.sync_interval);
         file.write(&self.bytes)?;
         self.bytes.clear();
         Ok(())
     }
 
-    /// See [`SnapshotWriter::set_syncs_often`]. This has no effect before the first chunk is written.
-    pub fn set_syncs_often(&mut self, syncs_often: bool) {
-        if let Some(file) = &mut self.file {
-            file.set_syncs_often(syncs_often);
-        }
+    /// Sets how often the following chunks are synced.
+    pub fn set_sync_interval(&mut self, interval: SyncInterval) {
+        self.sync_interval = interval;
     }
 
     /// Completes the snapshot. When this returns, the file is durable and has its final name.

@@ -12,8 +12,8 @@ use ox_state::{Database, DatabaseState};
 use ox_txnlog::meta::{self, MetadataRecord};
 use ox_txnlog::quarantine::{self, QuarantineReason};
 use ox_txnlog::{
-    DataDirs, Disk, EpochFiles, EpochKind, IoFailure, LogError, SnapshotError, SyncReport,
-    TruncateError, TxnLog, detect_missing_log, forget_missing_log, truncate_history,
+    DataDirs, Disk, EpochFiles, EpochKind, IoFailure, LogError, SnapshotError, SyncInterval,
+    SyncReport, TruncateError, TxnLog, detect_missing_log, forget_missing_log, truncate_history,
 };
 use ox_zab::{DiskCompletion, DiskRequest, QuarantinePolicy};
 
@@ -451,6 +451,8 @@ impl DiskStore {
         let mut image = database.with_database(|database| {
             IncrementalSnapshot::begin(&self.dirs, self.settings.compression, database)
         });
+        // The log is closed, so nothing waits behind the final sync.
+        image.set_sync_interval(SyncInterval::AtEnd);
         loop {
             image.write_buffered_chunk()?;
             match database

@@ -39,8 +39,8 @@ pub(crate) use install::complete_install;
 pub(crate) use read::read_tail;
 pub use read::{ImageSink, SnapshotDigest, SnapshotTail, load_snapshot, verify_snapshot};
 pub use skewed_copy::snapshots_ahead_of_copied_logs;
-pub use write::SnapshotWriter;
 pub(crate) use write::TEMPORARY_PREFIX;
+pub use write::{SnapshotWriter, SyncInterval};
 
 /// The Jute-encoded string "/" that follows each checksum in a snapshot. Every snapshot therefore
 /// ends with it.

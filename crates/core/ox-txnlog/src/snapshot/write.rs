@@ -21,9 +21,28 @@ use crate::step::FileOperation;
 /// prefix.
 pub(crate) const TEMPORARY_PREFIX: &str = "tmp.snapshot.";
 
-/// The number of bytes written between syncs of a snapshot. Syncing periodically means that a log
-/// sync never has to wait for an entire snapshot to be flushed.
-const SYNC_INTERVAL_BYTES: usize = 8 << 20;
+/// How often a snapshot is synced before it is complete. Shorter intervals cost throughput, but
+/// limit the data that a concurrent sync of the log has to wait for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SyncInterval {
+    /// After each write of the 256 KiB buffer.
+    Short,
+    /// Every 8 MiB.
+    #[default]
+    Long,
+    /// Only when the snapshot is complete.
+    AtEnd,
+}
+
+impl SyncInterval {
+    fn is_due(self, unsynced_bytes: usize) -> bool {
+        match self {
+            Self::Short => true,
+            Self::Long => unsynced_bytes >= 8 << 20,
+            Self::AtEnd => false,
+        }
+    }
+}
 
 /// Writes a snapshot. Dropping it before [`SnapshotWriter::finish`] deletes the file.
 pub struct SnapshotWriter {
@@ -75,10 +94,8 @@ impl SnapshotWriter {
         self.target.zxid = zxid;
     }
 
-    /// Sets whether the file is synced after each write of the buffer, instead of every 8 MiB. This
-    /// is slower, but a concurrent sync of the log then waits for little data.
-    pub fn set_syncs_often(&mut self, syncs_often: bool) {
-        self.output.file_mut().syncs_often = syncs_often;
+    pub fn set_sync_interval(&mut self, interval: SyncInterval) {
+        self.output.file_mut().interval = interval;
     }
 
     /// Writes the next part of the serialized tree.
@@ -230,7 +247,7 @@ impl SnapshotOutput {
                 file,
                 written: 0,
                 unsynced: 0,
-                syncs_often: false,
+                interval: SyncInterval::default(),
             },
         );
         Ok(match compression {
@@ -268,12 +285,12 @@ impl SnapshotOutput {
     }
 }
 
-/// A file that is synced every [`SYNC_INTERVAL_BYTES`] bytes, or after every write.
+/// A file that is synced at a [`SyncInterval`].
 struct PeriodicSyncFile {
     file: Box<dyn DiskFile>,
     written: u64,
     unsynced: usize,
-    syncs_often: bool,
+    interval: SyncInterval,
 }
 
 impl Write for PeriodicSyncFile {
@@ -281,7 +298,7 @@ impl Write for PeriodicSyncFile {
         self.file.write_at([bytes, &[]], self.written)?;
         self.written += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.syncs_often || self.unsynced >= SYNC_INTERVAL_BYTES {
+        if self.interval.is_due(self.unsynced) {
             self.file.sync_data()?;
             self.unsynced = 0;
         }
@@ -299,7 +316,7 @@ mod tests {
     use crate::testing::TestDir;
 
     #[test]
-    fn written_bytes_are_synced_at_once_only_on_request() {
+    fn short_interval_syncs_every_write_of_the_buffer() {
         let states = std::iter::successors(Some(1_u32), |n| Some(n.wrapping_mul(1_664_525)));
         let noise: Vec<u8> = states.map(|n| n.to_be_bytes()[0]).take(400_000).collect();
         for compression in [
@@ -309,11 +326,15 @@ mod tests {
         ] {
             let test_dir = TestDir::new();
             let mut writer = SnapshotWriter::create(&test_dir.dirs, Zxid(1), compression).unwrap();
-            for syncs_often in [false, true, false] {
-                writer.set_syncs_often(syncs_often);
+            for interval in [SyncInterval::Long, SyncInterval::Short, SyncInterval::AtEnd] {
+                writer.set_sync_interval(interval);
                 writer.write(&noise).unwrap();
                 let is_synced = writer.output.file_mut().unsynced == 0;
-                assert_eq!(is_synced, syncs_often, "{compression:?}");
+                assert_eq!(
+                    is_synced,
+                    interval == SyncInterval::Short,
+                    "{compression:?}"
+                );
             }
         }
     }

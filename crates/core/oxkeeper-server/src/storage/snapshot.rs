@@ -138,7 +138,7 @@ fn write_tree_in_chunks(
         match progress {
             SnapshotProgress::More => {
                 let pace = pacer.on_chunk(Instant::now(), last, metrics.proposal_size.last());
-                image.set_syncs_often(pace.syncs_often());
+                image.set_sync_interval(pace.sync_interval());
                 sleep(pace.pause());
             }
             SnapshotProgress::Complete => return Ok(Some(image)),

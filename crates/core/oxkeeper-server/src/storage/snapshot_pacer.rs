@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use ox_proto::Zxid;
+use ox_txnlog::SyncInterval;
 
 /// The write load is heavy if it exceeds this weight within [`LOAD_WINDOW`]. A transaction weighs 1,
 /// plus 1 per KiB.
@@ -38,10 +39,11 @@ impl Pace {
         })
     }
 
-    /// Returns whether the snapshot is synced in small pieces. That costs throughput, but a sync of
-    /// the log waits for at most one piece.
-    pub(super) fn syncs_often(self) -> bool {
-        self == Self::LightWrites
+    pub(super) fn sync_interval(self) -> SyncInterval {
+        match self {
+            Self::LightWrites => SyncInterval::Short,
+            Self::Idle | Self::HeavyWrites | Self::Lagging => SyncInterval::Long,
+        }
     }
 }
 
