@@ -1,5 +1,6 @@
 //! Tests requests and responses that exceed `jute.maxbuffer`, with a minimal client.
 
+use std::collections::BTreeSet;
 use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::thread;
@@ -67,6 +68,41 @@ pub(crate) fn large_reads_are_served_concurrently() -> Result<(), SkipReason> {
                 let expected = 70 * (4 + 1_000_000 + 68) + (70 + 7000 + 1) * MULTI_HEADER_BYTES;
                 assert_eq!(client.receive(1).len(), expected);
             });
+        }
+    });
+    Ok(())
+}
+
+/// Each read visits one znode many times, while another client keeps changing it.
+pub(crate) fn large_read_is_atomic_under_writes() -> Result<(), SkipReason> {
+    const RESULT_BYTES: usize = MULTI_HEADER_BYTES + 68;
+    /// The offset of `mzxid` in the result of an exists.
+    const MZXID: usize = MULTI_HEADER_BYTES + 8;
+    const OPS: usize = 30_000;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start_server(home.path(), 64 << 20)?;
+    let mut writer = ExtendedClient::connect(&server, XID_64);
+    let mut reader = ExtendedClient::connect(&server, XID_64);
+    writer.send(1, op::CREATE, &create_request_body("/a", b"", 0));
+    writer.receive(1);
+    let set = JuteWriter::new().write_string("/a");
+    let set = set.write_string("x").write_int(-1);
+    let request = multi_body(op::EXISTS, (0..OPS).map(|_| get_data("/a", false)));
+    thread::scope(|scope| {
+        let reading = scope.spawn(|| {
+            let mut versions = BTreeSet::new();
+            while versions.len() < 5 {
+                reader.send(1, op::MULTI_READ, &request);
+                let body = reader.receive(1);
+                let first = &body[..RESULT_BYTES];
+                let mut results = body.chunks(RESULT_BYTES).take(OPS);
+                assert!(results.all(|result| result == first));
+                versions.insert(first[MZXID..MZXID + 8].to_vec());
+            }
+        });
+        while !reading.is_finished() {
+            writer.send(2, op::SET_DATA, &set);
+            writer.receive(2);
         }
     });
     Ok(())

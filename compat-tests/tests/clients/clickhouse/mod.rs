@@ -54,6 +54,7 @@ const TESTS: &[(&str, TestFn)] = &[
     ("malformed_streams_close_the_connection", handshakes::malformed_streams_close_the_connection),
     ("incomplete_blocks_count_against_the_memory_limit", handshakes::incomplete_blocks_count_against_the_memory_limit),
     ("large_reads_are_served_concurrently", large_requests::large_reads_are_served_concurrently),
+    ("large_read_is_atomic_under_writes", large_requests::large_read_is_atomic_under_writes),
     ("refusals_name_the_key_and_keep_the_session", large_requests::refusals_name_the_key_and_keep_the_session),
     ("stalled_large_read_blocks_no_other_client", large_requests::stalled_large_read_blocks_no_other_client),
     ("unread_large_reads_are_bounded_and_block_no_bystander", large_requests::unread_responses_are_bounded_and_block_no_bystander),

@@ -80,7 +80,7 @@ struct Shared {
     max_request_size: usize,
     max_response_size: usize,
     max_ops: usize,
-    /// The lower limit for a multiRead that sets a watch, and therefore blocks all other reads.
+    /// The lower limit for a multiRead that sets a watch, because its watches outlast it.
     max_ops_with_watches: usize,
     refusal_limiter: OnceLock<Box<dyn RefusalLimiter>>,
     availability_zone: Option<String>,

@@ -28,6 +28,7 @@ use ox_state::Database;
 use crate::auth::AuthSettings;
 use crate::clickhouse::ClickHouseExtensions;
 use crate::clickhouse::decode::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
+use crate::large_read::is_large_read;
 use crate::listing::{ListingResponse, find_large_listing};
 use crate::partial_close;
 use crate::read::{ReadContext, closes_connection};
@@ -155,6 +156,9 @@ pub enum ReadStopReason {
     Paused,
     /// The next read lists many children. Serve it with [`ConnectionState::begin_listing`].
     LargeListing,
+    /// The next read is any other large one. Serve it with a [`LargeRead`](crate::LargeRead), and then
+    /// call [`ConnectionState::pop_request`].
+    LargeRead,
 }
 
 /// The protocol state of one client connection.
@@ -572,6 +576,9 @@ impl ConnectionState {
             if find_large_listing(database.as_shared(), reader, request).is_some() {
                 return ReadStopReason::LargeListing;
             }
+            if is_large_read(&database.as_shared().tree, reader.session, request) {
+                return ReadStopReason::LargeRead;
+            }
             let start = out.len();
             database.write_response(reader, request, out);
             if reader.max_response_size < out.len() - start {
@@ -609,6 +616,16 @@ impl ConnectionState {
         let response = ListingResponse::begin(database, reader, request, out)?;
         self.waiting.pop_front();
         Some(response)
+    }
+
+    /// Returns the oldest queued request.
+    pub fn next_request(&self) -> Option<&ClientRequest> {
+        self.waiting.front()
+    }
+
+    /// Removes the oldest queued request, which the caller has served.
+    pub fn pop_request(&mut self) -> Option<ClientRequest> {
+        self.waiting.pop_front()
     }
 
     /// Removes and returns the next requests to submit to the request processor. These are writes

@@ -134,24 +134,35 @@ impl Core {
         core.peer.on_applied(database.tree.digest());
         core.peer.start(now.monotonic_ms);
         core.with_event_context(now, database, ServerRole::drain_peer_outputs);
+        core.complete_input(now, database);
         core
     }
 
     /// Handles one input event, and queues the resulting outputs for [`Self::poll_output`].
     pub fn handle_input(&mut self, now: CurrentTime, input: CoreInput, database: &mut Database) {
         self.begin_input(now, input, database);
-        while database.partial_close.is_some() {
+        self.complete_input(now, database);
+    }
+
+    fn complete_input(&mut self, now: CurrentTime, database: &mut Database) {
+        while self.is_input_incomplete(database) {
             self.continue_input(now, database);
         }
     }
 
-    /// Like [`Self::handle_input`], but stops if the event commits a closeSession that deletes many
-    /// znodes. While [`Database::partial_close`] is set, the driver must call
+    /// Returns whether [`Self::begin_input`] has left an event incomplete.
+    #[inline]
+    pub fn is_input_incomplete(&self, database: &Database) -> bool {
+        self.server_role.is_closing_in_steps(database)
+    }
+
+    /// Like [`Self::handle_input`], but stops if the event prepares or commits a closeSession that
+    /// deletes many znodes. While [`Self::is_input_incomplete`], the driver must call
     /// [`Self::continue_input`] and pass no other event. Between the calls it may poll the outputs
     /// and unlock the database, which lets unaffected reads proceed.
     pub fn begin_input(&mut self, now: CurrentTime, input: CoreInput, database: &mut Database) {
         assert!(
-            database.partial_close.is_none(),
+            !self.is_input_incomplete(database),
             "the last event is complete"
         );
         self.with_event_context(now, database, |server_role, turn| {
@@ -162,7 +173,7 @@ impl Core {
 
     /// Performs the next step of an event that [`Self::begin_input`] has left incomplete.
     pub fn continue_input(&mut self, now: CurrentTime, database: &mut Database) {
-        self.with_event_context(now, database, ServerRole::continue_commit);
+        self.with_event_context(now, database, ServerRole::continue_close);
     }
 
     /// Starts transferring leadership; see [`Peer::transfer_leadership`].
@@ -191,8 +202,8 @@ impl Core {
     }
 
     /// Closes the connections whose leases have run out. The driver must call this whenever it
-    /// withholds [`CoreInput::Timeout`]: during a restore, and between the steps of an incomplete
-    /// event. `now` may be later than the time passed with the next step.
+    /// withholds [`CoreInput::Timeout`]: during a restore or a [`LargeRead`](crate::LargeRead), and
+    /// between the steps of an incomplete event. `now` may be later than the time passed with the next step.
     pub fn enforce_leases(&mut self, now: CurrentTime, database: &mut Database) {
         self.with_event_context(now, database, |_, turn| turn.close_overdue_connections());
     }

@@ -26,6 +26,7 @@ use crate::reaper::ZnodeReaper;
 use crate::reconfig::{ReconfigPlanner, config_from_txn};
 use crate::request::{ClientRequest, RequestPayload};
 
+mod large_close;
 mod learners;
 mod ownership;
 
@@ -48,6 +49,7 @@ pub(crate) struct LeaderRole {
     /// The zxid and size in bytes of each unapplied proposal, oldest first.
     proposed: VecDeque<(Zxid, usize)>,
     proposed_bytes: usize,
+    deferred_closes: VecDeque<large_close::DeferredClose>,
     oversize_warning: OversizedPacketWarning,
     /// A shared buffer for the small records that are sent to learners.
     for_learners: BytesMut,
@@ -156,6 +158,7 @@ impl LeaderRole {
             reconnections: VecDeque::new(),
             proposed: VecDeque::new(),
             proposed_bytes: 0,
+            deferred_closes: VecDeque::new(),
             oversize_warning: OversizedPacketWarning::default(),
             for_learners: BytesMut::new(),
         }
@@ -338,6 +341,9 @@ impl LeaderRole {
 
     fn close_session(&mut self, context: &mut EventContext<'_>, session: SessionId) {
         let txn_request = TxnRequest::server_initiated(session);
+        if self.defer_large_close(context, &txn_request) {
+            return;
+        }
         self.prepare_and_propose(context, txn_request, |prep, cx| {
             Ok(prep.prepare_close_session(cx))
         });
@@ -413,6 +419,9 @@ impl LeaderRole {
     ) {
         if let Ok(WriteOperation::CloseSession) = write {
             self.tracker.begin_close(txn_request.session);
+            if self.defer_large_close(context, &txn_request) {
+                return;
+            }
         }
         self.prepare_and_propose(context, txn_request, |prep, cx| {
             prep.prepare_write(cx, write?)

@@ -154,6 +154,11 @@ impl PendingView {
         self.is_closed_in_bulk(SessionId(node.stat_persisted().ephemeral_owner))
     }
 
+    /// Returns whether a pending proposal changes the znode, other than by closing in bulk.
+    pub(crate) fn has_record(&self, tree: &DataTree, path: &str) -> bool {
+        self.find_newest_record(tree, path).is_some()
+    }
+
     pub(crate) fn is_closed_in_bulk(&self, session: SessionId) -> bool {
         self.bulk_closes
             .iter()
@@ -361,8 +366,26 @@ impl PendingView {
         if !self.bulk_closes.is_empty() {
             self.bulk_closes.retain(|(closed_at, _)| zxid < *closed_at);
         }
+        self.drop_records(zxid, usize::MAX);
+    }
+
+    /// Makes room for `count` more change records.
+    pub(crate) fn reserve_records(&mut self, count: usize) {
+        self.records.reserve(count);
+    }
+
+    /// Frees the room for change records if most of it is unused.
+    pub(crate) fn shrink_records(&mut self) {
+        self.records.shrink();
+    }
+
+    /// Drops at most `limit` change records of the proposals up to `zxid`. Returns whether it has
+    /// reached that limit.
+    #[inline]
+    pub(crate) fn drop_records(&mut self, zxid: Zxid, limit: usize) -> bool {
         let mut count = 0;
-        while let Some(record) = self.records.pending().get(count)
+        while count < limit
+            && let Some(record) = self.records.pending().get(count)
             && record.zxid <= zxid
         {
             if let Some(session) = indexed_session(record) {
@@ -371,6 +394,7 @@ impl PendingView {
             count += 1;
         }
         self.records.drop_oldest(count);
+        count == limit
     }
 
     /// Asserts that the change records are in order and that the index points to the newest record

@@ -37,6 +37,8 @@ use crate::settings::{ProcessorSettings, ReaperSettings};
 mod bulk_close;
 mod clickhouse;
 
+pub(crate) use bulk_close::ClosePreparation;
+
 /// Converts write requests into transactions, and tracks the changes of the transactions that have
 /// not been applied yet.
 #[derive(Debug)]
@@ -538,9 +540,6 @@ impl TxnPreparer {
     /// Prepares a closeSession transaction, which deletes the session's ephemeral znodes, including
     /// those whose creation is still pending.
     pub(crate) fn prepare_close_session(&mut self, cx: &PrepareContext<'_>) -> Txn {
-        if self.can_close_in_bulk(cx) {
-            return self.prepare_bulk_close(cx);
-        }
         let mut paths = self.pending.ephemeral_paths(cx.tree, cx.session);
         // With `emulate353TTLNodes`, the ephemerals of a negative session ID are TTL nodes.
         if matches!(owner_kind(cx.session.0, &self.options), OwnerKind::Ttl(_)) {

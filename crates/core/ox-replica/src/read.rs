@@ -9,9 +9,9 @@ use std::sync::Arc;
 use ox_jute::Jute;
 use ox_mutant::{Mutant, is_enabled};
 use ox_proto::{
-    Acl, AddWatchMode, ErrorCode, ErrorResponse, EventType, Id, MultiHeader, MultiOp, PathRequest,
-    ReadOperation, ReadRequest, Request, SessionId, SetWatches2, WatchChange, WatcherType,
-    WatchesRequest, Xid, Zxid,
+    Acl, AddWatchMode, ErrorCode, ErrorResponse, EventType, Id, PathRequest, ReadOperation,
+    ReadRequest, Request, SessionId, SetWatches2, WatchChange, WatcherType, WatchesRequest, Xid,
+    Zxid,
 };
 use ox_session::{ClientId, WatchKind};
 use ox_state::{Database, NamespaceTraffic};
@@ -19,14 +19,11 @@ use ox_tree::NodeRef;
 
 use crate::acl::AclPermissionCache;
 use crate::auth::AuthSettings;
-use crate::clickhouse::read::add_watches;
+use crate::large_read::StepBudget;
 use crate::limits::try_add_watch;
+use crate::multi_read::MultiReadCursor;
 use crate::reply;
 use crate::request::{ClientRequest, RequestPayload};
-
-/// The maximum size of a multiRead response in bytes. Larger multiReads fail, because one request
-/// could otherwise read the same large znode tens of thousands of times.
-const MAX_MULTI_READ_BYTES: usize = 16 << 20;
 
 /// An upper bound on the bytes that a response needs in addition to the znode data: the length
 /// prefix, the stat and the multiRead terminator.
@@ -135,9 +132,14 @@ impl ReadContext<'_> {
                 let start = out.len();
                 reply::write_response_frame(out, xid, zxid, |out| {
                     let body = out.len();
-                    let (error, watches) = read.execute(&database.tree, self, &request.ids, out);
+                    let (error, mut cursor) = read.execute(&database.tree, self, &request.ids, out);
                     if out.len() - start <= self.max_response_size
-                        && let Err(error) = add_watches(database, self, &watches)
+                        && let Some(Err(error)) = read.add_watches(
+                            database,
+                            self,
+                            &mut cursor,
+                            &mut StepBudget::unlimited(),
+                        )
                     {
                         out.truncate(body);
                         return error;
@@ -275,13 +277,11 @@ fn execute_read(
         ReadOperation::CheckWatches(check) => {
             ReadResult::without_watch(check_watches(database, read_context.client, check))
         }
-        ReadOperation::MultiRead(ops) => ReadResult::without_watch(execute_multi_read(
-            database,
-            read_context.auth,
-            ids,
-            ops,
-            out,
-        )),
+        ReadOperation::MultiRead(ops) => {
+            let (mut cursor, budget) = (MultiReadCursor::new(out), &mut StepBudget::unlimited());
+            let result = cursor.resume(&database.tree, (read_context.auth, ids), ops, budget, out);
+            ReadResult::without_watch(result.expect("the budget is unlimited"))
+        }
         ReadOperation::WhoAmI => {
             let infos: Vec<_> = ids.iter().map(AuthSettings::client_info).collect();
             infos.encode(out);
@@ -364,60 +364,6 @@ fn check_watches(database: &Database, client: ClientId, check: &WatchesRequest) 
     watch_lookup_error_code(found)
 }
 
-fn execute_multi_read(
-    database: &Database,
-    auth: &AuthSettings,
-    ids: &[Id],
-    ops: &[MultiOp],
-    out: &mut Vec<u8>,
-) -> ErrorCode {
-    // Apache ZooKeeper responds to writes in a multiRead with an error and an empty list.
-    if ops.iter().any(|op| !op.is_read()) {
-        MultiHeader::TERMINATOR.encode(out);
-        return ErrorCode::MarshallingError;
-    }
-    let begin = out.len();
-    let mut acl_cache = AclPermissionCache::default();
-    let mut permitted = |acl: &Arc<[Acl]>| acl_cache.has_permission(auth, acl, Acl::READ, ids);
-    for op in ops {
-        let start = out.len();
-        if start - begin > MAX_MULTI_READ_BYTES {
-            out.truncate(begin);
-            return ErrorCode::BadArguments;
-        }
-        MultiHeader {
-            r#type: op.op().code(),
-            done: false,
-            err: 0,
-        }
-        .encode(out);
-        let answer = match op {
-            MultiOp::GetData(read) => {
-                with_readable_node(database, &mut permitted, &read.path, |node| {
-                    write_data(node, out);
-                    node.stat().encode(out);
-                    None
-                })
-            }
-            MultiOp::GetChildren(read) => {
-                with_readable_node(database, &mut permitted, &read.path, |node| {
-                    write_children(node, out);
-                    None
-                })
-            }
-            MultiOp::Create(_) | MultiOp::Delete(_) | MultiOp::SetData(_) | MultiOp::Check(_) => {
-                ReadResult::without_watch(ErrorCode::MarshallingError)
-            }
-        };
-        if answer.error != ErrorCode::Ok {
-            out.truncate(start);
-            reply::write_multi_error(out, answer.error);
-        }
-    }
-    MultiHeader::TERMINATOR.encode(out);
-    ErrorCode::Ok
-}
-
 /// Restores a reconnecting client's watches. Watches that missed an event fire immediately if the
 /// znode's ACL permits it, and the others are registered again. The limit on watches does not apply,
 /// because a client would not notice that a watch was lost.
@@ -480,7 +426,7 @@ fn execute_set_watches(
 }
 
 /// Returns the zxid to report in a response, given the tree's last zxid.
-fn response_zxid(last: Zxid) -> Zxid {
+pub(crate) fn response_zxid(last: Zxid) -> Zxid {
     Zxid(last.0 - i64::from(is_enabled(Mutant::R01)) + i64::from(is_enabled(Mutant::R04)))
 }
 
@@ -522,6 +468,39 @@ pub(crate) fn write_children(node: &NodeRef<'_>, out: &mut Vec<u8>) {
     }
 }
 
+/// Like [`write_children`], but continues at the child `position`, which is `None` at the start and
+/// after the end. Returns false if `budget` has run out.
+pub(crate) fn resume_children(
+    node: &NodeRef<'_>,
+    position: &mut Option<usize>,
+    budget: &mut StepBudget,
+    out: &mut Vec<u8>,
+) -> bool {
+    if position.is_none() && budget.is_unlimited() {
+        write_children(node, out);
+        return true;
+    }
+    let next = position.get_or_insert_with(|| {
+        write_length(node.child_count(), out);
+        0
+    });
+    for (name, _) in node.children_in_range(*next..node.child_count()) {
+        if !budget.take(out.len()) {
+            return false;
+        }
+        write_text(name, out);
+        *next += 1;
+    }
+    *position = None;
+    true
+}
+
+/// Writes a name or a path, whose UTF-8 form is also its jute encoding.
+pub(crate) fn write_text(text: &str, out: &mut Vec<u8>) {
+    write_length(text.len(), out);
+    out.extend_from_slice(text.as_bytes());
+}
+
 pub(crate) fn write_length(length: usize, out: &mut Vec<u8>) {
     i32::try_from(length)
         .expect("data and children fit a jute int")
@@ -530,7 +509,7 @@ pub(crate) fn write_length(length: usize, out: &mut Vec<u8>) {
 
 /// Returns whether a getEphemerals prefix matches every path. A prefix counts as blank according to
 /// Java's `String.trim`, which strips control characters but not non-ASCII spaces.
-fn matches_all_paths(prefix: &str) -> bool {
+pub(crate) fn matches_all_paths(prefix: &str) -> bool {
     matches!(prefix.trim_matches(|character| character <= ' '), "" | "/")
 }
 

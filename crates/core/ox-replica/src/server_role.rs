@@ -83,9 +83,12 @@ impl ServerRole {
         }
     }
 
-    /// Processes all pending outputs of the consensus state machine, or stops at a commit that is
-    /// applied in steps.
+    /// Processes all pending outputs of the consensus state machine, or stops at a closeSession that
+    /// is performed in steps.
     pub(crate) fn drain_peer_outputs(&mut self, context: &mut EventContext<'_>) {
+        if self.is_closing_in_steps(context.database) {
+            return;
+        }
         if matches!(self, Self::ReadOnly(_))
             && !(context.peer.is_electing() && context.peer.may_serve_reads())
         {
@@ -106,7 +109,7 @@ impl ServerRole {
                 }
                 ox_zab::PeerOutput::Network(output) => context.effects.push_network_output(output),
             }
-            if context.database.partial_close.is_some() {
+            if self.is_closing_in_steps(context.database) {
                 return;
             }
         }

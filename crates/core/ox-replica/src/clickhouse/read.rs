@@ -1,7 +1,8 @@
 //! Serves the extended lists, ClickHouse's form of multiRead, and the virtual znodes of `/keeper`.
 //!
 //! Invariants: a request reveals only what ordinary reads would reveal to the same client; its work
-//! and its response are bounded; a request that fails as a whole sets no watch.
+//! and its response are bounded; a request that fails as a whole sets no watch; the tree does not
+//! change between the steps of a request.
 
 use std::collections::VecDeque;
 
@@ -19,8 +20,9 @@ use super::{
 };
 use crate::acl::AclPermissionCache;
 use crate::auth::AuthSettings;
+use crate::large_read::StepBudget;
 use crate::limits::try_add_watch;
-use crate::read::{ReadContext, write_buffer, write_children, write_length};
+use crate::read::{ReadContext, resume_children, write_buffer, write_length, write_text};
 
 /// The number of children that one request may examine in addition to every znode of the tree. Only
 /// a request that lists the same znodes repeatedly can exceed it.
@@ -36,8 +38,72 @@ pub struct ClickHouseRead {
     extensions: ClickHouseExtensions,
 }
 
-/// A watch that a successful request sets.
-pub(crate) type PendingWatch<'a> = (&'a str, WatchKind);
+/// The progress of a [`ClickHouseRead`].
+#[derive(Debug, Default)]
+pub(crate) struct ReadCursor {
+    /// The offset of the response body in the output.
+    start: usize,
+    op: usize,
+    /// The offset of the operation's result, once it has begun.
+    op_start: Option<usize>,
+    list: ListCursor,
+    examined: usize,
+    acl_cache: AclPermissionCache,
+    /// The watches to set, each with the index of its operation.
+    watches: VecDeque<(usize, WatchKind)>,
+    /// The watches that this request has added so far.
+    added: Vec<(usize, WatcherType)>,
+}
+
+/// The progress of one list operation.
+#[derive(Debug, Default)]
+struct ListCursor {
+    vector: ListVector,
+    /// The offset of the vector's length, once it has begun.
+    count_at: Option<usize>,
+    count: u32,
+    position: Option<usize>,
+    /// The znodes whose children a recursive list has yet to finish.
+    parents: VecDeque<String>,
+}
+
+/// The vectors of a list's response, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum ListVector {
+    #[default]
+    Names,
+    Stats,
+    Data,
+}
+
+impl ReadCursor {
+    /// Begins a response body at the end of `out`.
+    pub(crate) fn new(out: &[u8]) -> Self {
+        Self {
+            start: out.len(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn has_watches(&self) -> bool {
+        !self.watches.is_empty()
+    }
+}
+
+impl ListCursor {
+    /// Returns the offset of the vector's length, for which it leaves room at first.
+    fn begin_vector(&mut self, out: &mut Vec<u8>) -> usize {
+        *self.count_at.get_or_insert_with(|| {
+            write_length(0, out);
+            out.len() - 4
+        })
+    }
+
+    fn end_vector(&mut self, count_at: usize, out: &mut [u8]) {
+        out[count_at..count_at + 4].copy_from_slice(&self.count.to_be_bytes());
+        (self.count_at, self.count, self.position) = (None, 0, None);
+    }
+}
 
 impl ClickHouseRead {
     pub(crate) fn new(request: ExtendedRead, extensions: ClickHouseExtensions) -> Self {
@@ -55,63 +121,98 @@ impl ClickHouseRead {
         self.request.ops().iter().any(ReadOp::sets_watch)
     }
 
-    /// Appends the response body, and returns the error code with the watches to set.
-    ///
-    /// A response that exceeds [`ReadContext::max_response_size`] is left incomplete, because the
-    /// caller discards it and waits for memory.
+    pub(crate) fn ops(&self) -> &[ReadOp] {
+        self.request.ops()
+    }
+
+    pub(crate) fn max_response_size(&self) -> usize {
+        self.extensions.max_response_size()
+    }
+
+    /// Appends the whole response body, and returns the error code with the cursor for
+    /// [`Self::add_watches`].
     pub(crate) fn execute(
         &self,
         tree: &DataTree,
         context: ReadContext<'_>,
         ids: &[Id],
         out: &mut Vec<u8>,
-    ) -> (ErrorCode, Vec<PendingWatch<'_>>) {
-        let start = out.len();
-        let limit = self.extensions.0.max_response_size;
+    ) -> (ErrorCode, ReadCursor) {
+        let (mut cursor, budget) = (ReadCursor::new(out), &mut StepBudget::unlimited());
+        let result = self.resume(tree, (context, ids), &mut cursor, budget, out);
+        (result.expect("the budget is unlimited"), cursor)
+    }
+
+    /// Appends the next part of the body. Returns the error code, or `None` if `budget` has run out.
+    ///
+    /// A response that exceeds [`ReadContext::max_response_size`] is left incomplete, because the
+    /// caller discards it and waits for memory.
+    pub(crate) fn resume(
+        &self,
+        tree: &DataTree,
+        (context, ids): (ReadContext<'_>, &[Id]),
+        cursor: &mut ReadCursor,
+        budget: &mut StepBudget,
+        out: &mut Vec<u8>,
+    ) -> Option<ErrorCode> {
+        let (start, limit) = (cursor.start, self.max_response_size());
         let mut reader = Reader {
             tree,
             extensions: &self.extensions,
             auth: context.auth,
             ids,
-            acl_cache: AclPermissionCache::default(),
-            examined: 0,
+            cursor,
+            budget,
             max_end: start + limit.min(context.max_response_size),
         };
-        let mut watches = Vec::new();
         let is_multi = matches!(self.request, ExtendedRead::Multi(_));
-        for op in self.request.ops() {
+        for op in &self.ops()[reader.cursor.op..] {
+            if !reader.budget.take(out.len()) {
+                return None;
+            }
             let header = |err| MultiHeader {
                 r#type: op.result_code(),
                 done: false,
                 err,
             };
-            let op_start = out.len();
-            if is_multi {
-                header(0).encode(out);
+            let (op_start, mut result) = (reader.cursor.op_start.unwrap_or(out.len()), Ok(()));
+            if reader.cursor.op_start.replace(op_start).is_none() {
+                if is_multi {
+                    header(0).encode(out);
+                }
+                result = reader.check_limits(out);
             }
-            let result = (reader.check_limits(out)).and_then(|()| reader.execute(op, out));
+            let result = result.and_then(|()| reader.execute(op, out));
             // A final list of names may exceed the limit, because getChildren has none.
             let result = match MAX_FRAME_BODY_BYTES < out.len() - start {
                 true => Err(Failure::TooLarge),
                 false => result,
             };
+            let cursor = &mut *reader.cursor;
             let error = match result {
                 Ok(()) => ErrorCode::Ok,
+                Err(Failure::Suspended) => return None,
                 Err(Failure::Code(error)) => error,
                 Err(Failure::TooLarge) if context.max_response_size < limit => {
-                    return (ErrorCode::Ok, Vec::new());
+                    cursor.watches.clear();
+                    return Some(ErrorCode::Ok);
                 }
                 Err(failure @ (Failure::TooLarge | Failure::TooRepetitive)) => {
                     log_refusal(&failure, &self.extensions, ids);
+                    cursor.watches.clear();
                     out.truncate(start);
-                    return (ErrorCode::BadArguments, Vec::new());
+                    return Some(ErrorCode::BadArguments);
                 }
             };
-            watches.extend(watch_for(op, error).map(|kind| (op.path(), kind)));
+            if let Some(kind) = watch_for(op, error) {
+                cursor.watches.push_back((cursor.op, kind));
+            }
+            (cursor.op, cursor.op_start, cursor.list) =
+                (cursor.op + 1, None, ListCursor::default());
             if error != ErrorCode::Ok {
                 out.truncate(op_start);
                 if !is_multi {
-                    return (error, watches);
+                    return Some(error);
                 }
                 header(error.code()).encode(out);
             }
@@ -119,7 +220,40 @@ impl ClickHouseRead {
         if is_multi {
             MultiHeader::TERMINATOR.encode(out);
         }
-        (ErrorCode::Ok, watches)
+        Some(ErrorCode::Ok)
+    }
+
+    /// Adds all watches of a completed read or, if they exceed the session's limit, none. Returns
+    /// `None` if `budget` has run out.
+    pub(crate) fn add_watches(
+        &self,
+        database: &mut Database,
+        context: ReadContext<'_>,
+        cursor: &mut ReadCursor,
+        budget: &mut StepBudget,
+    ) -> Option<Result<(), ErrorCode>> {
+        let (client, ops) = (context.client, self.ops());
+        while budget.take(0) {
+            let Some((op, kind)) = cursor.watches.pop_front() else {
+                return Some(Ok(()));
+            };
+            let path = ops[op].path();
+            let which = match kind {
+                WatchKind::Child => WatcherType::Children,
+                _ => WatcherType::Data,
+            };
+            if database.watches.contains(client, path, which) {
+                continue;
+            }
+            if let Err(error) = try_add_watch(database, (client, context.session), path, kind) {
+                for (op, which) in cursor.added.drain(..) {
+                    database.watches.remove(client, ops[op].path(), which);
+                }
+                return Some(Err(error));
+            }
+            cursor.added.push((op, which));
+        }
+        None
     }
 }
 
@@ -157,33 +291,9 @@ fn watch_for(op: &ReadOp, error: ErrorCode) -> Option<WatchKind> {
     }
 }
 
-/// Adds all of the watches or, if they exceed the session's limit, none.
-pub(crate) fn add_watches(
-    database: &mut Database,
-    context: ReadContext<'_>,
-    watches: &[PendingWatch<'_>],
-) -> Result<(), ErrorCode> {
-    let (client, mut added) = (context.client, Vec::new());
-    for &(path, kind) in watches {
-        let which = match kind {
-            WatchKind::Child => WatcherType::Children,
-            _ => WatcherType::Data,
-        };
-        if database.watches.contains(client, path, which) {
-            continue;
-        }
-        if let Err(error) = try_add_watch(database, (client, context.session), path, kind) {
-            for (path, which) in added {
-                database.watches.remove(client, path, which);
-            }
-            return Err(error);
-        }
-        added.push((path, which));
-    }
-    Ok(())
-}
-
 enum Failure {
+    /// The step is over, and the operation continues in the next one.
+    Suspended,
     /// The operation fails, and the others in a multiRead continue.
     Code(ErrorCode),
     /// The response exceeds its limit, and the request fails as a whole.
@@ -203,8 +313,8 @@ struct Reader<'a> {
     extensions: &'a ClickHouseExtensions,
     auth: &'a AuthSettings,
     ids: &'a [Id],
-    acl_cache: AclPermissionCache,
-    examined: usize,
+    cursor: &'a mut ReadCursor,
+    budget: &'a mut StepBudget,
     /// The length of the output at which the response is too large.
     max_end: usize,
 }
@@ -213,7 +323,7 @@ impl<'a> Reader<'a> {
     fn check_limits(&self, out: &[u8]) -> Result<(), Failure> {
         if self.max_end < out.len() {
             Err(Failure::TooLarge)
-        } else if self.tree.node_count() + MAX_REEXAMINED_CHILDREN < self.examined {
+        } else if self.tree.node_count() + MAX_REEXAMINED_CHILDREN < self.cursor.examined {
             Err(Failure::TooRepetitive)
         } else {
             Ok(())
@@ -221,7 +331,7 @@ impl<'a> Reader<'a> {
     }
 
     fn may_read(&mut self, node: &NodeRef<'_>) -> bool {
-        (self.acl_cache).has_permission(self.auth, node.acl(), Acl::READ, self.ids)
+        (self.cursor.acl_cache).has_permission(self.auth, node.acl(), Acl::READ, self.ids)
     }
 
     fn execute(&mut self, op: &ReadOp, out: &mut Vec<u8>) -> Result<(), Failure> {
@@ -241,7 +351,7 @@ impl<'a> Reader<'a> {
                 write_buffer(node.data(), out);
                 node.stat().encode(out);
             }
-            ReadOp::GetChildren(_) => self.list_names(&node, out),
+            ReadOp::GetChildren(_) => self.list_names(&node, out)?,
             ReadOp::GetChildren2(_) => self.list(&node, ListFilter::All, None, out)?,
             ReadOp::FilteredList(_, filter) => self.list(&node, *filter, None, out)?,
             ReadOp::ListWithDetails(_, filter, details) => {
@@ -252,9 +362,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn list_names(&mut self, node: &NodeRef<'_>, out: &mut Vec<u8>) {
-        self.examined += node.child_count();
-        write_children(node, out);
+    fn list_names(&mut self, node: &NodeRef<'_>, out: &mut Vec<u8>) -> Result<(), Failure> {
+        if !resume_children(node, &mut self.cursor.list.position, self.budget, out) {
+            return Err(Failure::Suspended);
+        }
+        self.cursor.examined += node.child_count();
+        Ok(())
     }
 
     fn list(
@@ -264,49 +377,74 @@ impl<'a> Reader<'a> {
         details: Option<ListDetails>,
         out: &mut Vec<u8>,
     ) -> Result<(), Failure> {
-        let mut children = Vec::new();
-        if filter == ListFilter::All && details.unwrap_or_default() == ListDetails::default() {
-            self.list_names(node, out);
-        } else {
-            self.examined += node.child_count();
-            self.check_limits(out)?;
-            for (name, child) in node.children_in_range(0..node.child_count()) {
-                // Even whether a child is ephemeral is part of its stat.
-                if !self.may_read(&child) && !is_enabled(Mutant::K08) {
-                    return Err(ErrorCode::NoAuth.into());
-                }
-                let is_ephemeral = || child.stat().ephemeral_owner != 0;
-                if filter == ListFilter::All || is_ephemeral() == (filter == ListFilter::Ephemeral)
-                {
-                    children.push((name, child));
-                }
+        if self.cursor.list.vector == ListVector::Names {
+            if filter == ListFilter::All && details.unwrap_or_default() == ListDetails::default() {
+                self.list_names(node, out)?;
+            } else {
+                self.write_vector(node, filter, out)?;
             }
-            self.write_vector(&children, out, |(name, _), out| write_text(name, out))?;
+            node.stat().encode(out);
+            self.cursor.list.vector = ListVector::Stats;
         }
-        node.stat().encode(out);
-        if let Some(ListDetails { stats, data }) = details {
-            let children_if = |is_wanted| if is_wanted { &children[..] } else { &[] };
-            self.write_vector(children_if(stats), out, |(_, child), out| {
-                child.stat().encode(out);
-            })?;
-            self.write_vector(children_if(data), out, |(_, child), out| {
-                write_buffer(child.data(), out);
-            })?;
+        let Some(ListDetails { stats, data }) = details else {
+            return Ok(());
+        };
+        if self.cursor.list.vector == ListVector::Stats {
+            match stats {
+                true => self.write_vector(node, filter, out)?,
+                false => write_length(0, out),
+            }
+            self.cursor.list.vector = ListVector::Data;
+        }
+        match data {
+            true => self.write_vector(node, filter, out)?,
+            false => write_length(0, out),
         }
         Ok(())
     }
 
-    fn write_vector<T>(
-        &self,
-        items: &[T],
+    /// Continues the current vector of a list, which has an entry for each child that matches.
+    fn write_vector(
+        &mut self,
+        node: &NodeRef<'a>,
+        filter: ListFilter,
         out: &mut Vec<u8>,
-        write: impl Fn(&T, &mut Vec<u8>),
     ) -> Result<(), Failure> {
-        write_length(items.len(), out);
-        items.iter().try_for_each(|item| {
-            write(item, out);
-            self.check_limits(out)
-        })
+        let list = &mut self.cursor.list;
+        let (vector, count_at) = (list.vector, list.begin_vector(out));
+        let positions = list.position.unwrap_or(0)..node.child_count();
+        for (position, (name, child)) in positions.clone().zip(node.children_in_range(positions)) {
+            self.take_child(position, out)?;
+            if vector == ListVector::Names {
+                self.cursor.examined += 1;
+                // Even whether a child is ephemeral is part of its stat.
+                if !self.may_read(&child) && !is_enabled(Mutant::K08) {
+                    return Err(ErrorCode::NoAuth.into());
+                }
+            }
+            let is_ephemeral = || child.stat().ephemeral_owner != 0;
+            if filter == ListFilter::All || is_ephemeral() == (filter == ListFilter::Ephemeral) {
+                match vector {
+                    ListVector::Names => write_text(name, out),
+                    ListVector::Stats => child.stat().encode(out),
+                    ListVector::Data => write_buffer(child.data(), out),
+                }
+                self.cursor.list.count += 1;
+            }
+            self.check_limits(out)?;
+        }
+        self.cursor.list.end_vector(count_at, out);
+        Ok(())
+    }
+
+    /// Accounts for the child at `position`, or suspends the list there.
+    #[inline]
+    fn take_child(&mut self, position: usize, out: &[u8]) -> Result<(), Failure> {
+        if self.budget.take(out.len()) {
+            return Ok(());
+        }
+        self.cursor.list.position = Some(position);
+        Err(Failure::Suspended)
     }
 
     /// Lists the readable descendants breadth-first, up to the client's limit.
@@ -316,27 +454,40 @@ impl<'a> Reader<'a> {
         request: &RecursiveRequest,
         out: &mut Vec<u8>,
     ) -> Result<(), Failure> {
-        let (count_at, mut count) = (out.len(), 0_u32);
-        write_length(0, out);
-        let mut parents = VecDeque::from([(root.path(), root)]);
-        'walk: while let Some((parent_path, parent)) = parents.pop_front() {
-            for (name, child) in parent.children_in_range(0..parent.child_count()) {
-                if count == request.limit.cast_unsigned() {
+        let list = &mut self.cursor.list;
+        if list.count_at.is_none() {
+            list.parents.push_back(root.path());
+        }
+        let count_at = list.begin_vector(out);
+        'walk: while let Some(parent_path) = self.cursor.list.parents.pop_front() {
+            let parent = self.tree.get_node(&parent_path);
+            let parent = parent.expect("the tree has not changed");
+            let prefix = parent_path.strip_suffix('/').unwrap_or(&parent_path);
+            let positions = self.cursor.list.position.take().unwrap_or(0)..parent.child_count();
+            let children = parent.children_in_range(positions.clone());
+            for (position, (name, child)) in positions.zip(children) {
+                if self.cursor.list.count == request.limit.cast_unsigned() {
                     break 'walk;
                 }
-                self.examined += 1;
+                if let Err(suspended) = self.take_child(position, out) {
+                    self.cursor.list.parents.push_front(parent_path);
+                    return Err(suspended);
+                }
+                self.cursor.examined += 1;
                 self.check_limits(out)?;
                 if self.may_read(&child) || is_enabled(Mutant::K10) {
-                    let path = path::join_child(&parent_path, name);
-                    write_text(&path, out);
-                    count += 1;
+                    write_length(prefix.len() + 1 + name.len(), out);
+                    for part in [prefix, "/", name] {
+                        out.extend_from_slice(part.as_bytes());
+                    }
+                    self.cursor.list.count += 1;
                     if child.child_count() > 0 {
-                        parents.push_back((path, child));
+                        self.cursor.list.parents.push_back(child.path());
                     }
                 }
             }
         }
-        out[count_at..count_at + 4].copy_from_slice(&count.to_be_bytes());
+        self.cursor.list.end_vector(count_at, out);
         Ok(())
     }
 
@@ -405,10 +556,4 @@ fn virtual_stat(data: &[u8], children: usize) -> Stat {
         num_children: i32::try_from(children).unwrap_or(i32::MAX),
         ..Stat::default()
     }
-}
-
-/// Writes a name or a path, whose UTF-8 form is also its jute encoding.
-fn write_text(text: &str, out: &mut Vec<u8>) {
-    write_length(text.len(), out);
-    out.extend_from_slice(text.as_bytes());
 }

@@ -65,6 +65,7 @@ pub(super) struct ChangeRecords {
 
 impl ChangeRecords {
     const MIN_BUCKETS: usize = 256;
+    const BUCKETS_PER_RECORD: usize = 4;
 
     /// The number of dropped records below which they are removed only from an empty queue.
     const MIN_REMOVED_RECORDS: usize = 256;
@@ -141,8 +142,8 @@ impl ChangeRecords {
             self.next_number(),
             self.removed_path_bytes + self.paths.len(),
         );
-        if self.buckets.len() < 4 * (number - self.first) {
-            self.grow_index();
+        if self.buckets.len() < Self::BUCKETS_PER_RECORD * (number - self.first) {
+            self.rebuild_index(0);
         }
         self.paths.push_str(path);
         let bucket = self.bucket(prepared.hash);
@@ -157,9 +158,29 @@ impl ChangeRecords {
         });
     }
 
+    /// Makes room for `count` more records.
+    pub(super) fn reserve(&mut self, count: usize) {
+        self.records.reserve(count);
+        if self.buckets.len() < Self::BUCKETS_PER_RECORD * (self.pending().len() + count) {
+            self.rebuild_index(count);
+        }
+    }
+
+    /// Frees the room for records if most of it is unused.
+    pub(super) fn shrink(&mut self) {
+        if self.pending().len() < self.records.capacity() / 16 {
+            self.remove_dropped();
+            self.records.shrink_to_fit();
+            self.paths.shrink_to_fit();
+            self.rebuild_index(0);
+        }
+    }
+
+    /// Rebuilds the index with room for `additional` more records.
     #[cold]
-    fn grow_index(&mut self) {
-        self.buckets = vec![0; 2 * self.buckets.len()];
+    fn rebuild_index(&mut self, additional: usize) {
+        let length = Self::BUCKETS_PER_RECORD * (self.pending().len() + additional);
+        self.buckets = vec![0; length.next_power_of_two().max(Self::MIN_BUCKETS)];
         for number in self.first..self.next_number() {
             let bucket = self.bucket(self.get(number).prepared.hash);
             self.records[number - self.base].older =
@@ -229,6 +250,8 @@ mod tests {
                         list.push_back((path.clone(), zxid));
                     }
                     12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
+                    14 if name < 20 => records.shrink(),
+                    14 if name < 30 => records.reserve(100),
                     _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
                 }
                 let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);

@@ -1,103 +1,180 @@
-//! Prepares the closeSession transaction of a session with many ephemeral znodes.
+//! Prepares the closeSession transaction of a session with many ephemeral znodes, in steps.
 //!
-//! Invariant: the transaction, its digest and all later lookups are the same as if each deletion
-//! were recorded separately. Committed znodes get no change record, so the cost is one per parent.
+//! Invariant: the transaction's effect, its digest and all later lookups are the same as if each
+//! deletion were recorded separately. Unless a quota is enforced, only the parents of committed
+//! znodes get change records. Nothing else may be prepared or applied between the steps.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ox_jute::Decoder;
-use ox_proto::{CloseSessionTxn, Txn, path};
-use ox_tree::EphemeralGroup;
+use ox_proto::{CloseSessionTxn, Txn, Zxid, path};
 
 use super::{PrepareContext, TxnPreparer};
-use crate::partial_close::LARGE_SESSION_EPHEMERALS;
+
+const ZNODES_PER_STEP: usize = 256;
+
+/// The progress of preparing a closeSession.
+#[derive(Debug, Default)]
+pub(crate) struct ClosePreparation {
+    /// Whether the deletions get no change records. Enforced quotas need each one, in order.
+    is_bulk: bool,
+    /// The position of the next committed znode to visit, or `None` if all have been visited.
+    position: Option<u32>,
+    /// The paths that have yet to be listed. Once the list cannot be complete, a bulk close adds
+    /// only enough to cover each parent.
+    paths: BTreeSet<String>,
+    /// The size of the complete list.
+    total_bytes: usize,
+    /// The sum of the digests of the znodes without change records.
+    digest: i64,
+    list: PathList,
+}
+
+/// The list of a closeSession, which is built in sorted order. It need not be complete, because each
+/// tree tracks its own ephemerals.
+#[derive(Debug, Default)]
+struct PathList {
+    paths: Vec<String>,
+    bytes: usize,
+    /// The parents that a shortened list covers.
+    parents: BTreeSet<String>,
+}
+
+impl PathList {
+    /// Adds a path. If the complete list of `total_bytes` exceeds `max_bytes`, only the first path
+    /// under each parent is kept, for as many parents as fit. Replay needs one to update the parent's
+    /// `pzxid` if a fuzzy snapshot already lacks the ephemerals.
+    fn push(&mut self, path: String, total_bytes: usize, max_bytes: usize) {
+        if max_bytes < total_bytes {
+            let parent = path::parent_path(&path);
+            if max_bytes < self.bytes || self.parents.contains(parent) {
+                return;
+            }
+            self.parents.insert(parent.to_owned());
+        }
+        self.bytes += encoded_size(&path);
+        if self.bytes <= max_bytes {
+            self.paths.push(path);
+        } else {
+            // The last step is the longest already, because it encodes the list.
+            self.parents.clear();
+        }
+    }
+}
+
+fn encoded_size(path: &str) -> usize {
+    4 + path.len()
+}
 
 impl TxnPreparer {
-    /// Returns whether [`Self::prepare_bulk_close`] applies. Enforced quotas need the change of each
-    /// znode.
-    pub(super) fn can_close_in_bulk(&self, cx: &PrepareContext<'_>) -> bool {
-        LARGE_SESSION_EPHEMERALS < cx.tree.session_ephemeral_count(cx.session)
-            && !self.pending.is_closed_in_bulk(cx.session)
-            && !self.quotas.has_enforced_quotas(cx.tree)
-    }
-
-    pub(super) fn prepare_bulk_close(&mut self, cx: &PrepareContext<'_>) -> Txn {
-        let changed = self.pending.pending_data_lengths().map(|(path, _)| path);
-        let groups = cx.tree.ephemeral_groups(cx.session, changed);
-        let paths_to_delete = (self.close_session_lists).then(|| self.list_ephemerals(cx, &groups));
+    /// Begins a closeSession with the ephemerals that have pending changes.
+    pub(crate) fn begin_large_close(&mut self, cx: &PrepareContext<'_>) -> ClosePreparation {
+        self.begin_txn();
+        let is_repeated = self.pending.is_closed_in_bulk(cx.session);
+        let mut close = ClosePreparation {
+            is_bulk: !is_repeated && !self.quotas.has_enforced_quotas(cx.tree),
+            position: (!is_repeated).then_some(0),
+            ..ClosePreparation::default()
+        };
+        // Growing later would copy megabytes in one step. Each deletion needs up to two records.
+        let count = cx.tree.session_ephemeral_count(cx.session);
+        (self.pending).reserve_records(count * if close.is_bulk { 1 } else { 2 });
         for path in self.pending.changed_ephemeral_paths(cx.session) {
-            let parent = self.existing_node(cx, path::parent_path(&path));
-            let mut node = self
-                .existing_node(cx, &path)
-                .expect("an owned znode exists");
-            self.record_pending_delete(
-                cx,
-                &path,
-                &mut node,
-                &mut parent.expect("a znode has a parent"),
-            );
+            if close.is_bulk {
+                self.record_ephemeral_deletion(cx, &path);
+            }
+            close.total_bytes += encoded_size(&path);
+            close.paths.insert(path);
         }
-        for group in &groups {
-            let path = group.parent.path();
-            let mut parent = self.existing_node(cx, &path).expect("a znode has a parent");
-            (self.pending).record_deleted_children(
-                cx.tree,
-                cx.zxid,
-                &path,
-                &mut parent,
-                group.count,
-            );
-        }
-        let digest = groups.iter().map(|group| group.digest).sum();
-        self.pending.record_bulk_close(cx.zxid, cx.session, digest);
-        Txn::CloseSession(CloseSessionTxn { paths_to_delete })
+        close
     }
 
-    /// Returns the list for the transaction, without building all paths if they cannot fit.
-    fn list_ephemerals(
-        &self,
+    /// Performs the next step of a closeSession. Returns the transaction after the last.
+    pub(crate) fn continue_large_close(
+        &mut self,
         cx: &PrepareContext<'_>,
-        groups: &[EphemeralGroup<'_>],
-    ) -> Vec<String> {
-        // Pending changes can remove no more than their own paths from the list.
-        let changed = self.pending.pending_data_lengths();
-        let removable: usize = changed.map(|(path, _)| 4 + path.len()).sum();
-        let (most, mut committed) = (self.max_path_list_bytes() + removable, 0);
-        let may_fit = cx.tree.ephemeral_nodes(cx.session).all(|node| {
-            committed += 4 + node.path_len();
-            committed <= most
-        });
-        if may_fit {
-            return self.fit_path_list(self.pending.ephemeral_paths(cx.tree, cx.session));
+        close: &mut ClosePreparation,
+    ) -> Option<Txn> {
+        if let Some(position) = close.position {
+            self.visit_committed_ephemerals(cx, close, position);
+            return None;
         }
-        let mut paths = self.pending.changed_ephemeral_paths(cx.session);
-        paths.extend(groups.iter().map(|group| group.sample.path()));
-        paths.sort_unstable();
-        self.one_path_per_parent(&paths)
+        for path in std::iter::from_fn(|| close.paths.pop_first()).take(ZNODES_PER_STEP) {
+            if !close.is_bulk {
+                self.record_ephemeral_deletion(cx, &path);
+            }
+            (close.list).push(path, close.total_bytes, self.max_path_list_bytes());
+        }
+        if !close.paths.is_empty() {
+            return None;
+        }
+        if close.is_bulk {
+            (self.pending).record_bulk_close(cx.zxid, cx.session, close.digest);
+        }
+        let paths = std::mem::take(&mut close.list.paths);
+        let paths_to_delete = self.close_session_lists.then_some(paths);
+        Some(Txn::CloseSession(CloseSessionTxn { paths_to_delete }))
     }
 
-    /// Shortens the list of a closeSession if it does not fit in a record. The list need not be
-    /// complete, because each tree tracks its own ephemerals.
+    fn visit_committed_ephemerals(
+        &mut self,
+        cx: &PrepareContext<'_>,
+        close: &mut ClosePreparation,
+        position: u32,
+    ) {
+        let mut deleted_children = BTreeMap::<String, usize>::new();
+        close.position =
+            (cx.tree).visit_ephemerals(cx.session, position, ZNODES_PER_STEP, |node| {
+                let path = node.path();
+                if self.pending.has_record(cx.tree, &path) {
+                    return;
+                }
+                close.total_bytes += encoded_size(&path);
+                if close.is_bulk {
+                    close.digest += i64::from(node.digest());
+                    let parent = path::parent_path(&path);
+                    if let Some(count) = deleted_children.get_mut(parent) {
+                        *count += 1;
+                        if self.max_path_list_bytes() < close.total_bytes {
+                            return;
+                        }
+                    } else {
+                        deleted_children.insert(parent.to_owned(), 1);
+                    }
+                }
+                close.paths.insert(path);
+            });
+        for (path, count) in deleted_children {
+            let mut parent = self.existing_node(cx, &path).expect("a znode has a parent");
+            (self.pending).record_deleted_children(cx.tree, cx.zxid, &path, &mut parent, count);
+        }
+    }
+
+    fn record_ephemeral_deletion(&mut self, cx: &PrepareContext<'_>, path: &str) {
+        let parent = self.existing_node(cx, path::parent_path(path));
+        let mut parent = parent.expect("a znode has a parent");
+        let mut node = self.existing_node(cx, path).expect("an owned znode exists");
+        self.record_pending_delete(cx, path, &mut node, &mut parent);
+    }
+
+    /// Drops some change records of the committed closeSession `zxid`, after which nothing may be
+    /// prepared until it is applied. Returns whether more may remain.
+    pub(crate) fn release_close_records(&mut self, zxid: Zxid) -> bool {
+        let has_more = self.pending.drop_records(zxid, ZNODES_PER_STEP);
+        if !has_more {
+            self.pending.shrink_records();
+        }
+        has_more
+    }
+
+    /// Shortens the sorted list of a closeSession if it does not fit in a record.
     pub(super) fn fit_path_list(&self, paths: Vec<String>) -> Vec<String> {
-        let bytes: usize = paths.iter().map(|path| 4 + path.len()).sum();
-        match bytes <= self.max_path_list_bytes() {
-            true => paths,
-            false => self.one_path_per_parent(&paths),
+        let total_bytes = paths.iter().map(|path| encoded_size(path)).sum();
+        let mut list = PathList::default();
+        for path in paths {
+            list.push(path, total_bytes, self.max_path_list_bytes());
         }
-    }
-
-    /// Returns the first path under each parent, for as many parents as fit in a record. Replay
-    /// needs one to update the parent's `pzxid` if a fuzzy snapshot already lacks the ephemerals.
-    fn one_path_per_parent(&self, paths: &[String]) -> Vec<String> {
-        let (mut parents, mut bytes) = (BTreeSet::new(), 0);
-        let firsts = paths
-            .iter()
-            .filter(|path| parents.insert(path::parent_path(path)));
-        let fitting = firsts.take_while(|path| {
-            bytes += 4 + path.len();
-            bytes <= self.max_path_list_bytes()
-        });
-        fitting.cloned().collect()
+        list.paths
     }
 
     /// An oversized list would stop an Apache ZooKeeper server, whose limit is unknown here.

@@ -13,13 +13,15 @@ use ox_proto::{
 };
 use ox_replica::{
     AuditedOperation, AuthDecision, ClickHouseExtensions, ConnectionState, CoreInput, CoreOutput,
-    CurrentTime, DatabaseAccess, LocalSessions, PacketLimits, ProcessorSettings, ProtocolError,
-    ReadContext,
+    CurrentTime, DatabaseAccess, LargeRead, LargeReadProgress, LocalSessions, PacketLimits,
+    ProcessorSettings, ProtocolError, ReadContext, ReadStopReason,
 };
 use ox_session::ClientId;
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;
+
+mod large_reads;
 
 const CLIENT: ClientId = ClientId(1);
 const MAX_BYTES: usize = 1 << 20;
@@ -145,7 +147,42 @@ impl Harness {
             true => DatabaseAccess::Exclusive(&mut self.server.database),
             false => DatabaseAccess::Shared(&self.server.database),
         };
-        (self.connection).serve_reads(reads, database, reader, out, &mut |_, _| true);
+        let reason = (self.connection).serve_reads(reads, database, reader, out, &mut |_, _| true);
+        if reason == ReadStopReason::LargeRead {
+            let (progress, _) = self.serve_large_read(out, |_, _| {});
+            if progress == LargeReadProgress::Complete {
+                self.connection.pop_request();
+            }
+        }
+    }
+
+    /// Serves the next request in steps, and calls `between` with the number of each step but the
+    /// last. Returns the result and the number of steps.
+    fn serve_large_read(
+        &mut self,
+        out: &mut Vec<u8>,
+        mut between: impl FnMut(&mut TestServer, usize),
+    ) -> (LargeReadProgress, usize) {
+        let reader = ReadContext {
+            client: CLIENT,
+            session: self.server.session_id(CLIENT.0),
+            auth: &self.settings.auth,
+            max_response_size: self.max_response_size,
+        };
+        let request = self.connection.next_request().expect("a read");
+        let read = LargeRead::begin(&self.server.database, reader, request, out);
+        let (mut read, mut steps) = (read.expect("a large read"), 0);
+        loop {
+            let access = match read.needs_exclusive_access() {
+                true => DatabaseAccess::Exclusive(&mut self.server.database),
+                false => DatabaseAccess::Shared(&self.server.database),
+            };
+            steps += 1;
+            match read.step(access, out) {
+                LargeReadProgress::More => between(&mut self.server, steps),
+                progress => return (progress, steps),
+            }
+        }
     }
 
     fn commit_writes(&mut self, out: &mut Vec<u8>) {

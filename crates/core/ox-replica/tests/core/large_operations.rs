@@ -161,6 +161,111 @@ fn large_close_is_atomic_and_does_not_delay_unrelated_reads() {
     );
 }
 
+/// Returns a server on which clients 1 and 3 each own one ephemeral under each child of `/a`.
+fn server_with_scattered_ephemerals(has_quota: bool) -> TestServer {
+    let mut server = TestServer::new();
+    server.connect(1);
+    server.connect(2);
+    server.connect(3);
+    let parents = [create_request("/a"), create_children("/a", EPHEMERALS, 0)];
+    server.send_and_flush(2, &parents);
+    for client in [1, 3] {
+        let create = |n| build_create(&format!("/a/{n:05}/{client}"), 1, &[Acl::world(Acl::ALL)]);
+        let ops: Vec<_> = (0..EPHEMERALS).map(create).map(MultiOp::Create).collect();
+        server.send_and_flush(client, &[multi_request(&ops)]);
+    }
+    if has_quota {
+        server.send_and_flush(2, &set_quota("/a", 1 + EPHEMERALS));
+    }
+    server
+}
+
+/// Asserts that each logged digest is that of the tree after the transaction.
+fn assert_logged_digests(server: &TestServer) {
+    let mut tree = ox_tree::DataTree::new(1, TREE_OPTIONS);
+    for (zxid, payload) in &server.log {
+        let record = ox_proto::TxnRecord::decode(payload, 1 << 20).expect("a record");
+        tree.apply_txn(&record.header, &record.txn, &mut |_| {});
+        let logged = record.digest.map_or(tree.digest(), |it| it.tree_digest);
+        assert_eq!(logged, tree.digest(), "{zxid}");
+    }
+    assert_eq!(tree.digest(), server.database.tree.digest());
+}
+
+#[test]
+fn expiry_of_large_sessions_is_prepared_in_steps_that_delay_no_read() {
+    for has_quota in [false, true] {
+        let mut server = server_with_scattered_ephemerals(has_quota);
+        server.advance_clock(3000);
+        server.touch_session(2);
+        // These are pending while the closes are prepared.
+        let earlier = [
+            set_data_request("/a/00001", "x"),
+            delete_request("/a/00002/1"),
+        ];
+        server.send(2, &earlier);
+        server.advance_clock(2500);
+        let now = CurrentTime {
+            monotonic_ms: server.now_ms(),
+            wall_ms: 1_700_000_005_500,
+        };
+        let TestServer { core, database, .. } = &mut server;
+        let before = read(database, READER, OpCode::GetChildren2, "/a/00000");
+        core.begin_input(now, CoreInput::Timeout { delivered: true }, database);
+        let mut steps = 0;
+        while core.is_input_incomplete(database) {
+            let during = read(database, READER, OpCode::GetChildren2, "/a/00000");
+            assert!(during.is_ok() && during == before);
+            core.continue_input(now, database);
+            steps += 1;
+        }
+        assert_eq!(steps, 20);
+
+        let later = [
+            delete_request("/a/00003/1"),
+            delete_request("/a/00003"),
+            set_data_request("/a/01099/3", "gone"),
+            create_request("/a/fits"),
+            create_request("/a/exceeds"),
+            create_request("/a/00003/1"),
+        ];
+        server.send(2, &later);
+        server.flush();
+        let transcript = server.take_transcript();
+        let errors = transcript.iter().filter_map(|line| line.split_once('!'));
+        let errors: Vec<_> = errors.map(|(_, error)| error).collect();
+        let quota = has_quota.then_some("QuotaExceeded");
+        let expected = [Some("NoNode"), Some("NoNode"), quota, Some("NoNode")];
+        assert_eq!(errors, Vec::from_iter(expected.into_iter().flatten()));
+        assert_eq!(server.database.tree.ephemeral_count(), 0);
+        assert_logged_digests(&server);
+    }
+}
+
+#[test]
+fn large_close_follows_the_earlier_requests_of_its_batch() {
+    let mut server = server_with_scattered_ephemerals(false);
+    let last = server.log.len();
+    let requests = [
+        create_ephemeral_request("/before"),
+        CLOSE_SESSION_REQUEST,
+        create_request("/after"),
+    ];
+    server.send(1, &requests);
+    server.flush();
+    assert_eq!(server.log.len(), last + 2);
+    assert_eq!(server.database.tree.ephemeral_count(), EPHEMERALS);
+    assert_logged_digests(&server);
+}
+
+#[test]
+fn many_orphaned_ephemerals_are_deleted_at_startup() {
+    let tree = server_with_scattered_ephemerals(false).database.tree;
+    let mut server = TestServer::with_tree(tree, test_settings(), &[]);
+    server.flush();
+    assert_eq!(server.database.tree.ephemeral_count(), 0);
+}
+
 #[test]
 fn large_close_is_applied_by_learners() {
     let mut ensemble = TestEnsemble::new(3, 1);

@@ -163,8 +163,12 @@ impl WatchManager {
             WatchKind::Child => is_new(&self.child),
             WatchKind::Persistent => is_new(&self.data) + is_new(&self.child),
         };
-        let held = self.data.client_watch_count(client) + self.child.client_watch_count(client);
-        added > 0 && held + added > limit
+        added > 0 && self.client_watch_count(client) + added > limit
+    }
+
+    /// Returns the client's share of [`Self::watch_count`].
+    pub fn client_watch_count(&self, client: ClientId) -> usize {
+        self.data.client_watch_count(client) + self.child.client_watch_count(client)
     }
 
     /// Removes the client's watches of this type on exactly this path. Returns false if there were
@@ -205,6 +209,13 @@ impl WatchManager {
     pub fn remove_client(&mut self, client: ClientId) {
         self.data.remove_client(client);
         self.child.remove_client(client);
+    }
+
+    /// Removes up to `max_paths` of a closed connection's watches from each table, ahead of
+    /// [`Self::remove_client`].
+    pub fn remove_some(&mut self, client: ClientId, max_paths: usize) {
+        self.data.remove_some(client, max_paths);
+        self.child.remove_some(client, max_paths);
     }
 
     /// Calls `deliver` for every watch event that this change triggers, in the same order as Apache

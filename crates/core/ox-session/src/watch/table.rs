@@ -144,6 +144,17 @@ impl WatchTable {
         }
     }
 
+    /// Removes the client's watches on up to `max_paths` paths.
+    pub(super) fn remove_some(&mut self, client: ClientId, max_paths: usize) {
+        let Some(Some(entries)) = self.clients.get_mut(client.as_index()) else {
+            return;
+        };
+        let removed: Vec<_> = entries.extract_if(|_| true).take(max_paths).collect();
+        for entry in removed {
+            self.remove_modes(entry.path(), client, entry.modes(), WatchModes::NONE);
+        }
+    }
+
     /// Calls `deliver` for each client that has a watch on `path` or a recursive watch on an
     /// ancestor. Clients that have already been notified are skipped. One-shot watches are removed
     /// even for skipped clients.
@@ -188,11 +199,14 @@ impl WatchTable {
         } = self;
         let hash = hasher.hash_one(id);
         let watched = &mut paths[id.as_index()];
-        // Recursive watches are never consumed, so they stay at the front.
-        watched.clients.retain(|client| {
-            if notified.insert(*client) {
-                deliver(*client);
+        for &client in &watched.clients {
+            if notified.insert(client) {
+                deliver(client);
             }
+        }
+        // In a loop of its own, the cache misses in the clients' tables overlap. Recursive watches
+        // are never consumed, so they stay at the front.
+        watched.clients.retain(|client| {
             let entries = clients[client.as_index()]
                 .as_mut()
                 .expect("a listed client has a table");

@@ -693,3 +693,19 @@ fn watches_that_fire_are_counted_by_event() {
         FiredWatchStatsByEvent::default()
     );
 }
+
+#[test]
+fn partial_removal_keeps_the_tables_consistent_and_other_clients_intact() {
+    let (mut watches, closed, other) = (WatchManager::new(1), ClientId(1), ClientId(2));
+    let kinds = [WatchKind::Persistent, WatchKind::PersistentRecursive];
+    for (n, kind) in (0..10).zip(kinds.into_iter().cycle()) {
+        watches.add_watch(closed, &format!("/{n}"), kind);
+        watches.add_watch(other, &format!("/{n}"), WatchKind::Data);
+    }
+    for remaining in [7, 2, 0] {
+        watches.remove_some(closed, 4);
+        watches.assert_invariants();
+        assert_eq!(watches.client_watch_count(closed), remaining);
+    }
+    assert_eq!(watches.watch_count(), 10);
+}

@@ -55,12 +55,10 @@ impl EphemeralDeletion {
         on_change: &mut OnChange<'_>,
     ) -> bool {
         if let Some(start_id) = self.next_id {
-            let mut ids = tree.owned.ephemeral_ids(self.session, start_id);
-            for id in ids.by_ref().take(max_znodes) {
-                self.paths.insert(tree.node_path(id));
-                self.parents.insert(tree.parent_id(id));
-            }
-            self.next_id = ids.next();
+            self.next_id = tree.visit_ephemerals(self.session, start_id, max_znodes, |node| {
+                self.paths.insert(node.path());
+                self.parents.insert(tree.parent_id(node.id));
+            });
             return true;
         }
         for path in std::iter::from_fn(|| self.paths.pop_first()).take(max_znodes) {
@@ -120,5 +118,20 @@ impl DataTree {
             }
         }
         groups.into_values().collect()
+    }
+
+    /// Passes up to `max_znodes` of a session's ephemeral znodes to `visit`, starting at the
+    /// position `start`, which is initially 0. Returns the next position if more remain.
+    pub fn visit_ephemerals<'a>(
+        &'a self,
+        session: SessionId,
+        start: u32,
+        max_znodes: usize,
+        visit: impl FnMut(NodeRef<'a>),
+    ) -> Option<u32> {
+        let mut ids = self.owned.ephemeral_ids(session, start);
+        let chunk = ids.by_ref().take(max_znodes);
+        chunk.map(|id| self.node_by_id(id)).for_each(visit);
+        ids.next()
     }
 }

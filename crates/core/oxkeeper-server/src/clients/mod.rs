@@ -4,6 +4,7 @@ pub(crate) mod backlog;
 pub(crate) mod client;
 pub(crate) mod outbox;
 pub(crate) mod ports;
+pub(crate) mod read_gate;
 pub(crate) mod resumes;
 pub(crate) mod table;
 mod touches;
@@ -16,6 +17,7 @@ use tokio::sync::Semaphore;
 use crate::pipeline::core_task::CoreMessage;
 use backlog::ClientMemoryBudget;
 use ports::ClientAddresses;
+use read_gate::ReadGate;
 use resumes::ResumeQueue;
 use table::{ConnectionLimits, ConnectionTable};
 use touches::SessionTouches;
@@ -33,6 +35,9 @@ pub struct ClientRegistry {
     pub(crate) touches: SessionTouches,
     pub(crate) resumes: ResumeQueue<CoreMessage>,
     pub(crate) turns: TurnQueue,
+    /// The turns for sending a burst of watch events, which must not wait behind backlogs of requests.
+    pub(crate) event_turns: TurnQueue,
+    pub(crate) read_gate: ReadGate,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
     /// Tracks ClickHouse's large requests and responses. One of them can exceed `backlog`, where it
@@ -52,7 +57,9 @@ impl ClientRegistry {
             addresses: Arc::default(),
             touches: SessionTouches::default(),
             resumes: ResumeQueue::new(),
-            turns: TurnQueue::new(),
+            turns: TurnQueue::for_requests(),
+            event_turns: TurnQueue::for_events(),
+            read_gate: ReadGate::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
             large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),

@@ -16,13 +16,24 @@ pub(crate) const FREE_READ_BYTES: usize = 8 << 10;
 /// The number of turns per processor that can run between two polls for I/O.
 const TURNS_PER_PROCESSOR: usize = 4;
 
+/// The same for turns that only send watch events, which are shorter.
+const EVENT_TURNS_PER_PROCESSOR: usize = 16;
+
 /// A FIFO queue of the connections that have a backlog.
 pub(crate) struct TurnQueue(Semaphore);
 
 impl TurnQueue {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn for_requests() -> Self {
+        Self::new(TURNS_PER_PROCESSOR)
+    }
+
+    pub(crate) fn for_events() -> Self {
+        Self::new(EVENT_TURNS_PER_PROCESSOR)
+    }
+
+    fn new(turns_per_processor: usize) -> Self {
         let processors = available_parallelism().map_or(1, NonZero::get);
-        Self(Semaphore::new(TURNS_PER_PROCESSOR * processors))
+        Self(Semaphore::new(turns_per_processor * processors))
     }
 
     /// Waits for a turn, which lasts until the permit is dropped. The caller must not wait for

@@ -8,10 +8,13 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ox_session::ClientId;
+use parking_lot::RwLockWriteGuard;
 use tokio::time::timeout;
 
 use super::shutdown::ShutdownSignal;
 use super::{ClientConnection, CloseReason, with_read_buffer};
+use crate::context::ServerContext;
 use crate::pipeline::core_task::CoreMessage;
 
 /// How long a client may take to read its remaining output, and then to close its socket.
@@ -23,6 +26,22 @@ const LEASED_LINGER_DIVISOR: u32 = 24;
 
 /// How long a shutdown waits for the responses to a connection's requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of a closed connection's watches that are removed under one database lock.
+const WATCHES_PER_STEP: usize = 4096;
+
+/// Removes most watches of a closed connection, because the core would remove them all at once.
+async fn remove_watches_in_steps(context: &ServerContext, client: ClientId) {
+    let database = &context.storage.database;
+    while WATCHES_PER_STEP < database.read().watches.client_watch_count(client) {
+        {
+            let mut database = database.write();
+            database.watches.remove_some(client, WATCHES_PER_STEP);
+            RwLockWriteGuard::unlock_fair(database);
+        }
+        tokio::task::yield_now().await;
+    }
+}
 
 impl ClientConnection {
     /// Closes the connection. Its queued output is sent first, unless `outcome` is an error or the
@@ -61,7 +80,11 @@ impl ClientConnection {
         let was_taken = |ticket| !context.clients.resumes.withdraw(ticket);
         let is_resumed = self.resume_ticket.is_some_and(was_taken);
         let (client, has_used_main_queue) = (self.client.id, self.has_used_main_queue);
+        let has_session = self.client.session_id().is_some();
         let release_id = async {
+            if has_session {
+                remove_watches_in_steps(&context, client).await;
+            }
             let message = CoreMessage::Disconnected { client };
             match (has_used_main_queue, is_resumed) {
                 // The request processor outlives all connections.

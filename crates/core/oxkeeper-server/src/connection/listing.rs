@@ -14,8 +14,8 @@ use super::reads::ReadRecorder;
 use super::{ClientConnection, CloseReason};
 use crate::clients::backlog::MemoryReservation;
 
-/// How long a listing runs before it releases the database lock and its thread.
-const SLICE_DURATION: Duration = Duration::from_millis(1);
+/// How long a large read runs before it releases the database lock and its thread.
+pub(super) const SLICE_DURATION: Duration = Duration::from_millis(1);
 
 impl ClientConnection {
     /// Builds the response to the large listing at which [`Self::execute_reads`] has stopped, and
@@ -57,19 +57,26 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// Moves the queued output to `out`, and appends the start of the response. The send buffer keeps
-    /// a copy of the former, in case the connection closes before the response is complete.
+    /// Moves the queued output to `out`, and appends the start of the response.
     fn begin_listing(&mut self, out: &mut Vec<u8>) -> Option<ListingResponse> {
+        let context = Arc::clone(&self.context);
         let reader = ReadContext {
             client: self.client.id,
             session: self.client.session_id()?,
-            auth: &self.context.security.auth,
+            auth: &context.security.auth,
             max_response_size: usize::MAX,
         };
-        let mut database = self.context.storage.database.write();
+        let mut database = context.storage.database.write();
         if self.client.is_closing() {
             return None;
         }
+        self.take_earlier_output(out);
+        self.conversation.begin_listing(&mut database, reader, out)
+    }
+
+    /// Moves the queued output to `out`. The send buffer keeps a copy, in case the connection closes
+    /// before the response that follows is complete.
+    pub(super) fn take_earlier_output(&mut self, out: &mut Vec<u8>) {
         let mut has_more = true;
         while has_more {
             let mut piece = Vec::new();
@@ -77,6 +84,5 @@ impl ClientConnection {
             out.append(&mut piece);
         }
         (self.outgoing, self.sent) = (out.clone(), 0);
-        self.conversation.begin_listing(&mut database, reader, out)
     }
 }

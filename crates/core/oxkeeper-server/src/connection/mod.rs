@@ -13,6 +13,7 @@ mod control;
 mod first_packet;
 mod four_letter_words;
 mod identities;
+mod large_read;
 pub(crate) mod listener;
 mod listing;
 mod memory;
@@ -34,7 +35,7 @@ use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ConnectRequest, SessionId};
 use ox_replica::{
     AuthDecision, AuthSettings, ConnectionState, HIGH_WATER_MARK_BYTES, MAX_CONNECT_REQUEST_BYTES,
-    PacketLimits, ProtocolError,
+    PacketLimits, ProtocolError, ReadStopReason,
 };
 use ox_tls::TLS_HANDSHAKE_RECORD_TYPE;
 use tokio::net::TcpStream;
@@ -303,9 +304,15 @@ impl ClientConnection {
                 drop(turn.take());
                 Box::pin(self.wait_for_rate_limit()).await?;
             }
-            if self.execute_reads() {
+            if client.take_burst() && turn.is_none() {
+                turn = Some(Box::pin(context.clients.event_turns.wait_for_turn()).await);
+            }
+            if let Some(reason) = self.execute_reads() {
                 drop(turn.take());
-                Box::pin(self.serve_large_listing()).await?;
+                match reason {
+                    ReadStopReason::LargeListing => Box::pin(self.serve_large_listing()).await?,
+                    _ => Box::pin(self.serve_large_read()).await?,
+                }
             }
             if client.withholds_output(context.clock) {
                 drop(turn.take());
@@ -375,7 +382,11 @@ impl ClientConnection {
                         // The client's pings are queued behind this request.
                         self.context.touch_session(&self.client);
                     }
-                    self.decode_received_bytes(&scratch[..count])?;
+                    let (partial, bytes) = (self.conversation.partial_packet(), &scratch[..count]);
+                    match large_read::completes_large_request(partial, count) {
+                        true => large_read::run_blocking(|| self.decode_received_bytes(bytes))?,
+                        false => self.decode_received_bytes(bytes)?,
+                    }
                     Ok(count)
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {

@@ -26,27 +26,19 @@ const READS_PER_CLOCK_CHECK: usize = 16;
 impl ClientConnection {
     /// Executes the pending reads up to the first write, under a single acquisition of the database
     /// lock. Does nothing while earlier output is unsent or the request processor still has
-    /// requests from this client. Returns whether the next read must be served by
-    /// [`Self::serve_large_listing`].
-    pub(super) fn execute_reads(&mut self) -> bool {
+    /// requests from this client. Returns the reason if the next read must be served in steps.
+    pub(super) fn execute_reads(&mut self) -> Option<ReadStopReason> {
         // The wake-up that ends a pause may have arrived while output was pending.
         self.is_paused = false;
-        let Some(reads) = self
-            .conversation
-            .next_read_batch(self.client.outstanding_requests())
-        else {
-            return false;
-        };
+        let reads = (self.conversation).next_read_batch(self.client.outstanding_requests())?;
         // Apply backpressure to a slow reader, regardless of the size of earlier responses.
         if self.is_writing() || HIGH_WATER_MARK_BYTES <= self.client.queued_bytes() {
-            return false;
+            return None;
         }
-        let Some(session) = self.client.session_id() else {
-            return false;
-        };
+        let session = self.client.session_id()?;
         let has_room = self.has_memory_available();
         if !has_room && self.memory.waits_for_room {
-            return false;
+            return None;
         }
         let context = Arc::clone(&self.context);
         let reader = ReadContext {
@@ -66,10 +58,13 @@ impl ClientConnection {
             self.client.close();
         }
         self.is_paused = pause == ReadStopReason::Paused;
-        let is_listing = pause == ReadStopReason::LargeListing;
-        self.memory.waits_for_room = pause == ReadStopReason::TooLong || is_listing && !has_room;
+        let is_large = matches!(
+            pause,
+            ReadStopReason::LargeListing | ReadStopReason::LargeRead
+        );
+        self.memory.waits_for_room = pause == ReadStopReason::TooLong || is_large && !has_room;
         context.touch_session(&self.client);
-        is_listing && has_room
+        (is_large && has_room).then_some(pause)
     }
 
     #[inline]

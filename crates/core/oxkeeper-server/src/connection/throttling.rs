@@ -111,13 +111,16 @@ impl ClientConnection {
 
     /// Waits for a turn to process a backlog of requests.
     pub(super) async fn wait_for_turn<'a>(&self, turns: &'a TurnQueue) -> SemaphorePermit<'a> {
-        let interval = self.keep_alive_interval();
-        let mut turn = pin!(turns.wait_for_turn());
+        self.keep_alive_during(turns.wait_for_turn()).await
+    }
+
+    /// Keeps the session alive during `wait`, because its pings are not being read.
+    pub(super) async fn keep_alive_during<T>(&self, wait: impl Future<Output = T>) -> T {
+        let (interval, mut wait) = (self.keep_alive_interval(), pin!(wait));
         loop {
-            // Keep the session alive while its pings are not being read.
             self.context.touch_session(&self.client);
-            if let Ok(turn) = timeout(interval, turn.as_mut()).await {
-                return turn;
+            if let Ok(result) = timeout(interval, wait.as_mut()).await {
+                return result;
             }
         }
     }

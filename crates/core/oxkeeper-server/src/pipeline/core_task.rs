@@ -470,6 +470,11 @@ impl CoreTask {
     async fn process_inputs(&mut self, inputs: &mut Vec<CoreInput>) {
         let now = self.context.clock.now();
         self.latency.on_iteration_start(inputs);
+        let context = Arc::clone(&self.context);
+        let _gate = match context.clients.read_gate.try_enter_to_write() {
+            Some(gate) => gate,
+            None => Box::pin(self.wait_for_large_reads(&context)).await,
+        };
         let mut inputs = inputs.drain(..);
         let mut duration = SLICE_DURATION;
         while self.process_slice(now, &mut inputs, duration) {
@@ -477,6 +482,23 @@ impl CoreTask {
             tokio::task::yield_now().await;
             // Writes and peers wait meanwhile, so a busy server must not stretch the turn indefinitely.
             duration = SLICE_DURATION.max(paused.elapsed() / 2);
+        }
+    }
+
+    /// Waits for the large reads in progress. Other reads are served meanwhile, so leases are enforced.
+    async fn wait_for_large_reads<'a>(
+        &mut self,
+        context: &'a ServerContext,
+    ) -> tokio::sync::RwLockWriteGuard<'a, ()> {
+        let mut gate = pin!(context.clients.read_gate.enter_to_write());
+        loop {
+            let due = context.clock.to_instant(self.core.poll_lease_timeout());
+            if let Ok(gate) = tokio::time::timeout_at(due.into(), &mut gate).await {
+                return gate;
+            }
+            let mut database = context.storage.database.write();
+            self.core.enforce_leases(context.clock.now(), &mut database);
+            self.dispatch_outputs();
         }
     }
 
@@ -495,7 +517,7 @@ impl CoreTask {
             let was_partial = database.partial_close.is_some();
             let (zxid_before, mut started) = (database.tree.last_zxid(), None);
             is_partial = loop {
-                if database.partial_close.is_some() {
+                if self.core.is_input_incomplete(&database) {
                     if duration <= started.get_or_insert_with(Instant::now).elapsed() {
                         break true;
                     }

@@ -1,0 +1,146 @@
+//! Serves a large multiRead, getEphemerals or extended list in steps, between which other tasks run.
+//!
+//! Invariant: the core handles no input from the first step to the last, so the read is atomic, and
+//! its response follows the events of earlier transactions and precedes those of later ones.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ox_proto::OpCode;
+use ox_replica::{
+    Database, DatabaseAccess, LargeRead, LargeReadProgress, ReadContext, RequestPayload,
+};
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use tokio::runtime::{Handle, RuntimeFlavor};
+
+use super::listing::SLICE_DURATION;
+use super::reads::ReadRecorder;
+use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
+
+/// The size above which decoding or freeing a multiRead takes more than about a millisecond.
+const LARGE_REQUEST_BYTES: usize = 256 << 10;
+
+/// Returns whether `new_bytes` more bytes complete a large multiRead that begins with `partial`.
+#[inline]
+pub(super) fn completes_large_request(partial: &[u8], new_bytes: usize) -> bool {
+    let Some(&[a, b, c, d, _, _, _, _, ref code @ ..]) = partial.first_chunk::<12>() else {
+        return false;
+    };
+    let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(0);
+    *code == OpCode::MultiRead.code().to_be_bytes()
+        && LARGE_REQUEST_BYTES < length
+        && 4 + length <= partial.len() + new_bytes
+}
+
+/// Runs `work`, which takes milliseconds, after handing this thread's other tasks to another thread.
+#[cold]
+pub(super) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
+        _ => work(),
+    }
+}
+
+impl ClientConnection {
+    /// Builds the response to the large read at which [`Self::execute_reads`] has stopped, and leaves
+    /// it in the send buffer. The read stays queued if it must wait for memory or for a leader.
+    pub(super) async fn serve_large_read(&mut self) -> Result<(), CloseReason> {
+        let context = Arc::clone(&self.context);
+        let gate = context.clients.read_gate.enter_to_read();
+        let gate = self.keep_alive_during(gate).await;
+        // Other responses may have used up the memory meanwhile.
+        let (Some(session), true) = (self.client.session_id(), self.has_memory_available()) else {
+            return Ok(());
+        };
+        let mut out = Vec::new();
+        self.take_earlier_output(&mut out);
+        let Some(request) = self.conversation.next_request() else {
+            return Ok(());
+        };
+        let (mut reservation, mut max_response_size) = (None, usize::MAX);
+        if let (RequestPayload::ClickHouseRead(_), Some(extensions)) =
+            (&request.work, &context.clickhouse)
+        {
+            self.memory.large_response = None;
+            let budget = &context.clients.large_reads;
+            reservation = budget.try_reserve(extensions.max_response_size(), false);
+            if reservation.is_none() {
+                max_response_size = self.conversation.max_unreserved_response();
+            }
+        }
+        let reader = ReadContext {
+            client: self.client.id,
+            session,
+            auth: &context.security.auth,
+            max_response_size,
+        };
+        let (database, start) = (&context.storage.database, out.len());
+        let Some(mut read) = LargeRead::begin(&database.read(), reader, request, &mut out) else {
+            return Ok(());
+        };
+        let mut duration = SLICE_DURATION;
+        loop {
+            context.touch_session(&self.client);
+            match run_slice(&mut read, database, duration, &mut out) {
+                LargeReadProgress::More => {}
+                LargeReadProgress::Complete => break,
+                LargeReadProgress::TooLong => {
+                    self.memory.waits_for_room = true;
+                    return Ok(());
+                }
+                LargeReadProgress::Changed => {
+                    return Err(CloseReason::Client("the tree changed during a read".into()));
+                }
+            }
+            let paused = Instant::now();
+            tokio::task::yield_now().await;
+            // Writes and peers wait meanwhile, so a busy server must not stretch the read indefinitely.
+            duration = SLICE_DURATION.max(paused.elapsed() / 2);
+        }
+        drop((gate, read));
+        self.client.with_stats(|stats| {
+            let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);
+            recorder.record(request, &out[start..], stats);
+            recorder.finish(stats);
+        });
+        if let Some(request) = self.conversation.pop_request()
+            && LARGE_REQUEST_BYTES < request.size
+        {
+            run_blocking(|| drop(request));
+        }
+        out.shrink_to_fit();
+        if let Some(mut reservation) = reservation.filter(|_| READ_BUFFER_SIZE < out.len()) {
+            reservation.resize_to(out.len());
+            self.memory.hold_large_response(reservation);
+        }
+        self.outgoing = out;
+        Ok(())
+    }
+}
+
+/// Performs steps for about `duration`, under one acquisition of the database lock.
+fn run_slice(
+    read: &mut LargeRead<'_>,
+    database: &RwLock<Database>,
+    duration: Duration,
+    out: &mut Vec<u8>,
+) -> LargeReadProgress {
+    let mut progress = LargeReadProgress::More;
+    if read.needs_exclusive_access() {
+        let (mut database, started) = (database.write(), Instant::now());
+        while progress == LargeReadProgress::More && started.elapsed() < duration {
+            progress = read.step(DatabaseAccess::Exclusive(&mut database), out);
+        }
+        RwLockWriteGuard::unlock_fair(database);
+    } else {
+        let (database, started) = (database.read(), Instant::now());
+        while progress == LargeReadProgress::More
+            && !read.needs_exclusive_access()
+            && started.elapsed() < duration
+        {
+            progress = read.step(DatabaseAccess::Shared(&database), out);
+        }
+        RwLockReadGuard::unlock_fair(database);
+    }
+    progress
+}
