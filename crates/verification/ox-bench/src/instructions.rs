@@ -20,21 +20,21 @@ use crate::workload::{Workload, WorkloadZnodes};
 /// sixth above the measured count, to allow for other CPUs, C libraries and compilers. Lower a
 /// budget after optimizing the corresponding request.
 const STANDALONE_BUDGETS: [(Workload, [u64; 1]); 7] = [
-    (Workload::Get, [2_850]),
-    (Workload::Exists, [2_800]),
+    (Workload::Get, [2_700]),
+    (Workload::Exists, [2_700]),
     (Workload::Children, [11_300]),
-    (Workload::Set, [9_900]),
-    (Workload::Multi, [52_000]),
-    (Workload::Create, [15_000]),
-    (Workload::Delete, [11_600]),
+    (Workload::Set, [8_200]),
+    (Workload::Multi, [40_000]),
+    (Workload::Create, [11_300]),
+    (Workload::Delete, [8_200]),
 ];
 
 /// The budgets of the leader and of a follower, for requests that are sent to the leader.
 const ENSEMBLE_BUDGETS: [(Workload, [u64; 2]); 4] = [
-    (Workload::Set, [99_900, 99_900]),
-    (Workload::Multi, [99_900, 99_900]),
-    (Workload::Create, [99_900, 99_900]),
-    (Workload::Delete, [99_900, 99_900]),
+    (Workload::Set, [15_200, 9_000]),
+    (Workload::Multi, [49_500, 30_500]),
+    (Workload::Create, [18_700, 11_400]),
+    (Workload::Delete, [16_000, 8_900]),
 ];
 
 /// The number of requests sent per workload. It is small enough that no snapshot is triggered.

@@ -37,10 +37,7 @@ fn apply_txn(tree: &mut DataTree, zxid: i64, txn: Txn) -> TxnOutcome {
 fn apply_and_collect_changes(tree: &mut DataTree, zxid: i64, txn: Txn) -> Vec<String> {
     let mut reported = Vec::new();
     tree.apply_txn(&build_txn_header(zxid), &txn, &mut |change| {
-        let perms = (
-            change.acl[0].perms,
-            change.parent_acl.map_or(0, |acl| acl[0].perms),
-        );
+        let perms = (change.acl[0].perms, change.parent_acl[0].perms);
         reported.push(format!("{:?} {} {perms:?}", change.kind, change.path));
     });
     reported
