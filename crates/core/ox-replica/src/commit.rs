@@ -134,7 +134,7 @@ impl ServerRole {
             |tree, on_change| match &*self {
                 Self::Leader(leading) => {
                     let mut prepared = leading.prepared_changes(header.zxid);
-                    tree.apply_prepared_txn(header, txn, &mut || prepared.next(), on_change)
+                    tree.apply_with_prepared(header, txn, &mut || prepared.next(), on_change)
                 }
                 Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
                     tree.apply_txn(header, txn, on_change)
@@ -234,12 +234,7 @@ fn change_tree<T>(
         watches.fire_watches(trigger, change.path, &mut |client, event, path, acl_of| {
             let (acl, is_public) = match acl_of {
                 AclSource::Node => (change.acl, &mut is_node_public),
-                AclSource::Parent => (
-                    change
-                        .parent_acl
-                        .expect("only a create or delete fires child watches"),
-                    &mut is_parent_public,
-                ),
+                AclSource::Parent => (change.parent_acl, &mut is_parent_public),
             };
             let permits = |ids: &[Id]| auth.has_permission(acl, Acl::READ, ids);
             let may_read = *is_public.get_or_insert_with(|| permits(&[]))

@@ -253,7 +253,7 @@ impl<'a> LargeRead<'a> {
                 if let Some(error) = result
                     && cursor.has_watches()
                 {
-                    self.phase = Phase::Watches(*read, std::mem::take(cursor), error);
+                    self.phase = Phase::Watches(read, std::mem::take(cursor), error);
                     return LargeReadProgress::More;
                 }
                 result

@@ -37,8 +37,7 @@ pub struct ZnodeChange<'a> {
     pub path: &'a str,
     /// The znode's ACL, or its last ACL if it was deleted.
     pub acl: &'a Arc<[Acl]>,
-    /// The parent's ACL, if the parent's children have changed.
-    pub parent_acl: Option<&'a Arc<[Acl]>>,
+    pub parent_acl: &'a Arc<[Acl]>,
 }
 
 /// The result of a transaction.
@@ -98,12 +97,12 @@ impl DataTree {
         txn: &Txn,
         on_change: &mut OnChange<'_>,
     ) -> TxnOutcome {
-        self.apply_prepared_txn(header, txn, &mut || None, on_change)
+        self.apply_with_prepared(header, txn, &mut || None, on_change)
     }
 
     /// Like [`Self::apply_txn`], but reuses the results of preparing the transaction on this tree.
     /// `prepared` is called for each operation that changes a znode, except in a closeSession.
-    pub fn apply_prepared_txn(
+    pub fn apply_with_prepared(
         &mut self,
         header: &TxnHeader,
         txn: &Txn,
@@ -296,7 +295,7 @@ impl DataTree {
             kind: ChangeKind::Created,
             path: args.path,
             acl: self.node_acl(id),
-            parent_acl: Some(self.node_acl(parent)),
+            parent_acl: self.node_acl(parent),
         });
         Ok(Some(response_stat))
     }
@@ -354,7 +353,7 @@ impl DataTree {
             kind: ChangeKind::Deleted,
             path,
             acl: acl.as_ref().unwrap_or(self.acls.get_acl(OPEN_ACL_NUMBER)),
-            parent_acl: Some(self.node_acl(parent)),
+            parent_acl: self.node_acl(parent),
         });
         Ok(())
     }
@@ -402,7 +401,7 @@ impl DataTree {
             kind: ChangeKind::DataChanged,
             path,
             acl: self.node_acl(id),
-            parent_acl: None,
+            parent_acl: self.node_acl(self.parent_id(id)),
         });
         Ok(stat)
     }

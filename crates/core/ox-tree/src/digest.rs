@@ -10,6 +10,9 @@ use crc32fast::Hasher;
 use ox_proto::StatPersisted;
 use ox_proto::path;
 
+#[expect(deprecated, reason = "embedding programs may still use this")]
+pub use crate::tree::deprecated::DigestPrefix;
+
 pub const DIGEST_VERSION: i32 = 2;
 
 /// A hasher without input. Cloning it avoids detecting the CPU's features for each digest.
@@ -108,7 +111,7 @@ pub(crate) fn is_excluded_from_digest(path: &str) -> bool {
 }
 
 #[inline]
-fn stat_bytes(stat: &StatPersisted) -> [u8; STAT_BYTES] {
+pub(crate) fn stat_bytes(stat: &StatPersisted) -> [u8; STAT_BYTES] {
     let mut bytes = [0; STAT_BYTES];
     let fields = [
         &stat.czxid.to_be_bytes()[..],

@@ -34,9 +34,11 @@ pub use quota::{
     QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack, SubtreeQuota, accepts_quota_data,
 };
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
+#[expect(deprecated, reason = "embedding programs may still use this")]
+pub use tree::deprecated::EphemeralGroup;
 pub use tree::{
-    ChildListing, DataTree, EphemeralDeletion, EphemeralGroup, NodeHandle, NodeRef, PathHash,
-    PreparedChange, SubtreeSize, TreeFingerprint,
+    ChildListing, DataTree, EphemeralDeletion, NodeHandle, NodeRef, PathHash, PreparedChange,
+    SubtreeSize, TreeFingerprint,
 };
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use crate::quota_paths::QuotaPaths;
 use crate::slab::{ChunkedSlab, ROOT_ID};
 use crate::znode::{Directory, DirectoryLink, Znode};
 
+pub(crate) mod deprecated;
 mod digests;
 mod ephemerals;
 mod history;
@@ -29,7 +30,7 @@ mod node;
 mod prepared;
 mod sizes;
 
-pub use ephemerals::{EphemeralDeletion, EphemeralGroup};
+pub use ephemerals::EphemeralDeletion;
 pub use history::TreeFingerprint;
 pub use listing::ChildListing;
 use listing::OpenListing;

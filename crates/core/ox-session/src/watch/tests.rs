@@ -697,10 +697,10 @@ fn watches_that_fire_are_counted_by_event() {
 #[test]
 fn partial_removal_keeps_the_tables_consistent_and_other_clients_intact() {
     let (mut watches, closed, other) = (WatchManager::new(1), ClientId(1), ClientId(2));
-    let kinds = [WatchKind::Persistent, WatchKind::PersistentRecursive];
+    let kinds = [Persistent, WatchKind::PersistentRecursive];
     for (n, kind) in (0..10).zip(kinds.into_iter().cycle()) {
         watches.add_watch(closed, &format!("/{n}"), kind);
-        watches.add_watch(other, &format!("/{n}"), WatchKind::Data);
+        watches.add_watch(other, &format!("/{n}"), Data);
     }
     for remaining in [7, 2, 0] {
         watches.remove_some(closed, 4);

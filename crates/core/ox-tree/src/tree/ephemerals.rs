@@ -3,22 +3,12 @@
 //! Invariant: an [`EphemeralDeletion`] followed by its closeSession transaction leaves the same tree
 //! as the transaction alone. Until then, every znode that it does not affect is unchanged.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use ox_proto::{SessionId, Zxid, path};
 
 use super::{DataTree, NodeRef};
 use crate::apply::OnChange;
-
-/// The ephemeral znodes that one session owns under one parent.
-pub struct EphemeralGroup<'a> {
-    pub parent: NodeRef<'a>,
-    /// One of the znodes.
-    pub sample: NodeRef<'a>,
-    pub count: usize,
-    /// Their total contribution to the tree digest.
-    pub digest: i64,
-}
 
 /// The progress of deleting a session's ephemeral znodes in steps, ahead of applying its committed
 /// closeSession transaction.
@@ -87,37 +77,6 @@ impl DataTree {
     pub fn ephemeral_nodes(&self, session: SessionId) -> impl Iterator<Item = NodeRef<'_>> {
         let ids = self.owned.ephemeral_ids(session, 0);
         ids.map(|id| self.node_by_id(id))
-    }
-
-    /// Groups a session's ephemeral znodes by parent, except those at the `excluded` paths. This
-    /// reads neither their names nor their data.
-    pub fn ephemeral_groups<'a>(
-        &self,
-        session: SessionId,
-        excluded: impl Iterator<Item = &'a str>,
-    ) -> Vec<EphemeralGroup<'_>> {
-        let excluded: BTreeSet<u32> = excluded
-            .filter_map(|path| self.resolve_path(path))
-            .collect();
-        let mut excluded = excluded.into_iter().peekable();
-        let mut groups = BTreeMap::new();
-        // Both sequences are sorted by ID.
-        for node in self.ephemeral_nodes(session) {
-            while excluded.next_if(|&id| id < node.id).is_some() {}
-            if excluded.peek() != Some(&node.id) {
-                let group = groups
-                    .entry(self.parent_directory_id(node.id))
-                    .or_insert_with(|| EphemeralGroup {
-                        parent: self.node_by_id(self.parent_id(node.id)),
-                        sample: node,
-                        count: 0,
-                        digest: 0,
-                    });
-                group.count += 1;
-                group.digest += i64::from(node.digest());
-            }
-        }
-        groups.into_values().collect()
     }
 
     /// Passes up to `max_znodes` of a session's ephemeral znodes to `visit`, starting at the

@@ -16,7 +16,7 @@ fn harness() -> Harness {
         // The order of creation is not that of the names.
         ..build_create(
             &format!("/a/{}", n * 7 % CHILDREN),
-            i32::from(n % 3 > 0),
+            i32::from(!n.is_multiple_of(3)),
             &open,
         )
     };
