@@ -451,8 +451,8 @@ impl DiskStore {
         let mut image = database.with_database(|database| {
             IncrementalSnapshot::begin(&self.dirs, self.settings.compression, database)
         });
-        // The log is closed, so nothing waits behind the final sync.
-        image.set_sync_interval(SyncInterval::AtEnd);
+        // The log is closed, so none of its syncs can be delayed.
+        image.set_sync_interval(SyncInterval::Longest);
         loop {
             image.write_buffered_chunk()?;
             match database

@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use flate2::write::GzEncoder;
 use ox_proto::Zxid;
@@ -25,21 +26,25 @@ pub(crate) const TEMPORARY_PREFIX: &str = "tmp.snapshot.";
 /// limit the data that a concurrent sync of the log has to wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncInterval {
-    /// After each write of the 256 KiB buffer.
+    /// After each write of the 256 KiB buffer, or less often if syncs are slow.
     Short,
     /// Every 8 MiB.
     #[default]
     Long,
-    /// Only when the snapshot is complete.
-    AtEnd,
+    /// Every 64 MiB, which only limits the dirty pages.
+    Longest,
 }
 
 impl SyncInterval {
-    fn is_due(self, unsynced_bytes: usize) -> bool {
+    /// Returns the number of bytes after which the next sync is due.
+    fn bytes(self, last_sync: Duration) -> u128 {
+        const LONG_BYTES: u128 = 8 << 20;
+        /// Keeps the latency of a disk from limiting a snapshot to less than about 128 MB/s.
+        const MIN_BYTES_PER_MICROSECOND: u128 = 128;
         match self {
-            Self::Short => true,
-            Self::Long => unsynced_bytes >= 8 << 20,
-            Self::AtEnd => false,
+            Self::Short => LONG_BYTES.min(last_sync.as_micros() * MIN_BYTES_PER_MICROSECOND),
+            Self::Long => LONG_BYTES,
+            Self::Longest => 64 << 20,
         }
     }
 }
@@ -248,6 +253,7 @@ impl SnapshotOutput {
                 written: 0,
                 unsynced: 0,
                 interval: SyncInterval::default(),
+                last_sync: Duration::ZERO,
             },
         );
         Ok(match compression {
@@ -291,6 +297,8 @@ struct PeriodicSyncFile {
     written: u64,
     unsynced: usize,
     interval: SyncInterval,
+    /// How long the previous sync took.
+    last_sync: Duration,
 }
 
 impl Write for PeriodicSyncFile {
@@ -298,9 +306,10 @@ impl Write for PeriodicSyncFile {
         self.file.write_at([bytes, &[]], self.written)?;
         self.written += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.interval.is_due(self.unsynced) {
+        if self.interval.bytes(self.last_sync) <= self.unsynced as u128 {
+            let started = Instant::now();
             self.file.sync_data()?;
-            self.unsynced = 0;
+            (self.unsynced, self.last_sync) = (0, started.elapsed());
         }
         Ok(bytes.len())
     }
@@ -316,7 +325,13 @@ mod tests {
     use crate::testing::TestDir;
 
     #[test]
-    fn short_interval_syncs_every_write_of_the_buffer() {
+    fn short_interval_grows_with_the_sync_latency() {
+        let bytes = [1, 10, 1000].map(|ms| SyncInterval::Short.bytes(Duration::from_millis(ms)));
+        assert_eq!(bytes, [128_000, 1_280_000, 8 << 20]);
+    }
+
+    #[test]
+    fn only_the_short_interval_syncs_a_small_snapshot_early() {
         let states = std::iter::successors(Some(1_u32), |n| Some(n.wrapping_mul(1_664_525)));
         let noise: Vec<u8> = states.map(|n| n.to_be_bytes()[0]).take(400_000).collect();
         for compression in [
@@ -326,10 +341,15 @@ mod tests {
         ] {
             let test_dir = TestDir::new();
             let mut writer = SnapshotWriter::create(&test_dir.dirs, Zxid(1), compression).unwrap();
-            for interval in [SyncInterval::Long, SyncInterval::Short, SyncInterval::AtEnd] {
+            for interval in [
+                SyncInterval::Long,
+                SyncInterval::Short,
+                SyncInterval::Longest,
+            ] {
                 writer.set_sync_interval(interval);
                 writer.write(&noise).unwrap();
-                let is_synced = writer.output.file_mut().unsynced == 0;
+                let is_synced =
+                    std::mem::take(&mut writer.output.file_mut().last_sync) > Duration::ZERO;
                 assert_eq!(
                     is_synced,
                     interval == SyncInterval::Short,

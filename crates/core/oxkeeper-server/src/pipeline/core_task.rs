@@ -575,7 +575,8 @@ impl CoreTask {
                 CoreOutput::Append(batch) => {
                     let batch = Arc::new(batch);
                     logged = batch.last().map(|(zxid, _)| zxid);
-                    context.storage.log_progress.on_queued();
+                    let bytes = batch.last().map_or(0, |(_, payload)| payload.len());
+                    context.storage.log_progress.on_queued(bytes);
                     self.log.push(Arc::clone(&batch));
                     self.latency.on_proposed(&batch);
                 }

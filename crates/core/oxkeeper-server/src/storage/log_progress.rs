@@ -10,12 +10,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub(crate) struct LogProgress {
     queued: AtomicUsize,
     synced: AtomicUsize,
+    last_txn_bytes: AtomicUsize,
 }
 
 impl LogProgress {
-    /// Records a queued batch. The caller holds the database lock exclusively.
-    pub(crate) fn on_queued(&self) {
+    /// Records a queued batch and the size of its last transaction. The caller holds the database lock
+    /// exclusively.
+    pub(crate) fn on_queued(&self, last_txn_bytes: usize) {
+        self.last_txn_bytes.store(last_txn_bytes, Ordering::Relaxed);
         self.queued.fetch_add(1, Ordering::Release);
+    }
+
+    /// Returns the size of the last queued transaction.
+    pub(super) fn last_txn_bytes(&self) -> usize {
+        self.last_txn_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn on_synced(&self, batches: usize) {

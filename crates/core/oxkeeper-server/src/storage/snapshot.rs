@@ -82,7 +82,7 @@ pub fn take_snapshot<T>(
         shutdown_token.is_cancelled() && started.elapsed() > SHUTDOWN_GRACE_PERIOD
             || storage.maintenance.is_preempted()
     };
-    let image = write_tree_in_chunks(storage, metrics, &give_up)?;
+    let image = write_tree_in_chunks(storage, &give_up)?;
     let Some(image) = image.filter(|_| wait_for_log(storage, &give_up)) else {
         tracing::info!("Snapshot aborted: the server is shutting down or resynchronizing");
         return Ok(None);
@@ -112,7 +112,6 @@ fn wait_for_log(storage: &ServerStorage, should_abort: &dyn Fn() -> bool) -> boo
 /// Writes the data tree to a snapshot in chunks. Returns `None` if the snapshot was aborted.
 fn write_tree_in_chunks(
     storage: &ServerStorage,
-    metrics: &Metrics,
     should_abort: &dyn Fn() -> bool,
 ) -> Result<Option<IncrementalSnapshot>, SnapshotError> {
     let (dirs, compression) = (&storage.dirs, storage.settings.compression);
@@ -137,7 +136,8 @@ fn write_tree_in_chunks(
         };
         match progress {
             SnapshotProgress::More => {
-                let pace = pacer.on_chunk(Instant::now(), last, metrics.proposal_size.last());
+                let pace =
+                    pacer.on_chunk(Instant::now(), last, storage.log_progress.last_txn_bytes());
                 image.set_sync_interval(pace.sync_interval());
                 sleep(pace.pause());
             }

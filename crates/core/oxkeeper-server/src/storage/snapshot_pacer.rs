@@ -72,12 +72,12 @@ impl SnapshotPacer {
 
     /// Records the last applied zxid after a chunk, and returns the pace for the next one.
     /// `txn_bytes` is the size of a recent transaction.
-    pub(super) fn on_chunk(&mut self, now: Instant, last_zxid: Zxid, txn_bytes: i64) -> Pace {
+    pub(super) fn on_chunk(&mut self, now: Instant, last_zxid: Zxid, txn_bytes: usize) -> Pace {
         let txns = last_zxid.0.saturating_sub(self.last_zxid.0);
         if txns != 0 {
             (self.last_zxid, self.last_write) = (last_zxid, now);
         }
-        let weight = txns.saturating_mul(1 + txn_bytes / 1024);
+        let weight = txns.saturating_mul((1 + txn_bytes / 1024).try_into().unwrap_or(i64::MAX));
         self.window_weight = self.window_weight.saturating_add(weight);
         let is_heavy = MAX_LIGHT_WEIGHT < self.window_weight;
         if is_heavy || LOAD_WINDOW <= now - self.window_start {
@@ -100,7 +100,7 @@ mod tests {
     /// Simulates a chunk every millisecond. Each phase lasts a second and a half, and applies a
     /// number of transactions of some size at an interval in milliseconds. Returns the changes of
     /// pace with their times in milliseconds.
-    fn pace_changes(phases: &[(i64, i64, u64)]) -> Vec<(u64, Pace)> {
+    fn pace_changes(phases: &[(i64, usize, u64)]) -> Vec<(u64, Pace)> {
         let (started, mut zxid) = (Instant::now(), Zxid(7));
         let mut pacer = SnapshotPacer::new(started, zxid);
         let steps = phases.iter().flat_map(|&phase| [phase; 1500]);
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn pace_follows_the_load() {
-        let (none, heavy) = ((0, -1, 1), (1000, 100, 1));
+        let (none, heavy) = ((0, 0, 1), (1000, 100, 1));
         let expected = [
             (1, Pace::HeavyWrites),
             (100, Pace::LightWrites),
