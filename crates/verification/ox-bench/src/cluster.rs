@@ -74,6 +74,14 @@ impl Cluster {
         &self.servers
     }
 
+    /// Shuts the servers down cleanly.
+    pub(crate) fn stop(self) -> Result<(), Error> {
+        self.servers
+            .into_iter()
+            .rev()
+            .try_for_each(ServerProcess::stop)
+    }
+
     /// Returns the total CPU time used by the servers so far.
     pub(crate) fn cpu_time(&self) -> Result<Duration, Error> {
         self.servers.iter().map(ServerProcess::cpu_time).sum()

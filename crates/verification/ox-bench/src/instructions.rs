@@ -122,7 +122,7 @@ impl Profiler<'_> {
                 (self.report).check_budget(&format!("instructions per {name}"), budget, each);
             }
         }
-        Ok(())
+        cluster.stop()
     }
 }
 

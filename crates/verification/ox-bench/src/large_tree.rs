@@ -136,7 +136,7 @@ pub(crate) fn run(
     for spec in specs.iter().filter(|spec| !spec.is_oxkeeper()) {
         print_line(format!(
             "\nnote: {} has a heap of {heap} GiB; its memory per znode is the live heap after a \
-             full garbage collection",
+             full garbage collection, and its other memory figures reflect that heap size",
             spec.name
         ));
     }

@@ -34,7 +34,7 @@ pub(crate) enum Benchmark {
     Observers,
     /// Memory per idle connection.
     Idle,
-    /// The delay of unrelated reads during large operations.
+    /// The delay of unrelated reads and writes during large operations.
     Stalls,
     /// One million znodes with realistic paths.
     Million,
@@ -165,8 +165,8 @@ impl Runner {
             };
             match benchmark {
                 Benchmark::Idle => idle::run(plan, spec, report)?,
-                Benchmark::Stalls => stalls::run(plan, spec)?,
                 _ if index > 0 => {}
+                Benchmark::Stalls => stalls::run(plan, spec)?,
                 Benchmark::Tenfold => ten_million_znodes::run(plan, spec, report)?,
                 Benchmark::Instructions => instructions::run(spec, &plan.data_dir, report)?,
                 Benchmark::Files => {
