@@ -103,13 +103,13 @@ macro_rules! transparent {
                 self.0.store(dest);
             }
 
-#[inline]
-fn encode(&self, out: &mut Vec<u8>) {
+            #[inline]
+            fn encode(&self, out: &mut Vec<u8>) {
                 self.0.encode(out);
             }
 
-#[inline]
-fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+            #[inline]
+            fn decode(input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
                 Jute::decode(input).map(Self)
             }
         }

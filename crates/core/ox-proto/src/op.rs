@@ -23,7 +23,7 @@ macro_rules! op_codes {
 
             /// Returns the operation for a numeric opcode, or `None` if the opcode is unknown.
             #[inline]
-pub fn from_code(code: i32) -> Option<Self> {
+            pub fn from_code(code: i32) -> Option<Self> {
                 match code {
                     $($code => Some(Self::$name),)*
                     _ => None,

@@ -133,7 +133,7 @@ impl ServerRole {
             |_| {},
             |tree, on_change| match &*self {
                 Self::Leader(leading) => {
-                    let mut prepared = leading.prepared_changes(header.zxid);
+                    let mut prepared = leading.pending_view().prepared_changes(header.zxid);
                     tree.apply_with_prepared(header, txn, &mut || prepared.next(), on_change)
                 }
                 Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
@@ -186,8 +186,7 @@ impl ServerRole {
         let tree = &context.database.tree;
         if let Self::Leader(leading) = self {
             let last = Zxid(zxid.0.saturating_add(i64::from(PREFETCH_INTERVAL_TXNS) - 1));
-            return tree
-                .prefetch_handles(leading.prepared_changes(last).filter_map(|it| it.handle));
+            return tree.prefetch_handles(leading.pending_view().next_handles(last));
         }
         let next = context.pending.iter().take(PREFETCH_INTERVAL_TXNS as usize);
         let parts = next.flat_map(|pending| match &pending.record.txn {

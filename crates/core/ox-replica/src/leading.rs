@@ -15,12 +15,12 @@ use ox_proto::{
     TxnHeader, TxnRecord, WriteOperation, Zxid,
 };
 use ox_session::{ClientId, SessionTracker, first_session_id};
-use ox_tree::PreparedChange;
 
 use crate::audit::AuditContext;
 use crate::client_queue::RetainedRequest;
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
 use crate::local_requests::SessionUpgrade;
+use crate::pending::PendingView;
 use crate::prep::{PrepareContext, TxnPreparer};
 use crate::reaper::ZnodeReaper;
 use crate::reconfig::{ReconfigPlanner, config_from_txn};
@@ -235,13 +235,9 @@ impl LeaderRole {
         }
     }
 
-    /// Iterates over the operations of the outstanding proposals up to `zxid`, in order.
-    #[inline]
-    pub(crate) fn prepared_changes(
-        &self,
-        zxid: Zxid,
-    ) -> impl Iterator<Item = &PreparedChange> + Clone {
-        self.prep.prepared_changes(zxid)
+    /// Returns the changes of the outstanding proposals.
+    pub(crate) fn pending_view(&self) -> &PendingView {
+        self.prep.pending()
     }
 
     /// Updates the leader's state after a transaction is applied.

@@ -348,16 +348,26 @@ impl PendingView {
         }
     }
 
-    /// Iterates over the operations of the outstanding proposals up to `zxid`, in order.
+    /// Iterates over the operations of the oldest outstanding proposal, if it is `zxid`.
     #[inline]
-    pub(crate) fn prepared_changes(
-        &self,
-        zxid: Zxid,
-    ) -> impl Iterator<Item = &PreparedChange> + Clone {
-        let records = self.records.pending().iter();
-        let records = records.take_while(move |record| record.zxid <= zxid);
+    pub(crate) fn prepared_changes(&self, zxid: Zxid) -> impl Iterator<Item = &PreparedChange> {
+        let records = self.records.pending();
+        let records = records.take_while(move |record| record.zxid == zxid);
         let operations = records.filter(|record| record.kind != ChangeKind::ChildChanged);
         operations.map(|record| &record.prepared)
+    }
+
+    /// Iterates over the first few znodes that the proposals up to `zxid` change.
+    pub(crate) fn next_handles(&self, zxid: Zxid) -> impl Iterator<Item = NodeHandle> + Clone {
+        const MAX_RECORDS: usize = 256;
+        let records = self.records.pending().take(MAX_RECORDS);
+        let records = records.take_while(move |record| record.zxid <= zxid);
+        records.filter_map(|record| record.prepared.handle)
+    }
+
+    /// Returns the number of change records, which [`Self::pending_data_lengths`] all visits.
+    pub(crate) fn record_count(&self) -> usize {
+        self.records.pending_count()
     }
 
     /// Drops the change records of proposal `zxid` after it has been applied to the tree.
@@ -385,7 +395,7 @@ impl PendingView {
     pub(crate) fn drop_records(&mut self, zxid: Zxid, limit: usize) -> bool {
         let mut count = 0;
         while count < limit
-            && let Some(record) = self.records.pending().get(count)
+            && let Some(record) = self.records.nth_pending(count)
             && record.zxid <= zxid
         {
             if let Some(session) = indexed_session(record) {
@@ -400,7 +410,7 @@ impl PendingView {
     /// Asserts that the change records are in order and that the index points to the newest record
     /// of each znode.
     pub(crate) fn assert_invariants(&self) {
-        let records = || self.records.pending().iter();
+        let records = || self.records.pending();
         assert!(
             records().is_sorted_by_key(|record| record.zxid),
             "proposals are in order"
@@ -422,7 +432,7 @@ impl PendingView {
     pub(crate) fn owns_at_least(&self, tree: &DataTree, session: SessionId, count: usize) -> bool {
         let created = self.ephemeral_index.get(&session).map_or(0, VecDeque::len);
         let owned = tree.session_ephemeral_count(session) + created;
-        let records = self.records.pending().iter();
+        let records = self.records.pending();
         let deletes =
             records.filter(|it| it.kind == ChangeKind::Deleted && it.owner() == Some(session));
         owned >= count && owned >= count + deletes.count()

@@ -20,8 +20,8 @@ use ox_proto::{
 use ox_state::{Limit, ResourceLimits};
 use ox_tree::acl::is_open_acl;
 use ox_tree::{
-    CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, PreparedChange, TreeOptions,
-    ephemeral_owner_for_ttl, is_unknown_extended_type, next_cversion, owner_kind,
+    CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
+    is_unknown_extended_type, next_cversion, owner_kind,
 };
 
 use crate::acl::{self, AclPermissionCache};
@@ -136,13 +136,9 @@ impl TxnPreparer {
         })
     }
 
-    /// Iterates over the operations of the outstanding proposals up to `zxid`, in order.
-    #[inline]
-    pub(crate) fn prepared_changes(
-        &self,
-        zxid: Zxid,
-    ) -> impl Iterator<Item = &PreparedChange> + Clone {
-        self.pending.prepared_changes(zxid)
+    /// Returns the changes of the outstanding proposals.
+    pub(crate) fn pending(&self) -> &PendingView {
+        &self.pending
     }
 
     /// Drops the pending changes of the applied transaction `zxid`.

@@ -237,6 +237,7 @@ impl MarkerFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::RealDisk;
 
     #[test]
     fn fields_have_fixed_widths() {
@@ -252,7 +253,6 @@ mod tests {
             assert_eq!(marker.format_line(7), format!("{message} {check:08x}\n"));
         }
     }
-    use crate::RealDisk;
 
     fn build_marker(log: &str, offset: u64) -> SyncMarker {
         SyncMarker {

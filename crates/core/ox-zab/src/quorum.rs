@@ -383,6 +383,19 @@ mod tests {
     }
 
     #[test]
+    fn voter_set_adds_and_removes_low_and_high_indexes() {
+        let (mut set, indexes) = (VoterBitSet::default(), [200, 0, 64, 63, 64]);
+        indexes.into_iter().for_each(|index| set.insert(index));
+        assert_eq!(set.count_common(&set), 4);
+        set.remove(63);
+        set.remove(64);
+        assert_eq!(
+            indexes.map(|index| set.contains(index)),
+            [true, true, false, false, false]
+        );
+    }
+
+    #[test]
     fn tracker_supports_large_ensembles() {
         for voters in [64, 65, 128, 129, 1000] {
             let config = config_with_voters(1..=voters);

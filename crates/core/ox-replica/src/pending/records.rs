@@ -3,6 +3,7 @@
 //! The index is a hash table whose chains run from newer to older records. A chain ends at the first
 //! record that has been dropped, so dropping the oldest records does not touch the index.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 
 use ox_proto::{SessionId, Zxid};
@@ -52,7 +53,7 @@ impl ChangeRecord {
 #[derive(Debug)]
 pub(super) struct ChangeRecords {
     /// The pending records, preceded by dropped ones that have not been removed yet.
-    records: Vec<ChangeRecord>,
+    records: VecDeque<ChangeRecord>,
     /// The number of `records[0]`. No record has the number 0.
     base: usize,
     /// The number of the oldest pending record.
@@ -67,12 +68,15 @@ impl ChangeRecords {
     const MIN_BUCKETS: usize = 256;
     const BUCKETS_PER_RECORD: usize = 4;
 
-    /// The number of dropped records below which they are removed only from an empty queue.
-    const MIN_REMOVED_RECORDS: usize = 256;
+    /// The number of dropped records that are removed together, unless the queue is empty.
+    const REMOVAL_BATCH_RECORDS: usize = 32;
+
+    /// The capacity that [`Self::paths`] may keep regardless of its content.
+    const RETAINED_PATH_BYTES: usize = 256 << 10;
 
     pub(super) fn new() -> Self {
         Self {
-            records: Vec::new(),
+            records: VecDeque::new(),
             base: 1,
             first: 1,
             paths: String::new(),
@@ -82,8 +86,18 @@ impl ChangeRecords {
     }
 
     #[inline]
-    pub(super) fn pending(&self) -> &[ChangeRecord] {
-        &self.records[self.first - self.base..]
+    pub(super) fn pending(&self) -> impl Iterator<Item = &ChangeRecord> + Clone {
+        (0..).map_while(|index| self.nth_pending(index))
+    }
+
+    #[inline]
+    pub(super) fn nth_pending(&self, index: usize) -> Option<&ChangeRecord> {
+        self.records.get(self.first - self.base + index)
+    }
+
+    #[inline]
+    pub(super) fn pending_count(&self) -> usize {
+        self.next_number() - self.first
     }
 
     #[inline]
@@ -122,7 +136,7 @@ impl ChangeRecords {
 
     /// Iterates over the newest pending record of each path.
     pub(super) fn newest(&self) -> impl Iterator<Item = (&str, &ChangeRecord)> {
-        let records = self.pending().iter().map(|it| (self.path(it), it));
+        let records = self.pending().map(|it| (self.path(it), it));
         records.filter(|&(path, record)| {
             let newest = self.find_newest(path, record.prepared.hash);
             newest.is_some_and(|newest| std::ptr::eq(newest, record))
@@ -148,7 +162,7 @@ impl ChangeRecords {
         self.paths.push_str(path);
         let bucket = self.bucket(prepared.hash);
         let older = std::mem::replace(&mut self.buckets[bucket], number);
-        self.records.push(ChangeRecord {
+        self.records.push_back(ChangeRecord {
             zxid,
             node: node.clone(),
             kind,
@@ -161,17 +175,16 @@ impl ChangeRecords {
     /// Makes room for `count` more records.
     pub(super) fn reserve(&mut self, count: usize) {
         self.records.reserve(count);
-        if self.buckets.len() < Self::BUCKETS_PER_RECORD * (self.pending().len() + count) {
+        if self.buckets.len() < Self::BUCKETS_PER_RECORD * (self.pending_count() + count) {
             self.rebuild_index(count);
         }
     }
 
     /// Frees the room for records if most of it is unused.
     pub(super) fn shrink(&mut self) {
-        if self.pending().len() < self.records.capacity() / 16 {
+        if self.pending_count() < self.records.capacity() / 16 {
             self.remove_dropped();
             self.records.shrink_to_fit();
-            self.paths.shrink_to_fit();
             self.rebuild_index(0);
         }
     }
@@ -179,7 +192,7 @@ impl ChangeRecords {
     /// Rebuilds the index with room for `additional` more records.
     #[cold]
     fn rebuild_index(&mut self, additional: usize) {
-        let length = Self::BUCKETS_PER_RECORD * (self.pending().len() + additional);
+        let length = Self::BUCKETS_PER_RECORD * (self.pending_count() + additional);
         self.buckets = vec![0; length.next_power_of_two().max(Self::MIN_BUCKETS)];
         for number in self.first..self.next_number() {
             let bucket = self.bucket(self.get(number).prepared.hash);
@@ -191,10 +204,10 @@ impl ChangeRecords {
     /// Removes the newest record, which must be pending.
     pub(super) fn pop_newest(&mut self) -> ChangeRecord {
         assert!(
-            !self.pending().is_empty(),
+            0 < self.pending_count(),
             "an applied change cannot be undone"
         );
-        let record = self.records.pop().expect("the queue is not empty");
+        let record = self.records.pop_back().expect("the queue is not empty");
         let bucket = self.bucket(record.prepared.hash);
         self.buckets[bucket] = record.older;
         self.paths
@@ -206,21 +219,26 @@ impl ChangeRecords {
     #[inline]
     pub(super) fn drop_oldest(&mut self, count: usize) {
         self.first += count;
-        let (dropped, pending) = (self.first - self.base, self.pending().len());
-        if pending == 0 || pending.max(Self::MIN_REMOVED_RECORDS) <= dropped {
+        if self.pending_count() == 0 || Self::REMOVAL_BATCH_RECORDS <= self.first - self.base {
             self.remove_dropped();
         }
     }
 
     fn remove_dropped(&mut self) {
-        let kept = self.pending().first();
-        let bytes = kept.map_or(self.paths.len(), |it| {
-            it.path.start - self.removed_path_bytes
-        });
-        self.paths.drain(..bytes);
-        self.removed_path_bytes += bytes;
         self.records.drain(..self.first - self.base);
         self.base = self.first;
+        let kept = self.records.front();
+        let unused = kept.map_or(self.paths.len(), |it| {
+            it.path.start - self.removed_path_bytes
+        });
+        // Waiting for half of the bytes keeps the cost of moving the others constant per byte.
+        if self.paths.len() <= 2 * unused {
+            self.paths.drain(..unused);
+            self.removed_path_bytes += unused;
+            if Self::RETAINED_PATH_BYTES.max(4 * self.paths.len()) < self.paths.capacity() {
+                self.paths.shrink_to_fit();
+            }
+        }
     }
 }
 
@@ -232,34 +250,57 @@ mod tests {
 
     use super::*;
 
-    proptest::proptest! {
-        #![proptest_config(proptest::test_runner::Config::with_cases(24))]
-
-        /// The hashes collide in pairs, and the buckets far more often.
-        #[test]
-        fn index_matches_a_list(steps in proptest::collection::vec((0..20_u8, 0..200_u32), 0..1500)) {
-            let (mut records, mut list) = (ChangeRecords::new(), VecDeque::new());
-            let key = |name: u32| (format!("/{name}"), PathHash(name / 2 * 64));
-            for (zxid, (step, name)) in (0..).map(Zxid).zip(steps) {
-                let (path, hash) = key(name);
-                match step {
-                    0..12 => {
-                        let node = PendingNode::new(StatPersisted::default(), None, hash);
-                        let prepared = PreparedChange { handle: None, hash, digest: 0 };
-                        records.push(zxid, &path, ChangeKind::Updated, &node, prepared);
-                        list.push_back((path.clone(), zxid));
-                    }
-                    12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
-                    14 if name < 20 => records.shrink(),
-                    14 if name < 30 => records.reserve(100),
-                    _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
-                }
-                let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);
-                assert_eq!(records.find_newest(&path, hash).map(|it| it.zxid), expected);
-            }
-            let newest = Vec::from_iter(records.newest().map(|(path, it)| (path.to_owned(), it.zxid)));
-            let expected = BTreeMap::from_iter(list);
-            assert_eq!((newest.len(), BTreeMap::from_iter(newest)), (expected.len(), expected));
-        }
+    fn push(records: &mut ChangeRecords, zxid: Zxid, path: &str, hash: PathHash) {
+        let node = PendingNode::new(StatPersisted::default(), None, hash);
+        let prepared = PreparedChange {
+            handle: None,
+            hash,
+            digest: 0,
+        };
+        records.push(zxid, path, ChangeKind::Updated, &node, prepared);
     }
+
+    #[test]
+    fn queue_that_is_never_empty_releases_dropped_paths() {
+        let mut records = ChangeRecords::new();
+        let path = |n| format!("/{n:010000}");
+        for n in 0..1000 {
+            push(&mut records, Zxid(n), &path(n), PathHash(0));
+            records.drop_oldest(usize::from(0 < n));
+            let newest = records.find_newest(&path(n), PathHash(0));
+            assert_eq!(newest.map(|it| it.zxid), Some(Zxid(n)));
+            assert!(records.records.len() <= 33 && records.paths.capacity() < 1_000_000);
+        }
+        records.drop_oldest(1);
+        assert!(records.paths.capacity() <= ChangeRecords::RETAINED_PATH_BYTES);
+    }
+
+    proptest::proptest! {
+            #![proptest_config(proptest::test_runner::Config::with_cases(24))]
+
+            /// The hashes collide in pairs, and the buckets far more often.
+            #[test]
+            fn index_matches_a_list(steps in proptest::collection::vec((0..20_u8, 0..200_u32), 0..1500)) {
+                let (mut records, mut list) = (ChangeRecords::new(), VecDeque::new());
+                let key = |name: u32| (format!("/{name}"), PathHash(name / 2 * 64));
+                for (zxid, (step, name)) in (0..).map(Zxid).zip(steps) {
+                    let (path, hash) = key(name);
+                    match step {
+                        0..12 => {
+    push(&mut records, zxid, &path, hash);
+                            list.push_back((path.clone(), zxid));
+                        }
+                        12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
+                        14 if name < 20 => records.shrink(),
+                        14 if name < 30 => records.reserve(100),
+                        _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
+                    }
+                    let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);
+                    assert_eq!(records.find_newest(&path, hash).map(|it| it.zxid), expected);
+                }
+                let newest = Vec::from_iter(records.newest().map(|(path, it)| (path.to_owned(), it.zxid)));
+                let expected = BTreeMap::from_iter(list);
+                assert_eq!((newest.len(), BTreeMap::from_iter(newest)), (expected.len(), expected));
+            }
+        }
 }

@@ -250,8 +250,8 @@ impl TxnPreparer {
             }
             // The missing znodes are not committed yet. Pending changes are not indexed by parent.
             has_searched_pending = true;
+            spend(&mut budget.entries, self.pending.record_count())?;
             for (path, _) in self.pending.pending_data_lengths() {
-                spend(&mut budget.entries, 1)?;
                 if is_descendant(path, root)
                     && cx.tree.get_node(path).is_none()
                     && self.pending.contains(cx.tree, path)
