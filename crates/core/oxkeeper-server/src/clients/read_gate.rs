@@ -1,7 +1,7 @@
 //! Keeps the tree unchanged during a large read, without holding the database lock.
 //!
 //! A writer that waits for the database lock blocks its thread and all new readers. The core waits
-//! here instead, which blocks neither (decision 0031). The gate is entered before the database lock.
+//! here instead, which blocks neither (decision 0031). `ReadGate` is entered before the database lock.
 
 use std::num::NonZero;
 use std::thread::available_parallelism;

@@ -6,8 +6,10 @@
 
 use std::num::NonZero;
 use std::thread::available_parallelism;
+use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::timeout;
 
 /// The number of bytes that a connection may read without a turn. They hold at most about 500
 /// requests.
@@ -18,6 +20,10 @@ const TURNS_PER_PROCESSOR: usize = 4;
 
 /// The same for turns that only send watch events, which are shorter.
 const EVENT_TURNS_PER_PROCESSOR: usize = 16;
+
+/// How long a watch event may wait for a turn. On a busy server each round of turns is slow, and a
+/// waiting connection answers no pings.
+const MAX_EVENT_WAIT: Duration = Duration::from_millis(25);
 
 /// A FIFO queue of the connections that have a backlog.
 pub(crate) struct TurnQueue(Semaphore);
@@ -44,6 +50,11 @@ impl TurnQueue {
         tokio::task::yield_now().await;
         turn.expect("the semaphore is never closed")
     }
+
+    /// Like [`Self::wait_for_turn`], but returns `None` after [`MAX_EVENT_WAIT`].
+    pub(crate) async fn wait_briefly_for_turn(&self) -> Option<SemaphorePermit<'_>> {
+        timeout(MAX_EVENT_WAIT, self.wait_for_turn()).await.ok()
+    }
 }
 
 #[cfg(test)]
@@ -52,6 +63,13 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
+
+    #[tokio::test]
+    async fn brief_wait_ends_without_a_turn() {
+        let turns = TurnQueue(Semaphore::new(1));
+        let _taken = turns.wait_for_turn().await;
+        assert!(turns.wait_briefly_for_turn().await.is_none());
+    }
 
     #[tokio::test]
     async fn other_tasks_run_between_groups_of_turns() {

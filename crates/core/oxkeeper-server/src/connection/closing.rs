@@ -34,12 +34,11 @@ const WATCHES_PER_STEP: usize = 4096;
 async fn remove_watches_in_steps(context: &ServerContext, client: ClientId) {
     let database = &context.storage.database;
     while WATCHES_PER_STEP < database.read().watches.client_watch_count(client) {
-        {
-            let mut database = database.write();
-            database.watches.remove_some(client, WATCHES_PER_STEP);
-            RwLockWriteGuard::unlock_fair(database);
-        }
-        tokio::task::yield_now().await;
+        // Many connections may close at once.
+        let _turn = context.clients.turns.wait_for_turn().await;
+        let mut database = database.write();
+        database.watches.remove_some(client, WATCHES_PER_STEP);
+        RwLockWriteGuard::unlock_fair(database);
     }
 }
 

@@ -48,6 +48,10 @@ impl ClientConnection {
         let context = Arc::clone(&self.context);
         let gate = context.clients.read_gate.enter_to_read();
         let gate = self.keep_alive_during(gate).await;
+        // A closing connection gets no more events, so it must not see the changes that they report.
+        if self.client.is_closing() {
+            return Ok(());
+        }
         // Other responses may have used up the memory meanwhile.
         let (Some(session), true) = (self.client.session_id(), self.has_memory_available()) else {
             return Ok(());

@@ -305,7 +305,7 @@ impl ClientConnection {
                 Box::pin(self.wait_for_rate_limit()).await?;
             }
             if client.take_burst() && turn.is_none() {
-                turn = Some(Box::pin(context.clients.event_turns.wait_for_turn()).await);
+                turn = Box::pin(context.clients.event_turns.wait_briefly_for_turn()).await;
             }
             if let Some(reason) = self.execute_reads() {
                 drop(turn.take());
@@ -470,15 +470,17 @@ impl ClientConnection {
 
     /// Sends as much queued output as the socket accepts. Returns whether more is queued.
     fn send(&mut self) -> io::Result<bool> {
-        let mut has_more = false;
-        if self.sent == self.outgoing.len() {
+        let has_more = if self.sent == self.outgoing.len() {
             self.outgoing.clear();
             if self.outgoing.capacity() > HIGH_WATER_MARK_BYTES {
                 self.outgoing = Vec::new();
             }
             self.sent = 0;
-            has_more = self.client.take_queued_bytes(&mut self.outgoing);
-        }
+            self.client.take_queued_bytes(&mut self.outgoing)
+        } else {
+            // The wake-up for this output may have been consumed while the buffer was waiting.
+            0 < self.client.queued_bytes()
+        };
         let end = self.outgoing.len().min(self.sent + MAX_BYTES_PER_SEND);
         while self.sent < end {
             match self.socket.send(&self.outgoing[self.sent..end]) {
