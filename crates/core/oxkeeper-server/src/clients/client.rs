@@ -56,8 +56,6 @@ pub struct ClientHandle {
     /// Whether withheld output is dropped when the connection closes.
     is_aborted: AtomicBool,
     read_paused: AtomicBool,
-    /// Whether the queued watch events are part of a burst.
-    is_in_burst: AtomicBool,
     /// The time at which the sampled response was queued, used to measure send latency. It is 0 if
     /// no measurement is in progress.
     sampled_at: AtomicI64,
@@ -98,7 +96,6 @@ impl ClientHandle {
             awaits_confirmation: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),
             read_paused: AtomicBool::new(false),
-            is_in_burst: AtomicBool::new(false),
             sampled_at: AtomicI64::new(0),
             last_touch: LastTouch::default(),
         }
@@ -209,16 +206,7 @@ impl ClientHandle {
         if !self.is_closing() {
             queue.outbox.push_events(frames, event_cache);
             queue.stats.record_sent(event_count);
-            if event_cache.is_burst() {
-                self.is_in_burst.store(true, Ordering::Relaxed);
-            }
         }
-    }
-
-    /// Returns whether events of a burst have been queued since the last call.
-    #[inline]
-    pub(crate) fn take_burst(&self) -> bool {
-        self.is_in_burst.load(Ordering::Relaxed) && self.is_in_burst.swap(false, Ordering::Relaxed)
     }
 
     /// Calls `f` with the connection statistics.

@@ -35,8 +35,6 @@ pub struct ClientRegistry {
     pub(crate) touches: SessionTouches,
     pub(crate) resumes: ResumeQueue<CoreMessage>,
     pub(crate) turns: TurnQueue,
-    /// The turns for sending a burst of watch events, which must not wait behind backlogs of requests.
-    pub(crate) event_turns: TurnQueue,
     pub(crate) read_gate: ReadGate,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
@@ -57,8 +55,7 @@ impl ClientRegistry {
             addresses: Arc::default(),
             touches: SessionTouches::default(),
             resumes: ResumeQueue::new(),
-            turns: TurnQueue::for_requests(),
-            event_turns: TurnQueue::for_events(),
+            turns: TurnQueue::new(),
             read_gate: ReadGate::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
             large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),

@@ -15,9 +15,6 @@ use crate::clients::backlog::{ClientMemoryBudget, MemoryReservation};
 /// into the client's queue. Above it, they are stored in a buffer that is shared between clients.
 const COPY_THRESHOLD_BYTES: usize = 16 << 10;
 
-/// The number of clients above which the events of one turn of the core are a burst.
-const BURST_CLIENTS: usize = 64;
-
 /// The size in bytes of each chunk that is copied from a shared buffer into a connection's send
 /// buffer.
 const CHUNK_SIZE: usize = 256 << 10;
@@ -60,22 +57,12 @@ fn into_memory_tracked_bytes(memory_budget: &Arc<ClientMemoryBudget>, bytes: Vec
 pub(crate) struct EventCache<'a> {
     backlog: &'a Arc<ClientMemoryBudget>,
     last: Bytes,
-    /// The number of clients whose empty queues have received events.
-    woken_clients: usize,
 }
 
 impl<'a> EventCache<'a> {
     pub(crate) fn new(backlog: &'a Arc<ClientMemoryBudget>) -> Self {
-        Self {
-            backlog,
-            last: Bytes::new(),
-            woken_clients: 0,
-        }
-    }
-
-    /// Returns whether so many clients have received events that further ones must take turns.
-    pub(crate) fn is_burst(&self) -> bool {
-        BURST_CLIENTS < self.woken_clients
+        let last = Bytes::new();
+        Self { backlog, last }
     }
 
     fn get_or_insert(&mut self, events: &[u8]) -> Bytes {
@@ -108,7 +95,6 @@ impl Outbox {
 
     /// Appends encoded watch events to the queue.
     pub(crate) fn push_events(&mut self, events: &[u8], event_cache: &mut EventCache<'_>) {
-        event_cache.woken_clients += usize::from(self.len() == 0);
         if self.len() + events.len() <= COPY_THRESHOLD_BYTES {
             self.own.extend_from_slice(events);
             return;
@@ -192,19 +178,6 @@ mod tests {
         assert!(drain_outbox(&mut outbox) == expected);
         outbox.tail_mut().push(1);
         assert_eq!(drain_outbox(&mut outbox), [1]);
-    }
-
-    #[test]
-    fn burst_counts_clients_and_not_events() {
-        let backlog = Arc::new(ClientMemoryBudget::new(1000));
-        let mut copies = EventCache::new(&backlog);
-        for _ in 0..BURST_CLIENTS {
-            let mut outbox = Outbox::default();
-            (0..3).for_each(|_| outbox.push_events(&[1], &mut copies));
-        }
-        assert!(!copies.is_burst());
-        Outbox::default().push_events(&[1], &mut copies);
-        assert!(copies.is_burst());
     }
 
     #[test]

@@ -6,10 +6,8 @@
 
 use std::num::NonZero;
 use std::thread::available_parallelism;
-use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::timeout;
 
 /// The number of bytes that a connection may read without a turn. They hold at most about 500
 /// requests.
@@ -18,28 +16,13 @@ pub(crate) const FREE_READ_BYTES: usize = 8 << 10;
 /// The number of turns per processor that can run between two polls for I/O.
 const TURNS_PER_PROCESSOR: usize = 4;
 
-/// The same for turns that only send watch events, which are shorter.
-const EVENT_TURNS_PER_PROCESSOR: usize = 16;
-
-/// How long a watch event may wait for a turn. On a busy server each round of turns is slow, and a
-/// waiting connection answers no pings.
-const MAX_EVENT_WAIT: Duration = Duration::from_millis(25);
-
 /// A FIFO queue of the connections that have a backlog.
 pub(crate) struct TurnQueue(Semaphore);
 
 impl TurnQueue {
-    pub(crate) fn for_requests() -> Self {
-        Self::new(TURNS_PER_PROCESSOR)
-    }
-
-    pub(crate) fn for_events() -> Self {
-        Self::new(EVENT_TURNS_PER_PROCESSOR)
-    }
-
-    fn new(turns_per_processor: usize) -> Self {
+    pub(crate) fn new() -> Self {
         let processors = available_parallelism().map_or(1, NonZero::get);
-        Self(Semaphore::new(turns_per_processor * processors))
+        Self(Semaphore::new(TURNS_PER_PROCESSOR * processors))
     }
 
     /// Waits for a turn, which lasts until the permit is dropped. The caller must not wait for
@@ -50,11 +33,6 @@ impl TurnQueue {
         tokio::task::yield_now().await;
         turn.expect("the semaphore is never closed")
     }
-
-    /// Like [`Self::wait_for_turn`], but returns `None` after [`MAX_EVENT_WAIT`].
-    pub(crate) async fn wait_briefly_for_turn(&self) -> Option<SemaphorePermit<'_>> {
-        timeout(MAX_EVENT_WAIT, self.wait_for_turn()).await.ok()
-    }
 }
 
 #[cfg(test)]
@@ -63,13 +41,6 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-
-    #[tokio::test]
-    async fn brief_wait_ends_without_a_turn() {
-        let turns = TurnQueue(Semaphore::new(1));
-        let _taken = turns.wait_for_turn().await;
-        assert!(turns.wait_briefly_for_turn().await.is_none());
-    }
 
     #[tokio::test]
     async fn other_tasks_run_between_groups_of_turns() {

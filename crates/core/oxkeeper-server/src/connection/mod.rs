@@ -304,9 +304,6 @@ impl ClientConnection {
                 drop(turn.take());
                 Box::pin(self.wait_for_rate_limit()).await?;
             }
-            if client.take_burst() && turn.is_none() {
-                turn = Box::pin(context.clients.event_turns.wait_briefly_for_turn()).await;
-            }
             if let Some(reason) = self.execute_reads() {
                 drop(turn.take());
                 match reason {
