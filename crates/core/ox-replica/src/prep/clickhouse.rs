@@ -250,7 +250,8 @@ impl TxnPreparer {
             }
             // The missing znodes are not committed yet. Pending changes are not indexed by parent.
             has_searched_pending = true;
-            spend(&mut budget.entries, self.pending.record_count())?;
+            // A create or delete has two records.
+            spend(&mut budget.entries, self.pending.record_count() / 2)?;
             for (path, _) in self.pending.pending_data_lengths() {
                 if is_descendant(path, root)
                     && cx.tree.get_node(path).is_none()

@@ -37,15 +37,31 @@ pub enum SyncInterval {
 
 impl SyncInterval {
     /// Returns the number of bytes after which the next sync is due.
-    fn bytes(self, last_sync: Duration) -> u128 {
+    fn bytes(self, latency: SyncLatency) -> u128 {
         const LONG_BYTES: u128 = 8 << 20;
         /// Keeps the latency of a disk from limiting a snapshot to less than about 128 MB/s.
         const MIN_BYTES_PER_MICROSECOND: u128 = 128;
         match self {
-            Self::Short => LONG_BYTES.min(last_sync.as_micros() * MIN_BYTES_PER_MICROSECOND),
+            Self::Short => LONG_BYTES
+                .min(latency.0.unwrap_or_default().as_micros() * MIN_BYTES_PER_MICROSECOND),
             Self::Long => LONG_BYTES,
             Self::Longest => 64 << 20,
         }
+    }
+}
+
+/// The duration of the shortest sync since the first small one. That of a large sync alone would
+/// reflect the disk's bandwidth.
+#[derive(Clone, Copy, Debug, Default)]
+struct SyncLatency(Option<Duration>);
+
+impl SyncLatency {
+    fn record(&mut self, bytes: usize, took: Duration) {
+        const SMALL_SYNC_BYTES: usize = 512 << 10;
+        self.0 = match self.0 {
+            Some(shortest) => Some(shortest.min(took)),
+            None => (bytes <= SMALL_SYNC_BYTES).then_some(took),
+        };
     }
 }
 
@@ -253,7 +269,7 @@ impl SnapshotOutput {
                 written: 0,
                 unsynced: 0,
                 interval: SyncInterval::default(),
-                last_sync: Duration::ZERO,
+                latency: SyncLatency::default(),
             },
         );
         Ok(match compression {
@@ -297,8 +313,7 @@ struct PeriodicSyncFile {
     written: u64,
     unsynced: usize,
     interval: SyncInterval,
-    /// How long the previous sync took.
-    last_sync: Duration,
+    latency: SyncLatency,
 }
 
 impl Write for PeriodicSyncFile {
@@ -306,10 +321,11 @@ impl Write for PeriodicSyncFile {
         self.file.write_at([bytes, &[]], self.written)?;
         self.written += bytes.len() as u64;
         self.unsynced += bytes.len();
-        if self.interval.bytes(self.last_sync) <= self.unsynced as u128 {
+        if self.interval.bytes(self.latency) <= self.unsynced as u128 {
             let started = Instant::now();
             self.file.sync_data()?;
-            (self.unsynced, self.last_sync) = (0, started.elapsed());
+            self.latency.record(self.unsynced, started.elapsed());
+            self.unsynced = 0;
         }
         Ok(bytes.len())
     }
@@ -325,9 +341,25 @@ mod tests {
     use crate::testing::TestDir;
 
     #[test]
-    fn short_interval_grows_with_the_sync_latency() {
-        let bytes = [1, 10, 1000].map(|ms| SyncInterval::Short.bytes(Duration::from_millis(ms)));
-        assert_eq!(bytes, [128_000, 1_280_000, 8 << 20]);
+    fn short_interval_follows_the_latency_and_does_not_diverge() {
+        // The latency in microseconds, the bandwidth in MB/s, and the resulting interval.
+        for (micros, bandwidth, expected) in [
+            (200, 1000, 256 << 10),
+            (10_000, 1000, 1_313_536),
+            (200, 100, 361_088),
+        ] {
+            let (mut latency, mut bytes) = (SyncLatency::default(), 8 << 20);
+            for _ in 0..100 {
+                latency.record(
+                    bytes,
+                    Duration::from_micros(micros + bytes as u64 / bandwidth),
+                );
+                bytes = usize::try_from(SyncInterval::Short.bytes(latency))
+                    .unwrap()
+                    .max(256 << 10);
+            }
+            assert_eq!(bytes, expected, "{micros} µs, {bandwidth} MB/s");
+        }
     }
 
     #[test]
@@ -348,8 +380,7 @@ mod tests {
             ] {
                 writer.set_sync_interval(interval);
                 writer.write(&noise).unwrap();
-                let is_synced =
-                    std::mem::take(&mut writer.output.file_mut().last_sync) > Duration::ZERO;
+                let is_synced = writer.output.file_mut().unsynced == 0;
                 assert_eq!(
                     is_synced,
                     interval == SyncInterval::Short,

@@ -35,6 +35,8 @@ pub struct ClientRegistry {
     pub(crate) touches: SessionTouches,
     pub(crate) resumes: ResumeQueue<CoreMessage>,
     pub(crate) turns: TurnQueue,
+    /// The turns for removing closed connections' watches, which must not wait behind requests.
+    pub(crate) removal_turns: TurnQueue,
     pub(crate) read_gate: ReadGate,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
@@ -56,6 +58,7 @@ impl ClientRegistry {
             touches: SessionTouches::default(),
             resumes: ResumeQueue::new(),
             turns: TurnQueue::new(),
+            removal_turns: TurnQueue::new(),
             read_gate: ReadGate::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
             large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),

@@ -35,7 +35,7 @@ async fn remove_watches_in_steps(context: &ServerContext, client: ClientId) {
     let database = &context.storage.database;
     while WATCHES_PER_STEP < database.read().watches.client_watch_count(client) {
         // Many connections may close at once.
-        let _turn = context.clients.turns.wait_for_turn().await;
+        let _turn = context.clients.removal_turns.wait_for_turn().await;
         let mut database = database.write();
         database.watches.remove_some(client, WATCHES_PER_STEP);
         RwLockWriteGuard::unlock_fair(database);
