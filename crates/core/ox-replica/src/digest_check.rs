@@ -6,7 +6,7 @@
 
 use ox_proto::{TxnDigest, TxnRecord, Zxid};
 use ox_state::Database;
-use ox_tree::DataTree;
+use ox_tree::{DataTree, NodeRef};
 use ox_zab::Peer;
 
 use crate::input::{CoreCounters, CurrentTime};
@@ -105,7 +105,15 @@ impl DigestCheck {
                 mismatch.uncounted += 1;
             }
             slot => {
-                let is_session = |id| database.sessions.contains_key(&id);
+                // An Oxkeeper leader creates ephemerals only for open sessions. If their owner is
+                // unknown here, this member has lost the session, which Apache does not explain.
+                let is_from_oxkeeper = |node: NodeRef<'_>| {
+                    peer.has_exact_digests(Zxid(node.stat_persisted().czxid).epoch())
+                };
+                let is_session = |id| {
+                    database.sessions.contains_key(&id)
+                        || tree.ephemeral_nodes(id).any(is_from_oxkeeper)
+                };
                 *slot = Some(DigestMismatch {
                     zxid,
                     expected,

@@ -276,31 +276,31 @@ mod tests {
     }
 
     proptest::proptest! {
-            #![proptest_config(proptest::test_runner::Config::with_cases(24))]
+        #![proptest_config(proptest::test_runner::Config::with_cases(24))]
 
-            /// The hashes collide in pairs, and the buckets far more often.
-            #[test]
-            fn index_matches_a_list(steps in proptest::collection::vec((0..20_u8, 0..200_u32), 0..1500)) {
-                let (mut records, mut list) = (ChangeRecords::new(), VecDeque::new());
-                let key = |name: u32| (format!("/{name}"), PathHash(name / 2 * 64));
-                for (zxid, (step, name)) in (0..).map(Zxid).zip(steps) {
-                    let (path, hash) = key(name);
-                    match step {
-                        0..12 => {
-    push(&mut records, zxid, &path, hash);
-                            list.push_back((path.clone(), zxid));
-                        }
-                        12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
-                        14 if name < 20 => records.shrink(),
-                        14 if name < 30 => records.reserve(100),
-                        _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
+        /// The hashes collide in pairs, and the buckets far more often.
+        #[test]
+        fn index_matches_a_list(steps in proptest::collection::vec((0..20_u8, 0..200_u32), 0..1500)) {
+            let (mut records, mut list) = (ChangeRecords::new(), VecDeque::new());
+            let key = |name: u32| (format!("/{name}"), PathHash(name / 2 * 64));
+            for (zxid, (step, name)) in (0..).map(Zxid).zip(steps) {
+                let (path, hash) = key(name);
+                match step {
+                    0..12 => {
+                        push(&mut records, zxid, &path, hash);
+                        list.push_back((path.clone(), zxid));
                     }
-                    let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);
-                    assert_eq!(records.find_newest(&path, hash).map(|it| it.zxid), expected);
+                    12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
+                    14 if name < 20 => records.shrink(),
+                    14 if name < 30 => records.reserve(100),
+                    _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
                 }
-                let newest = Vec::from_iter(records.newest().map(|(path, it)| (path.to_owned(), it.zxid)));
-                let expected = BTreeMap::from_iter(list);
-                assert_eq!((newest.len(), BTreeMap::from_iter(newest)), (expected.len(), expected));
+                let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);
+                assert_eq!(records.find_newest(&path, hash).map(|it| it.zxid), expected);
             }
+            let newest = Vec::from_iter(records.newest().map(|(path, it)| (path.to_owned(), it.zxid)));
+            let expected = BTreeMap::from_iter(list);
+            assert_eq!((newest.len(), BTreeMap::from_iter(newest)), (expected.len(), expected));
         }
+    }
 }
