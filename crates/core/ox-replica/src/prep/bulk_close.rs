@@ -77,7 +77,8 @@ impl TxnPreparer {
             ..ClosePreparation::default()
         };
         // Growing later would copy megabytes in one step. Each deletion needs up to two records.
-        let count = cx.tree.session_ephemeral_count(cx.session);
+        // The margin is for the writes that are prepared before the close commits.
+        let count = cx.tree.session_ephemeral_count(cx.session) / 4 * 5;
         (self.pending).reserve_records(count * if close.is_bulk { 1 } else { 2 });
         for path in self.pending.changed_ephemeral_paths(cx.session) {
             if close.is_bulk {
