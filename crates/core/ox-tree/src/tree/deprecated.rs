@@ -13,17 +13,21 @@ use crate::digest::{is_excluded_from_digest, stat_bytes};
 /// The state of a znode's digest after its path and data have been hashed, but not its stat.
 #[deprecated(since = "0.3.0", note = "use `node_digest`")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DigestPrefix(Option<u32>);
+pub struct DigestPrefix {
+    crc: Option<u32>,
+}
 
 impl DigestPrefix {
     pub fn new(path: &str, data: Option<&[u8]>) -> Self {
         let hashed = if path == path::ROOT_PATH { "" } else { path };
         let bytes = [hashed.as_bytes(), data.unwrap_or_default()].concat();
-        Self((!is_excluded_from_digest(path)).then(|| crc32fast::hash(&bytes)))
+        Self {
+            crc: (!is_excluded_from_digest(path)).then(|| crc32fast::hash(&bytes)),
+        }
     }
 
     pub fn finalize_with_stat(self, stat: &StatPersisted) -> u32 {
-        self.0.map_or(0, |crc| {
+        self.crc.map_or(0, |crc| {
             let mut hasher = crc32fast::Hasher::new_with_initial(crc);
             hasher.update(&stat_bytes(stat));
             hasher.finalize()
@@ -59,7 +63,7 @@ impl DataTree {
     pub fn digest_prefix_of(&self, path: &str, data: Option<&[u8]>) -> DigestPrefix {
         match self.options.digest {
             true => DigestPrefix::new(path, data),
-            false => DigestPrefix(None),
+            false => DigestPrefix { crc: None },
         }
     }
 
