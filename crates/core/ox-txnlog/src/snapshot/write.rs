@@ -373,6 +373,7 @@ mod tests {
         ] {
             let test_dir = TestDir::new();
             let mut writer = SnapshotWriter::create(&test_dir.dirs, Zxid(1), compression).unwrap();
+            let mut synced_bytes = 0;
             for interval in [
                 SyncInterval::Long,
                 SyncInterval::Short,
@@ -380,7 +381,10 @@ mod tests {
             ] {
                 writer.set_sync_interval(interval);
                 writer.write(&noise).unwrap();
-                let is_synced = writer.output.file_mut().unsynced == 0;
+                let file = writer.output.file_mut();
+                let before = synced_bytes;
+                synced_bytes = file.written - file.unsynced as u64;
+                let is_synced = synced_bytes > before;
                 assert_eq!(
                     is_synced,
                     interval == SyncInterval::Short,
