@@ -203,6 +203,7 @@ fn print_state(
     }
     writeln!(
         out,
-        "If zoo.cfg sets dataLogDir, move its version-2 away, or the old logs will undo this restore."
+        "If zoo.cfg sets dataLogDir, move its version-2 away: Oxkeeper refuses to start with the \
+         old logs, and Apache ZooKeeper would replay them."
     )
 }
