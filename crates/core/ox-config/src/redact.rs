@@ -145,6 +145,19 @@ mod tests {
     use super::*;
 
     #[test]
+    fn reload_changes_only_reloadable_plain_values() {
+        let (live, fixed) = ("4lw.mntr.dataState", "tickTime");
+        let settings = |value: &str| RedactedSettings {
+            plain_values: BTreeMap::from([live, fixed].map(|key| (key.into(), Secret::new(value)))),
+            ..RedactedSettings::default()
+        };
+        let mut current = settings("old");
+        current.reload(settings("new"));
+        assert_eq!(current.plain_values[live].reveal(), "new");
+        assert_eq!(current.plain_values[fixed].reveal(), "old");
+    }
+
+    #[test]
     fn secrets_are_redacted() {
         let text = b"tickTime=2000\n\
             ssl.keyStore.password=hun\\\nter2\n\
