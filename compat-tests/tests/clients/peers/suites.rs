@@ -75,7 +75,7 @@ const FLAKY_TESTS: &[FlakyTest] = &[
         message: "expected: <[",
         why: "the test reads a znode to flush the connection event before adding its listener, \
          but the response may overtake the event on its separate thread, so one extra value \
-         is delivered: 13 of 38 runs on Oxkeeper, 0 of 31 on Apache, which responds later",
+         is delivered: 20 of 54 runs on Oxkeeper, 0 of 39 on Apache, which responds later",
     },
     FlakyTest {
         test: "TestSharedCount.testDisconnectReconnectEventDoesNotFireValueWatcher",
