@@ -215,8 +215,9 @@ impl ZabInvariantChecker {
     }
 
     /// Returns whether this server, if it forgot its reconfigurations, would form a quorum of an
-    /// earlier configuration, alone or with the servers that have not seen a later one. It reverts
-    /// to that configuration if its configuration file is read-only.
+    /// earlier configuration, alone or with the servers that have not seen a later one or have lost
+    /// their data. It reverts to that configuration if its configuration file is read-only, and a
+    /// removed server restarts with an unversioned configuration, which any vote replaces.
     fn could_revive_old_config(&self, node_index: NodeIndex) -> bool {
         let newest = self.config_version();
         let mut configs = self.configs.values().chain([&self.initial]);
@@ -224,7 +225,8 @@ impl ZabInvariantChecker {
             let is_unaware = |other: &NodeIndex| {
                 let member = &self.members[*other];
                 let known = member.proposed.iter().chain([&member.active]);
-                config.version < newest && known.map(|it| it.version).max() <= Some(config.version)
+                let has_missed = known.map(|it| it.version).max() <= Some(config.version);
+                config.version < newest && (has_missed || self.views[*other].is_recovering)
             };
             let unaware = (0..self.members.len()).filter(is_unaware);
             let servers = unaware.chain([node_index]).map(server_id_for_node);

@@ -253,6 +253,20 @@ fn silent_loss_is_excluded_only_while_a_removed_voter_has_the_old_configuration(
 }
 
 #[test]
+fn silent_loss_is_excluded_only_until_another_removed_voter_has_recovered() {
+    let mut checks = make_three_voter_checker();
+    checks.configs.insert(1, config_with_voters(1, &[0]));
+    for member in &mut checks.members {
+        member.active = Arc::clone(&checks.configs[&1]);
+    }
+    checks.record_directory_replaced(2, DirectoryModel::default());
+    assert!(!checks.tolerates_silent_loss(1));
+    assert!(checks.tolerates_silent_loss(2));
+    checks.record_serving(2, ServerMode::Follower);
+    assert!(checks.tolerates_silent_loss(1));
+}
+
+#[test]
 fn previous_configuration_needs_a_quorum_only_until_all_servers_activate_the_next() {
     let mut checks = ZabInvariantChecker::new(&config_with_voters(0, &[0, 1]), 3);
     let next = config_with_voters(1, &[0, 1, 2]);
