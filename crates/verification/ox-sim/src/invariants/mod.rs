@@ -256,9 +256,13 @@ impl ZabInvariantChecker {
         // A server that never had data may have reset its epoch and crashed before reporting that.
         let is_epoch_reset = now.1 == 0 && view.log.is_empty();
         let may_regress = std::mem::take(&mut view.may_regress) || view.is_corrupt;
+        // The start of an epoch is not a transaction. A leader's snapshot of the same history may have
+        // a lower zxid, and startup completes its installation.
+        let mut lost = view.log.range(..=durable).filter(|it| last_zxid < **it);
+        let has_lost_writes = durable.counter() != 0 || lost.any(|it| it.counter() != 0);
         // A server without a current epoch has no vote until it is synchronized.
         if !may_regress && (current.is_some() || !view.is_recovering) {
-            if last_zxid < durable {
+            if last_zxid < durable && has_lost_writes {
                 self.report_violation(format!(
                     "P8: server {node_index} started at {last_zxid}, but had synced {durable}"
                 ));

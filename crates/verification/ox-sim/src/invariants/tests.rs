@@ -88,6 +88,18 @@ fn snapshot_at_counter_zero_covers_earlier_records_only_in_a_new_epoch() {
 }
 
 #[test]
+fn restart_may_lose_the_start_of_an_epoch_but_no_earlier_record() {
+    let restart_at = |last| {
+        let mut checks = make_three_voter_checker();
+        checks.on_flush(2, Zxid::new(3, 0));
+        checks.on_server_started(2, last, (3, Some(3)));
+        checks
+    };
+    assert_eq!(restart_at(FIRST_ZXID).first_violation(), None);
+    assert_reports(&restart_at(Zxid::new(1, 0)), "P8");
+}
+
+#[test]
 fn snapshot_keeps_a_record_that_its_sender_loses() {
     let acknowledge_after_installing = |last| {
         let mut checks = make_three_voter_checker();
