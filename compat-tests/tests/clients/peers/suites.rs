@@ -44,8 +44,8 @@ const LATCH_RESET_RACE: &str = "the test resets two latches: one deletes its zno
  then releases the leadership that the test expects: 2 of 24 runs under load on Oxkeeper, 0 \
  of 18 on Apache";
 
-/// The explanation of the flaky tests of Curator's ensemble tracker. `testAddAsync`, `testAddAndRemove`
-/// and `testNewMembers` check the same update, and are not excused.
+/// The explanation of the flaky tests of Curator's ensemble tracker. `testNewMembers` checks the same
+/// update, and is not excused.
 const ENSEMBLE_TRACKER_RACE: &str = "the test reads the new configuration, and expects Curator's background read to have \
  updated the connect string by then. It follows within 0.1 s: late in 14 of 32 runs under load \
  on Oxkeeper, 0 of 8 on Apache, which responds later";
