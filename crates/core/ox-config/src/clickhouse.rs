@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::keys::{self, CLICKHOUSE_EXTENSIONS};
+use crate::keys::{self, CLICKHOUSE_EXTENSIONS, Key};
 use crate::reader::ConfigReader;
 
 /// The settings of the ClickHouse extensions.
@@ -50,15 +50,15 @@ impl ClickHouseSettings {
 }
 
 /// Reads `clickhouse.maxReadBytes`. Returns `None` if the default applies.
-pub(crate) fn read_max_read_bytes(reader: &mut ConfigReader) -> Option<usize> {
-    let setting = reader.read_setting(keys::CLICKHOUSE_MAX_READ_BYTES)?;
+pub(crate) fn read_max_read_bytes(reader: &mut ConfigReader, key: Key) -> Option<usize> {
+    let setting = reader.read_setting(key)?;
     let bytes = setting.value.trim().parse().ok().filter(|&bytes| bytes > 0);
     if bytes.is_none() {
         let text = format!(
             "\"{}\" is not a positive number of bytes; using the default",
             setting.value
         );
-        reader.report_warning(setting.origin, keys::CLICKHOUSE_MAX_READ_BYTES, text);
+        reader.report_warning(setting.origin, key, text);
     }
     bytes
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use ox_net::AddressFamilies;
 use ox_txnlog::{DataDirs, DirError};
@@ -12,7 +11,8 @@ use crate::audit::AuditSettings;
 use crate::clickhouse::ClickHouseSettings;
 use crate::ensemble::{self, EnsembleSettings};
 use crate::env_files::EnvFiles;
-use crate::keys::{self, Key, SupportLevel};
+use crate::extensions::Extensions;
+use crate::keys::{self, Key};
 use crate::listen::{ListenConfig, read_address_families, read_client_listener};
 use crate::logging::LoggingSettings;
 use crate::metrics::MetricsSettings;
@@ -33,7 +33,7 @@ use crate::{data_dirs, file, flags, unused_settings, value};
 /// Apache ZooKeeper's exit code for an unusable data directory.
 const DATA_DIR_EXIT_CODE: u8 = 3;
 
-/// The validated configuration of a server.
+/// The validated configuration of a server. Newer settings are in [`Self::extensions`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
     /// The address families to bind when a host name resolves to both:
@@ -87,7 +87,8 @@ pub struct Config {
     pub logging: LoggingSettings,
     /// The audit log, if enabled.
     pub audit: Option<AuditSettings>,
-    /// The settings with secrets redacted, as the AdminServer reports them.
+    /// The settings with secrets redacted, as the AdminServer reports them. This field also stores
+    /// [`Self::extensions`], so replacing it replaces them.
     pub redacted: RedactedSettings,
     /// Whether to move unusable local data to a quarantine directory and replace it with the
     /// leader's data. This is set on the command line for a single start, not in the configuration
@@ -164,20 +165,12 @@ impl Config {
 
     /// Returns `clickhouse.maxReadBytes`, or `None` if it is derived from the available memory.
     pub fn clickhouse_max_read_bytes(&self) -> Option<usize> {
-        self.redacted.clickhouse_max_read_bytes
+        self.extensions().clickhouse_max_read_bytes
     }
 
-    /// Returns the value of a key that the key table declares as `Plain`, or its default if the
-    /// value is not a valid `T`.
-    #[doc(hidden)]
-    pub fn value<T: FromStr>(&self, key: Key) -> T {
-        assert!(
-            key.support == SupportLevel::Plain,
-            "{key} is not a plain key"
-        );
-        let value = self.redacted.plain_values.get(&key.to_string());
-        let value = value.and_then(|text| text.reveal().parse().ok());
-        value.unwrap_or_else(|| key.default_value())
+    /// Returns the settings that have no field of their own.
+    pub fn extensions(&self) -> &Extensions {
+        &self.redacted.extensions
     }
 
     /// Reads the remaining settings, and fails if any error was reported.

@@ -17,6 +17,7 @@ mod data_dirs;
 mod endpoint;
 mod ensemble;
 mod env_files;
+mod extensions;
 mod file;
 mod flags;
 pub mod four_letter_word;
@@ -58,6 +59,7 @@ pub use ensemble::{
     ObserverMasterSettings, ReconfigSettings, TickDuration,
 };
 pub use env_files::EnvFiles;
+pub use extensions::Extensions;
 pub use flags::SystemProperty;
 pub use java_env::EnvironmentVariables;
 pub use listen::ListenConfig;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ox_proto::properties::PropertyEntry;
 use ox_secret::Secret;
 
-use super::keys::{self, Key, Reload, SupportLevel, ValueType};
+use super::extensions::Extensions;
 use super::reader::{ConfigReader, RawSetting};
 
 /// The placeholder for a redacted value.
@@ -22,11 +22,8 @@ pub struct RedactedSettings {
     pub properties: BTreeMap<String, String>,
     /// The values in the configuration file, kept only to detect changes.
     values: BTreeMap<String, Secret>,
-    /// The values of the [plain](SupportLevel::Plain) keys. Stored here because a new field in
-    /// `Config`, whose fields are all public, would break its API.
-    pub(crate) plain_values: BTreeMap<String, Secret>,
-    /// Stored here for the same reason.
-    pub(crate) clickhouse_max_read_bytes: Option<usize>,
+    /// Stored here because this is the only part of `Config` that can take a new field.
+    pub(crate) extensions: Extensions,
 }
 
 impl RedactedSettings {
@@ -37,19 +34,16 @@ impl RedactedSettings {
             values: values.collect(),
             properties: Self::redact_properties(reader.system_properties()),
             file: reader.redacted_file.take(),
-            plain_values: read_plain_values(reader),
-            clickhouse_max_read_bytes: crate::clickhouse::read_max_read_bytes(reader),
+            extensions: Extensions::read(reader),
         }
     }
 
-    /// Replaces the settings with those of a reloaded file. A plain key that is not reloadable keeps
-    /// its value.
+    /// Replaces the settings with those of a reloaded file. An extension that is not reloadable
+    /// keeps its value.
     #[doc(hidden)]
-    pub fn reload(&mut self, mut new: Self) {
-        self.plain_values
-            .retain(|key, _| keys::reload_policy(key) != Reload::Live);
-        new.plain_values.append(&mut self.plain_values);
-        *self = new;
+    pub fn reload(&mut self, new: Self) {
+        (self.file, self.properties, self.values) = (new.file, new.properties, new.values);
+        self.extensions.reload(new.extensions);
     }
 
     /// Returns the keys whose values in the configuration file differ from those in `other`.
@@ -79,19 +73,6 @@ impl RedactedSettings {
         };
         flags.iter().map(shown).collect()
     }
-}
-
-fn read_plain_values(reader: &mut ConfigReader) -> BTreeMap<String, Secret> {
-    let read = |key: Key| {
-        let value = match key.kind {
-            ValueType::Bool => reader.read_bool(key).to_string(),
-            kind if kind.is_integer() => reader.read_number::<u32>(key).to_string(),
-            _ => reader.read_string(key),
-        };
-        (key.to_string(), Secret::new(value))
-    };
-    let keys = keys::server_keys().filter(|key| key.support == SupportLevel::Plain);
-    keys.map(read).collect()
 }
 
 /// Returns the text of a file with secret values masked, along with any comment that mentions a
@@ -143,19 +124,6 @@ mod tests {
     use ox_proto::properties;
 
     use super::*;
-
-    #[test]
-    fn reload_changes_only_reloadable_plain_values() {
-        let (live, fixed) = ("4lw.mntr.dataState", "tickTime");
-        let settings = |value: &str| RedactedSettings {
-            plain_values: BTreeMap::from([live, fixed].map(|key| (key.into(), Secret::new(value)))),
-            ..RedactedSettings::default()
-        };
-        let mut current = settings("old");
-        current.reload(settings("new"));
-        assert_eq!(current.plain_values[live].reveal(), "new");
-        assert_eq!(current.plain_values[fixed].reveal(), "old");
-    }
 
     #[test]
     fn secrets_are_redacted() {

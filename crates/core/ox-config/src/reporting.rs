@@ -26,8 +26,8 @@ impl Config {
     /// Returns the optional parts of `mntr` and of the console.
     pub fn reporting(&self) -> ReportSettings {
         ReportSettings {
-            mntr_data_state: self.value(keys::MNTR_DATA_STATE),
-            public_console_details: self.value(keys::ADMIN_CONSOLE_PUBLIC_DETAILS),
+            mntr_data_state: self.extensions().mntr_data_state,
+            public_console_details: self.extensions().public_console_details,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::subtrees::SubtreeEstimate;
 
 /// The values of the Oxkeeper-specific (`zk_ext_`) metrics that are sampled at scrape time.
 #[derive(Debug, Default)]
-pub struct ExtensionMetrics {
+pub struct ExtensionSamples {
     /// The learners that are synchronized with this leader.
     pub learners: Vec<ServerId>,
     /// The most requested paths, each with its share of all requests.
@@ -47,7 +47,7 @@ const MICROS_PER_SECOND: f64 = 1e6;
 
 pub(crate) fn write_extension_metrics(
     out: &mut ExpositionWriter,
-    extensions: &ExtensionMetrics,
+    extensions: &ExtensionSamples,
     report: Option<&ServerReport>,
     metrics: &Metrics,
 ) {

@@ -1,4 +1,4 @@
-//! Lock-free counters and summaries.
+//! Lock-free counters, gauges and summaries.
 //!
 //! Each value is a separate atomic, so related values may be slightly inconsistent when read under
 //! load.
@@ -27,6 +27,29 @@ impl Counter {
 
     pub(crate) fn reset(&self) {
         self.0.store(0, Relaxed);
+    }
+}
+
+/// A value that can increase and decrease. It is reported as -1 while it is unknown.
+#[derive(Debug)]
+pub struct Gauge(AtomicI64);
+
+impl Default for Gauge {
+    fn default() -> Self {
+        Self(AtomicI64::new(-1))
+    }
+}
+
+impl Gauge {
+    /// Replaces the value, which saturates at `i64::MAX`. `None` means unknown.
+    pub fn set(&self, value: Option<u64>) {
+        let value = value.map_or(-1, |value| i64::try_from(value).unwrap_or(i64::MAX));
+        self.0.store(value, Relaxed);
+    }
+
+    /// Returns the current value, or -1 if it is unknown.
+    pub fn value(&self) -> i64 {
+        self.0.load(Relaxed)
     }
 }
 

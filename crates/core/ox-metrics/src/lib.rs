@@ -1,12 +1,13 @@
 //! The server's metrics: lock-free instruments, process statistics, and their text formats.
 //!
-//! The server records into [`Metrics`] and fills in a [`ServerReport`] on request. [`monitor`] formats them
-//! for `mntr`, and [`prometheus`] for scrapers. `docs/reference/metrics.md` is generated from this
-//! crate.
+//! The server records into [`Metrics`] and [`ExtensionMetrics`], and fills in a [`ServerReport`] on
+//! request. [`monitor`] formats them for `mntr`, and [`prometheus`] for scrapers.
+//! `docs/reference/metrics.md` is generated from this crate.
 
 mod connection;
 pub mod data_state;
 mod exposition;
+mod extension_registry;
 pub mod extensions;
 mod histogram;
 pub mod hot_paths;
@@ -28,7 +29,8 @@ pub mod stages;
 pub mod subtrees;
 
 pub use connection::{CompletedRequest, ConnectionStats};
+pub use extension_registry::ExtensionMetrics;
 pub use histogram::{Histogram, RecentHistogram};
-pub use instruments::{BufferSizeStats, Counter, Summary};
+pub use instruments::{BufferSizeStats, Counter, Gauge, Summary};
 pub use registry::Metrics;
 pub use report::{LeaderReport, PeerReport, REPORTED_VERSION, ServerReport};

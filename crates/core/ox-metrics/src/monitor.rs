@@ -6,22 +6,45 @@ use std::fmt::Display;
 
 use ox_proto::PeerState;
 
+use crate::extension_registry::ExtensionMetrics;
 use crate::instruments::Summary;
 use crate::java_text::format_double;
 use crate::registry::{Metric, MetricValue, Metrics};
 use crate::report::{REPORTED_VERSION, ServerReport};
 
 /// Returns the response to `mntr`.
-pub fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
-    let lines = collect_monitor_entries(report, metrics).into_iter();
+pub fn format_mntr_response(
+    report: &ServerReport,
+    metrics: &Metrics,
+    extensions: &ExtensionMetrics,
+) -> String {
+    let lines = collect_monitor_entries(report, metrics, extensions).into_iter();
     lines
         .map(|(key, value)| format!("zk_{key}\t{value}\n"))
         .collect()
 }
 
 /// Returns the key and value of each `mntr` line.
-pub fn collect_monitor_entries(report: &ServerReport, metrics: &Metrics) -> Vec<(String, String)> {
-    let measured = collect_gauges(report, metrics).chain(cumulative_metrics(metrics));
+pub fn collect_monitor_entries(
+    report: &ServerReport,
+    metrics: &Metrics,
+    extensions: &ExtensionMetrics,
+) -> Vec<(String, String)> {
+    let recorded = recorded_metrics(metrics, extensions);
+    let mut monitor = format_entries(collect_gauges(report, metrics).chain(recorded));
+    for (name, _, value) in report.resources.gauges() {
+        monitor.push((
+            name.to_owned(),
+            value.map_or("-1".to_owned(), |it| it.to_string()),
+        ));
+    }
+    monitor
+}
+
+/// Returns the keys and values under which `mntr` reports `measured`.
+pub(crate) fn format_entries<'a>(
+    measured: impl Iterator<Item = Metric<'a>>,
+) -> Vec<(String, String)> {
     let mut monitor = Vec::new();
     for Metric { name, value, .. } in measured {
         match value {
@@ -40,12 +63,6 @@ pub fn collect_monitor_entries(report: &ServerReport, metrics: &Metrics) -> Vec<
                 }
             }
         }
-    }
-    for (name, _, value) in report.resources.gauges() {
-        monitor.push((
-            name.to_owned(),
-            value.map_or("-1".to_owned(), |it| it.to_string()),
-        ));
     }
     monitor
 }
@@ -125,10 +142,13 @@ fn gauge<'a>(value: impl Display) -> Option<MetricValue<'a>> {
     Some(MetricValue::Gauge(value.to_string()))
 }
 
-/// Returns the metrics accumulated since startup or the last reset.
-pub(crate) fn cumulative_metrics(metrics: &Metrics) -> impl Iterator<Item = Metric<'_>> {
+/// Returns the metrics of both registries, which do not depend on the server's role.
+pub(crate) fn recorded_metrics<'a>(
+    metrics: &'a Metrics,
+    extensions: &'a ExtensionMetrics,
+) -> impl Iterator<Item = Metric<'a>> {
     let operations = metrics.operations.counts_by_metric_name().into_iter();
-    metrics.exported().chain(operations.map(|(name, count)| {
+    let operations = operations.map(|(name, count)| {
         let name = format!("op_count_{name}");
         let help = match name.as_str() {
             "op_count_total" => "The sum of all other op_count metrics.",
@@ -136,7 +156,11 @@ pub(crate) fn cumulative_metrics(metrics: &Metrics) -> impl Iterator<Item = Metr
         };
         let value = MetricValue::Counter(count);
         Metric { name, help, value }
-    }))
+    });
+    metrics
+        .exported()
+        .chain(operations)
+        .chain(extensions.exported())
 }
 
 /// Formats the peer state for `mntr`. The Zab phase is always reported as broadcast, because a

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use ox_replica::NamespaceCounts;
 
 use crate::exposition::{ExpositionWriter, Labels};
-use crate::extensions::{ExtensionMetrics, write_extension_metrics};
-use crate::monitor::{collect_gauges, cumulative_metrics};
+use crate::extension_registry::ExtensionMetrics;
+use crate::extensions::{ExtensionSamples, write_extension_metrics};
+use crate::monitor::{collect_gauges, recorded_metrics};
 use crate::namespaces::NamespaceQuota;
 use crate::process::ProcessUsage;
 use crate::registry::{Metric, MetricValue, Metrics};
@@ -33,16 +34,20 @@ pub struct ScrapeData {
     /// them. That directory holds data files that the server has stopped using.
     pub quarantined: Option<usize>,
     /// Values for the `zk_ext_` metrics.
-    pub extensions: ExtensionMetrics,
+    pub extensions: ExtensionSamples,
 }
 
 /// Returns the body of a scrape response.
-pub fn render_scrape_response(scrape: &ScrapeData, metrics: &Metrics) -> String {
+pub fn render_scrape_response(
+    scrape: &ScrapeData,
+    metrics: &Metrics,
+    extensions: &ExtensionMetrics,
+) -> String {
     let mut out = ExpositionWriter::default();
     let report = scrape.report.as_ref();
     let gauges = report.map(|report| collect_gauges(report, metrics));
     let gauges = gauges.into_iter().flatten();
-    for Metric { name, help, value } in gauges.chain(cumulative_metrics(metrics)) {
+    for Metric { name, help, value } in gauges.chain(recorded_metrics(metrics, extensions)) {
         let name = exported_name(name);
         match value {
             MetricValue::Text(_) => {}
@@ -190,7 +195,7 @@ mod tests {
 
     #[track_caller]
     fn assert_output_contains(scrape: &ScrapeData, metrics: &Metrics, expected: &[&str]) {
-        let text = render_scrape_response(scrape, metrics);
+        let text = render_scrape_response(scrape, metrics, &ExtensionMetrics::default());
         for expected in expected {
             assert!(text.contains(expected), "{expected}\n{text}");
         }
@@ -252,7 +257,8 @@ mod tests {
             usage: Some(ProcessUsage::current()),
             ..ScrapeData::default()
         };
-        let text = render_scrape_response(&scrape, &Metrics::default());
+        let text =
+            render_scrape_response(&scrape, &Metrics::default(), &ExtensionMetrics::default());
         let heads = text.lines().filter(|line| line.starts_with("# TYPE "));
         let mut heads: Vec<_> = heads.collect();
         let count = heads.len();

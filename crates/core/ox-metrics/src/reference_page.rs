@@ -8,14 +8,14 @@ use std::time::Duration;
 use ox_proto::{PeerState, ServerId, Zxid};
 use ox_replica::ServerMode;
 
-use crate::extensions::{CertificateExpiry, ExtensionMetrics};
-use crate::monitor::{collect_gauges, cumulative_metrics};
+use crate::extensions::{CertificateExpiry, ExtensionSamples};
+use crate::monitor::{collect_gauges, recorded_metrics};
 use crate::process::ProcessUsage;
 use crate::prometheus::{
     ScrapeData, exported_name, render_namespace_traffic, render_scrape_response,
 };
 use crate::registry::MetricValue;
-use crate::{LeaderReport, Metrics, PeerReport, ServerReport};
+use crate::{ExtensionMetrics, LeaderReport, Metrics, PeerReport, ServerReport};
 
 const PAGE_INTRODUCTION: &str = "\
 # Metrics reference
@@ -37,7 +37,7 @@ const PAGE_INTRODUCTION: &str = "\
 ";
 
 const SECTION_HEADERS: [&str; 4] = [
-    "## ZooKeeper metrics\n\nAvailable from `mntr`, `monitor` and Prometheus. Text values are not exported to Prometheus.",
+    "## ZooKeeper metrics\n\nAvailable from `mntr`, `monitor` and Prometheus. Those with the prefix `zk_ext_` are Oxkeeper extensions. Text values are not exported to Prometheus.",
     "## Per-server and per-namespace metrics\n\nPrometheus only. The label `key` is a server ID or the name of a top-level znode. Reads, writes and quota\nerrors are counted for up to 256 top-level znodes, and are visible only to a scraper that\n[could find that znode](../SECURITY.md#console-and-metrics).",
     "## Process metrics\n\nPrometheus only, unless `metricsProvider.exportJvmInfo=false`. The `jvm_` names keep existing dashboards working.",
     "## Oxkeeper extensions\n\nPrometheus only. A series with a `path` label is visible only to a scraper that\n[could find that znode](../SECURITY.md#console-and-metrics).",
@@ -87,7 +87,7 @@ fn fully_populated_scrape_data() -> ScrapeData {
         usage: Some(ProcessUsage::current()),
         data: ox_zab::DataStateReport::default(),
         quarantined: Some(0),
-        extensions: ExtensionMetrics {
+        extensions: ExtensionSamples {
             learners: vec![ServerId(1)],
             hot_paths: vec![(path(), 1.0)],
             subtrees: [(path(), Default::default())].into(),
@@ -113,10 +113,10 @@ fn format_label_names<'a>(samples: impl Iterator<Item = &'a str>) -> String {
 }
 
 fn render_reference_page() -> String {
-    let metrics = Metrics::default();
+    let (metrics, extensions) = (Metrics::default(), ExtensionMetrics::default());
     metrics.peers.get(ServerId(1));
-    let mntr =
-        collect_gauges(&fully_populated_report(), &metrics).chain(cumulative_metrics(&metrics));
+    let mntr = collect_gauges(&fully_populated_report(), &metrics)
+        .chain(recorded_metrics(&metrics, &extensions));
     let mntr = BTreeMap::from_iter(mntr.map(|it| (exported_name(it.name), (it.value, it.help))));
     let mut rows: [BTreeMap<&str, String>; 4] = Default::default();
     for (name, (value, help)) in &mntr {
@@ -124,7 +124,7 @@ fn render_reference_page() -> String {
             rows[0].insert(name, format!("text | {help}"));
         }
     }
-    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics)
+    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics, &extensions)
         + &render_namespace_traffic(&[(String::new(), Default::default())].into());
     for family in text.split("# HELP ").skip(1) {
         let mut lines = family.lines();

@@ -40,24 +40,30 @@ macro_rules! metrics {
     (@new $kind:ident) => { $kind::default() };
     (@new $kind:ident $constructor:ident) => { $kind::$constructor() };
     (@value counters $field:expr) => { Some(MetricValue::Counter($field.value())) };
+    (@value gauges $field:expr) => { Some(MetricValue::Gauge($field.value().to_string())) };
     (@value basic_histograms $field:expr) => { Some(MetricValue::Basic(&$field)) };
     (@value summaries $field:expr) => { Some(MetricValue::Summary(&$field)) };
     (@value histograms $field:expr) => { Some(MetricValue::Histogram(&$field)) };
     (@value custom $field:expr) => { None };
-    ($($group:ident { $(#[doc = $doc:literal] $name:ident: $kind:ident $(= $constructor:ident)?,)* })*) => {
-        /// Everything that a server records.
+    (@reset gauges $field:expr) => {};
+    (@reset $group:ident $field:expr) => { $field.reset() };
+    (
+        $(#[$attribute:meta])* $visibility:vis struct $registry:ident;
+        $($group:ident { $(#[doc = $doc:literal] $name:ident: $kind:ident $(= $constructor:ident)?,)* })*
+    ) => {
+        $(#[$attribute])*
         #[derive(Debug)]
-        pub struct Metrics {
+        $visibility struct $registry {
             $($(#[doc = $doc] pub $name: $kind,)*)*
         }
 
-        impl Default for Metrics {
+        impl Default for $registry {
             fn default() -> Self {
                 Self { $($($name: metrics!(@new $kind $($constructor)?),)*)* }
             }
         }
 
-        impl Metrics {
+        impl $registry {
             /// Returns the fields outside the `custom` group, in the order of their declaration.
             pub(crate) fn exported(&self) -> impl Iterator<Item = Metric<'_>> {
                 let fields = [$($((stringify!($name), $doc, metrics!(@value $group self.$name)),)*)*];
@@ -66,18 +72,23 @@ macro_rules! metrics {
                 })
             }
 
-            /// Resets all metrics, as `srst` does.
-            pub fn reset(&self) {
-                $($(self.$name.reset();)*)*
+            /// Resets all metrics except gauges, as `srst` does.
+            $visibility fn reset(&self) {
+                $($(metrics!(@reset $group self.$name);)*)*
             }
         }
     };
 }
+pub(crate) use metrics;
 
 // Each field is exported under its name, with its comment as the Prometheus `HELP` text. Its group
-// selects the `MetricValue`. A name that Apache ZooKeeper does not have starts with `ext_`. The
-// fields in `custom` are exported by `monitor.rs`, `prometheus.rs` or `extensions.rs` instead.
+// selects the `MetricValue`. The fields in `custom` are exported by `monitor.rs`, `prometheus.rs` or
+// `extensions.rs` instead.
 metrics! {
+    /// The metrics of the released API, which is frozen. Newer ones are in
+    /// [`ExtensionMetrics`](crate::ExtensionMetrics).
+    pub struct Metrics;
+
     counters {
         /// Failed authentication attempts.
         auth_failed_count: Counter,

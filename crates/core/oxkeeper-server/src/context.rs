@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ox_config::Config;
-use ox_metrics::Metrics;
 use ox_metrics::resources::ResourceStatus;
+use ox_metrics::{ExtensionMetrics, Metrics};
 use ox_proto::ServerId;
 use ox_replica::{ClickHouseExtensions, ServerMode};
 use ox_zab_net::MemberChannel;
@@ -45,6 +45,7 @@ pub struct ServerContext {
     pub(crate) throttles: ServerThrottles,
     pub status: Arc<StatusCell>,
     pub metrics: Arc<Metrics>,
+    pub extension_metrics: Arc<ExtensionMetrics>,
     pub diagnostics: Arc<RequestDiagnostics>,
 }
 
@@ -66,6 +67,12 @@ impl ServerContext {
             true => Err("an observer with syncEnabled=false does not store snapshots"),
             false => Ok(()),
         }
+    }
+
+    /// Resets all counters and summaries, as `srst` does.
+    pub fn reset_metrics(&self) {
+        self.metrics.reset();
+        self.extension_metrics.reset();
     }
 
     /// Records an administrative operation in the audit log, if that is enabled.

@@ -93,7 +93,7 @@ fn peer_report(
     Some(PeerReport {
         state,
         quorum_size: members.voters().count(),
-        leader: *context.status.upstream.lock(),
+        leader: context.status.extensions.lock().upstream,
         synced_observers: keeps_observers.then(|| count(&|_, follows| !follows)),
         leading: (mode == ServerMode::Leader).then(|| LeaderReport {
             learners: learners.len(),

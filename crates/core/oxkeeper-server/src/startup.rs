@@ -198,6 +198,7 @@ impl LoadedState {
             clickhouse: extensions,
             status: Arc::default(),
             metrics,
+            extension_metrics: Arc::default(),
             diagnostics: Arc::default(),
             config,
         });

@@ -59,13 +59,18 @@ impl ServerStatus {
     }
 }
 
+/// The status that has no field in [`ServerStatus`], which is frozen.
+#[derive(Debug, Default)]
+pub(crate) struct StatusExtensions {
+    /// The observer master of an observer that has one; otherwise the leader.
+    pub(crate) upstream: Option<ServerId>,
+}
+
 /// Holds the current [`ServerStatus`], which the request processor task writes and other tasks read.
 #[derive(Debug, Default)]
 pub struct StatusCell {
     status: Mutex<ServerStatus>,
-    /// The observer master of an observer that has one; otherwise the leader. A new field in
-    /// `ServerStatus` would break the embedding API.
-    pub(crate) upstream: Mutex<Option<ServerId>>,
+    pub(crate) extensions: Mutex<StatusExtensions>,
     /// Signalled when `ServerStatus::mode` changes.
     mode_changes: watch::Sender<()>,
 }

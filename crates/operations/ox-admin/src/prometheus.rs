@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
-use ox_metrics::extensions::{CertificateExpiry, ExtensionMetrics};
+use ox_metrics::extensions::{CertificateExpiry, ExtensionSamples};
 use ox_metrics::namespaces::aggregate_by_namespace;
 use ox_metrics::process::ProcessUsage;
 use ox_metrics::prometheus::{self, ScrapeData};
@@ -76,8 +76,11 @@ impl HttpService for MetricsEndpoint {
                     .is_some_and(|it| it.may_discover_path(context, tree, root, &path))
             });
         }
-        let text = prometheus::render_scrape_response(&scrape, &context.metrics)
-            + &prometheus::render_namespace_traffic(&namespaces);
+        let text = prometheus::render_scrape_response(
+            &scrape,
+            &context.metrics,
+            &context.extension_metrics,
+        ) + &prometheus::render_namespace_traffic(&namespaces);
         HttpResponse::new(StatusCode::OK, prometheus::CONTENT_TYPE, text)
     }
 }
@@ -123,7 +126,7 @@ impl MetricsEndpoint {
             data: status.data,
             quarantined,
             usage: self.exports_process.then(ProcessUsage::current),
-            extensions: ExtensionMetrics {
+            extensions: ExtensionSamples {
                 learners: status.learners.iter().map(|(server, _)| *server).collect(),
                 hot_paths,
                 subtrees,

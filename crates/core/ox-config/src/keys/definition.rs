@@ -155,9 +155,6 @@ pub enum Reload {
 pub(crate) enum SupportLevel {
     /// The key is supported: the configuration parser reads and applies it.
     Supported,
-    /// The key needs no parser code: it is parsed according to its type, and `Config::value` returns
-    /// it. It must have a literal default. An integer ranges from 0 to `u32::MAX`.
-    Plain,
     /// The parser reads the key only in some configurations. In all others, the key is ignored with
     /// a warning that gives this reason.
     Conditional(&'static str),
@@ -181,10 +178,10 @@ pub(crate) enum SupportLevel {
 impl SupportLevel {
     /// Returns whether the parser looks up keys with this support level by name.
     pub(crate) fn is_read_by_parser(self) -> bool {
-        use SupportLevel::{Accepted, Conditional, Plain, RejectedWithTls, Supported};
+        use SupportLevel::{Accepted, Conditional, RejectedWithTls, Supported};
         matches!(
             self,
-            Supported | Plain | Conditional(_) | Accepted | RejectedWithTls
+            Supported | Conditional(_) | Accepted | RejectedWithTls
         )
     }
 }

@@ -54,10 +54,7 @@ fn render_table_row(section: &KeySection, key: &Key) -> String {
         DefaultValue::Derived(description) => description.to_owned(),
     };
     let status = match key.support {
-        SupportLevel::Supported
-        | SupportLevel::Plain
-        | SupportLevel::Conditional(_)
-        | SupportLevel::Family => "",
+        SupportLevel::Supported | SupportLevel::Conditional(_) | SupportLevel::Family => "",
         SupportLevel::Accepted
         | SupportLevel::Ignored
         | SupportLevel::Unimplemented

@@ -1,6 +1,6 @@
 //! The table of all configuration keys.
 //!
-//! To add a key, declare it as `Plain` and read it with `Config::value`. If a reload should apply it,
+//! To add a key, declare it here and add a row to `extensions.rs`. If a reload should apply it,
 //! add `.on_reload(Live)`, and read it from the server's `current_config()` at each use.
 //!
 //! After editing the table, run `OX_BLESS=1 cargo test -p ox-config` to regenerate
@@ -10,7 +10,7 @@ use super::definition::DefaultValue::{Derived, Unset, Value};
 use super::definition::KeySource::{File, Flag, Property};
 use super::definition::Reload::{Live, LiveWithSameTick, Rewritten};
 use super::definition::SupportLevel::{
-    Accepted, Conditional, Family, Ignored, IgnoredInEnsemble, Plain, Rejected, RejectedWithTls,
+    Accepted, Conditional, Family, Ignored, IgnoredInEnsemble, Rejected, RejectedWithTls,
     Supported, Unimplemented,
 };
 use super::definition::ValueType::{Bool, Float, Int, List, Path, Port, Text};
@@ -539,7 +539,7 @@ key_table! {
             "Enabled four-letter words, or `*` for all. `srvr` is always enabled, and so is \
              `isro` with `readonlymode.enabled`. `*` does not include ClickHouse Keeper's `csnp`, \
              `rqld` and `ydld`").on_reload(Live);
-        MNTR_DATA_STATE = key("4lw.mntr.dataState", Property, Bool, Value("true"), Plain,
+        MNTR_DATA_STATE = key("4lw.mntr.dataState", Property, Bool, Value("true"), Supported,
             "Oxkeeper extension. Include the data state and the cluster ID, which have text values, \
              in `mntr`").on_reload(Live);
         ADMIN_ENABLE_SERVER = key("admin.enableServer", Property, Bool, Value("false"), Supported,
@@ -555,7 +555,7 @@ key_table! {
         ADMIN_CONSOLE = key("admin.console", Property, Text, Value("read"), Supported,
             "Oxkeeper extension. Access level of the web console: `off`, `read` or `write`. ACLs \
              still apply");
-        ADMIN_CONSOLE_PUBLIC_DETAILS = key("admin.consolePublicDetails", Property, Bool, Value("false"), Plain,
+        ADMIN_CONSOLE_PUBLIC_DETAILS = key("admin.consolePublicDetails", Property, Bool, Value("false"), Supported,
             "Oxkeeper extension. Show sessions, client addresses and the full status to every console \
              user, not only to superusers. ACLs still apply").on_reload(Live);
         ADMIN_FORCE_HTTPS = key("admin.forceHttps", Property, Bool, Value("false"), Supported,

@@ -70,10 +70,13 @@ fn member_fixture(lines: &str, module: &str) -> ConfigFixture {
 /// hold a copy of the raw input.
 fn effective_config(fixture: &ConfigFixture, text: &str) -> Result<Config, ConfigErrors> {
     fs::write(&fixture.sources.arguments[0], text).unwrap();
+    let config = fixture.load()?;
+    let mut redacted = RedactedSettings::default();
+    redacted.extensions = config.extensions().clone();
     Ok(Config {
-        redacted: RedactedSettings::default(),
+        redacted,
         warnings: Vec::new(),
-        ..fixture.load()?
+        ..config
     })
 }
 
@@ -188,19 +191,6 @@ fn reload_policy_covers_keys_and_families() {
         ("unknown", Reload::Restart),
     ] {
         assert_eq!(keys::reload_policy(name), expected, "{name}");
-    }
-}
-
-#[test]
-fn plain_key_is_parsed_by_its_declaration() {
-    for (line, expected, warnings) in [
-        ("", true, 0),
-        ("4lw.mntr.dataState=FALSE", false, 0),
-        ("4lw.mntr.dataState=yes", false, 1),
-    ] {
-        let config = minimal_fixture(line).expect_config();
-        assert_eq!(config.value::<bool>(keys::MNTR_DATA_STATE), expected);
-        assert_eq!(config.warnings.len(), warnings, "{line}");
     }
 }
 

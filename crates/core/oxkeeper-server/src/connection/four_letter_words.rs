@@ -83,7 +83,7 @@ async fn build_response(
         FourLetterCommand::TelnetClose => String::new(),
         FourLetterCommand::Srst => {
             serving?;
-            context.metrics.reset();
+            context.reset_metrics();
             four_letter_word::SRST_RESPONSE.to_owned()
         }
         FourLetterCommand::Crst => {
@@ -114,10 +114,11 @@ async fn build_response(
                 Some(mode) => format(
                     &reports::server_report(context, &status, mode),
                     &context.metrics,
+                    &context.extension_metrics,
                 ),
                 None => four_letter_command.not_serving_response().to_owned(),
             };
-            match context.current_config().reporting().mntr_data_state {
+            match context.current_config().extensions().mntr_data_state {
                 true => values + &data_state::format_mntr_lines(&status.data),
                 false => values,
             }

@@ -297,7 +297,7 @@ impl CoreTask {
             return;
         }
         self.latency.on_peer_state(peer.state());
-        *self.context.status.upstream.lock() = peer.upstream();
+        self.context.status.extensions.lock().upstream = peer.upstream();
         let mut status = self.context.status.lock();
         record_election(&self.context, &mut status, peer.state());
         status.state = Some(peer.state());

@@ -1,7 +1,8 @@
 //! The interface between a server and the services that run inside it, such as `ox-admin`.
 //!
-//! This module exposes the server's internals and is not a stable API. It performs no authorization:
-//! a service must apply the client port's admission checks and ACLs to everything that it serves.
+//! This module exposes the server's internals and performs no authorization. Its own items are kept
+//! compatible, but the types of other crates that they lead to are not. A service must apply the
+//! client port's admission checks and ACLs to everything that it serves.
 
 mod core_handle;
 mod local_session;

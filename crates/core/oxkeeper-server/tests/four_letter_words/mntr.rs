@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use ox_metrics::monitor::format_mntr_response;
 use ox_metrics::*;
 use ox_proto::PeerState;
 use ox_replica::ServerMode;
 
 use crate::four_letter_words::{
-    build_mntr_fixture, build_standalone_report, member_report, read_golden_file,
+    build_mntr_fixture, build_standalone_report, format_mntr_response, member_report,
+    read_golden_file,
 };
 
 #[test]

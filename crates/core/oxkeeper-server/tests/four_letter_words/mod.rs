@@ -16,7 +16,6 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use ox_metrics::monitor::format_mntr_response;
 use ox_metrics::*;
 use ox_proto::{OpCode, PeerState, ServerId, SessionId, Zxid};
 use ox_replica::ServerMode;
@@ -205,4 +204,8 @@ fn build_mntr_fixture() -> (Metrics, String) {
     }
     let text = format_mntr_response(&build_standalone_report(), &metrics);
     (metrics, text)
+}
+
+fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
+    ox_metrics::monitor::format_mntr_response(report, metrics, &Default::default())
 }

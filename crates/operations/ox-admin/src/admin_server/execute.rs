@@ -115,6 +115,7 @@ pub(super) async fn execute_command(
             let mut fields = json::monitor_json(
                 &reports::server_report(context, &status, serving()?),
                 metrics,
+                &context.extension_metrics,
             );
             for (key, value) in data_state::monitor_fields(&status.data) {
                 fields.push_field(key, Value::String(value));
@@ -156,7 +157,7 @@ pub(super) async fn execute_command(
         }
         Command::StatReset => {
             serving()?;
-            metrics.reset();
+            context.reset_metrics();
             ResponseFields::default()
         }
         Command::ShedConnections => {

@@ -110,7 +110,7 @@ impl Caller {
     /// Returns whether the console shows the caller what `oxkeeper cluster` shows only to a
     /// superuser: sessions, their clients and the full status.
     pub(crate) fn is_privileged(&self, context: &ServerContext) -> bool {
-        is_superuser(&self.ids) || context.current_config().reporting().public_console_details
+        is_superuser(&self.ids) || context.current_config().extensions().public_console_details
     }
 
     /// Returns whether the caller bypasses all ACL checks, either as a superuser or because

@@ -1,0 +1,58 @@
+//! The metrics that have no field in [`Metrics`](crate::Metrics) or
+//! [`ServerReport`](crate::ServerReport), which are frozen.
+//!
+//! Invariant: each field appears in `mntr`, `monitor`, Prometheus and the reference page.
+
+use crate::instruments::Counter;
+use crate::registry::{Metric, MetricValue, metrics};
+
+// The groups are `counters`, `gauges`, `summaries`, `basic_histograms` and `histograms`. A name that
+// Apache ZooKeeper does not have starts with `ext_`, and such a counter ends with `_total`.
+metrics! {
+    /// The metrics that a server records in addition to [`Metrics`](crate::Metrics). Later releases
+    /// add fields.
+    #[non_exhaustive]
+    pub struct ExtensionMetrics;
+
+    counters {
+        /// Requests rejected by multiRead.maxOps or multiRead.maxResponseBytes.
+        ext_multi_read_rejections_total: Counter,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::instruments::Gauge;
+    use crate::monitor::format_entries;
+
+    metrics! {
+        struct Sample;
+
+        counters {
+            /// A counter.
+            events: Counter,
+        }
+
+        gauges {
+            /// A gauge.
+            known: Gauge,
+            /// A gauge that is never set.
+            unknown: Gauge,
+        }
+    }
+
+    #[test]
+    fn reset_clears_counters_and_keeps_gauges() {
+        let sample = Sample::default();
+        let values = || {
+            let entries = format_entries(sample.exported()).into_iter();
+            Vec::from_iter(entries.map(|(name, value)| format!("{name}={value}")))
+        };
+        sample.events.add(2);
+        sample.known.set(Some(7));
+        assert_eq!(values(), ["events=2", "known=7", "unknown=-1"]);
+        sample.reset();
+        assert_eq!(values(), ["events=0", "known=7", "unknown=-1"]);
+    }
+}
