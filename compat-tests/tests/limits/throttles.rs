@@ -1,6 +1,7 @@
 //! Tests the configurable client throttles, which behave as in Apache ZooKeeper, and Oxkeeper's
 //! overload protection and reloading.
 
+mod multi_read;
 mod overload;
 mod reload;
 
@@ -37,6 +38,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         (
             "data_above_the_memory_limit_is_loaded",
             overload::data_above_the_memory_limit_is_loaded,
+        ),
+        (
+            "rejected_multi_read_is_logged_with_its_key",
+            multi_read::rejected_multi_read_is_logged_with_its_key,
         ),
         (
             "sighup_applies_limits_and_log_level",

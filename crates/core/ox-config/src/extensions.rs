@@ -3,9 +3,10 @@
 //! Invariant: each key is parsed once, and the key table decides whether a reload replaces it.
 
 use crate::clickhouse::read_max_read_bytes;
-use crate::keys::{self, Reload};
+use crate::keys::{self, Key, Reload};
 use crate::problem::SettingOrigin;
-use crate::reader::ConfigReader;
+use crate::reader::{ConfigReader, RawSetting};
+use crate::value::decode_java_long;
 
 macro_rules! extensions {
     ($($(#[doc = $doc:literal])+ $name:ident: $kind:ty = $parse:path[$key:ident],)*) => {
@@ -40,6 +41,29 @@ extensions! {
     public_console_details: bool = ConfigReader::read_bool[ADMIN_CONSOLE_PUBLIC_DETAILS],
     /// `clickhouse.maxReadBytes`, or `None` if it is derived from the available memory.
     clickhouse_max_read_bytes: Option<usize> = read_max_read_bytes[CLICKHOUSE_MAX_READ_BYTES],
+    /// `multiRead.maxOps`, or `None` if unlimited.
+    multi_read_max_ops: Option<usize> = read_max_ops[MULTI_READ_MAX_OPS],
+    /// `multiRead.maxResponseBytes`, or `None` if the default applies. Unlimited is `usize::MAX`.
+    multi_read_max_bytes: Option<usize> = read_max_bytes[MULTI_READ_MAX_RESPONSE_BYTES],
+}
+
+/// As in Apache ZooKeeper, a number that is not positive removes a multiRead limit.
+fn to_limit(number: i64) -> Option<usize> {
+    usize::try_from(number).ok().filter(|&limit| limit > 0)
+}
+
+fn read_max_ops(reader: &mut ConfigReader, key: Key) -> Option<usize> {
+    to_limit(reader.read_number(key))
+}
+
+fn read_max_bytes(reader: &mut ConfigReader, key: Key) -> Option<usize> {
+    let RawSetting { value, origin } = reader.read_setting(key)?;
+    let number = decode_java_long(&value);
+    if number.is_none() {
+        let text = format!("\"{value}\" is not a number; using the default");
+        reader.report_warning(origin, key, text);
+    }
+    number.map(|number| to_limit(number).unwrap_or(usize::MAX))
 }
 
 impl Default for Extensions {
@@ -69,6 +93,22 @@ mod tests {
             let config = parse(line);
             assert_eq!(config.extensions().mntr_data_state, expected);
             assert_eq!(config.warnings.len(), warnings, "{line}");
+        }
+    }
+
+    #[test]
+    fn multi_read_limits_are_parsed_as_in_apache() {
+        for (value, ops, bytes, warnings) in [
+            ("0x10", Some(16), Some(16), 0),
+            ("0", None, Some(usize::MAX), 0),
+            ("-1", None, Some(usize::MAX), 0),
+            ("64M", None, None, 2),
+        ] {
+            let lines = format!("multiRead.maxOps={value}\nmultiRead.maxResponseBytes={value}");
+            let config = parse(&lines);
+            assert_eq!(config.extensions().multi_read_max_ops, ops, "{value}");
+            assert_eq!(config.extensions().multi_read_max_bytes, bytes, "{value}");
+            assert_eq!(config.warnings.len(), warnings, "{value}");
         }
     }
 

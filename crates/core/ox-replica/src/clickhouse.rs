@@ -12,6 +12,8 @@ use ox_proto::Id;
 use ox_proto::clickhouse::{Feature, FeatureSet};
 use ox_tree::DataTree;
 
+use crate::read_encoding::MAX_FRAME_BODY_BYTES;
+
 pub(crate) mod forward;
 pub(crate) mod read;
 
@@ -22,9 +24,6 @@ pub(crate) const KEEPER_PATH: &str = "/keeper";
 
 /// The key that raises the limits of a read.
 pub(crate) const MAX_READ_KEY: &str = "clickhouse.maxReadBytes";
-
-/// The maximum size of a response. It leaves room for the headers within a frame's signed length.
-const MAX_FRAME_BODY_BYTES: usize = 0x7fff_ff00;
 
 /// The ratio between the limits of a read's response and its request, and the memory that is
 /// reserved for each byte of a large request, which is held both encoded and decoded.

@@ -9,14 +9,14 @@ use std::collections::BTreeSet;
 use ox_jute::{Jute as _, end_frame, start_frame};
 use ox_proto::clickhouse::{ListFilter, ReadOp};
 use ox_proto::{ErrorCode, MultiOp, ReadOperation, ReplyHeader, Request, SessionId, Zxid};
-use ox_state::Database;
+use ox_state::{Database, MultiReadLimits};
 use ox_tree::DataTree;
 
 use crate::clickhouse::read::ReadCursor;
-use crate::multi_read::{MAX_MULTI_READ_BYTES, MultiReadCursor};
+use crate::multi_read::MultiReadCursor;
 use crate::read::matches_all_paths;
 use crate::read_context::{DatabaseAccess, ReadContext, StepBudget};
-use crate::read_encoding::{write_length, write_text};
+use crate::read_encoding::{MAX_FRAME_BODY_BYTES, write_length, write_text};
 use crate::reply;
 use crate::request::{ClientRequest, RequestPayload};
 
@@ -31,7 +31,7 @@ const DATA_BYTES_PER_COST: usize = 128;
 const STEP_ZNODES: usize = 256;
 const STEP_BYTES: usize = 64 << 10;
 
-/// The room for the last operation, which may exceed the limit of a response.
+/// The room for headers, stats and the last operation, which may exceed the limit of a response.
 const EXTRA_CAPACITY: usize = 16 << 20;
 
 /// What an operation reads in addition to a stat.
@@ -167,7 +167,12 @@ impl<'a> LargeRead<'a> {
             }
             RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))) => {
                 let cursor = MultiReadCursor::new(out);
-                (Phase::MultiRead(ops, cursor), MAX_MULTI_READ_BYTES)
+                let max_bytes = database.limits.multi_read.max_bytes;
+                let limit = max_bytes.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
+                (
+                    Phase::MultiRead(ops, cursor),
+                    limit.min(MAX_FRAME_BODY_BYTES),
+                )
             }
             RequestPayload::ClickHouseRead(read) => {
                 let limit = read.max_response_size().min(reader.max_response_size);
@@ -213,7 +218,7 @@ impl<'a> LargeRead<'a> {
         };
         let result = match &mut self.phase {
             Phase::MultiRead(ops, cursor) => {
-                cursor.resume(tree, (reader.auth, ids), ops, budget, out)
+                cursor.resume(database, (reader.auth, ids), ops, budget, out)
             }
             Phase::Ephemerals(cursor) => cursor.resume(tree, reader.session, budget, out),
             Phase::Extended(read, cursor) => {

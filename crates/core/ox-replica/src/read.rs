@@ -260,7 +260,7 @@ fn execute_read(
         }
         ReadOperation::MultiRead(ops) => {
             let (mut cursor, budget) = (MultiReadCursor::new(out), &mut StepBudget::unlimited());
-            let result = cursor.resume(&database.tree, (read_context.auth, ids), ops, budget, out);
+            let result = cursor.resume(database, (read_context.auth, ids), ops, budget, out);
             ReadResult::without_watch(result.expect("the budget is unlimited"))
         }
         ReadOperation::WhoAmI => {

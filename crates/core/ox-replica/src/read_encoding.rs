@@ -5,6 +5,9 @@ use ox_tree::NodeRef;
 
 use crate::read_context::StepBudget;
 
+/// The maximum size of a response. It leaves room for the headers within a frame's signed length.
+pub(crate) const MAX_FRAME_BODY_BYTES: usize = 0x7fff_ff00;
+
 /// An upper bound on the bytes that a response needs in addition to the znode data: the length
 /// prefix, the stat and the multiRead terminator.
 const RESPONSE_OVERHEAD_BYTES: usize = 128;

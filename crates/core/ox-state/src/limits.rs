@@ -15,6 +15,22 @@ pub struct ResourceLimits {
     pub ephemerals_per_session: Option<usize>,
     /// The number of watches that a session may have on this server.
     pub watches_per_session: Option<usize>,
+    pub multi_read: MultiReadLimits,
+}
+
+/// The limits on ZooKeeper's form of multiRead, which can read one large znode thousands of times.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MultiReadLimits {
+    /// The number of operations, or `None` if unlimited.
+    pub max_ops: Option<usize>,
+    /// The size of the data and child names in a response. `None` selects [`Self::DEFAULT_BYTES`],
+    /// which the last operation may exceed, so that a single listing of any size succeeds.
+    pub max_bytes: Option<usize>,
+}
+
+impl MultiReadLimits {
+    /// Apache ZooKeeper's default for `multiRead.maxResponseBytes`.
+    pub const DEFAULT_BYTES: usize = 64 << 20;
 }
 
 impl ResourceLimits {

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use ox_config::keys::{self, Reload};
-use ox_config::{Config, OverloadSettings, SaslSettings, SessionSettings};
+use ox_config::{Config, SaslSettings, SessionSettings};
 
 use crate::context::ServerContext;
 use crate::{resources, settings};
@@ -49,7 +49,7 @@ impl ServerContext {
         next.logging.level = new.logging.level;
         next.redacted.reload(new.redacted);
 
-        let change = self.apply_limits(&next.overload);
+        let change = self.apply_limits(&next);
         let is_same_key = next.overload.memory_limit == old.overload.memory_limit;
         report.applied.extend(change.filter(|_| is_same_key));
         let connections = settings::connection_limits(&next);
@@ -62,11 +62,11 @@ impl ServerContext {
     /// Follows a resized cgroup. Returns a description if the memory limit has changed. Blocks.
     pub(crate) fn refresh_limits(&self) -> Option<String> {
         let _reloading = self.current.reloading.lock();
-        self.apply_limits(&self.current_config().overload)
+        self.apply_limits(&self.current_config())
     }
 
-    fn apply_limits(&self, settings: &OverloadSettings) -> Option<String> {
-        let limits = resources::resolve_limits(settings);
+    fn apply_limits(&self, config: &Config) -> Option<String> {
+        let limits = resources::resolve_limits(config);
         if self.storage.database.read().limits == limits {
             return None;
         }

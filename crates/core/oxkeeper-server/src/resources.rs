@@ -1,8 +1,8 @@
 //! Derives the memory limits and the disk threshold from the host.
 
-use ox_config::OverloadSettings;
+use ox_config::{Config, OverloadSettings};
 use ox_metrics::process;
-use ox_replica::ResourceLimits;
+use ox_replica::{MultiReadLimits, ResourceLimits};
 use ox_txnlog::DataDirs;
 use parking_lot::Mutex;
 
@@ -15,9 +15,20 @@ const BUFFER_RESERVE_BYTES: u64 = 256 * MIB;
 /// The upper bound of the default disk threshold, unless the next snapshot needs more.
 const MAX_DISK_RESERVE_BYTES: u64 = 2048 * MIB;
 
+/// Returns the limits for `config`.
+pub(crate) fn resolve_limits(config: &Config) -> ResourceLimits {
+    ResourceLimits {
+        multi_read: MultiReadLimits {
+            max_ops: config.extensions().multi_read_max_ops,
+            max_bytes: config.extensions().multi_read_max_bytes,
+        },
+        ..resolve_overload_limits(&config.overload)
+    }
+}
+
 /// Returns the limits for `settings`. The default memory limit is derived from the cgroup or the
 /// host.
-pub(crate) fn resolve_limits(settings: &OverloadSettings) -> ResourceLimits {
+fn resolve_overload_limits(settings: &OverloadSettings) -> ResourceLimits {
     let available = process::memory_limit();
     let (memory, lock_memory) = match settings.memory_limit {
         Some(limit) => (limit, 0),
@@ -29,12 +40,13 @@ pub(crate) fn resolve_limits(settings: &OverloadSettings) -> ResourceLimits {
         lock_memory_bytes: usize::try_from(lock_memory).unwrap_or(usize::MAX),
         ephemerals_per_session: settings.ephemerals_per_session,
         watches_per_session: settings.watches_per_session,
+        multi_read: MultiReadLimits::default(),
     }
 }
 
 /// Returns the size in bytes at which a server with these settings stops growing its tree.
 pub fn tree_memory_limit(settings: &OverloadSettings) -> Option<usize> {
-    resolve_limits(settings).memory_bytes
+    resolve_overload_limits(settings).memory_bytes
 }
 
 /// Returns the available memory minus the buffer reserve, clamped to between 40% and 75% of it.

@@ -154,7 +154,7 @@ impl LoadedState {
         let last = found.state.tree.last_zxid();
         let security = SecurityContext::load(&config, settings::auth_settings(&config), audit)?;
         let mut database = Database::new(found.state, hash_seed);
-        database.limits = resources::resolve_limits(&config.overload);
+        database.limits = resources::resolve_limits(&config);
         database.traffic = config.metrics.is_some().then(NamespaceTraffic::default);
         let storage = ServerStorage::new(database, dirs, store);
         // The first snapshot must exist before the first log record. A member that may not start

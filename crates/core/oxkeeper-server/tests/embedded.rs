@@ -2,6 +2,7 @@
 
 mod ensemble;
 mod large_operations;
+mod multi_read;
 mod reconfig_access;
 
 use std::fs;

@@ -256,6 +256,13 @@ key_table! {
             "Maximum request size in bytes. Use the same value on every server and client");
         JUTE_EXTRA_SIZE = key("jute.maxbuffer.extrasize", Property, Int, Derived("`jute.maxbuffer`"), Supported,
             "Additional bytes allowed for log and snapshot records. At least 1024");
+        MULTI_READ_MAX_OPS = key("multiRead.maxOps", Property, Int, Value("0"), Supported,
+            "Maximum number of operations in a multiRead; 0 is unlimited. Apache ZooKeeper 3.10 \
+             defaults to 1000").on_reload(Live);
+        MULTI_READ_MAX_RESPONSE_BYTES = key("multiRead.maxResponseBytes", Property, Int,
+            Derived("64 MiB, not counting the last operation"), Supported,
+            "Maximum size in bytes of the data and child names that a multiRead returns; 0 allows \
+             the protocol's maximum of 2 GiB").on_reload(Live);
         GLOBAL_OUTSTANDING_LIMIT = key("globalOutstandingLimit", Property, Int, Value("1000"), Supported,
             "Number of outstanding requests at which the server stops reading from clients");
         NIO_SESSIONLESS_CNXN_TIMEOUT = key("nio.sessionlessCnxnTimeout", Property, Int, Value("10000"), Supported,

@@ -41,8 +41,8 @@ pub struct ClientRegistry {
     pub(crate) read_gate: ReadGate,
     /// Tracks the total memory used by all clients.
     pub(crate) backlog: Arc<ClientMemoryBudget>,
-    /// Tracks ClickHouse's large requests and responses. One of them can exceed `backlog`, where it
-    /// would block all other clients.
+    /// Tracks large multiRead responses, and ClickHouse's large requests and responses. In `backlog`,
+    /// one of them would block all other clients.
     pub(crate) large_reads: Arc<ClientMemoryBudget>,
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.

@@ -6,9 +6,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ox_proto::OpCode;
+use ox_proto::{OpCode, ReadOperation, Request};
 use ox_replica::{
-    Database, DatabaseAccess, LargeRead, LargeReadProgress, ReadContext, RequestPayload,
+    Database, DatabaseAccess, LargeRead, LargeReadProgress, MultiReadLimits, ReadContext,
+    RequestPayload,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -62,15 +63,24 @@ impl ClientConnection {
             return Ok(());
         };
         let (mut reservation, mut max_response_size) = (None, usize::MAX);
-        if let (RequestPayload::ClickHouseRead(_), Some(extensions)) =
-            (&request.work, &context.clickhouse)
-        {
-            self.memory.large_response = None;
-            let budget = &context.clients.large_reads;
-            reservation = budget.try_reserve(extensions.max_response_size(), false);
-            if reservation.is_none() {
-                max_response_size = self.conversation.max_unreserved_response();
+        let budget = &context.clients.large_reads;
+        match (&request.work, &context.clickhouse) {
+            (RequestPayload::ClickHouseRead(_), Some(extensions)) => {
+                self.memory.large_response = None;
+                reservation = budget.try_reserve(extensions.max_response_size(), false);
+                if reservation.is_none() {
+                    max_response_size = self.conversation.max_unreserved_response();
+                }
             }
+            (RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))), _) => {
+                self.memory.large_response = None;
+                reservation = budget.try_reserve(MultiReadLimits::DEFAULT_BYTES, false);
+                if reservation.is_none() {
+                    self.memory.waits_for_room = true;
+                    return Ok(());
+                }
+            }
+            _ => {}
         }
         let reader = ReadContext {
             client: self.client.id,

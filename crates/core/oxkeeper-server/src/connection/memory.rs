@@ -2,9 +2,9 @@
 //! the request processor.
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
-//! before the connection waits; ClickHouse's large requests and responses have a budget of their own. A client
-//! is disconnected for its memory usage only if a budget is full and it has been stalled for
-//! [`STALL_TIMEOUT`].
+//! before the connection waits; large multiReads and ClickHouse's large requests and responses have a
+//! budget of their own. A client is disconnected for its memory usage only if a budget is full and it has
+//! been stalled for [`STALL_TIMEOUT`].
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub(super) struct MemoryUsage {
     /// The reservation for a multiRead above `jute.maxbuffer`, until it has been served.
     large_read: Option<MemoryReservation>,
     upload: Option<Box<UploadProgress>>,
-    /// The reservation for a large response to ClickHouse, until it has been sent.
+    /// The reservation for a large response to a multiRead or to ClickHouse, until it has been sent.
     pub(super) large_response: Option<MemoryReservation>,
     /// The time at which the client last sent or received data, if the server is waiting for the
     /// client.
@@ -206,12 +206,9 @@ impl ClientConnection {
     /// Waits until the budget that blocks this connection may have room.
     async fn wait_for_room(&self) {
         let clients = &self.context.clients;
-        let has_extended_reads = self.conversation.max_unreserved_response() < usize::MAX;
         let (budget, may_be_stalled) = match self.conversation.has_queued_requests() {
             false if self.conversation.large_read_bytes() > 0 => (&clients.large_reads, true),
-            true if has_extended_reads && self.has_memory_available() => {
-                (&clients.large_reads, false)
-            }
+            true if self.has_memory_available() => (&clients.large_reads, false),
             _ => (&clients.backlog, self.memory.may_be_stalled),
         };
         budget.wait_for_room(may_be_stalled).await;

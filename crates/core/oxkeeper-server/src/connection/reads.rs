@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use ox_metrics::hot_paths::RequestSampler;
 use ox_metrics::{CompletedRequest, ConnectionStats};
+use ox_proto::{ReadOperation, Request};
 use ox_replica::{
     ClientRequest, DatabaseAccess, HIGH_WATER_MARK_BYTES, NamespaceTraffic, ReadContext,
-    ReadStopReason,
+    ReadStopReason, RequestPayload,
 };
 
 use super::{ClientConnection, READ_BUFFER_SIZE};
@@ -197,6 +198,11 @@ impl<'a> ReadRecorder<'a> {
             .record_response(request.op, false, latency, frame);
         if let Some(traffic) = &mut self.traffic {
             request.record_traffic(frame, traffic);
+        }
+        if let RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))) = &request.work
+        {
+            let log = &self.context.diagnostics.multi_read_log;
+            log.record_response(self.context, self.client, ops.len(), frame);
         }
         self.sampler.sample_request(request, &metrics.hot_paths);
         if SLOW_REQUEST_THRESHOLD_MICROS <= latency {

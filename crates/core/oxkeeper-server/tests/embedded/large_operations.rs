@@ -39,29 +39,22 @@ async fn create_children(client: &Client, parent: &str, count: usize, flags: i32
     Ok(())
 }
 
-fn push_request(out: &mut Vec<u8>, op: OpCode, body: &impl Jute) {
+pub(super) fn push_request(out: &mut Vec<u8>, op: OpCode, write_body: impl FnOnce(&mut Vec<u8>)) {
     let start = start_frame(out);
     let (xid, r#type) = (Xid(1), op.code());
     RequestHeader { xid, r#type }.encode(out);
-    body.encode(out);
+    write_body(out);
     end_frame(out, start);
 }
 
-async fn read_frame(socket: &mut TcpStream) -> TestResult<Vec<u8>> {
+pub(super) async fn read_frame(socket: &mut TcpStream) -> TestResult<Vec<u8>> {
     let mut frame = vec![0; socket.read_u32().await?.try_into()?];
     socket.read_exact(&mut frame).await?;
     Ok(frame)
 }
 
-#[tokio::test]
-async fn large_listing_is_ordered_with_watch_events() -> TestResult {
-    const CHILDREN: usize = 16_500;
-    const LISTINGS: usize = 5;
-    let data = tempfile::tempdir()?;
-    let server = start_server(data.path()).await?;
-    let writer = connect(&server).await?;
-    create_children(&writer, "/a", CHILDREN, 0).await?;
-
+/// Returns a socket on which a session has been established.
+pub(super) async fn open_session(server: &Server) -> TestResult<TcpStream> {
     let mut out = Vec::new();
     let start = start_frame(&mut out);
     let handshake = ConnectRequest {
@@ -74,14 +67,30 @@ async fn large_listing_is_ordered_with_watch_events() -> TestResult {
     };
     handshake.encode(&mut out);
     end_frame(&mut out, start);
-    let (path, mode) = (Some("/a".to_owned()), AddWatchMode::Persistent.code());
-    push_request(&mut out, OpCode::AddWatch, &AddWatchRequest { path, mode });
-    let (path, watch) = ("/a".to_owned(), false);
-    let list = ReadRequest { path, watch };
-    (0..LISTINGS).for_each(|_| push_request(&mut out, OpCode::GetChildren, &list));
     let mut socket = TcpStream::connect(server.client_addr().ok_or("no client port")?).await?;
     socket.write_all(&out).await?;
     read_frame(&mut socket).await?;
+    Ok(socket)
+}
+
+#[tokio::test]
+async fn large_listing_is_ordered_with_watch_events() -> TestResult {
+    const CHILDREN: usize = 16_500;
+    const LISTINGS: usize = 5;
+    let data = tempfile::tempdir()?;
+    let server = start_server(data.path()).await?;
+    let writer = connect(&server).await?;
+    create_children(&writer, "/a", CHILDREN, 0).await?;
+
+    let mut out = Vec::new();
+    let (path, mode) = (Some("/a".to_owned()), AddWatchMode::Persistent.code());
+    let watch = AddWatchRequest { path, mode };
+    push_request(&mut out, OpCode::AddWatch, |out| watch.encode(out));
+    let (path, watch) = ("/a".to_owned(), false);
+    let list = ReadRequest { path, watch };
+    (0..LISTINGS).for_each(|_| push_request(&mut out, OpCode::GetChildren, |out| list.encode(out)));
+    let mut socket = open_session(&server).await?;
+    socket.write_all(&out).await?;
 
     let read_listings = async {
         let (mut zxids, mut listings) = (Vec::new(), 0);

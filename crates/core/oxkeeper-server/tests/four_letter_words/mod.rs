@@ -207,5 +207,5 @@ fn build_mntr_fixture() -> (Metrics, String) {
 }
 
 fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
-    ox_metrics::monitor::format_mntr_response(report, metrics, &Default::default())
+    monitor::format_mntr_response(report, metrics, &ExtensionMetrics::default())
 }

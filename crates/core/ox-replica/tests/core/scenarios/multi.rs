@@ -105,7 +105,7 @@ fn oversized_multi_read_is_rejected() {
             s.send_and_flush(1, &[Request::Write(WriteOperation::Create(big))]);
             s.send(
                 1,
-                &[Request::Read(ReadOperation::MultiRead(vec![read; 40]))],
+                &[Request::Read(ReadOperation::MultiRead(vec![read; 80]))],
             );
         },
         &["1: 2 @3 !BadArguments"],
