@@ -4,6 +4,7 @@ mod ensemble;
 mod large_operations;
 mod multi_read;
 mod reconfig_access;
+mod released_api;
 
 use std::fs;
 use std::time::Duration;
