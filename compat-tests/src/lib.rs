@@ -4,6 +4,7 @@
 //! codec bug cannot cancel out on both sides of a connection.
 
 pub mod apache;
+pub mod bulk;
 pub mod cache;
 pub mod comparison;
 pub mod containers;

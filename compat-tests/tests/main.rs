@@ -48,6 +48,8 @@ mod failover;
 mod faults;
 #[path = "limits/flood.rs"]
 mod flood;
+#[path = "limits/growth/mod.rs"]
+mod growth;
 #[path = "containers/images.rs"]
 mod images;
 #[path = "security/kerberos/mod.rs"]
@@ -139,6 +141,7 @@ fn main() -> ExitCode {
         ("failover", failover::tests()),
         ("faults", faults::tests()),
         ("flood", flood::tests()),
+        ("growth", growth::tests()),
         ("images", images::tests()),
         ("kerberos", kerberos::tests()),
         ("kill9", kill9::tests()),

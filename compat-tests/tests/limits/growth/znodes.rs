@@ -1,0 +1,140 @@
+//! Scenarios whose size is the number of znodes that one client changes.
+
+use std::io;
+
+use compat_tests::bulk::{self, EPHEMERAL, PERSISTENT, Request};
+use compat_tests::wire::{AclEntry, JuteReader, JuteWriter, create_request_body, op, set_acl_body};
+
+use super::run::{READS_IN_FLIGHT, Run};
+
+pub(super) const QUOTA_ROOT: &str = "/zookeeper/quota";
+const SEQUENTIAL: i32 = 2;
+
+pub(super) fn ephemerals(run: &mut Run<'_>) -> io::Result<()> {
+    let paths = run.paths("e", run.size);
+    let creates = paths.iter().map(|path| bulk::create(path, EPHEMERAL));
+    run.measure_requests("creating", creates)?;
+    run.measure_requests("deleting", paths.iter().map(|path| bulk::delete(path)))?;
+    large_session(run)
+}
+
+/// Lists and closes a session. Above 4,096 ephemerals, the server lists them in steps at a higher
+/// cost for each, so both sizes must be on the same side of that threshold.
+pub(super) fn large_session(run: &mut Run<'_>) -> io::Result<()> {
+    run.suspend_profiling();
+    let mut owners = run.connect(1)?;
+    for paths in run.paths("e", run.size).chunks(500) {
+        let creates = paths.iter().map(|path| bulk::create(path, EPHEMERAL));
+        owners[0].call(bulk::multi(creates))?;
+    }
+    let list = (op::GET_EPHEMERALS, JuteWriter::new().write_string("/"));
+    let listed = run.measure("listing", |_| owners[0].call(list))?;
+    assert_eq!(JuteReader(&listed).read_strings().len(), run.size);
+    run.measure_close(owners)?;
+    run.assert_metric("zk_ephemerals_count", 0)
+}
+
+pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
+    let paths = run.paths("znode", run.size);
+    let [owners, readers] = ["owner", "reader"].map(|role| {
+        let users = 0..run.size;
+        Vec::from_iter(users.map(|user| format!("{role}{:06}-{user:06}:hash", run.size)))
+    });
+    let create = |(path, user): (&String, &String)| {
+        let body = JuteWriter::new().write_string(path).write_buffer(None);
+        let acl = acl_with(std::slice::from_ref(user));
+        (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
+    };
+    let set_acl =
+        |path: &str, users: &[String]| (op::SET_ACL, set_acl_body(path, &acl_with(users), -1));
+    let get_acl = |path: &String| (op::GET_ACL, JuteWriter::new().write_string(path));
+
+    let creates = paths.iter().zip(&owners).map(create);
+    run.measure_requests("creating with distinct ACLs", creates)?;
+    let changes = paths.iter().zip(readers.chunks(1));
+    let changes = changes.map(|(path, users)| set_acl(path, users));
+    run.measure_requests("setting distinct ACLs", changes)?;
+    run.measure("reading distinct ACLs", |run| {
+        let mut batches = paths.chunks(READS_IN_FLIGHT);
+        batches.try_for_each(|paths| run.client.pipeline(paths.iter().map(get_acl)))
+    })?;
+    run.measure_requests("setting one long ACL", [set_acl(&paths[0], &owners)])?;
+    run.measure_requests("reading one long ACL", [get_acl(&paths[0])])?;
+    let deletes = paths.iter().map(|path| bulk::delete(path));
+    run.measure_requests("deleting with distinct ACLs", deletes)
+}
+
+/// Returns an ACL with an entry for each user, which still grants everything to everyone.
+fn acl_with(users: &[String]) -> Vec<AclEntry<'_>> {
+    let entries = users.iter().map(|user| (31, "digest", user.as_str()));
+    entries.chain([(31, "world", "anyone")]).collect()
+}
+
+pub(super) fn quotas(run: &mut Run<'_>) -> io::Result<()> {
+    let tenants = run.paths("tenant", run.size);
+    run.create_all(&tenants)?;
+    run.create_all(&[format!("{QUOTA_ROOT}{}", run.root())])?;
+    let defines = || tenants.iter().flat_map(|tenant| define_quota(tenant));
+    let removes = || tenants.iter().flat_map(|tenant| remove_quota(tenant));
+    let create = |name: &'static str| {
+        let create = move |tenant| bulk::create(&format!("{tenant}/{name}"), PERSISTENT);
+        tenants.iter().map(create)
+    };
+    run.measure_requests("defining", defines())?;
+    run.measure_requests("removing", removes())?;
+    run.measure_requests("defining in one multi", [bulk::multi(defines())])?;
+    run.measure_requests("writing", create("first"))?;
+    run.measure_requests("writing in one multi", [bulk::multi(create("second"))])?;
+    run.measure("exceeding in one multi", |run| {
+        run.client.send(&[bulk::multi(create("third"))])?;
+        run.client.receive_rejection()
+    })?;
+    run.measure_requests("removing in one multi", [bulk::multi(removes())])
+}
+
+/// Returns the requests that limit the znode at `path` to two descendants.
+pub(super) fn define_quota(path: &str) -> [Request; 3] {
+    let create = |name: &str, data: &str| {
+        let path = format!("{QUOTA_ROOT}{path}{name}");
+        let body = create_request_body(&path, data.as_bytes(), PERSISTENT);
+        (op::CREATE, body)
+    };
+    let limits = "count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=3";
+    [
+        create("", ""),
+        create("/zookeeper_limits", limits),
+        create("/zookeeper_stats", "count=0,bytes=0"),
+    ]
+}
+
+fn remove_quota(path: &str) -> [Request; 3] {
+    ["/zookeeper_limits", "/zookeeper_stats", ""]
+        .map(|name| bulk::delete(&format!("{QUOTA_ROOT}{path}{name}")))
+}
+
+pub(super) fn multis(run: &mut Run<'_>) -> io::Result<()> {
+    let paths = run.paths("znode", run.size);
+    let each = |request: fn(&str) -> Request| paths.iter().map(move |path| request(path));
+    let creates = || each(|path| bulk::create(path, PERSISTENT));
+    let updates = || each(|path| bulk::set_data(path, b"changed"));
+    let checks = each(|path| (op::CHECK, JuteWriter::new().write_string(path).write_int(1)));
+    let (_, reads) = bulk::multi(each(|path| bulk::read(op::GET_DATA, path, false)));
+    let repeated = |request: Request| bulk::multi(vec![request; paths.len()]);
+
+    run.measure("rolling back", |run| {
+        let failure = bulk::delete("/missing");
+        (run.client).send(&[bulk::multi(creates().chain([failure]))])?;
+        run.client.receive_rejection()
+    })?;
+    run.measure_requests("creating", [bulk::multi(creates())])?;
+    run.measure_requests("updating", [bulk::multi(updates())])?;
+    run.measure_requests("checking", [bulk::multi(checks)])?;
+    run.measure_requests("reading", [(op::MULTI_READ, reads)])?;
+    let update = bulk::set_data(&paths[0], b"again");
+    run.measure_requests("updating one znode", [repeated(update.clone())])?;
+    let enqueue = bulk::create(&format!("{}/item", run.root()), SEQUENTIAL);
+    run.measure_requests("creating sequential znodes", [repeated(enqueue)])?;
+    let small = updates().map(|own| bulk::multi([own, update.clone()]));
+    run.measure_requests("many small multis", small)?;
+    run.measure_requests("deleting", [bulk::multi(each(bulk::delete))])
+}
