@@ -194,6 +194,15 @@ compat-degraded: quick test-programs ## compare Oxkeeper with Apache under the s
 	@echo "| Seed | Ensemble | Load | Fault | Server | Disconnects | Expired | Failed | Write stall, s | Read stall, s | Snapshots | Peak MiB | Disk MiB |"
 	OXKEEPER_BIN=$(QUICK) OX_SCHEDULES=$(SCHEDULES) OX_FIRST_SCHEDULE=$(FIRST) $(RUN_SUITES) degraded::schedule
 
+.PHONY: compat-fleet
+compat-fleet: CLIENTS := 10000
+compat-fleet: BINARY ?= $(RELEASE)
+compat-fleet: $(if $(BINARY),,build) test-programs ## measure the loss of a fleet of clients, with Oxkeeper and Apache; CLIENTS=10000, BINARY=<file>
+	compat-tests/fetch.sh --basic
+	for server in oxkeeper apache; do \
+	    OX_SERVER=$$server OXKEEPER_BIN=$(abspath $(BINARY)) OX_FLEET_CLIENTS=$(CLIENTS) $(RUN_SUITES) --suite fleet; \
+	done
+
 .PHONY: differential
 differential: SEEDS := 2000
 differential: test-programs fetch ## compare Oxkeeper with Apache on random requests; SEEDS=2000, SEED=n, MODE=ensemble, APACHE=3.10.0

@@ -46,6 +46,8 @@ mod export;
 #[path = "clients/failover/mod.rs"]
 mod failover;
 mod faults;
+#[path = "limits/fleet/mod.rs"]
+mod fleet;
 #[path = "limits/flood.rs"]
 mod flood;
 #[path = "limits/growth/mod.rs"]
@@ -140,6 +142,7 @@ fn main() -> ExitCode {
         ("export", export::tests()),
         ("failover", failover::tests()),
         ("faults", faults::tests()),
+        ("fleet", fleet::tests()),
         ("flood", flood::tests()),
         ("growth", growth::tests()),
         ("images", images::tests()),
