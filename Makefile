@@ -226,6 +226,13 @@ FAULTS := OX_ENSEMBLE_KILLS=200 OX_PAUSES=24 OX_PARTITIONS=55 OX_INJECTIONS=1000
 faults: test-programs ## run the full fault injection suite: kills, partitions, I/O errors, full disks, power loss (needs root)
 	$(FAULTS) $(RUN_SUITES) --suite faults
 
+.PHONY: soak
+soak: SOAK_SECONDS := 3600
+soak: BINARY ?= $(RELEASE)
+soak: $(if $(BINARY),,build) test-programs ## check that nothing keeps growing under churn and leader changes; SOAK_SECONDS=3600, BINARY=<file>
+	OXKEEPER_BIN=$(abspath $(BINARY)) OX_SOAK_SECONDS=$(SOAK_SECONDS) \
+	    $(OX_TEST) --nocapture --timeout $$(($(SOAK_SECONDS) + 600)) soak::resources_stay_level
+
 # Coverage counters guide the fuzzer. An explicit --target keeps them out of build scripts.
 HOST := $(shell rustc --print host-tuple)
 COUNTERS := -C passes=sancov-module -C llvm-args=-sanitizer-coverage-level=3 \

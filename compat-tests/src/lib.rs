@@ -27,6 +27,7 @@ pub mod state;
 pub mod suite;
 pub mod synchronization;
 pub mod tree;
+pub mod trend;
 pub mod txnlog;
 pub mod wire;
 

@@ -104,6 +104,8 @@ mod sasl;
 mod scripts;
 #[path = "clients/shell.rs"]
 mod shell;
+#[path = "limits/soak/mod.rs"]
+mod soak;
 #[path = "clients/test_servers/mod.rs"]
 mod test_servers;
 #[path = "limits/throttles.rs"]
@@ -172,6 +174,7 @@ fn main() -> ExitCode {
         ("sasl", sasl::tests()),
         ("scripts", scripts::tests()),
         ("shell", shell::tests()),
+        ("soak", soak::tests()),
         ("test_servers", test_servers::tests()),
         ("throttles", throttles::tests()),
         ("tls", tls::tests()),

@@ -1,0 +1,124 @@
+//! The load of a soak test: sessions, znodes, watches and ACLs that come and go.
+//!
+//! Invariant: no name is used twice, and the live data stays bounded even if rounds fail.
+
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use compat_tests::bulk::{self, BulkClient, EPHEMERAL, PERSISTENT, Request};
+use compat_tests::wire::{JuteReader, JuteWriter, op};
+
+const RESIDENT_TIMEOUT: Duration = Duration::from_secs(30);
+const VISITOR_TIMEOUT: Duration = Duration::from_secs(6);
+const SESSIONS_PER_ROUND: usize = 3;
+const ZNODES_PER_ROUND: usize = 10;
+/// The number of rounds whose znodes exist at a time.
+const LIVE_ROUNDS: usize = 20;
+const ROUND_PREFIX: &str = "round-";
+const SESSIONS_PATH: &str = "/sessions";
+const RECURSIVE_WATCH: i32 = 1;
+
+pub(super) struct Churn {
+    addresses: Vec<SocketAddr>,
+    /// A session on each member that lasts as long as its connection.
+    residents: Vec<Option<BulkClient>>,
+    pub(super) rounds: usize,
+    pub(super) sessions: usize,
+}
+
+impl Churn {
+    pub(super) fn new(addresses: Vec<SocketAddr>) -> io::Result<Self> {
+        let mut client = BulkClient::connect(addresses[0], RESIDENT_TIMEOUT)?;
+        client.call(bulk::create(SESSIONS_PATH, PERSISTENT))?;
+        Ok(Self {
+            residents: addresses.iter().map(|_| None).collect(),
+            addresses,
+            rounds: 0,
+            sessions: 0,
+        })
+    }
+
+    /// Runs one round on the next member. It fails if a connection is lost.
+    pub(super) fn run_round(&mut self) -> io::Result<()> {
+        self.rounds += 1;
+        let member = self.rounds % self.addresses.len();
+        let mut resident = match self.residents[member].take() {
+            Some(resident) => resident,
+            None => BulkClient::connect(self.addresses[member], RESIDENT_TIMEOUT)?,
+        };
+        // Each top-level znode has its own metric series.
+        let root = format!("/{ROUND_PREFIX}{:010}", self.rounds);
+        delete_old_rounds(&mut resident)?;
+        create_and_watch(&mut resident, &root, self.rounds)?;
+        for _ in 0..SESSIONS_PER_ROUND {
+            self.sessions += 1;
+            self.visit(member, &root)?;
+        }
+        self.residents[member] = Some(resident);
+        Ok(())
+    }
+
+    /// Runs a short session that leaves its watches and its ephemeral to the server to remove.
+    fn visit(&self, member: usize, root: &str) -> io::Result<()> {
+        let number = self.sessions;
+        let mut client = BulkClient::connect(self.addresses[member], VISITOR_TIMEOUT)?;
+        let recursive = JuteWriter::new().write_string(root);
+        client.send(&[
+            bulk::create(&format!("{SESSIONS_PATH}/{number}"), EPHEMERAL),
+            bulk::read(op::GET_DATA, SESSIONS_PATH, true),
+            bulk::read(op::GET_CHILDREN, root, true),
+            (op::ADD_WATCH, recursive.write_int(RECURSIVE_WATCH)),
+            bulk::read(op::EXISTS, &format!("/missing-{number}"), true),
+        ])?;
+        client.receive_rejection()?;
+        // The session expires, moves to another member and closes, or just closes.
+        match number % 4 {
+            0 => return Ok(()),
+            1 => {
+                client.reopen(self.addresses[(member + 1) % self.addresses.len()])?;
+                client.send_handshake(VISITOR_TIMEOUT)?;
+                client.receive_handshake()?;
+            }
+            _ => {}
+        }
+        client.call(bulk::close_session()).map(drop)
+    }
+}
+
+/// Creates znodes with distinct ACLs and varying sizes. Their watches fire when they are deleted.
+fn create_and_watch(client: &mut BulkClient, root: &str, round: usize) -> io::Result<()> {
+    let paths = Vec::from_iter((0..ZNODES_PER_ROUND).map(|index| format!("{root}/{index}")));
+    let create = |path: &String| -> Request {
+        let user = format!("{path}:hash");
+        let acl = [(31, "world", "anyone"), (31, "digest", user.as_str())];
+        let body = JuteWriter::new().write_string(path).write_buffer(None);
+        (op::CREATE, body.write_acl(&acl).write_int(PERSISTENT))
+    };
+    let creates = [bulk::create(root, PERSISTENT)].into_iter();
+    let mut requests = vec![bulk::multi(creates.chain(paths.iter().map(create)))];
+    for (index, path) in paths.iter().enumerate() {
+        requests.push(bulk::set_data(
+            path,
+            &vec![0; (round * 7 + index * 97) % 1000],
+        ));
+        requests.push(bulk::read(op::GET_DATA, path, true));
+    }
+    client.send(&requests)?;
+    client.receive_replies().map(drop)
+}
+
+fn delete_old_rounds(client: &mut BulkClient) -> io::Result<()> {
+    // The previous round ran on another member.
+    client.send(&[(op::SYNC, JuteWriter::new().write_string("/"))])?;
+    let children = client.call(bulk::read(op::GET_CHILDREN, "/", true))?;
+    let mut rounds = JuteReader(&children).read_strings();
+    rounds.retain(|name| name.starts_with(ROUND_PREFIX));
+    rounds.sort();
+    for name in &rounds[..rounds.len().saturating_sub(LIVE_ROUNDS)] {
+        let children = (0..ZNODES_PER_ROUND).map(|index| format!("/{name}/{index}"));
+        let paths = children.chain([format!("/{name}")]);
+        client.call(bulk::multi(paths.map(|path| bulk::delete(&path))))?;
+    }
+    Ok(())
+}
