@@ -1,7 +1,11 @@
 //! Guards the Rust APIs that the versioning policy covers (`docs/reference/versions.md`).
 //!
 //! `fixtures/rust-api.txt` lists every item that the client and embedding APIs expose. A run with
-//! `OX_BLESS=1` adds new items to it, and never removes one.
+//! `OX_BLESS=1` adds new items to it. It never removes or changes one, and never adds an exhaustive
+//! type.
+
+mod growth;
+mod shapes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -45,7 +49,10 @@ const IGNORED_TRAITS: [&str; 4] = ["Freeze", "Unpin", "UnwindSafe", "StructuralP
 const FORMAT_VERSION: u64 = 57;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[("released_rust_items_are_unchanged", check_items)])
+    suite::test_cases(&[
+        ("released_rust_items_are_unchanged", check_items),
+        ("breaking_additions_are_refused", growth::check_additions),
+    ])
 }
 
 fn check_items() -> Result<(), SkipReason> {
@@ -56,11 +63,9 @@ fn check_items() -> Result<(), SkipReason> {
     let text = fs::read_to_string(&path).expect("read the file");
     let recorded: BTreeSet<String> = text.lines().map(str::to_owned).collect();
 
-    let lost = Vec::from_iter(recorded.difference(&current));
-    assert!(
-        lost.is_empty(),
-        "these items were removed or changed; keep them, as deprecated aliases if necessary: {lost:#?}"
-    );
+    if let Err(problem) = check_compatible(&recorded, &current) {
+        panic!("{problem}\nSee \"Extending the Rust API\" in docs/CONTRIBUTING.md");
+    }
     if std::env::var_os("OX_BLESS").is_some() {
         let lines = current.iter().map(|item| format!("{item}\n"));
         fs::write(path, String::from_iter(lines)).expect("write the file");
@@ -69,14 +74,33 @@ fn check_items() -> Result<(), SkipReason> {
     let added = Vec::from_iter(current.difference(&recorded));
     assert!(
         added.is_empty(),
-        "these items are new; unless one can break a caller, as a field or a variant can, \
-         record them with `make bless-api`: {added:#?}"
+        "these items are new; record them with `make bless-api`: {added:#?}"
     );
     Ok(())
 }
 
-/// Returns the signatures of the public items of all documented crates.
+/// Fails if `current` can break a caller of `recorded`, or adds a type that could never grow.
+fn check_compatible(recorded: &BTreeSet<String>, current: &BTreeSet<String>) -> Result<(), String> {
+    let lost = Vec::from_iter(recorded.difference(current));
+    if !lost.is_empty() {
+        return Err(format!(
+            "these items were removed or changed; keep them, as deprecated aliases if necessary, \
+             and add no field or variant to an exhaustive type: {lost:#?}"
+        ));
+    }
+    let added = current.difference(recorded);
+    let exhaustive = Vec::from_iter(added.filter(|item| item.starts_with(shapes::EXHAUSTIVE)));
+    if !exhaustive.is_empty() {
+        return Err(format!(
+            "these new types could never grow; make them opaque or #[non_exhaustive]: {exhaustive:#?}"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the signatures and [shapes] of the public items of all documented crates.
 fn read_items(dir: &Path) -> Result<Vec<String>, SkipReason> {
+    let own_path = Regex::new(r"\box_\w+(?:::\w+)+").expect("a regex");
     let mut signatures = Vec::new();
     for entry in fs::read_dir(dir).expect("list the directory") {
         let path = entry.expect("read the entry").path();
@@ -89,11 +113,15 @@ fn read_items(dir: &Path) -> Result<Vec<String>, SkipReason> {
             )));
         }
         let api = api.build().expect("parse rustdoc's output");
+        let json: serde_json::Value = serde_json::from_str(&text).expect("parse rustdoc's output");
         let is_trait_impl = |text: &str| text.starts_with("impl") && text.contains(" for ");
         let impls = api.items().filter(|it| is_trait_impl(&it.to_string()));
         let impls: BTreeSet<_> = impls.map(public_api::PublicItem::id).collect();
         for item in api.items() {
             let text = item.to_string();
+            if let Some(path) = own_path.find(&text) {
+                signatures.extend(shapes::describe(&json["index"], item.id().0, path.as_str()));
+            }
             // The trait determines the methods of an implementation.
             let is_implied = item.parent_id().is_some_and(|id| impls.contains(&id))
                 && text.starts_with("pub fn");
