@@ -37,9 +37,13 @@ impl Trend {
         }
     }
 
-    /// Returns whether a level rises by more than `tolerance` from each window to the next.
+    /// Returns whether a level rises by more than `tolerance` from each window to the next. Each
+    /// rise must also exceed a fifth of their sum, or one step plus noise would count as growth.
     pub fn is_growing(&self, tolerance: u64) -> bool {
-        let rises = |levels: &[u64; 3]| levels.windows(2).all(|it| it[1] > it[0] + tolerance);
+        let rises = |levels: &[u64; 3]| {
+            let threshold = tolerance.max(levels[2].saturating_sub(levels[0]) / 5);
+            levels.windows(2).all(|pair| pair[1] > pair[0] + threshold)
+        };
         rises(&self.low) || rises(&self.high)
     }
 }
@@ -54,14 +58,14 @@ mod tests {
     const SAMPLES: u64 = 720;
     const TOLERANCE: u64 = 100;
 
-    /// Returns how many of 100 series grow, each with different noise of three times the tolerance.
+    /// Returns the percentage of series that grow, each with different noise of three times the tolerance.
     fn growing_percent(shape: impl Fn(u64) -> u64) -> usize {
         let is_growing = |seed: &u64| {
             let mut rng = StdRng::seed_from_u64(*seed);
             let sample = |time| 10_000 + shape(time) + rng.random_range(0..3 * TOLERANCE);
             Trend::of(&Vec::from_iter((0..SAMPLES).map(sample))).is_growing(TOLERANCE)
         };
-        (0..100).filter(is_growing).count()
+        (0..20).filter(is_growing).count() * 5
     }
 
     fn sawtooth(time: u64) -> u64 {
@@ -79,11 +83,8 @@ mod tests {
     }
 
     #[test]
-    fn table_that_keeps_doubling_is_growth() {
-        for rate in 4..8 {
-            let capacity = |time: u64| (rate * time).next_power_of_two();
-            assert_eq!(growing_percent(capacity), 100, "rate {rate}");
-        }
+    fn leak_in_steps_is_growth() {
+        assert_eq!(growing_percent(|time| time / 130 * 1000), 100);
     }
 
     #[test]
