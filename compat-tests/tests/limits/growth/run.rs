@@ -12,8 +12,9 @@ use super::callgrind::ProfiledServer;
 pub(super) const TICK: Duration = Duration::from_millis(500);
 /// A session timeout that outlasts any test.
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(3600);
-/// The timeout of sessions that are meant to expire.
-const SHORT_TIMEOUT: Duration = Duration::from_secs(4);
+/// The time allowed for resuming one session. If that takes longer, sessions expire in several
+/// groups, which can only hide a quadratic cost.
+const TIME_TO_RESUME: Duration = Duration::from_millis(6);
 
 /// The number of reads that a client has in flight. The server splits a longer batch by elapsed
 /// time, which would make its cost depend on the load of the machine.
@@ -163,10 +164,12 @@ impl<'a> Run<'a> {
     pub(super) fn measure_expiry(&mut self, mut clients: Vec<BulkClient>) -> io::Result<()> {
         let sessions = self.metric("zk_global_sessions")?;
         self.disconnect(&mut clients)?;
+        let count = u32::try_from(clients.len()).expect("the value is in range");
+        let timeout = 4 * TICK + count * TIME_TO_RESUME;
         self.measure("expiring", |run| {
-            run.resume(&mut clients, SHORT_TIMEOUT)?;
+            run.resume(&mut clients, timeout)?;
             // All deadlines pass during the pause, so the sessions expire in the same tick.
-            (run.server).while_paused(|| thread::sleep(SHORT_TIMEOUT + TICK));
+            (run.server).while_paused(|| thread::sleep(timeout + TICK));
             (clients.iter_mut()).try_for_each(BulkClient::wait_for_close)?;
             run.client.call(bulk::set_data(&run.root(), b""))
         })?;

@@ -9,13 +9,14 @@ use super::run::{READS_IN_FLIGHT, Run};
 
 pub(super) const QUOTA_ROOT: &str = "/zookeeper/quota";
 const SEQUENTIAL: i32 = 2;
+/// How often a cheap request is sent, so that its cost outweighs the server's periodic tasks.
+const REPEATS: usize = 5;
 
 pub(super) fn ephemerals(run: &mut Run<'_>) -> io::Result<()> {
     let paths = run.paths("e", run.size);
     let creates = paths.iter().map(|path| bulk::create(path, EPHEMERAL));
     run.measure_requests("creating", creates)?;
-    run.measure_requests("deleting", paths.iter().map(|path| bulk::delete(path)))?;
-    large_session(run)
+    run.measure_requests("deleting", paths.iter().map(|path| bulk::delete(path)))
 }
 
 /// Lists and closes a session. Above 4,096 ephemerals, the server lists them in steps at a higher
@@ -59,7 +60,9 @@ pub(super) fn acls(run: &mut Run<'_>) -> io::Result<()> {
         batches.try_for_each(|paths| run.client.pipeline(paths.iter().map(get_acl)))
     })?;
     run.measure_requests("setting one long ACL", [set_acl(&paths[0], &owners)])?;
-    run.measure_requests("reading one long ACL", [get_acl(&paths[0])])?;
+    run.measure("reading one long ACL", |run| {
+        (0..REPEATS).try_for_each(|_| run.client.call(get_acl(&paths[0])).map(drop))
+    })?;
     let deletes = paths.iter().map(|path| bulk::delete(path));
     run.measure_requests("deleting with distinct ACLs", deletes)
 }
@@ -86,8 +89,10 @@ pub(super) fn quotas(run: &mut Run<'_>) -> io::Result<()> {
     run.measure_requests("writing", create("first"))?;
     run.measure_requests("writing in one multi", [bulk::multi(create("second"))])?;
     run.measure("exceeding in one multi", |run| {
-        run.client.send(&[bulk::multi(create("third"))])?;
-        run.client.receive_rejection()
+        (0..REPEATS).try_for_each(|_| {
+            run.client.send(&[bulk::multi(create("third"))])?;
+            run.client.receive_rejection()
+        })
     })?;
     run.measure_requests("removing in one multi", [bulk::multi(removes())])
 }
