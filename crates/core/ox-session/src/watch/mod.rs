@@ -362,7 +362,8 @@ impl WatchManager {
     pub fn clients_watching(&self, path: &str) -> impl Iterator<Item = ClientId> + use<'_> {
         let data = self.data.clients_watching(path);
         let child = self.child.clients_watching(path);
-        let only_child = child.iter().filter(|client| !data.contains(client));
+        let listed: BTreeSet<_> = data.iter().collect();
+        let only_child = child.iter().filter(move |client| !listed.contains(client));
         data.iter().chain(only_child).copied()
     }
 

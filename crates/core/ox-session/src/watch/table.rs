@@ -1,14 +1,16 @@
 //! A watch table, indexed both by path and by client.
 //!
 //! It is designed for a million watches. Each path is interned and has an ID. A path lists its
-//! clients, and each client has a hash table of path IDs packed with their modes, at 4 bytes per
-//! entry in each direction. That is about 20 bytes per watch, compared with 95 for two maps of sets
-//! as in Apache ZooKeeper.
+//! clients, at 4 bytes each. Each client has a hash table of path IDs with their modes and its
+//! position in that list, at 8 bytes each, so that no removal searches a list. That is about 27 bytes
+//! per watch, compared with 95 for two maps of sets as in Apache ZooKeeper.
 //!
 //! Invariants: a client is in a path's list if and only if the path is in the client's table with
 //! at least one mode. A path without clients is removed. Recursive watchers come first in a path's
-//! list.
+//! list. Memory shrinks with the watches, so a removal may change the ID of any path.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::hash::BuildHasher;
 
 use foldhash::{SharedSeed, fast::SeedableRandomState};
@@ -18,6 +20,13 @@ use smallvec::SmallVec;
 
 use super::{ClientId, NotifiedClientSet, modes::WatchModes};
 
+/// The number of unused path IDs that are always kept, so that watches which fire and are set again
+/// do not resize anything.
+const RETAINED_PATHS: usize = 4096;
+
+/// The same, for the size in bytes of a client's table and of a path's list.
+const RETAINED_BYTES: usize = 4096;
+
 #[derive(Debug)]
 pub(super) struct WatchTable {
     hasher: SeedableRandomState,
@@ -26,7 +35,8 @@ pub(super) struct WatchTable {
     /// The watched paths, indexed by path ID. The entry for an unused ID has no clients, and the ID
     /// is listed in `free`.
     paths: Vec<WatchedPath>,
-    free: Vec<PathId>,
+    /// The unused IDs, lowest first. Those beyond the end of `paths` are obsolete.
+    free: BinaryHeap<Reverse<PathId>>,
     /// The paths that each client watches, indexed by client ID. An entry is `None` if the client
     /// never had a watch in this table.
     clients: Vec<Option<HashTable<WatchEntry>>>,
@@ -37,7 +47,7 @@ pub(super) struct WatchTable {
 }
 
 /// The ID of a watched path.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct PathId(u32);
 
 /// A watched path and the clients that watch it.
@@ -50,9 +60,14 @@ struct WatchedPath {
     recursive: u32,
 }
 
-/// A path ID, packed with the client's watch modes in the low bits.
+/// One client's watch on one path.
 #[derive(Clone, Copy, Debug)]
-struct WatchEntry(u32);
+struct WatchEntry {
+    /// The path ID, with the watch modes in the low bits.
+    packed: u32,
+    /// The client's index in [`WatchedPath::clients`].
+    position: u32,
+}
 
 impl WatchTable {
     pub(super) fn new(hash_seed: u64) -> Self {
@@ -60,7 +75,7 @@ impl WatchTable {
             hasher: SeedableRandomState::with_seed(hash_seed, SharedSeed::global_fixed()),
             numbers: HashTable::new(),
             paths: Vec::new(),
-            free: Vec::new(),
+            free: BinaryHeap::new(),
             clients: Vec::new(),
             watches: 0,
             recursive: 0,
@@ -77,26 +92,25 @@ impl WatchTable {
         let hasher = &self.hasher;
         let hash = hasher.hash_one(id);
         let watched = &mut self.paths[id.as_index()];
-        let before = match entries.entry(
+        let entry = entries.entry(
             hash,
-            |entries| entries.path() == id,
-            |entries| hasher.hash_one(entries.path()),
-        ) {
-            Entry::Occupied(mut entries) => {
-                let before = entries.get().modes();
-                *entries.get_mut() = WatchEntry::new(id, before | modes);
-                before
-            }
-            Entry::Vacant(position) => {
-                position.insert(WatchEntry::new(id, modes));
-                watched.clients.push(client);
-                self.watches += 1;
-                WatchModes::NONE
-            }
-        };
+            |entry| entry.path() == id,
+            |entry| hasher.hash_one(entry.path()),
+        );
+        let entry = entry.or_insert_with(|| {
+            let position = list_position(watched.clients.len());
+            watched.clients.push(client);
+            self.watches += 1;
+            WatchEntry::new(id, WatchModes::NONE, position)
+        });
+        let entry = entry.into_mut();
+        let (before, position) = (entry.modes(), entry.position);
+        *entry = WatchEntry::new(id, before | modes, position);
         if (modes - before).contains(WatchModes::RECURSIVE) {
-            watched.mark_recursive_watcher(client);
+            let first_plain = watched.recursive;
+            watched.recursive += 1;
             self.recursive += 1;
+            self.swap_clients(id, position, first_plain);
         }
     }
 
@@ -109,27 +123,34 @@ impl WatchTable {
             return false;
         };
         let hash = self.hasher.hash_one(id);
-        let Ok(mut entries) = entries.find_entry(hash, |entries| entries.path() == id) else {
+        let Ok(mut found) = entries.find_entry(hash, |entry| entry.path() == id) else {
             return false;
         };
-        let before = entries.get().modes();
-        let left = before - modes;
+        let before = *found.get();
+        let left = before.modes() - modes;
         if left == WatchModes::NONE {
-            entries.remove();
+            found.remove();
+            shrink_entries(entries, &self.hasher);
         } else {
-            *entries.get_mut() = WatchEntry::new(id, left);
+            *found.get_mut() = WatchEntry::new(id, left, before.position);
         }
-        self.remove_modes(id, client, before, left);
-        left != before
+        self.remove_modes(before, left);
+        self.compact();
+        left != before.modes()
     }
 
     pub(super) fn watch_modes(&self, client: ClientId, path: &str) -> WatchModes {
-        let entries = || {
-            let id = self.find_path_id(path)?;
-            let entries = self.clients.get(client.as_index())?.as_ref()?;
-            entries.find(self.hasher.hash_one(id), |entries| entries.path() == id)
-        };
-        entries().map_or(WatchModes::NONE, |entries| entries.modes())
+        let entry = self
+            .find_path_id(path)
+            .and_then(|id| self.find_entry(client, id));
+        entry.map_or(WatchModes::NONE, WatchEntry::modes)
+    }
+
+    fn find_entry(&self, client: ClientId, id: PathId) -> Option<WatchEntry> {
+        let entries = self.clients.get(client.as_index())?.as_ref()?;
+        entries
+            .find(self.hasher.hash_one(id), |entry| entry.path() == id)
+            .copied()
     }
 
     /// Removes the client and all its watches.
@@ -138,9 +159,10 @@ impl WatchTable {
             .clients
             .get_mut(client.as_index())
             .and_then(Option::take);
-        for entries in entries.into_iter().flatten() {
-            self.remove_modes(entries.path(), client, entries.modes(), WatchModes::NONE);
+        for entry in entries.into_iter().flatten() {
+            self.remove_modes(entry, WatchModes::NONE);
         }
+        self.compact();
     }
 
     /// Removes the client's watches on up to `max_paths` paths.
@@ -150,8 +172,9 @@ impl WatchTable {
         };
         let removed: Vec<_> = entries.extract_if(|_| true).take(max_paths).collect();
         for entry in removed {
-            self.remove_modes(entry.path(), client, entry.modes(), WatchModes::NONE);
+            self.remove_modes(entry, WatchModes::NONE);
         }
+        self.compact();
     }
 
     /// Calls `deliver` for each client that has a watch on `path` or a recursive watch on an
@@ -205,23 +228,27 @@ impl WatchTable {
         }
         // In a loop of its own, the cache misses in the clients' tables overlap. Recursive watches
         // are never consumed, so they stay at the front.
+        let mut kept = 0;
         watched.clients.retain(|client| {
             let entries = clients[client.as_index()]
                 .as_mut()
                 .expect("a listed client has a table");
-            let Ok(mut entries) = entries.find_entry(hash, |entries| entries.path() == id) else {
+            let Ok(mut found) = entries.find_entry(hash, |entry| entry.path() == id) else {
                 unreachable!("a path that lists a client is in its table");
             };
-            let left = entries.get().modes() - WatchModes::STANDARD;
+            let left = found.get().modes() - WatchModes::STANDARD;
             if left == WatchModes::NONE {
-                entries.remove();
+                found.remove();
+                shrink_entries(entries, hasher);
                 *watches -= 1;
                 return false;
             }
-            *entries.get_mut() = WatchEntry::new(id, left);
+            *found.get_mut() = WatchEntry::new(id, left, kept);
+            kept += 1;
             true
         });
-        self.remove_if_unwatched(id);
+        self.release_unused(id);
+        self.compact();
     }
 
     pub(super) fn watch_count(&self) -> usize {
@@ -279,8 +306,12 @@ impl WatchTable {
             let (id, path) = (PathId::from_index(n), &*watched.path);
             assert_eq!(self.find_path_id(path), Some(id), "{path} is found");
             for (position, &client) in watched.clients.iter().enumerate() {
-                let modes = self.watch_modes(client, path);
+                let entry = self
+                    .find_entry(client, id)
+                    .expect("a listed client has an entry");
+                let modes = entry.modes();
                 assert!(modes != WatchModes::NONE, "{client:?} watches {path}");
+                assert_eq!(entry.position as usize, position, "{client:?} at {path}");
                 let is_at_front = position < watched.recursive_watchers().len();
                 assert_eq!(modes.contains(WatchModes::RECURSIVE), is_at_front, "{path}");
             }
@@ -290,29 +321,54 @@ impl WatchTable {
         let entries = self.clients.iter().flatten().map(HashTable::len);
         assert_eq!(entries.sum::<usize>(), watches, "watch count by client");
         assert_eq!((self.watches, self.recursive), (watches, recursive));
-        assert_eq!(self.free.len(), unused, "free path IDs");
+        let free = self
+            .free
+            .iter()
+            .filter(|id| id.0.as_index() < self.paths.len());
+        assert_eq!(free.count(), unused, "free path IDs");
         assert_eq!(self.numbers.len(), self.paths.len() - unused);
     }
 
-    /// Updates the list of clients that watch a path after some of a client's watch modes have been
-    /// removed. `old_modes` is the previous set of modes, and `remaining_modes` is the set that
-    /// remains.
-    fn remove_modes(
-        &mut self,
-        id: PathId,
-        client: ClientId,
-        old_modes: WatchModes,
-        remaining_modes: WatchModes,
-    ) {
-        let watched = &mut self.paths[id.as_index()];
-        if (old_modes - remaining_modes).contains(WatchModes::RECURSIVE) {
-            watched.unmark_recursive_watcher(client);
+    /// Updates a path's list after the modes of the entry `before` have been reduced to `left`.
+    fn remove_modes(&mut self, before: WatchEntry, left: WatchModes) {
+        let (id, mut position) = (before.path(), before.position);
+        if (before.modes() - left).contains(WatchModes::RECURSIVE) {
+            let watched = &mut self.paths[id.as_index()];
+            watched.recursive -= 1;
             self.recursive -= 1;
+            let first_plain = watched.recursive;
+            self.swap_clients(id, position, first_plain);
+            position = first_plain;
         }
-        if remaining_modes == WatchModes::NONE {
-            watched.drop_client(client);
+        if left == WatchModes::NONE {
+            self.paths[id.as_index()]
+                .clients
+                .swap_remove(position as usize);
+            self.record_position(id, position);
             self.watches -= 1;
-            self.remove_if_unwatched(id);
+            self.release_unused(id);
+        }
+    }
+
+    fn swap_clients(&mut self, id: PathId, one: u32, other: u32) {
+        if one != other {
+            self.paths[id.as_index()]
+                .clients
+                .swap(one as usize, other as usize);
+            self.record_position(id, one);
+            self.record_position(id, other);
+        }
+    }
+
+    /// Updates the entry of the client that has moved to `position` in a path's list, unless that
+    /// client is being removed.
+    fn record_position(&mut self, id: PathId, position: u32) {
+        if let Some(client) = self.paths[id.as_index()].clients.get(position as usize)
+            && let Some(entries) = &mut self.clients[client.as_index()]
+            && let Some(entry) =
+                entries.find_mut(self.hasher.hash_one(id), |entry| entry.path() == id)
+        {
+            entry.position = position;
         }
     }
 
@@ -337,9 +393,13 @@ impl WatchTable {
             Entry::Occupied(number) => return *number.get(),
             Entry::Vacant(position) => position,
         };
-        let id = free
-            .pop()
-            .unwrap_or_else(|| PathId::from_index(paths.len()));
+        let id = match free.pop() {
+            Some(Reverse(id)) if id.as_index() < paths.len() => id,
+            _ => {
+                free.clear();
+                PathId::from_index(paths.len())
+            }
+        };
         position.insert(id);
         if id.as_index() == paths.len() {
             paths.push(WatchedPath::default());
@@ -348,9 +408,15 @@ impl WatchTable {
         id
     }
 
-    fn remove_if_unwatched(&mut self, id: PathId) {
+    /// Removes a path that has no clients left, or shrinks a list that has few.
+    fn release_unused(&mut self, id: PathId) {
         let watched = &mut self.paths[id.as_index()];
-        if !watched.clients.is_empty() {
+        let clients = &mut watched.clients;
+        if !clients.is_empty() {
+            if (RETAINED_BYTES / size_of::<ClientId>()).max(4 * clients.len()) < clients.capacity()
+            {
+                clients.shrink_to_fit();
+            }
             return;
         }
         let hash = self.hasher.hash_one(&*watched.path);
@@ -358,38 +424,80 @@ impl WatchTable {
         if let Ok(number) = self.numbers.find_entry(hash, |&number| number == id) {
             number.remove();
         }
-        self.free.push(id);
+        self.free.push(Reverse(id));
     }
+
+    /// Returns whether over a quarter of the path IDs are unused.
+    #[inline]
+    fn is_sparse(&self) -> bool {
+        RETAINED_PATHS.max(self.paths.len() / 4) < self.paths.len() - self.numbers.len()
+    }
+
+    /// Releases the highest path IDs. Every removal calls this, so it moves about one path for each
+    /// that was removed.
+    #[inline]
+    fn compact(&mut self) {
+        while self.is_sparse() {
+            self.release_highest_id();
+        }
+    }
+
+    #[cold]
+    fn release_highest_id(&mut self) {
+        let watched = self.paths.pop().expect("some IDs are unused");
+        if !watched.clients.is_empty() {
+            let Reverse(lowest) = self.free.pop().expect("some IDs are unused");
+            self.renumber(&watched, PathId::from_index(self.paths.len()), lowest);
+            self.paths[lowest.as_index()] = watched;
+        }
+        let Self { hasher, paths, .. } = self;
+        if 3 * paths.len() < paths.capacity() {
+            paths.shrink_to(paths.len() + paths.len() / 4);
+            self.free.retain(|id| id.0.as_index() < paths.len());
+            self.free.shrink_to_fit();
+            let hash_of = |id: &PathId| hasher.hash_one(&*paths[id.as_index()].path);
+            self.numbers.shrink_to(paths.len(), hash_of);
+        }
+    }
+
+    fn renumber(&mut self, watched: &WatchedPath, from: PathId, to: PathId) {
+        let hasher = &self.hasher;
+        let number = self
+            .numbers
+            .find_mut(hasher.hash_one(&*watched.path), |id| *id == from);
+        *number.expect("a watched path has an ID") = to;
+        for client in &watched.clients {
+            let entries = self.clients[client.as_index()].as_mut();
+            let entries = entries.expect("a listed client has a table");
+            let Ok(found) = entries.find_entry(hasher.hash_one(from), |entry| entry.path() == from)
+            else {
+                unreachable!("a path that lists a client is in its table");
+            };
+            let (old, _) = found.remove();
+            let entry = WatchEntry::new(to, old.modes(), old.position);
+            entries.insert_unique(hasher.hash_one(to), entry, |entry| {
+                hasher.hash_one(entry.path())
+            });
+        }
+    }
+}
+
+/// Shrinks a client's table if it is less than an eighth full.
+#[inline]
+fn shrink_entries(entries: &mut HashTable<WatchEntry>, hasher: &SeedableRandomState) {
+    let retained = RETAINED_BYTES / size_of::<WatchEntry>();
+    if retained.max(8 * entries.len()) < entries.num_buckets() {
+        entries.shrink_to(2 * entries.len(), |entry| hasher.hash_one(entry.path()));
+    }
+}
+
+fn list_position(index: usize) -> u32 {
+    u32::try_from(index).expect("a list has at most one entry per client ID")
 }
 
 impl WatchedPath {
     fn recursive_watchers(&self) -> &[ClientId] {
         &self.clients[..self.recursive as usize]
-    }
-
-    fn mark_recursive_watcher(&mut self, client: ClientId) {
-        let position = self.find_client_index(client);
-        self.clients.swap(position, self.recursive as usize);
-        self.recursive += 1;
-    }
-
-    fn unmark_recursive_watcher(&mut self, client: ClientId) {
-        let position = self.find_client_index(client);
-        self.recursive -= 1;
-        self.clients.swap(position, self.recursive as usize);
-    }
-
-    /// Removes a client with a non-recursive watch by swapping it with the last client in the list.
-    fn drop_client(&mut self, client: ClientId) {
-        let position = self.find_client_index(client);
-        self.clients.swap_remove(position);
-    }
-
-    /// Returns a client's index in this path's client list. The search starts at the end, because
-    /// recently added clients are stored there.
-    fn find_client_index(&self, client: ClientId) -> usize {
-        let position = self.clients.iter().rposition(|&listed| listed == client);
-        position.expect("a client is listed under the paths in its table")
     }
 }
 
@@ -412,16 +520,17 @@ impl PathId {
 }
 
 impl WatchEntry {
-    fn new(path: PathId, modes: WatchModes) -> Self {
-        Self(path.0 << WatchModes::BIT_WIDTH | modes.to_bits())
+    fn new(path: PathId, modes: WatchModes, position: u32) -> Self {
+        let packed = path.0 << WatchModes::BIT_WIDTH | modes.to_bits();
+        Self { packed, position }
     }
 
     fn path(self) -> PathId {
-        PathId(self.0 >> WatchModes::BIT_WIDTH)
+        PathId(self.packed >> WatchModes::BIT_WIDTH)
     }
 
     fn modes(self) -> WatchModes {
-        WatchModes::from_bits(self.0)
+        WatchModes::from_bits(self.packed)
     }
 }
 
@@ -461,6 +570,55 @@ mod tests {
     }
 
     #[test]
+    fn tables_shrink_after_a_spike_and_keep_the_other_watches() {
+        const PATHS: usize = 50_000;
+        let is_kept = |n: &usize| n % 100 == 99;
+        let fire = |table: &mut WatchTable, n: usize| {
+            let (mut notified, mut clients) = (NotifiedClientSet::default(), Vec::new());
+            notified.clear();
+            table.fire_watches(&format!("/{n}"), &mut notified, &mut |client| {
+                clients.push(client)
+            });
+            clients
+        };
+        for way in ["fire", "remove", "disconnect"] {
+            let mut table = WatchTable::new(0);
+            for n in 0..PATHS {
+                table.add_watch(CLIENT_A, &format!("/{n}"), WatchModes::STANDARD);
+                if is_kept(&n) {
+                    table.add_watch(CLIENT_B, &format!("/{n}"), WatchModes::RECURSIVE);
+                }
+            }
+            for n in 0..PATHS {
+                match way {
+                    "fire" => _ = fire(&mut table, n),
+                    "remove" => _ = table.remove(CLIENT_A, &format!("/{n}"), WatchModes::ALL),
+                    _ => table.remove_client(CLIENT_A),
+                }
+            }
+            table.assert_invariants();
+            let entries = table.clients.iter().flatten().map(HashTable::num_buckets);
+            let sizes = [
+                table.paths.capacity(),
+                table.numbers.num_buckets(),
+                entries.sum(),
+            ];
+            assert!(
+                sizes.iter().all(|size| *size <= 4 * RETAINED_PATHS),
+                "{way}: {sizes:?}"
+            );
+            for n in 0..PATHS {
+                table.add_watch(CLIENT_A, &format!("/new{n}"), WatchModes::STANDARD);
+                assert_eq!(
+                    fire(&mut table, n),
+                    Vec::from_iter(is_kept(&n).then_some(CLIENT_B))
+                );
+            }
+            table.assert_invariants();
+        }
+    }
+
+    #[test]
     fn ancestors_are_checked_only_with_recursive_watches() {
         let mut table = WatchTable::new(0);
         table.add_watch(CLIENT_A, "/", WatchModes::RECURSIVE);
@@ -478,7 +636,7 @@ mod tests {
     #[test]
     fn table_entries_are_compact() {
         assert!(size_of::<WatchedPath>() <= 56);
-        assert_eq!((size_of::<ClientId>(), size_of::<WatchEntry>()), (4, 4));
+        assert_eq!((size_of::<ClientId>(), size_of::<WatchEntry>()), (4, 8));
     }
 
     #[test]
