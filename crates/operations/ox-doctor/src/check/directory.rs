@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use ox_proto::{DataDirMetadata, LastZxidAndDigest, Zxid};
+use ox_proto::{DataDirMetadata, DataState, LastZxidAndDigest, Zxid};
 use ox_store::recover_command;
 use ox_toolkit::directory::DataDirListing;
 use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure, LogSpan};
 
 use super::summary::{DirectorySummary, report_io_error};
-use super::{digests, epochs, logs, ownership, quarantine, snapshots, space, state, tree};
+use super::{
+    digests, epochs, logs, ownership, quarantine, snapshots, space, stale_pzxid, state, tree,
+};
 use crate::dry_run_disk::DryRunDisk;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
@@ -142,6 +144,20 @@ fn inspect_directories(
         .build_observations(tip, digest_mismatch)
         .with_snapshot_end(base.unlogged_end);
     summary.metadata = state::check_recovery_state(&named, &survey, &facts, loads, report);
+    let is_suspect = matches!(
+        summary.metadata.state,
+        DataState::Forked | DataState::Unverified | DataState::Fenced(_)
+    );
+    if let Some(newest) = base
+        .newest
+        .as_ref()
+        .filter(|_| loads && (with_digests || is_suspect))
+    {
+        match stale_pzxid::find_stale_pzxids(place, &named, newest) {
+            Ok(found) => report.findings.extend(found),
+            Err(error) => report.unchecked.push(error.to_string()),
+        }
+    }
     summary.last = last.filter(|_| zxid != Zxid::ZERO);
     Ok(())
 }

@@ -2,7 +2,7 @@
 //!
 //! Invariant: nothing is modified or locked. Each file is streamed once for the checks and once by
 //! the server's startup code. Memory: a few MiB regardless of data size, unless digests are
-//! requested or the tree is needed to rule out a gap between two epochs.
+//! requested or the tree is needed to rule out a gap between two epochs or to explain a divergence.
 
 mod advice;
 mod compare;
@@ -18,6 +18,7 @@ mod quarantine;
 mod records;
 mod snapshots;
 mod space;
+mod stale_pzxid;
 mod state;
 mod summary;
 mod tree;
