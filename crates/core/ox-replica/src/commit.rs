@@ -8,66 +8,23 @@ mod clickhouse;
 
 use ox_proto::{Acl, ErrorCode, Id, OpCode, Txn, TxnHeader, TxnRecord, Zxid};
 use ox_session::{AclSource, ClientId, WatchTrigger};
-use ox_state::{Database, PartialClose};
+use ox_state::Database;
 use ox_tree::{ChangeKind, DataTree, TxnOutcome, ZnodeChange};
 use ox_zab::is_no_op_txn;
 
 use crate::audit::AuditEntry;
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
-use crate::partial_close::LARGE_SESSION_EPHEMERALS;
 use crate::request::ResponseInfo;
 use crate::server_role::ServerRole;
 use crate::{hold, reply, sequence_warning};
-
-/// The number of ephemeral znodes per step of a large closeSession. Smaller steps would keep
-/// clients from sharing the buffers of their watch events.
-const ZNODES_PER_STEP: usize = 256;
 
 /// The number of transactions whose znodes are prefetched together.
 const PREFETCH_INTERVAL_TXNS: u32 = 16;
 
 impl ServerRole {
-    /// Applies a committed transaction, or begins to if it deletes many ephemeral znodes while this
-    /// server is serving reads.
-    pub(crate) fn commit_txn(&mut self, context: &mut EventContext<'_>, zxid: Zxid) {
-        if let Some(PendingTxn { record, .. }) = context.pending.front()
-            && let (Txn::CloseSession(_), Self::Leader(_) | Self::Learner(_)) = (&record.txn, &self)
-            && let session = record.header.client_id
-            && LARGE_SESSION_EPHEMERALS < context.database.tree.session_ephemeral_count(session)
-        {
-            assert_eq!(record.header.zxid, zxid, "commit order");
-            context.database.partial_close = Some(PartialClose::new(session, zxid));
-        } else {
-            self.apply_and_respond(context, zxid);
-        }
-    }
-
-    /// Deletes the next ephemeral znodes of a partly applied closeSession. After the last, completes
-    /// the transaction and resumes the outputs of the consensus state machine.
-    pub(crate) fn continue_commit(&mut self, context: &mut EventContext<'_>) {
-        let Some(mut close) = context.database.partial_close.take() else {
-            return;
-        };
-        let oldest = context.pending.front().expect("the transaction is pending");
-        let header = oldest.record.header;
-        let PartialClose { deletion, notified } = &mut close;
-        let has_more = change_tree(
-            context,
-            &header,
-            |client| _ = notified.insert(client),
-            |tree, on_change| deletion.step(tree, ZNODES_PER_STEP, on_change),
-        );
-        if has_more {
-            context.database.partial_close = Some(close);
-        } else {
-            self.apply_and_respond(context, header.zxid);
-            self.drain_peer_outputs(context);
-        }
-    }
-
     /// Applies a committed transaction. Then sends, in order, the watch events that it triggers,
     /// the response to the write, and the responses to the reads queued behind the write.
-    fn apply_and_respond(&mut self, context: &mut EventContext<'_>, zxid: Zxid) {
+    pub(crate) fn apply_and_respond(&mut self, context: &mut EventContext<'_>, zxid: Zxid) {
         if zxid.counter().is_multiple_of(PREFETCH_INTERVAL_TXNS) {
             self.prefetch_pending_znodes(context, zxid);
         }
@@ -122,20 +79,15 @@ impl ServerRole {
 
     fn apply_txn(&mut self, context: &mut EventContext<'_>, record: &TxnRecord) -> TxnOutcome {
         let TxnRecord { header, txn, .. } = record;
-        let outcome = change_tree(
-            context,
-            header,
-            |_| {},
-            |tree, on_change| match &*self {
-                Self::Leader(leading) => {
-                    let mut prepared = leading.pending_view().prepared_changes(header.zxid);
-                    tree.apply_with_prepared(header, txn, &mut || prepared.next(), on_change)
-                }
-                Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
-                    tree.apply_txn(header, txn, on_change)
-                }
-            },
-        );
+        let outcome = change_tree(context, header, |tree, on_change| match &*self {
+            Self::Leader(leading) => {
+                let mut prepared = leading.pending_view().prepared_changes(header.zxid);
+                tree.apply_with_prepared(header, txn, &mut || prepared.next(), on_change)
+            }
+            Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => {
+                tree.apply_txn(header, txn, on_change)
+            }
+        });
         let session = record.header.client_id;
         match &record.txn {
             Txn::CreateSession(txn) => {
@@ -143,6 +95,7 @@ impl ServerRole {
             }
             Txn::CloseSession(_) => {
                 context.database.sessions.remove(&session);
+                context.workload.closed_sessions += 1;
             }
             Txn::Create(_)
             | Txn::Create2(_)
@@ -192,12 +145,10 @@ impl ServerRole {
     }
 }
 
-/// Runs `apply` with a callback that fires the watches for each change of a transaction. `on_event`
-/// receives each client that is sent an event.
+/// Runs `apply` with a callback that fires the watches for each change of a transaction.
 fn change_tree<T>(
     context: &mut EventContext<'_>,
     header: &TxnHeader,
-    mut on_event: impl FnMut(ClientId),
     apply: impl FnOnce(&mut DataTree, &mut dyn FnMut(&ZnodeChange<'_>)) -> T,
 ) -> T {
     let zxid = header.zxid;
@@ -208,9 +159,10 @@ fn change_tree<T>(
         ..
     } = &mut *context.database;
     let (effects, auth) = (&mut *context.effects, &context.settings.auth);
-    let session = header.client_id;
+    let (session, workload) = (header.client_id, &mut *context.workload);
     let audits_deletions = context.settings.audit && header.op == OpCode::CloseSession;
     apply(tree, &mut |change| {
+        workload.znode_changes += 1;
         if audits_deletions && change.kind == ChangeKind::Deleted {
             let audited = AuditEntry::ephemeral_deleted(session, change.path);
             effects.audited.push(audited);
@@ -226,6 +178,7 @@ fn change_tree<T>(
         // Whether anyone may read the znode, and its parent. This saves a check per watch.
         let (mut is_node_public, mut is_parent_public) = (None, None);
         watches.fire_watches(trigger, change.path, &mut |client, event, path, acl_of| {
+            workload.watches += 1;
             let (acl, is_public) = match acl_of {
                 AclSource::Node => (change.acl, &mut is_node_public),
                 AclSource::Parent => (change.parent_acl, &mut is_parent_public),
@@ -235,7 +188,6 @@ fn change_tree<T>(
                 || identities.get(&client).is_some_and(|ids| permits(ids));
             if may_read {
                 effects.push_event(client, zxid, event, path);
-                on_event(client);
             }
         });
     })

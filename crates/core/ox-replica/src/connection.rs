@@ -31,10 +31,13 @@ use crate::auth::AuthSettings;
 use crate::clickhouse::ClickHouseExtensions;
 use crate::large_read::is_large_read;
 use crate::listing::{ListingResponse, find_large_listing};
-use crate::partial_close;
 use crate::read::closes_connection;
 use crate::read_context::{DatabaseAccess, ReadContext};
 use crate::request::{ClientRequest, RequestPayload, RequestRejection};
+
+/// The number of reads whose znodes are prefetched together. A batch may be interrupted many times,
+/// so prefetching all of it would take quadratic time.
+const PREFETCHED_READS: usize = 64;
 
 /// The maximum size of a connect request in bytes.
 pub const MAX_CONNECT_REQUEST_BYTES: usize = 64 << 10;
@@ -144,9 +147,8 @@ pub enum ReadStopReason {
     TooLong,
     /// The connection must close after the last response.
     Close,
-    /// The member is between two leaders or is restoring a snapshot, or the next read must wait for
-    /// a partly applied transaction. Try again after the next
-    /// [`CoreOutput::Mode`](crate::CoreOutput::Mode), or once [`Database::partial_close`] is cleared.
+    /// The member is between two leaders or is restoring a snapshot. Try again after the next
+    /// [`CoreOutput::Mode`](crate::CoreOutput::Mode).
     Paused,
     /// The next read lists many children. Serve it with [`ConnectionState::begin_listing`].
     LargeListing,
@@ -553,20 +555,18 @@ impl ConnectionState {
         if let Some(decoder) = &mut self.clickhouse {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
-        if 1 < reads.count {
-            database.prefetch_znodes(self.waiting.range(..reads.count));
-        }
         let enough = HIGH_WATER_MARK_BYTES.min(reader.max_response_size);
-        for _ in 0..reads.count {
+        for served in 0..reads.count {
             if enough <= out.len() {
                 break;
+            }
+            let left = reads.count - served;
+            if 1 < left && served.is_multiple_of(PREFETCHED_READS) {
+                database.prefetch_znodes(self.waiting.range(..left.min(PREFETCHED_READS)));
             }
             let Some(request) = self.waiting.front() else {
                 break;
             };
-            if partial_close::must_wait(database.as_shared(), reader.client, request) {
-                return ReadStopReason::Paused;
-            }
             if find_large_listing(database.as_shared(), reader, request).is_some() {
                 return ReadStopReason::LargeListing;
             }
@@ -604,7 +604,7 @@ impl ConnectionState {
         out: &mut Vec<u8>,
     ) -> Option<ListingResponse> {
         let request = self.waiting.front()?;
-        if database.blocks_reads() || partial_close::must_wait(database, reader.client, request) {
+        if database.blocks_reads() {
             return None;
         }
         let response = ListingResponse::begin(database, reader, request, out)?;

@@ -26,6 +26,7 @@ use crate::leaderless::LeaderlessRole;
 use crate::local_sessions::LocalSessionTracker;
 use crate::server_role::ServerRole;
 use crate::settings::ProcessorSettings;
+use crate::workload::Workload;
 
 /// The sessions that this server tracks, keyed by expiry time in monotonic milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -99,6 +100,7 @@ pub struct Core {
     lease: QuorumLease,
     effects: OutputQueue,
     counters: CoreCounters,
+    workload: Workload,
     hash_seed: u64,
     /// The number of events since the last invariant check, in builds with debug assertions.
     unchecked_events: usize,
@@ -128,6 +130,7 @@ impl Core {
             lease: QuorumLease::default(),
             effects: OutputQueue::default(),
             counters: CoreCounters::default(),
+            workload: Workload::default(),
             hash_seed,
             unchecked_events: 0,
         };
@@ -145,26 +148,23 @@ impl Core {
     }
 
     fn complete_input(&mut self, now: CurrentTime, database: &mut Database) {
-        while self.is_input_incomplete(database) {
+        while self.is_input_incomplete() {
             self.continue_input(now, database);
         }
     }
 
     /// Returns whether [`Self::begin_input`] has left an event incomplete.
     #[inline]
-    pub fn is_input_incomplete(&self, database: &Database) -> bool {
-        self.server_role.is_closing_in_steps(database)
+    pub fn is_input_incomplete(&self) -> bool {
+        self.workload.is_step_complete()
     }
 
-    /// Like [`Self::handle_input`], but stops if the event prepares or commits a closeSession that
-    /// deletes many znodes. While [`Self::is_input_incomplete`], the driver must call
-    /// [`Self::continue_input`] and pass no other event. Between the calls it may poll the outputs
-    /// and unlock the database, which lets unaffected reads proceed.
+    /// Like [`Self::handle_input`], but stops between two transactions after a few thousand znode
+    /// changes or watches. While [`Self::is_input_incomplete`], the driver must call
+    /// [`Self::continue_input`] and pass no other event. Between the calls it may call
+    /// [`Self::send_heartbeats`], poll the outputs and unlock the database.
     pub fn begin_input(&mut self, now: CurrentTime, input: CoreInput, database: &mut Database) {
-        assert!(
-            !self.is_input_incomplete(database),
-            "the last event is complete"
-        );
+        assert!(!self.is_input_incomplete(), "the last event is complete");
         self.with_event_context(now, database, |server_role, turn| {
             server_role.handle_input(turn, input);
             server_role.drain_peer_outputs(turn);
@@ -173,7 +173,27 @@ impl Core {
 
     /// Performs the next step of an event that [`Self::begin_input`] has left incomplete.
     pub fn continue_input(&mut self, now: CurrentTime, database: &mut Database) {
-        self.with_event_context(now, database, ServerRole::continue_close);
+        self.workload.begin_step();
+        self.with_event_context(now, database, ServerRole::drain_peer_outputs);
+    }
+
+    /// Sends heartbeats during a long turn, which began at `busy_since_ms`. They must prove progress,
+    /// so the driver may call this only after a step.
+    pub fn send_heartbeats(
+        &mut self,
+        now: CurrentTime,
+        busy_since_ms: i64,
+        database: &mut Database,
+    ) {
+        self.with_event_context(now, database, |server_role, turn| {
+            server_role.send_heartbeats(turn, busy_since_ms);
+        });
+    }
+
+    /// Returns the work since the last call. The last event must be complete.
+    pub fn take_workload(&mut self) -> Workload {
+        debug_assert!(!self.is_input_incomplete());
+        std::mem::take(&mut self.workload)
     }
 
     /// Starts transferring leadership; see [`Peer::transfer_leadership`].
@@ -188,6 +208,7 @@ impl Core {
     ) -> Result<(), TransferError> {
         self.peer.transfer_leadership(now.monotonic_ms, target)?;
         self.with_event_context(now, database, ServerRole::drain_peer_outputs);
+        self.complete_input(now, database);
         Ok(())
     }
 
@@ -203,7 +224,7 @@ impl Core {
 
     /// Closes the connections whose leases have run out. The driver must call this whenever it
     /// withholds [`CoreInput::Timeout`]: during a restore or a [`LargeRead`](crate::LargeRead), and
-    /// between the steps of an incomplete event. `now` may be later than the time passed with the next step.
+    /// between the steps of an incomplete event.
     pub fn enforce_leases(&mut self, now: CurrentTime, database: &mut Database) {
         self.with_event_context(now, database, |_, turn| turn.close_overdue_connections());
     }
@@ -233,6 +254,7 @@ impl Core {
             lease: &mut self.lease,
             effects: &mut self.effects,
             counters: &mut self.counters,
+            workload: &mut self.workload,
             hash_seed: self.hash_seed,
         };
         action(&mut self.server_role, &mut turn);

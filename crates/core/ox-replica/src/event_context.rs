@@ -23,6 +23,7 @@ use crate::read_context::ReadContext;
 use crate::request::ClientRequest;
 use crate::request::ResponseInfo;
 use crate::settings::ProcessorSettings;
+use crate::workload::Workload;
 
 /// The context for handling one input event. It borrows all of the request processor's state except
 /// the state of the current server role.
@@ -42,6 +43,7 @@ pub(crate) struct EventContext<'a> {
     pub(crate) lease: &'a mut QuorumLease,
     pub(crate) effects: &'a mut OutputQueue,
     pub(crate) counters: &'a mut CoreCounters,
+    pub(crate) workload: &'a mut Workload,
     pub(crate) hash_seed: u64,
 }
 
@@ -266,6 +268,7 @@ impl EventContext<'_> {
 
     /// Handles a closed connection. Its session stays open.
     pub(crate) fn on_disconnected(&mut self, client: ClientId) {
+        self.workload.watches += self.database.watches.client_watch_count(client);
         self.database.watches.remove_client(client);
         self.database.identities.remove(&client);
         let Some(state) = self.clients.find_client(client) else {

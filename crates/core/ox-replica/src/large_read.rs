@@ -154,7 +154,7 @@ impl<'a> LargeRead<'a> {
         request: &'a ClientRequest,
         out: &mut Vec<u8>,
     ) -> Option<Self> {
-        if database.blocks_reads() || database.partial_close.is_some() {
+        if database.blocks_reads() {
             return None;
         }
         let (frame_start, last_zxid) = (start_frame(out), database.tree.last_zxid());
@@ -207,9 +207,7 @@ impl<'a> LargeRead<'a> {
             DatabaseAccess::Exclusive(database) => &**database,
         };
         let (tree, reader, ids) = (&database.tree, self.reader, &*self.request.ids);
-        if self.version != (database.generation, tree.last_zxid())
-            || database.partial_close.is_some()
-        {
+        if self.version != (database.generation, tree.last_zxid()) {
             return LargeReadProgress::Changed;
         }
         let budget = &mut StepBudget {

@@ -5,7 +5,7 @@
 //! have no gaps or duplicates. Source: `LeaderZooKeeperServer.java`, `LeaderSessionTracker.java`,
 //! `PrepRequestProcessor.java`; client-protocol.md 11, quorum.md 6.6 and 10.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use ox_jute::Decoder;
@@ -25,10 +25,11 @@ use crate::reaper::ZnodeReaper;
 use crate::reconfig::{ReconfigPlanner, config_from_txn};
 use crate::request::{ClientRequest, RequestPayload};
 
-mod large_close;
+mod expiry;
 mod learners;
 mod ownership;
 
+use expiry::ExpiryState;
 pub(crate) use learners::decode_session_touches;
 use ownership::{Owner, Requester, SessionOwners};
 
@@ -37,8 +38,7 @@ use ownership::{Owner, Requester, SessionOwners};
 pub(crate) struct LeaderRole {
     prep: TxnPreparer,
     tracker: SessionTracker,
-    /// No session expires before this time.
-    expiry_paused_until: i64,
+    expiry: ExpiryState,
     reaper: ZnodeReaper,
     owners: SessionOwners,
     /// The `sync` requests of this server's clients that wait for a quorum.
@@ -48,7 +48,6 @@ pub(crate) struct LeaderRole {
     /// The zxid and size in bytes of each unapplied proposal, oldest first.
     proposed: VecDeque<(Zxid, usize)>,
     proposed_bytes: usize,
-    deferred_closes: VecDeque<large_close::DeferredClose>,
     oversize_warning: OversizedPacketWarning,
     /// A shared buffer for the small records that are sent to learners.
     for_learners: BytesMut,
@@ -149,14 +148,13 @@ impl LeaderRole {
         Self {
             prep: TxnPreparer::new(&turn.database.tree, turn.hash_seed, settings),
             tracker,
-            expiry_paused_until: i64::MIN,
+            expiry: ExpiryState::new(turn),
             reaper: ZnodeReaper::new(settings.reaper, now),
             owners: SessionOwners::default(),
             syncs: VecDeque::new(),
             reconnections: VecDeque::new(),
             proposed: VecDeque::new(),
             proposed_bytes: 0,
-            deferred_closes: VecDeque::new(),
             oversize_warning: OversizedPacketWarning::default(),
             for_learners: BytesMut::new(),
         }
@@ -165,9 +163,7 @@ impl LeaderRole {
     /// Returns the next deadline, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self) -> i64 {
         let next = self.reaper.poll_timeout().min(self.owners.poll_timeout());
-        (self.tracker.next_expiry()).map_or(next, |expiry| {
-            expiry.max(self.expiry_paused_until).min(next)
-        })
+        self.next_expiry().map_or(next, |expiry| expiry.min(next))
     }
 
     /// Returns the global sessions, keyed by expiry time.
@@ -288,17 +284,6 @@ impl LeaderRole {
         }
     }
 
-    /// Proposes the deletion of orphaned ephemeral znodes, whose owning session is unknown.
-    pub(crate) fn delete_orphaned_ephemerals(&mut self, context: &mut EventContext<'_>) {
-        let owners: BTreeSet<_> = context.database.tree.sessions_with_ephemerals().collect();
-        let is_unknown = |owner: &SessionId| !context.database.sessions.contains_key(owner);
-        let orphans: Vec<_> = owners.into_iter().filter(is_unknown).collect();
-        for orphan in orphans {
-            tracing::info!(session = %orphan, "deleting orphaned ephemeral znodes owned by an unknown session");
-            self.close_session(context, orphan);
-        }
-    }
-
     /// Creates a session for a directly connected client.
     pub(crate) fn open_client_session(
         &mut self,
@@ -327,16 +312,6 @@ impl LeaderRole {
         };
         self.prepare_and_propose(context, txn_request, |_, _| {
             Ok(Txn::CreateSession(CreateSessionTxn { timeout_ms }))
-        });
-    }
-
-    fn close_session(&mut self, context: &mut EventContext<'_>, session: SessionId) {
-        let txn_request = TxnRequest::server_initiated(session);
-        if self.defer_large_close(context, &txn_request) {
-            return;
-        }
-        self.prepare_and_propose(context, txn_request, |prep, cx| {
-            Ok(prep.prepare_close_session(cx))
         });
     }
 
@@ -410,9 +385,6 @@ impl LeaderRole {
     ) {
         if let Ok(WriteOperation::CloseSession) = write {
             self.tracker.begin_close(txn_request.session);
-            if self.defer_large_close(context, &txn_request) {
-                return;
-            }
         }
         self.prepare_and_propose(context, txn_request, |prep, cx| {
             prep.prepare_write(cx, write?)
@@ -460,6 +432,7 @@ impl LeaderRole {
         txn: Txn,
         origin: Option<ProposalOrigin>,
     ) {
+        context.workload.znode_changes += self.prep.pending().proposal_record_count();
         let digest = (self.prep.txn_digest()).filter(|_| !matches!(txn, Txn::Error(_)));
         let record = TxnRecord {
             header,
@@ -525,26 +498,6 @@ impl LeaderRole {
         }
         self.for_learners.extend_from_slice(payload);
         self.for_learners.split().freeze()
-    }
-
-    /// Closes the sessions that have timed out. An isolated leader waits, because it has missed their
-    /// activity and could not commit the result yet.
-    pub(crate) fn expire_sessions(&mut self, context: &mut EventContext<'_>) {
-        let now = context.now.monotonic_ms;
-        if self.tracker.next_expiry().is_some_and(|it| it <= now)
-            && context.peer.is_isolated_leader(now)
-        {
-            self.expiry_paused_until = now.saturating_add(context.peer.settings().tick_ms);
-        }
-        if now < self.expiry_paused_until {
-            return;
-        }
-        for session in self.tracker.expire_sessions(now) {
-            let timeout_ms = self.tracker.session_timeout_ms(session).unwrap_or_default();
-            context.counters.expired_sessions += 1;
-            tracing::info!("Expiring session {session}, timeout of {timeout_ms}ms exceeded");
-            self.close_session(context, session);
-        }
     }
 
     /// Deletes empty containers and expired TTL nodes.

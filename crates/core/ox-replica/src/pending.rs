@@ -1,11 +1,11 @@
 //! A view of the tree with all outstanding proposals applied.
 //!
 //! Invariant: a znode that a proposal changes has a record here until that proposal commits, and
-//! its newest record takes precedence. All other znodes are read from the committed tree, except the
-//! ephemerals of a session that is closed in bulk, which count as deleted. Source:
+//! its newest record takes precedence. All other znodes are read from the committed tree. Source:
 //! `ChangeRecord` and `ZooKeeperServer.outstandingChanges`; client-protocol.md 4.3, storage.md 9.
 
 mod records;
+mod sorted_paths;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,9 +14,10 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ox_proto::{Acl, ErrorCode, SessionId, StatPersisted, Zxid};
 use ox_tree::digest::{aversion_delta, child_change_delta};
-use ox_tree::{DataTree, NodeHandle, NodeRef, PathHash, PreparedChange};
+use ox_tree::{DataTree, NodeHandle, PathHash, PreparedChange};
 
 use records::{ChangeKind, ChangeRecord, ChangeRecords};
+use sorted_paths::SortedPaths;
 
 /// The state that a znode will have once all outstanding proposals are applied.
 #[derive(Clone, Debug)]
@@ -65,14 +66,21 @@ impl PendingNode {
 #[derive(Debug)]
 pub(crate) struct PendingView {
     records: ChangeRecords,
-    /// The numbers of the change records that create ephemeral znodes, grouped by session, oldest
-    /// first. Some of these znodes may have been deleted since.
-    ephemeral_index: HashMap<SessionId, VecDeque<usize>, FixedState>,
-    /// The pending closeSession transactions that have no records for committed ephemerals.
-    bulk_closes: Vec<(Zxid, SessionId)>,
+    /// The pending creates and deletes of ephemeral znodes, by session. No entry is empty.
+    ephemeral_index: HashMap<SessionId, EphemeralChanges, FixedState>,
+    sorted_paths: SortedPaths,
     /// The tree digest after all pending changes.
     digest: i64,
     undo: RollbackPoint,
+}
+
+#[derive(Debug, Default)]
+struct EphemeralChanges {
+    /// The numbers of the records that create znodes, oldest first. Some of these znodes may have
+    /// been deleted since.
+    created: VecDeque<usize>,
+    /// The number of records that delete znodes.
+    deleted: usize,
 }
 
 /// The state to restore if the proposal that is being prepared is rolled back.
@@ -80,7 +88,6 @@ pub(crate) struct PendingView {
 struct RollbackPoint {
     digest: i64,
     next_number: usize,
-    bulk_closes: usize,
 }
 
 impl PendingView {
@@ -89,7 +96,7 @@ impl PendingView {
         Self {
             records: ChangeRecords::new(),
             ephemeral_index: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
-            bulk_closes: Vec::new(),
+            sorted_paths: SortedPaths::default(),
             digest: tree.digest(),
             undo: RollbackPoint::default(),
         }
@@ -111,8 +118,8 @@ impl PendingView {
         if let Some(record) = self.records.find_newest(path, hash) {
             return record.surviving_node().cloned().ok_or(ErrorCode::NoNode);
         }
-        let node = self
-            .surviving_node(tree, path, hash)
+        let node = tree
+            .get_node_with_hash(path, hash)
             .ok_or(ErrorCode::NoNode)?;
         Ok(PendingNode {
             children: node.child_count(),
@@ -132,64 +139,28 @@ impl PendingView {
     pub(crate) fn contains_with_hash(&self, tree: &DataTree, path: &str, hash: PathHash) -> bool {
         match self.records.find_newest(path, hash) {
             Some(record) => record.surviving_node().is_some(),
-            None => self.surviving_node(tree, path, hash).is_some(),
+            None => tree.get_node_with_hash(path, hash).is_some(),
         }
     }
 
-    /// Returns a committed znode, unless its session is closed in bulk.
-    #[inline]
-    fn surviving_node<'a>(
-        &self,
+    /// Iterates over the paths of the changed znodes, in the order of their latest changes.
+    pub(crate) fn changed_paths(&self) -> impl Iterator<Item = &str> {
+        self.records.newest().map(|(path, _)| path)
+    }
+
+    /// Returns the path of each changed znode at or below `root`, with its data length after all
+    /// pending changes. The length is `None` if the znode will not exist.
+    pub(crate) fn pending_data_lengths<'a>(
+        &'a mut self,
         tree: &'a DataTree,
-        path: &str,
-        hash: PathHash,
-    ) -> Option<NodeRef<'a>> {
-        let node = tree.get_node_with_hash(path, hash)?;
-        (self.bulk_closes.is_empty() || !self.is_deleted_in_bulk(node)).then_some(node)
-    }
-
-    #[cold]
-    fn is_deleted_in_bulk(&self, node: NodeRef<'_>) -> bool {
-        self.is_closed_in_bulk(SessionId(node.stat_persisted().ephemeral_owner))
-    }
-
-    /// Returns whether a pending proposal changes the znode, other than by closing in bulk.
-    pub(crate) fn has_record(&self, tree: &DataTree, path: &str) -> bool {
-        self.find_newest_record(tree, path).is_some()
-    }
-
-    pub(crate) fn is_closed_in_bulk(&self, session: SessionId) -> bool {
-        self.bulk_closes
-            .iter()
-            .any(|(_, closed)| *closed == session)
-    }
-
-    /// Records that proposal `zxid` deletes the committed ephemerals of `session` that have no
-    /// change record. `digest` is the sum of their digests.
-    pub(crate) fn record_bulk_close(&mut self, zxid: Zxid, session: SessionId, digest: i64) {
-        self.digest = self.digest.wrapping_sub(digest);
-        self.bulk_closes.push((zxid, session));
-    }
-
-    /// Returns the paths of the znodes that are deleted in bulk and have no change record.
-    pub(crate) fn bulk_deleted_paths(&self, tree: &DataTree) -> impl Iterator<Item = String> {
-        let sessions = self.bulk_closes.iter();
-        let nodes = sessions.flat_map(|(_, session)| tree.ephemeral_nodes(*session));
-        let paths = nodes.map(|node| node.path());
-        paths.filter(|path| self.find_newest_record(tree, path).is_none())
-    }
-
-    /// Returns the paths of the changed znodes that `session` will own after all pending changes.
-    pub(crate) fn changed_ephemeral_paths(&self, session: SessionId) -> Vec<String> {
-        let owned = (self.records.newest()).filter(|(_, record)| is_owned_by(record, session));
-        owned.map(|(path, _)| path.to_owned()).collect()
-    }
-
-    /// Returns the path of each changed znode with its data length after all pending changes. The
-    /// length is `None` if the znode will not exist.
-    pub(crate) fn pending_data_lengths(&self) -> impl Iterator<Item = (&str, Option<usize>)> {
-        let records = self.records.newest();
-        records.map(|(path, record)| (path, record.surviving_node().map(|node| node.length)))
+        root: &'a str,
+    ) -> impl Iterator<Item = (&'a str, Option<usize>)> {
+        let records = &self.records;
+        let paths = self.sorted_paths.subtree(records, root);
+        paths.filter_map(|path| {
+            let record = records.find_newest(path, tree.path_hash(path))?;
+            Some((path, record.surviving_node().map(|node| node.length)))
+        })
     }
 
     /// Records that proposal `zxid` creates a znode below the one with the handle `parent`.
@@ -204,8 +175,8 @@ impl PendingView {
     ) {
         let owner = SessionId(node.stat.ephemeral_owner);
         if owner != SessionId::NONE {
-            let numbers = self.ephemeral_index.entry(owner).or_default();
-            numbers.push_back(self.records.next_number());
+            let changes = self.ephemeral_index.entry(owner).or_default();
+            changes.created.push_back(self.records.next_number());
         }
         node.length = data.map_or(0, <[u8]>::len);
         let digest = tree.digest_of(path, data, &node.stat);
@@ -283,7 +254,10 @@ impl PendingView {
     /// Records that proposal `zxid` deletes a znode.
     #[inline]
     pub(crate) fn record_delete(&mut self, zxid: Zxid, path: &str, node: &mut PendingNode) {
-        let handle = node.handle;
+        let (owner, handle) = (SessionId(node.stat.ephemeral_owner), node.handle);
+        if owner != SessionId::NONE {
+            self.ephemeral_index.entry(owner).or_default().deleted += 1;
+        }
         self.push_record(zxid, path, ChangeKind::Deleted, node, 0, handle);
     }
 
@@ -319,29 +293,38 @@ impl PendingView {
         self.undo = RollbackPoint {
             digest: self.digest,
             next_number: self.records.next_number(),
-            bulk_closes: self.bulk_closes.len(),
         };
+    }
+
+    /// Returns the number of change records since [`begin_proposal`](Self::begin_proposal).
+    #[inline]
+    pub(crate) fn proposal_record_count(&self) -> usize {
+        self.records.next_number() - self.undo.next_number
     }
 
     /// Discards the changes since [`begin_proposal`](Self::begin_proposal). No transaction may be applied in between.
     pub(crate) fn roll_back(&mut self) {
         self.digest = self.undo.digest;
-        self.bulk_closes.truncate(self.undo.bulk_closes);
+        self.sorted_paths.roll_back(self.undo.next_number);
         while self.records.next_number() != self.undo.next_number {
-            if let Some(session) = indexed_session(&self.records.pop_newest()) {
-                self.unindex_ephemeral(session, VecDeque::pop_back);
+            if let Some(change) = indexed_change(&self.records.pop_newest()) {
+                self.unindex_ephemeral(change, VecDeque::pop_back);
             }
         }
     }
 
     fn unindex_ephemeral(
         &mut self,
-        session: SessionId,
+        (session, kind): (SessionId, ChangeKind),
         pop: fn(&mut VecDeque<usize>) -> Option<usize>,
     ) {
-        if let Some(numbers) = self.ephemeral_index.get_mut(&session) {
-            pop(numbers);
-            if numbers.is_empty() {
+        if let Some(changes) = self.ephemeral_index.get_mut(&session) {
+            if kind == ChangeKind::Created {
+                pop(&mut changes.created);
+            } else {
+                changes.deleted -= 1;
+            }
+            if changes.created.is_empty() && changes.deleted == 0 {
                 self.ephemeral_index.remove(&session);
             }
         }
@@ -364,7 +347,7 @@ impl PendingView {
         records.filter_map(|record| record.prepared.handle)
     }
 
-    /// Returns the number of change records, which [`Self::pending_data_lengths`] all visits.
+    /// Returns the number of change records, which [`Self::changed_paths`] all visits.
     pub(crate) fn record_count(&self) -> usize {
         self.records.pending_count()
     }
@@ -372,38 +355,17 @@ impl PendingView {
     /// Drops the change records of proposal `zxid` after it has been applied to the tree.
     #[inline]
     pub(crate) fn on_applied(&mut self, zxid: Zxid) {
-        if !self.bulk_closes.is_empty() {
-            self.bulk_closes.retain(|(closed_at, _)| zxid < *closed_at);
-        }
-        self.drop_records(zxid, usize::MAX);
-    }
-
-    /// Makes room for `count` more change records.
-    pub(crate) fn reserve_records(&mut self, count: usize) {
-        self.records.reserve(count);
-    }
-
-    /// Frees the room for change records if most of it is unused.
-    pub(crate) fn shrink_records(&mut self) {
-        self.records.shrink();
-    }
-
-    /// Drops at most `limit` change records of the proposals up to `zxid`. Returns whether it has
-    /// reached that limit.
-    #[inline]
-    pub(crate) fn drop_records(&mut self, zxid: Zxid, limit: usize) -> bool {
         let mut count = 0;
-        while count < limit
-            && let Some(record) = self.records.nth_pending(count)
+        while let Some(record) = self.records.nth_pending(count)
             && record.zxid <= zxid
         {
-            if let Some(session) = indexed_session(record) {
-                self.unindex_ephemeral(session, VecDeque::pop_front);
+            if let Some(change) = indexed_change(record) {
+                self.unindex_ephemeral(change, VecDeque::pop_front);
             }
             count += 1;
         }
         self.records.drop_oldest(count);
-        count == limit
+        self.sorted_paths.clear_if_stale(&self.records);
     }
 
     /// Asserts that the change records are in order and that the index points to the newest record
@@ -422,33 +384,32 @@ impl PendingView {
                 "the index must point to the newest record of {path}"
             );
         }
-        let indexed: usize = self.ephemeral_index.values().map(VecDeque::len).sum();
-        assert_eq!(indexed, records().filter_map(indexed_session).count());
+        let changes = self.ephemeral_index.values();
+        let indexed: usize = changes.map(|own| own.created.len() + own.deleted).sum();
+        assert_eq!(indexed, records().filter_map(indexed_change).count());
     }
 
     /// Returns whether `session` will own at least `count` ephemeral znodes after all pending
     /// changes.
     pub(crate) fn owns_at_least(&self, tree: &DataTree, session: SessionId, count: usize) -> bool {
-        let created = self.ephemeral_index.get(&session).map_or(0, VecDeque::len);
-        let owned = tree.session_ephemeral_count(session) + created;
-        let records = self.records.pending();
-        let deletes =
-            records.filter(|it| it.kind == ChangeKind::Deleted && it.owner() == Some(session));
-        owned >= count && owned >= count + deletes.count()
+        let changes = self.ephemeral_index.get(&session);
+        let (created, deleted) = changes.map_or((0, 0), |own| (own.created.len(), own.deleted));
+        count.saturating_add(deleted) <= tree.session_ephemeral_count(session) + created
     }
 
     /// Returns the sorted paths of the ephemeral znodes that `session` will own after all pending
     /// changes.
     pub(crate) fn ephemeral_paths(&self, tree: &DataTree, session: SessionId) -> Vec<String> {
         let ephemeral_index = self.ephemeral_index.get(&session);
-        let created = ephemeral_index.into_iter().flatten();
+        let created = ephemeral_index.into_iter().flat_map(|own| &own.created);
         let created = created.map(|number| self.records.path(self.records.get(*number)));
         let mut paths: Vec<_> = tree
-            .ephemeral_paths(session)
+            .ephemeral_nodes(session)
+            .map(|node| node.path())
             .chain(created.map(str::to_owned))
-            .filter(|path| match self.find_newest_record(tree, path) {
-                Some(record) => is_owned_by(record, session),
-                None => !self.is_closed_in_bulk(session),
+            .filter(|path| {
+                let newest = self.find_newest_record(tree, path);
+                newest.is_none_or(|record| is_owned_by(record, session))
             })
             .collect();
         paths.sort_unstable();
@@ -462,10 +423,10 @@ fn is_owned_by(record: &ChangeRecord, session: SessionId) -> bool {
     record.kind != ChangeKind::Deleted && record.owner() == Some(session)
 }
 
-/// Returns the session under which a record is in the index of ephemeral creates, if it is.
+/// Returns the session and the kind of a record that creates or deletes an ephemeral znode.
 #[inline]
-fn indexed_session(record: &ChangeRecord) -> Option<SessionId> {
-    record
-        .owner()
-        .filter(|_| record.kind == ChangeKind::Created)
+fn indexed_change(record: &ChangeRecord) -> Option<(SessionId, ChangeKind)> {
+    let session = record.owner()?;
+    matches!(record.kind, ChangeKind::Created | ChangeKind::Deleted)
+        .then_some((session, record.kind))
 }

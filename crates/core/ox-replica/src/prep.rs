@@ -10,11 +10,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ox_jute::Jute as _;
 use ox_proto::{
-    Acl, CheckVersionRequest, CheckVersionTxn, CloseSessionTxn, Create, CreateContainerTxn,
-    CreateMode, CreateTtlTxn, CreateTxn, DeleteRequest, DeleteTxn, ErrorCode, ErrorTxn, Id,
-    MultiOp, MultiTxn, OpCode, RawAcl, ReconfigError, ReconfigRequest, SessionId, SetAclRequest,
-    SetAclTxn, SetDataRequest, SetDataTxn, StatPersisted, Txn, TxnDigest, WriteOperation, Zxid,
-    path,
+    Acl, CheckVersionRequest, CheckVersionTxn, Create, CreateContainerTxn, CreateMode,
+    CreateTtlTxn, CreateTxn, DeleteRequest, DeleteTxn, ErrorCode, ErrorTxn, Id, MultiOp, MultiTxn,
+    OpCode, RawAcl, ReconfigError, ReconfigRequest, SessionId, SetAclRequest, SetAclTxn,
+    SetDataRequest, SetDataTxn, StatPersisted, Txn, TxnDigest, WriteOperation, Zxid, path,
 };
 use ox_state::{Limit, ResourceLimits};
 use ox_tree::acl::is_open_acl;
@@ -33,10 +32,8 @@ use crate::reaper::is_collectable;
 use crate::reconfig::ReconfigPlanner;
 use crate::settings::{ProcessorSettings, ReaperSettings};
 
-mod bulk_close;
 mod clickhouse;
-
-pub(crate) use bulk_close::ClosePreparation;
+mod close_session;
 
 /// Converts write requests into transactions, and tracks the changes of the transactions that have
 /// not been applied yet.
@@ -49,6 +46,7 @@ pub(crate) struct TxnPreparer {
     ttl_nodes: bool,
     enforce_quota: bool,
     close_session_lists: bool,
+    max_close_record: usize,
     /// Whether `/keeper` is reserved for ClickHouse's extensions.
     reserves_keeper_path: bool,
     max_record: usize,
@@ -85,9 +83,6 @@ pub(crate) struct PrepareContext<'a> {
 }
 
 impl TxnPreparer {
-    /// An upper bound on the size of a closeSession record, excluding its paths.
-    const CLOSE_SESSION_OVERHEAD_BYTES: usize = 64;
-
     /// Creates a preparer for a tree without pending changes.
     pub(crate) fn new(tree: &DataTree, hash_seed: u64, settings: &ProcessorSettings) -> Self {
         Self {
@@ -98,6 +93,7 @@ impl TxnPreparer {
             ttl_nodes: settings.ttl_nodes,
             enforce_quota: settings.enforce_quota,
             close_session_lists: settings.close_session_lists,
+            max_close_record: settings.max_close_record.min(settings.max_record),
             reserves_keeper_path: settings.clickhouse.is_some(),
             max_record: settings.max_record,
             reaper: settings.reaper,
@@ -526,26 +522,6 @@ impl TxnPreparer {
         }))
     }
 
-    /// Prepares a closeSession transaction, which deletes the session's ephemeral znodes, including
-    /// those whose creation is still pending.
-    pub(crate) fn prepare_close_session(&mut self, cx: &PrepareContext<'_>) -> Txn {
-        let mut paths = self.pending.ephemeral_paths(cx.tree, cx.session);
-        // With `emulate353TTLNodes`, the ephemerals of a negative session ID are TTL nodes.
-        if matches!(owner_kind(cx.session.0, &self.options), OwnerKind::Ttl(_)) {
-            paths.clear();
-        }
-        for path in &paths {
-            let mut parent = self
-                .existing_node(cx, path::parent_path(path))
-                .expect("a znode has a parent");
-            let mut node = self.existing_node(cx, path).expect("an owned znode exists");
-            self.record_pending_delete(cx, path, &mut node, &mut parent);
-        }
-        Txn::CloseSession(CloseSessionTxn {
-            paths_to_delete: self.close_session_lists.then(|| self.fit_path_list(paths)),
-        })
-    }
-
     fn resolve_acl(
         &self,
         cx: &PrepareContext<'_>,
@@ -628,7 +604,8 @@ impl TxnPreparer {
             data,
             growth,
         };
-        self.quotas.record_change(cx.tree, &self.pending, change);
+        self.quotas
+            .record_change(cx.tree, &mut self.pending, change);
     }
 }
 

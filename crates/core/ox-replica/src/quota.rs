@@ -5,7 +5,7 @@
 //! on how many earlier writes are still uncommitted. ZooKeeper checks only the committed usage
 //! (ZOOKEEPER-3301); client-protocol.md 10.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use ox_proto::{ErrorCode, Zxid, path};
 use ox_tree::{DataTree, QuotaNode, QuotaState, QuotaValue, StatsTrack};
@@ -17,6 +17,8 @@ use crate::pending::PendingView;
 pub(crate) struct PendingQuotas {
     is_enabled: bool,
     entries: BTreeMap<Box<str>, PendingQuotaEntry>,
+    /// The quotas that each proposal changes, oldest first. Some were rolled back.
+    changes: VecDeque<(Zxid, Box<str>)>,
     /// The previous values of the entries that the current proposal has changed, kept for rollback.
     undo: BTreeMap<Box<str>, Option<PendingQuotaEntry>>,
     /// The operations of the current multi that exceed a quota only because of earlier operations
@@ -93,11 +95,6 @@ impl PendingQuotas {
         }
     }
 
-    /// Returns whether quotas are enforced and any exists or is pending.
-    pub(crate) fn has_enforced_quotas(&self, tree: &DataTree) -> bool {
-        self.is_enabled && (tree.has_quotas() || !self.entries.is_empty())
-    }
-
     /// Sets the index of the multi operation that is being prepared.
     pub(crate) fn begin_operation(&mut self, index: usize) {
         self.operation = index;
@@ -117,8 +114,14 @@ impl PendingQuotas {
     /// Drops the entries whose last change has been applied to the tree.
     #[inline]
     pub(crate) fn on_applied(&mut self, zxid: Zxid) {
-        if !self.entries.is_empty() {
-            self.entries.retain(|_, entry| entry.zxid > zxid);
+        while let Some((_, governed)) = self.changes.pop_front_if(|(at, _)| *at <= zxid) {
+            if self
+                .entries
+                .get(&governed)
+                .is_some_and(|entry| entry.zxid <= zxid)
+            {
+                self.entries.remove(&governed);
+            }
         }
     }
 
@@ -184,7 +187,7 @@ impl PendingQuotas {
     pub(crate) fn record_change(
         &mut self,
         tree: &DataTree,
-        pending: &PendingView,
+        pending: &mut PendingView,
         change: ZnodeChange<'_>,
     ) {
         if self.is_enabled {
@@ -198,7 +201,7 @@ impl PendingQuotas {
     fn on_quota_znode_changed(
         &mut self,
         tree: &DataTree,
-        pending: &PendingView,
+        pending: &mut PendingView,
         change: ZnodeChange<'_>,
     ) {
         let Some((governed, node)) = QuotaNode::parse_path(change.path) else {
@@ -217,7 +220,12 @@ impl PendingQuotas {
         self.set_quota_state(governed, state, change.zxid);
     }
 
-    fn update_usage(&mut self, tree: &DataTree, pending: &PendingView, change: ZnodeChange<'_>) {
+    fn update_usage(
+        &mut self,
+        tree: &DataTree,
+        pending: &mut PendingView,
+        change: ZnodeChange<'_>,
+    ) {
         let Some((governed, mut state)) = self.find_applicable_quota(tree, change.path) else {
             return;
         };
@@ -261,26 +269,24 @@ impl PendingQuotas {
         let replaced = self
             .entries
             .insert(quota_root.into(), PendingQuotaEntry { state, zxid });
-        self.undo.entry(quota_root.into()).or_insert(replaced);
+        if !self.undo.contains_key(quota_root) {
+            self.undo.insert(quota_root.into(), replaced);
+            self.changes.push_back((zxid, quota_root.into()));
+        }
     }
 }
 
 /// Computes the quota usage that a subtree will have once all outstanding proposals are applied.
-fn compute_subtree_usage(tree: &DataTree, pending: &PendingView, quota_root: &str) -> QuotaValue {
+fn compute_subtree_usage(
+    tree: &DataTree,
+    pending: &mut PendingView,
+    quota_root: &str,
+) -> QuotaValue {
     let mut usage = tree.compute_subtree_usage(quota_root);
-    let mut add_change = |path: &str, length| {
-        let rest = path.strip_prefix(quota_root);
-        if rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-            let node = tree.get_node(path);
-            let committed = node.map(|node| node.data().map_or(0, <[u8]>::len));
-            UsageDelta::from_data_lengths(committed, length).add_to_usage(&mut usage);
-        }
-    };
-    for (path, length) in pending.pending_data_lengths() {
-        add_change(path, length);
-    }
-    for path in pending.bulk_deleted_paths(tree) {
-        add_change(&path, None);
+    for (path, length) in pending.pending_data_lengths(tree, quota_root) {
+        let node = tree.get_node(path);
+        let committed = node.map(|node| node.data().map_or(0, <[u8]>::len));
+        UsageDelta::from_data_lengths(committed, length).add_to_usage(&mut usage);
     }
     QuotaValue::Valid(usage)
 }

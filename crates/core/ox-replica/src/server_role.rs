@@ -3,8 +3,6 @@
 //! Invariant: a role starts only after the previous one has ended and its state is discarded.
 //! Source: `QuorumPeer.java`.
 
-mod large_close;
-
 use std::collections::BTreeMap;
 
 use ox_proto::{SessionId, Zxid};
@@ -84,12 +82,9 @@ impl ServerRole {
         }
     }
 
-    /// Processes all pending outputs of the consensus state machine, or stops at a closeSession that
-    /// is performed in steps.
+    /// Processes the pending outputs of the consensus state machine, until the current step is
+    /// complete.
     pub(crate) fn drain_peer_outputs(&mut self, context: &mut EventContext<'_>) {
-        if self.is_closing_in_steps(context.database) {
-            return;
-        }
         if matches!(self, Self::ReadOnly(_))
             && !(context.peer.is_electing() && context.peer.may_serve_reads())
         {
@@ -101,7 +96,12 @@ impl ServerRole {
         }
         while let Some(output) = context.peer.poll_output() {
             match output {
-                ox_zab::PeerOutput::Core(output) => self.handle_peer_output(context, output),
+                ox_zab::PeerOutput::Core(output) => {
+                    self.handle_peer_output(context, output);
+                    if context.workload.is_step_complete() {
+                        return;
+                    }
+                }
                 ox_zab::PeerOutput::Disk(request) => {
                     if request.reloads_database() {
                         self.discard_database(context);
@@ -109,9 +109,6 @@ impl ServerRole {
                     context.effects.push_disk_request(request);
                 }
                 ox_zab::PeerOutput::Network(output) => context.effects.push_network_output(output),
-            }
-            if self.is_closing_in_steps(context.database) {
-                return;
             }
         }
         if !context.database.is_discarded {
@@ -121,6 +118,19 @@ impl ServerRole {
         if let Self::Idle(idle) = self {
             idle.track_election(context);
             idle.enforce_hold_limits(context);
+        }
+    }
+
+    /// Tells the other members that this server is making progress, although it has not read its
+    /// inputs since `busy_since_ms`.
+    pub(crate) fn send_heartbeats(&mut self, context: &mut EventContext<'_>, busy_since_ms: i64) {
+        let now = context.now.monotonic_ms;
+        context.peer.on_busy(now, busy_since_ms);
+        if let Self::Learner(learning) = self {
+            learning.on_ping(context, Zxid::ZERO);
+        }
+        for output in context.peer.take_network_outputs() {
+            context.effects.push_network_output(output);
         }
     }
 
@@ -171,7 +181,7 @@ impl ServerRole {
 
     fn handle_peer_output(&mut self, context: &mut EventContext<'_>, output: ProcessorAction) {
         match output {
-            ProcessorAction::Commit(zxid) => self.commit_txn(context, zxid),
+            ProcessorAction::Commit(zxid) => self.apply_and_respond(context, zxid),
             ProcessorAction::Append { record, payload } => {
                 if let Some(payload) = payload {
                     context
@@ -274,7 +284,7 @@ impl ServerRole {
                     context.database.tree.set_last_zxid(Zxid::new(epoch, 0));
                 }
                 let mut leading = Box::new(LeaderRole::new(context));
-                leading.delete_orphaned_ephemerals(context);
+                leading.close_batch(context);
                 Self::Leader(leading)
             }
             ServingRole::Following | ServingRole::Observing => {

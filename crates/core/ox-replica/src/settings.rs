@@ -42,6 +42,9 @@ pub struct ProcessorSettings {
     /// (`closeSessionTxn.enabled`). Disable this only while the ensemble contains servers older
     /// than 3.6.
     pub close_session_lists: bool,
+    /// The size in bytes above which a closeSession record lists only some of the ephemeral znodes
+    /// (`jute.maxbuffer`). ZooKeeper 3.4 and 3.5 can read little more than that.
+    pub max_close_record: usize,
     /// Records client writes for the audit log (`audit.enable`).
     pub audit: bool,
     /// Authentication and authorization settings.
@@ -72,6 +75,7 @@ impl ProcessorSettings {
             session_leases: true,
             leader_serves: true,
             close_session_lists: true,
+            max_close_record: 0xf_ffff,
             audit: false,
             auth: AuthSettings::default(),
             reaper: ReaperSettings::default(),

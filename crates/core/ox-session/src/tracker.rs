@@ -133,6 +133,14 @@ impl SessionTracker {
         expired
     }
 
+    /// Like [`Self::expire_sessions`], for only the first expired session.
+    pub fn expire_next(&mut self, now: i64) -> Option<SessionId> {
+        let (_, bucket) = self.buckets.range(..=now).next()?;
+        let id = *bucket.first()?;
+        self.begin_close(id);
+        Some(id)
+    }
+
     /// Returns when to call [`expire_sessions`](Self::expire_sessions) next, or `None` if no session can expire.
     pub fn next_expiry(&self) -> Option<i64> {
         self.buckets.first_key_value().map(|(&expires, _)| expires)

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use ox_proto::{Acl, Id, SessionId, Zxid, path};
 use ox_session::{ClientId, WatchManager};
-use ox_tree::{DataTree, EphemeralDeletion};
+use ox_tree::DataTree;
 
 use crate::digest_log::DigestLog;
 use crate::limits::{LimitRejections, ResourceLimits};
@@ -38,9 +38,6 @@ pub struct Database {
     pub is_paused: bool,
     /// Whether reads must wait, because this leader is storing a restored snapshot.
     pub is_restoring: bool,
-    /// The closeSession transaction that is partly applied, if any. The tree then matches no zxid,
-    /// so the reads that it affects must wait, and so must a snapshot file, which ends with a digest.
-    pub partial_close: Option<PartialClose>,
     /// Each connection's identities, used for ACL checks on watch events.
     pub identities: HashMap<ClientId, Arc<[Id]>, FixedState>,
     /// The limits on what clients may store. They may change while the server runs.
@@ -48,24 +45,6 @@ pub struct Database {
     pub rejections: LimitRejections,
     /// The requests that the request processor has handled, if per-namespace metrics are enabled.
     pub traffic: Option<NamespaceTraffic>,
-}
-
-/// A committed closeSession transaction that is applied in steps, because it deletes many znodes.
-#[derive(Debug)]
-pub struct PartialClose {
-    pub deletion: EphemeralDeletion,
-    /// The clients that have been sent one of its watch events.
-    pub notified: HashSet<ClientId, FixedState>,
-}
-
-impl PartialClose {
-    /// Begins the closeSession transaction `zxid`.
-    pub fn new(session: SessionId, zxid: Zxid) -> Self {
-        Self {
-            deletion: EphemeralDeletion::new(session, zxid),
-            notified: HashSet::default(),
-        }
-    }
 }
 
 impl Database {
@@ -81,7 +60,6 @@ impl Database {
             previous_config_acl: None,
             is_paused: false,
             is_restoring: false,
-            partial_close: None,
             identities: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             limits: ResourceLimits::default(),
             rejections: LimitRejections::default(),

@@ -9,7 +9,7 @@ mod limits;
 mod state;
 mod traffic;
 
-pub use database::{Database, PartialClose};
+pub use database::Database;
 pub use digest_log::DigestLog;
 pub use limits::{Limit, LimitRejections, MultiReadLimits, ResourceLimits};
 pub use state::DatabaseState;

@@ -80,10 +80,6 @@ impl IncrementalSnapshot {
         if database.generation != self.generation || database.is_discarded {
             return SnapshotProgress::Replaced;
         }
-        // The digest at the end of the snapshot must be that of a complete transaction.
-        if database.partial_close.is_some() {
-            return SnapshotProgress::More;
-        }
         let more = self
             .image
             .write_chunk(&database.tree, max_znodes, &mut self.bytes);

@@ -3,11 +3,10 @@
 
 use std::fs;
 
-use ox_proto::{SessionId, Zxid};
-use ox_state::{Database, PartialClose};
+use ox_proto::Zxid;
+use ox_state::Database;
 use ox_store::{
-    DiskStore, IncrementalSnapshot, ReplacementError, ReplacementSnapshot, SnapshotProgress,
-    start_store,
+    DiskStore, IncrementalSnapshot, ReplacementError, ReplacementSnapshot, start_store,
 };
 use ox_txnlog::{DataDirs, SnapshotCompression};
 
@@ -80,24 +79,4 @@ fn restored_snapshot_replaces_the_history_with_any_compression() {
         );
         assert_eq!(list_data_file_names(&to), ["snapshot.c"]);
     }
-}
-
-#[test]
-fn snapshot_does_not_end_within_a_transaction() {
-    let root = tempfile::tempdir().unwrap();
-    let dirs = DataDirs::open(root.path(), root.path(), true).unwrap();
-    let mut settings = member_store_settings();
-    settings.member = None;
-    let mut database = Database::new(start_store(&dirs, &settings).unwrap().state, 1);
-    let mut image = IncrementalSnapshot::begin(&dirs, SnapshotCompression::None, &database);
-    database.partial_close = Some(PartialClose::new(SessionId(1), Zxid(1)));
-    assert_eq!(
-        image.serialize_next_chunk(&database, usize::MAX),
-        SnapshotProgress::More
-    );
-    database.partial_close = None;
-    assert_eq!(
-        image.serialize_next_chunk(&database, usize::MAX),
-        SnapshotProgress::Complete
-    );
 }

@@ -246,7 +246,7 @@ impl DataTree {
         }
     }
 
-    pub(crate) fn delete_node(
+    fn delete_node(
         &mut self,
         zxid: Zxid,
         path: &str,
@@ -344,8 +344,7 @@ impl DataTree {
     }
 
     /// Deletes the ephemeral znodes listed in a closeSession transaction, and then any other znodes
-    /// that the session owns. The second step is needed because transactions written by old
-    /// ZooKeeper versions do not list the znodes.
+    /// that the session owns. The list may be shortened or absent.
     fn close_session(
         &mut self,
         session: SessionId,
@@ -353,6 +352,7 @@ impl DataTree {
         paths: &[String],
         on_change: &mut OnChange<'_>,
     ) {
+        self.traversals.save_ephemerals(self, session);
         for path in paths {
             // A request may have deleted it since this transaction was prepared.
             let _ = self.delete_node(zxid, path, on_change);

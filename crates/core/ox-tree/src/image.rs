@@ -12,9 +12,11 @@
 //! ustring `/` as a terminator.
 
 mod loader;
+mod traversal;
 mod writer;
 
 pub use loader::{FeedResult, SnapshotDecodeError, SnapshotTreeLoader};
+pub(crate) use traversal::OpenTraversals;
 pub use writer::SnapshotTreeWriter;
 
 /// The ID that represents the open ACL in a snapshot. This ACL is not stored in the snapshot's ACL

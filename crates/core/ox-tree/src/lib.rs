@@ -38,8 +38,8 @@ pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
 #[expect(deprecated, reason = "embedding programs may still use this")]
 pub use tree::deprecated::EphemeralGroup;
 pub use tree::{
-    ChildListing, DataTree, EphemeralDeletion, NodeHandle, NodeRef, PathHash, PreparedChange,
-    SubtreeSize, TreeFingerprint,
+    ChildListing, DataTree, NodeHandle, NodeRef, PathHash, PreparedChange, SubtreeSize,
+    TreeFingerprint,
 };
 
 #[cfg(test)]

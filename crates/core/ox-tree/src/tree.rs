@@ -12,6 +12,7 @@ use ox_proto::{Acl, SessionId, StatPersisted, Zxid, path};
 
 use crate::acl_table::{AclTable, OPEN_ACL_NUMBER};
 use crate::blob::{Modification, ZnodeBlob};
+use crate::image::OpenTraversals;
 use crate::index::PathIndex;
 use crate::owner::{TreeOptions, is_ttl_owner};
 use crate::owner_index::{OwnerIndex, TtlNodeCounters};
@@ -31,7 +32,6 @@ mod prefetch;
 mod prepared;
 mod sizes;
 
-pub use ephemerals::EphemeralDeletion;
 pub use history::TreeFingerprint;
 pub use listing::ChildListing;
 use listing::OpenListing;
@@ -57,6 +57,7 @@ pub struct DataTree {
     pub(crate) governed: QuotaPaths,
     /// The listings in progress, and possibly some that have ended.
     listings: Vec<OpenListing>,
+    pub(crate) traversals: OpenTraversals,
     options: TreeOptions,
     last_zxid: Zxid,
     /// The highest czxid of any znode so far.
@@ -140,6 +141,7 @@ impl DataTree {
             high_counters: BTreeSet::new(),
             governed: QuotaPaths::default(),
             listings: Vec::new(),
+            traversals: OpenTraversals::default(),
             options,
             last_zxid: Zxid::ZERO,
             newest_czxid: 0,

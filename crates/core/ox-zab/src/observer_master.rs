@@ -359,7 +359,7 @@ impl ObserverMaster {
     }
 
     /// Pings the observers if a ping is due.
-    fn on_timeout(&mut self, cx: &mut RoleContext<'_>) {
+    pub(crate) fn on_timeout(&mut self, cx: &mut RoleContext<'_>) {
         if cx.now < self.next_ping {
             return;
         }

@@ -114,6 +114,7 @@ pub(crate) fn processor_settings(
         session_leases: ensemble.is_some_and(|own| own.settings.session_leases),
         leader_serves: ensemble.is_none_or(|own| own.settings.leader.serves_clients),
         close_session_lists: ensemble.is_none_or(|own| own.close_session_lists),
+        max_close_record: config.limits.jute_max_buffer,
         audit: config.audit.is_some(),
         auth: auth_settings(config),
         reaper: ReaperSettings {

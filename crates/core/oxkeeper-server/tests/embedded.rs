@@ -5,6 +5,7 @@ mod large_operations;
 mod multi_read;
 mod reconfig_access;
 mod released_api;
+mod stuck_core;
 
 use std::fs;
 use std::time::Duration;

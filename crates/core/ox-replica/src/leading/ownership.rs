@@ -143,8 +143,6 @@ impl LeaderRole {
             requester,
             previous,
         }) = self.owners.moves.front()
-            // A response that the session has expired must wait for its close, which has no zxid yet.
-            && !self.has_deferred_close()
         {
             let must_log = match previous {
                 PreviousOwner::Informed => false,

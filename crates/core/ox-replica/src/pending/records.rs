@@ -74,6 +74,9 @@ impl ChangeRecords {
     /// The capacity that [`Self::paths`] may keep regardless of its content.
     const RETAINED_PATH_BYTES: usize = 256 << 10;
 
+    /// The capacity that [`Self::records`] may keep regardless of its content.
+    const RETAINED_RECORDS: usize = 1 << 14;
+
     pub(super) fn new() -> Self {
         Self {
             records: VecDeque::new(),
@@ -157,7 +160,7 @@ impl ChangeRecords {
             self.removed_path_bytes + self.paths.len(),
         );
         if self.buckets.len() < Self::BUCKETS_PER_RECORD * (number - self.first) {
-            self.rebuild_index(0);
+            self.rebuild_index();
         }
         self.paths.push_str(path);
         let bucket = self.bucket(prepared.hash);
@@ -172,27 +175,9 @@ impl ChangeRecords {
         });
     }
 
-    /// Makes room for `count` more records.
-    pub(super) fn reserve(&mut self, count: usize) {
-        self.records.reserve(count);
-        if self.buckets.len() < Self::BUCKETS_PER_RECORD * (self.pending_count() + count) {
-            self.rebuild_index(count);
-        }
-    }
-
-    /// Frees the room for records if most of it is unused.
-    pub(super) fn shrink(&mut self) {
-        if self.pending_count() < self.records.capacity() / 16 {
-            self.remove_dropped();
-            self.records.shrink_to_fit();
-            self.rebuild_index(0);
-        }
-    }
-
-    /// Rebuilds the index with room for `additional` more records.
     #[cold]
-    fn rebuild_index(&mut self, additional: usize) {
-        let length = Self::BUCKETS_PER_RECORD * (self.pending_count() + additional);
+    fn rebuild_index(&mut self) {
+        let length = Self::BUCKETS_PER_RECORD * self.pending_count();
         self.buckets = vec![0; length.next_power_of_two().max(Self::MIN_BUCKETS)];
         for number in self.first..self.next_number() {
             let bucket = self.bucket(self.get(number).prepared.hash);
@@ -227,6 +212,10 @@ impl ChangeRecords {
     fn remove_dropped(&mut self) {
         self.records.drain(..self.first - self.base);
         self.base = self.first;
+        if Self::RETAINED_RECORDS.max(16 * self.records.len()) < self.records.capacity() {
+            self.records.shrink_to_fit();
+            self.rebuild_index();
+        }
         let kept = self.records.front();
         let unused = kept.map_or(self.paths.len(), |it| {
             it.path.start - self.removed_path_bytes
@@ -275,6 +264,17 @@ mod tests {
         assert!(records.paths.capacity() <= ChangeRecords::RETAINED_PATH_BYTES);
     }
 
+    #[test]
+    fn capacity_is_released_after_a_large_transaction() {
+        let mut records = ChangeRecords::new();
+        for n in 0..20_000 {
+            push(&mut records, Zxid(n.into()), "/a", PathHash(n));
+        }
+        records.drop_oldest(19_999);
+        assert!(records.records.capacity() < 100 && records.buckets.len() < 1000);
+        assert!(records.find_newest("/a", PathHash(19_999)).is_some());
+    }
+
     proptest::proptest! {
         #![proptest_config(proptest::test_runner::Config::with_cases(24))]
 
@@ -291,8 +291,7 @@ mod tests {
                         list.push_back((path.clone(), zxid));
                     }
                     12..14 if let Some((_, zxid)) = list.pop_back() => assert_eq!(records.pop_newest().zxid, zxid),
-                    14 if name < 20 => records.shrink(),
-                    14 if name < 30 => records.reserve(100),
+                    14 if name < 30 => records.rebuild_index(),
                     _ => records.drop_oldest(list.drain(..list.len().min(name as usize % 4)).count()),
                 }
                 let expected = list.iter().rfind(|it| it.0 == path).map(|it| it.1);

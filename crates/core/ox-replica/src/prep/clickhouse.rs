@@ -239,7 +239,7 @@ impl TxnPreparer {
             has_searched_pending = true;
             // A create or delete has two records.
             spend(&mut budget.entries, self.pending.record_count() / 2)?;
-            for (path, _) in self.pending.pending_data_lengths() {
+            for path in self.pending.changed_paths() {
                 if is_descendant(path, root)
                     && cx.tree.get_node(path).is_none()
                     && self.pending.contains(cx.tree, path)

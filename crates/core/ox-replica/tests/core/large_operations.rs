@@ -1,4 +1,4 @@
-//! Large listings and session closes, which are performed in steps of bounded size.
+//! Large listings, which are performed in steps of bounded size, and large session closes.
 
 use ox_jute::{Jute as _, end_frame, start_frame};
 use ox_proto::{
@@ -6,8 +6,8 @@ use ox_proto::{
     Xid,
 };
 use ox_replica::{
-    AuthDecision, AuthSettings, ConnectionState, CoreInput, CurrentTime, Database, DatabaseAccess,
-    ListingProgress, PacketLimits, ProcessorSettings, ReadContext, ReadStopReason,
+    AuthDecision, AuthSettings, ConnectionState, Database, DatabaseAccess, ListingProgress,
+    PacketLimits, ProcessorSettings, ReadContext, ReadStopReason,
 };
 use ox_session::{ClientId, WatchKind};
 use ox_tree::image::{SnapshotTreeLoader, SnapshotTreeWriter};
@@ -88,79 +88,6 @@ pub(crate) fn read(
     }
 }
 
-#[test]
-fn large_close_is_atomic_and_does_not_delay_unrelated_reads() {
-    let mut server = TestServer::new();
-    server.connect(1);
-    server.connect(3);
-    server.send_and_flush(1, &ephemeral_setup());
-    server.send_and_flush(3, &[exists_request("/a/00000", true)]);
-    server.send(1, &[CLOSE_SESSION_REQUEST]);
-    server.send(3, &[create_request("/a/00001")]);
-    server.take_transcript();
-    let unrelated = [
-        (OpCode::GetData, "/other"),
-        (OpCode::GetData, "/a/persistent"),
-        (OpCode::Exists, "/missing"),
-        (OpCode::GetChildren2, "/"),
-    ];
-    let related = [
-        (OpCode::GetData, "/a/00000"),
-        (OpCode::GetAcl, "/a/01099"),
-        (OpCode::Exists, "/b/00001"),
-        (OpCode::Exists, "/a"),
-        (OpCode::GetChildren, "/b"),
-        (OpCode::GetAllChildrenNumber, "/"),
-    ];
-    let read_all = |database: &Database, client, reads: &[(OpCode, &str)]| -> Vec<_> {
-        reads
-            .iter()
-            .map(|(op, path)| read(database, client, *op, path))
-            .collect()
-    };
-    let before = read_all(&server.database, READER, &unrelated);
-    assert!(before.iter().all(Result::is_ok));
-    let all_znodes = server.database.tree.node_count();
-
-    let now = CurrentTime {
-        monotonic_ms: server.now_ms(),
-        wall_ms: 1_700_000_000_000,
-    };
-    let flushed = CoreInput::Flushed(server.log.last().expect("a record").0);
-    let TestServer { core, database, .. } = &mut server;
-    core.begin_input(now, flushed, database);
-    let (mut znodes, mut partial_steps) = (all_znodes, 0);
-    while database.partial_close.is_some() {
-        assert_eq!(read_all(database, READER, &unrelated), before);
-        if znodes < all_znodes {
-            partial_steps += 1;
-            let mut waiting = read_all(database, READER, &related);
-            waiting.extend(read_all(database, ClientId(3), &unrelated));
-            assert_eq!(waiting, vec![Err(ReadStopReason::Paused); waiting.len()]);
-        }
-        core.continue_input(now, database);
-        assert!(znodes <= database.tree.node_count() + 256);
-        znodes = database.tree.node_count();
-    }
-    assert_eq!(partial_steps, 4);
-    assert!(
-        read_all(database, ClientId(3), &related)
-            .iter()
-            .all(Result::is_ok)
-    );
-    server.touch_session(3);
-    server.assert_transcript(&[
-        "3: NodeDeleted /a/00000 @9",
-        "1: 8 @9 ok",
-        "1: close",
-        "3: 9 @10 /a/00001",
-    ]);
-    assert_eq!(
-        server.database.tree.digest(),
-        server.replay_log().tree.digest()
-    );
-}
-
 /// Returns a server on which clients 1 and 3 each own one ephemeral under each child of `/a`.
 fn server_with_scattered_ephemerals(has_quota: bool) -> TestServer {
     let mut server = TestServer::new();
@@ -193,7 +120,7 @@ fn assert_logged_digests(server: &TestServer) {
 }
 
 #[test]
-fn expiry_of_large_sessions_is_prepared_in_steps_that_delay_no_read() {
+fn pending_expiry_of_large_sessions_is_visible_to_later_writes() {
     for has_quota in [false, true] {
         let mut server = server_with_scattered_ephemerals(has_quota);
         server.advance_clock(3000);
@@ -204,23 +131,7 @@ fn expiry_of_large_sessions_is_prepared_in_steps_that_delay_no_read() {
             delete_request("/a/00002/1"),
         ];
         server.send(2, &earlier);
-        server.advance_clock(2500);
-        let now = CurrentTime {
-            monotonic_ms: server.now_ms(),
-            wall_ms: 1_700_000_005_500,
-        };
-        let TestServer { core, database, .. } = &mut server;
-        let before = read(database, READER, OpCode::GetChildren2, "/a/00000");
-        core.begin_input(now, CoreInput::Timeout { delivered: true }, database);
-        let mut steps = 0;
-        while core.is_input_incomplete(database) {
-            let during = read(database, READER, OpCode::GetChildren2, "/a/00000");
-            assert!(during.is_ok() && during == before);
-            core.continue_input(now, database);
-            steps += 1;
-        }
-        assert_eq!(steps, 20);
-
+        server.advance_time(2500);
         let later = [
             delete_request("/a/00003/1"),
             delete_request("/a/00003"),
@@ -281,36 +192,6 @@ fn large_close_is_applied_by_learners() {
     }
 }
 
-#[test]
-fn leases_are_enforced_during_a_large_close() {
-    let mut ensemble = TestEnsemble::new(3, 0);
-    ensemble.connect(1, 1);
-    ensemble.connect(3, 2);
-    ensemble.with_member_and_deliver(1, |server| server.send(1, &ephemeral_setup()));
-    ensemble.pause_inbound(2);
-    ensemble.set_disk_sync_enabled(3, false);
-    ensemble.with_member_and_deliver(1, |server| server.send(1, &[CLOSE_SESSION_REQUEST]));
-    ensemble.with_member(3, |server| {
-        let now = CurrentTime {
-            monotonic_ms: server.now_ms(),
-            wall_ms: 1_700_000_000_000,
-        };
-        let flushed = CoreInput::Flushed(server.log.last().expect("a record").0);
-        server.core.begin_input(now, flushed, &mut server.database);
-        server.advance_clock(server.core.poll_lease_timeout() - now.monotonic_ms - 1);
-        server.enforce_leases();
-        server.assert_transcript(&[]);
-        server.advance_clock(1);
-        server.enforce_leases();
-        server.assert_transcript(&["3/2: close"]);
-        assert!(server.database.partial_close.is_some());
-        while server.database.partial_close.is_some() {
-            server.core.continue_input(now, &mut server.database);
-        }
-        assert_eq!(server.database.tree.ephemeral_count(), 0);
-    });
-}
-
 fn create_with_data(path: &str, data: &str) -> Request {
     Request::Write(WriteOperation::Create(Create {
         data: Some(data.to_owned().into()),
@@ -329,13 +210,11 @@ fn set_quota(path: &str, count: usize) -> [Request; 3] {
     ]
 }
 
-/// An enforced quota makes the leader record each deletion separately.
 #[test]
-fn bulk_close_logs_the_same_transactions_as_separate_deletions() {
-    let run = |enforce_quota, max_record| {
+fn close_lists_every_path_that_fits_and_otherwise_one_per_parent() {
+    let count_listed = |max_close_record| {
         let mut server = TestServer::with_settings(ProcessorSettings {
-            enforce_quota,
-            max_record,
+            max_close_record,
             ..test_settings()
         });
         server.connect(1);
@@ -371,19 +250,27 @@ fn bulk_close_logs_the_same_transactions_as_separate_deletions() {
         server.send(2, &later);
         server.flush();
         assert_eq!(server.database.tree.ephemeral_count(), 0);
-        (server.take_transcript(), server.log)
+        assert_logged_digests(&server);
+        let listed =
+            server.log.iter().find_map(|(_, payload)| {
+                match ox_proto::TxnRecord::decode(payload, 1 << 20)
+                    .expect("a record")
+                    .txn
+                {
+                    ox_proto::Txn::CloseSession(txn) => Some((txn.paths_to_delete?, payload.len())),
+                    _ => None,
+                }
+            });
+        let (paths, bytes) = listed.expect("a list");
+        assert!(bytes <= max_close_record);
+        paths.len()
     };
-    // The list of paths takes 15 bytes per ephemeral.
-    for max_record in [10_000, 16_590, 16_600, 16_610, 1 << 20] {
-        assert!(
-            run(false, max_record) == run(true, max_record),
-            "{max_record}"
-        );
-    }
+    // The list takes 15 bytes per ephemeral below `/a`.
+    assert_eq!([16_572, 16_571, 100].map(count_listed), [1101, 12, 2]);
 }
 
 #[test]
-fn quota_set_during_a_bulk_close_excludes_its_ephemerals() {
+fn quota_set_during_a_close_excludes_its_ephemerals() {
     let mut server = TestServer::new();
     server.connect(1);
     server.connect(2);
@@ -399,6 +286,36 @@ fn quota_set_during_a_bulk_close_excludes_its_ephemerals() {
     assert_eq!(
         transcript[transcript.len() - 2..],
         ["2: 11 @13 /a/fits", "2: 12 @14 !QuotaExceeded"]
+    );
+}
+
+#[test]
+fn new_quota_counts_the_pending_changes_of_its_own_subtree() {
+    let mut server = TestServer::new();
+    server.connect(1);
+    server.send(1, &[create_request("/b")]);
+    server.send(1, &set_quota("/b", 1));
+    // These records are rolled back after the new quota has counted them.
+    let [parent, limits, stats] = set_quota("/a", 3);
+    let as_op = |request: &Request| match request {
+        Request::Write(WriteOperation::Create(create)) => MultiOp::Create(create.clone()),
+        _ => panic!("not a create"),
+    };
+    let failing = [&parent, &stats, &parent].map(as_op);
+    server.send(1, &[multi_request(&failing)]);
+    let existing = ["/a", "/a/x", "/a-", "/a0", "/a0/x"].map(create_request);
+    server.send(1, &existing);
+    server.send(1, &[parent, limits, stats]);
+    server.send(
+        1,
+        &[create_request("/a/fits"), create_request("/a/exceeds")],
+    );
+    server.flush();
+    let transcript = server.take_transcript();
+    let last = &transcript[transcript.len() - 2..];
+    assert!(
+        last[0].ends_with("/a/fits") && last[1].ends_with("!QuotaExceeded"),
+        "{last:?}"
     );
 }
 
@@ -495,15 +412,17 @@ fn large_listing_respects_acls_limits_and_database_replacement() {
 }
 
 #[test]
-fn oversized_close_replays_onto_a_snapshot_that_lacks_its_ephemerals() {
-    for ephemerals in [EPHEMERALS, 1000] {
+fn close_during_a_snapshot_replays_without_a_complete_list() {
+    // The list has one path, is empty, or is absent.
+    for (max_close_record, close_session_lists) in [(8000, true), (0, true), (8000, false)] {
         let mut server = TestServer::with_settings(ProcessorSettings {
-            max_record: 8000,
+            max_close_record,
+            close_session_lists,
             ..test_settings()
         });
         server.connect(1);
         server.send_and_flush(1, &[create_request("/a")]);
-        for group in 0..ephemerals / 100 {
+        for group in 0..EPHEMERALS / 100 {
             let create =
                 |n| build_create(&format!("/a/{group}-{n:04}"), 1, &[Acl::world(Acl::ALL)]);
             let ops: Vec<_> = (0..100).map(create).map(MultiOp::Create).collect();

@@ -9,6 +9,7 @@ mod large_operations;
 mod leader_changes;
 mod leaderless_clients;
 mod local_sessions;
+mod mass_expiry;
 mod members;
 mod random;
 mod random_members;

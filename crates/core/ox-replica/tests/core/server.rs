@@ -157,6 +157,19 @@ impl TestServer {
         self.drain_outputs();
     }
 
+    pub(crate) fn begin_input(&mut self, input: CoreInput) {
+        self.core.begin_input(self.now, input, &mut self.database);
+        self.drain_outputs();
+    }
+
+    /// Sends heartbeats, as a driver does during a long turn, and performs the next step.
+    pub(crate) fn continue_input(&mut self, started_ms: i64) {
+        self.core
+            .send_heartbeats(self.now, started_ms, &mut self.database);
+        self.core.continue_input(self.now, &mut self.database);
+        self.drain_outputs();
+    }
+
     pub(crate) fn transfer_leadership(
         &mut self,
         target: ox_zab::TransferTarget,

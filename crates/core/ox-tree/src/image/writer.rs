@@ -7,10 +7,13 @@
 //! not increment the parent's cversion.) A path is therefore written twice only if the traversal
 //! meets it at two positions.
 
+use std::sync::{Arc, Mutex};
+
 use ox_jute::Jute;
 use ox_proto::{SessionId, path};
 
 use super::SERIALIZED_OPEN_ACL_ID;
+use super::traversal::{Traversal, TraversalFrame, lock};
 use crate::acl_table::OPEN_ACL_NUMBER;
 use crate::slab::ROOT_ID;
 use crate::tree::DataTree;
@@ -21,22 +24,8 @@ const CHUNK_BYTES: usize = 1 << 20;
 
 /// An incremental serializer for a tree.
 pub struct SnapshotTreeWriter {
-    /// The highest czxid when serialization started. Znodes with a higher czxid were created after
-    /// that.
-    newest_czxid: i64,
     root_written: bool,
-    /// The traversal stack, from the root to the current znode.
-    walk: Vec<TraversalFrame>,
-}
-
-/// An entry in the traversal stack: a znode whose children are being serialized.
-struct TraversalFrame {
-    id: u32,
-    /// The znode's creation zxid, which distinguishes it from a later znode that reuses its ID.
-    czxid: i64,
-    /// The number of children that have not been serialized yet. These children are at the start of
-    /// the znode's child list.
-    left: usize,
+    traversal: Arc<Mutex<Traversal>>,
 }
 
 impl SnapshotTreeWriter {
@@ -63,9 +52,8 @@ impl SnapshotTreeWriter {
             }
         }
         Self {
-            newest_czxid: tree.newest_czxid(),
             root_written: false,
-            walk: Vec::new(),
+            traversal: tree.traversals.open(tree.newest_czxid()),
         }
     }
 
@@ -73,28 +61,34 @@ impl SnapshotTreeWriter {
     /// After the last znode, appends the end marker and returns false.
     pub fn write_chunk(&mut self, tree: &DataTree, max_nodes: usize, out: &mut Vec<u8>) -> bool {
         let full = out.len() + CHUNK_BYTES;
+        let mut traversal = lock(&self.traversal);
         for _ in 0..max_nodes {
             if out.len() >= full {
                 return true;
             }
-            let Some(id) = self.next_node_id(tree) else {
+            let next = if std::mem::replace(&mut self.root_written, true) {
+                traversal.next_node_id(tree, out)
+            } else {
+                Some(ROOT_ID)
+            };
+            let Some(id) = next else {
                 path::ROOT_PATH.to_owned().encode(out);
                 return false;
             };
-            if tree.nodes[id].czxid <= self.newest_czxid {
-                self.push_frame(tree, id);
+            if tree.nodes[id].czxid <= traversal.newest_czxid {
+                traversal.push_frame(tree, id);
                 write_node(tree, id, out);
             }
         }
         true
     }
+}
 
-    fn next_node_id(&mut self, tree: &DataTree) -> Option<u32> {
-        if !self.root_written {
-            self.root_written = true;
-            return Some(ROOT_ID);
-        }
-        while let Some(frame) = self.walk.last_mut() {
+impl Traversal {
+    /// Returns the next znode to visit. Appends the saved child of each parent that it completes,
+    /// which keeps the image in depth-first order.
+    fn next_node_id(&mut self, tree: &DataTree, out: &mut Vec<u8>) -> Option<u32> {
+        while let Some(frame) = self.stack.last_mut() {
             let node = &tree.nodes[frame.id];
             let is_same = !node.blob.is_vacant() && node.czxid == frame.czxid;
             let children = if is_same {
@@ -108,7 +102,8 @@ impl SnapshotTreeWriter {
                     return Some(id);
                 }
                 None => {
-                    self.walk.pop();
+                    out.append(&mut frame.saved_child);
+                    self.stack.pop();
                 }
             }
         }
@@ -118,16 +113,17 @@ impl SnapshotTreeWriter {
     fn push_frame(&mut self, tree: &DataTree, id: u32) {
         let left = tree.child_ids(id).len();
         if left > 0 {
-            self.walk.push(TraversalFrame {
+            self.stack.push(TraversalFrame {
                 id,
                 czxid: tree.nodes[id].czxid,
                 left,
+                saved_child: Vec::new(),
             });
         }
     }
 }
 
-fn write_node(tree: &DataTree, id: u32, out: &mut Vec<u8>) {
+pub(super) fn write_node(tree: &DataTree, id: u32, out: &mut Vec<u8>) {
     let node = &tree.nodes[id];
     if id == ROOT_ID {
         encode_bytes(&[], out);

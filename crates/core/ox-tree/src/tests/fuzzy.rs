@@ -1,6 +1,6 @@
 //! Checks that replaying transactions onto a fuzzy image yields the correct tree.
 
-use ox_proto::{SessionId, Zxid};
+use ox_proto::{CloseSessionTxn, SessionId, Txn, Zxid};
 use proptest::prelude::*;
 
 use super::model::{TREE_OPTIONS, TreeModel, TreeOperation, any_operation};
@@ -31,6 +31,7 @@ fn check_fuzzy_snapshot(
     concurrent_operations: &[TreeOperation],
     nodes_per_chunk: usize,
     operations_per_gap: usize,
+    omits_lists: bool,
 ) {
     let mut tree = DataTree::new(7, TREE_OPTIONS);
     let mut model = TreeModel::new();
@@ -54,7 +55,13 @@ fn check_fuzzy_snapshot(
     let (mut loaded, loaded_sessions) = load_incrementally(&image, 1 + image.len() / 3);
     assert_eq!(loaded_sessions, sessions);
     loaded.set_last_zxid(begun_at);
+    // Replay must not depend on the list in a closeSession.
+    let unlisted = Txn::CloseSession(CloseSessionTxn {
+        paths_to_delete: None,
+    });
     for (header, txn) in &log {
+        let is_unlisted = omits_lists && matches!(txn, Txn::CloseSession(_));
+        let txn = if is_unlisted { &unlisted } else { txn };
         loaded.apply_txn(header, txn, &mut |_| {});
     }
     model.assert_equals(&tree);
@@ -75,7 +82,8 @@ proptest! {
         between in proptest::collection::vec(any_operation(), 0..80),
         nodes_per_chunk in 1_usize..6,
         operations_per_gap in 1_usize..12,
+        omits_lists: bool,
     ) {
-        check_fuzzy_snapshot(&before, &between, nodes_per_chunk, operations_per_gap);
+        check_fuzzy_snapshot(&before, &between, nodes_per_chunk, operations_per_gap, omits_lists);
     }
 }

@@ -141,8 +141,12 @@ impl Leader {
     }
 
     /// Checks that the leader still has a quorum, disconnects lagging learners and pings the
-    /// others. Runs twice per tick.
-    pub(super) fn run_heartbeat(&mut self, cx: &mut RoleContext<'_>) -> Result<(), StepDownReason> {
+    /// others. Runs twice per tick. `silence_ms` is the time since the previous run.
+    pub(super) fn run_heartbeat(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        silence_ms: i64,
+    ) -> Result<(), StepDownReason> {
         let timeout = cx.settings.sync_timeout_ms();
         if self
             .successor
@@ -150,27 +154,65 @@ impl Leader {
         {
             return Err(StepDownReason::HandedOver);
         }
-        let disk = self.broadcast.unflushed_since();
-        if disk.is_some_and(|since| cx.now - since > timeout) {
-            return Err(StepDownReason::SlowDisk);
+        // The responses that arrived meanwhile are read before the next heartbeat.
+        if std::mem::take(&mut self.was_busy) {
+            self.ping_learners(cx);
+            return Ok(());
         }
-        let is_tick = self.heartbeats.is_multiple_of(2);
-        if is_tick && !self.has_live_quorum(cx.now - timeout) {
-            return Err(StepDownReason::QuorumLost);
+        if let Err(reason) = self.check_disk_and_quorum(cx.now - timeout) {
+            let was_stalled = timeout / 2 + cx.settings.tick_ms / 2 < silence_ms;
+            return Err(if was_stalled {
+                StepDownReason::Stalled(silence_ms)
+            } else {
+                reason
+            });
         }
         for link in self.handlers.links_matching(|_| true) {
-            let handler = self.handler_mut(link);
-            if handler.is_lagging(cx.now - timeout) {
+            if self.handler_mut(link).is_lagging(cx.now - timeout) {
                 self.drop_link(cx, link, "proposals were not acknowledged within syncLimit");
-            } else if handler.has_queued_new_leader() {
-                let zxid = self.broadcast.last_proposed();
-                cx.send_without_data(link, PacketType::Ping, zxid);
-                // Release 0.1 ignores pings until it serves clients.
-                self.send_pending_round(cx, link);
+            } else {
+                self.ping_learner(cx, link);
             }
         }
         self.transfer_before_rollover(cx);
         Ok(())
+    }
+
+    /// Returns an error unless the log and a quorum have made progress since `since_ms`.
+    fn check_disk_and_quorum(&self, since_ms: i64) -> Result<(), StepDownReason> {
+        let disk = self.broadcast.unflushed_since();
+        if disk.is_some_and(|unflushed| unflushed < since_ms) {
+            return Err(StepDownReason::SlowDisk);
+        }
+        let is_tick = self.heartbeats.is_multiple_of(2);
+        if is_tick && !self.has_live_quorum(since_ms) {
+            return Err(StepDownReason::QuorumLost);
+        }
+        Ok(())
+    }
+
+    /// Pings the learners while this server works without reading its inputs. After a heartbeat
+    /// interval of that, their responses may be overdue through no fault of theirs.
+    pub(crate) fn on_busy(&mut self, cx: &mut RoleContext<'_>, since_ms: i64) {
+        if self.is_serving() {
+            self.was_busy |= cx.settings.tick_ms / 2 <= cx.now - since_ms;
+            self.ping_learners(cx);
+        }
+    }
+
+    fn ping_learners(&mut self, cx: &mut RoleContext<'_>) {
+        for link in self.handlers.links_matching(|_| true) {
+            self.ping_learner(cx, link);
+        }
+    }
+
+    fn ping_learner(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        if self.handler_mut(link).has_queued_new_leader() {
+            let zxid = self.broadcast.last_proposed();
+            cx.send_without_data(link, PacketType::Ping, zxid);
+            // Release 0.1 ignores pings until it serves clients.
+            self.send_pending_round(cx, link);
+        }
     }
 
     /// Returns whether this leader announces that it tracks session moves and sends frequent

@@ -90,6 +90,8 @@ pub(crate) struct Leader {
     /// When learners are next pinged.
     next_heartbeat: i64,
     heartbeats: u64,
+    /// Whether this server has recently been too busy to read acknowledgments and log syncs.
+    was_busy: bool,
     /// When the next beacon is due, or `None` if this leader sends none.
     next_beacon: Option<i64>,
     confirmations: Confirmations,
@@ -122,6 +124,7 @@ impl Leader {
             successor: None,
             next_heartbeat: cx.now,
             heartbeats: 0,
+            was_busy: false,
             next_beacon: None,
             confirmations: Confirmations::default(),
             transfer: None,
@@ -170,6 +173,7 @@ impl Leader {
             successor: None,
             next_heartbeat: i64::MAX,
             heartbeats: 0,
+            was_busy: false,
             next_beacon: None,
             confirmations: Confirmations::default(),
             transfer: None,
@@ -257,13 +261,14 @@ impl Leader {
         }
         let half_tick = (cx.settings.tick_ms / 2).max(1);
         while self.next_heartbeat <= cx.now {
+            let silence = (cx.now - self.next_heartbeat).saturating_add(half_tick);
             self.heartbeats += 1;
             self.next_heartbeat = self.next_heartbeat.saturating_add(half_tick);
             if self.next_heartbeat <= cx.now {
                 // The process was paused for more than one interval; skip the missed heartbeats.
                 self.next_heartbeat = cx.now.saturating_add(half_tick);
             }
-            self.run_heartbeat(cx)?;
+            self.run_heartbeat(cx, silence)?;
         }
         self.send_beacons_if_due(cx);
         Ok(())

@@ -26,6 +26,12 @@ pub(crate) enum StepDownReason {
     Transferred,
     #[error("the local transaction log was not synced within syncLimit")]
     SlowDisk,
+    /// The followers or the log appeared to time out, but this server itself was not running.
+    #[error(
+        "this server sent no heartbeat for {0} ms, because the process was paused, starved of CPU \
+         or blocked by one operation"
+    )]
+    Stalled(i64),
     /// A member has already accepted the given epoch, so it cannot follow this leader, whose epoch
     /// is lower.
     #[error("a member has already accepted a higher epoch ({0:#x})")]

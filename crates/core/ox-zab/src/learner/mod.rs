@@ -261,6 +261,13 @@ impl Learner {
         (self.monitor.as_ref()).map_or(next, |monitor| monitor.poll_timeout().min(next))
     }
 
+    /// Pings this follower's observers if that is due, while it works without reading its inputs.
+    pub(crate) fn on_busy(&mut self, cx: &mut RoleContext<'_>) {
+        if let Some(observers) = &mut self.observers {
+            observers.on_timeout(cx);
+        }
+    }
+
     /// Returns this epoch, if the leader has announced that this learner learns of session moves.
     pub(crate) fn held_epoch(&self) -> Option<HeldEpoch> {
         let is_relayed = self.master.is_some();

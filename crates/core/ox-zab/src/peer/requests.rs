@@ -9,6 +9,7 @@ use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, Ses
 use super::{Peer, RoleState};
 use crate::event::LinkId;
 use crate::leader::{StepDownReason, TransferError, TransferTarget};
+use crate::output::{NetworkAction, PeerOutput, ProcessorAction};
 
 impl Peer {
     /// Records the configuration found in the loaded tree as pending, because it may not have been
@@ -153,6 +154,33 @@ impl Peer {
         if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
             leader.stop_beacons(&mut cx);
         }
+    }
+
+    /// Pings this server's learners, because it is making progress but has not read its inputs since
+    /// `since_ms`.
+    pub fn on_busy(&mut self, now: i64, since_ms: i64) {
+        match self.split_role_and_context(now) {
+            (RoleState::Leading(leader), mut cx) => leader.on_busy(&mut cx, since_ms),
+            (RoleState::Learning(learner), mut cx) => learner.on_busy(&mut cx),
+            _ => {}
+        }
+    }
+
+    /// Takes the queued network actions, ahead of the commits that are still to be applied. Stops
+    /// at a snapshot, which the packets after it must follow.
+    pub fn take_network_outputs(&mut self) -> Vec<NetworkAction> {
+        let (mut taken, mut is_behind_snapshot) = (Vec::new(), false);
+        for output in std::mem::take(&mut self.outputs) {
+            is_behind_snapshot |= matches!(
+                output,
+                PeerOutput::Core(ProcessorAction::SendSnapshot { .. })
+            );
+            match output {
+                PeerOutput::Network(action) if !is_behind_snapshot => taken.push(action),
+                output => self.outputs.push_back(output),
+            }
+        }
+        taken
     }
 
     /// Asks for proof that the leader has received this server's packets so far, and still had a

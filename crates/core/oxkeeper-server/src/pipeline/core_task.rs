@@ -60,8 +60,9 @@ const MAX_OUTSTANDING_BYTES: usize = 16 << 20;
 /// The number of connections that may wait for the leader to revalidate their sessions.
 const MAX_RECONNECTIONS: usize = 1024;
 
-/// How long the steps of a large closeSession may hold the database lock before reads get a turn.
-const SLICE_DURATION: Duration = Duration::from_millis(1);
+/// How long a turn may work before it sends heartbeats and its output so far, and lets reads
+/// proceed. Shorter slices would wake the recipients of a burst of watch events more often.
+const SLICE_DURATION: Duration = Duration::from_millis(50);
 
 /// The task that runs the request processor and dispatches its output to clients, peers and the
 /// log.
@@ -436,7 +437,7 @@ impl CoreTask {
     }
 
     async fn process_inputs(&mut self, inputs: &mut Vec<CoreInput>) {
-        let now = self.context.clock.now();
+        let mut now = self.context.clock.now();
         self.latency.on_iteration_start(inputs);
         let context = Arc::clone(&self.context);
         let _gate = match context.clients.read_gate.try_enter_to_write() {
@@ -444,12 +445,18 @@ impl CoreTask {
             None => Box::pin(self.wait_for_large_reads(&context)).await,
         };
         let mut inputs = inputs.drain(..);
-        let mut duration = SLICE_DURATION;
-        while self.process_slice(now, &mut inputs, duration) {
+        let (started_ms, mut duration) = (now.monotonic_ms, SLICE_DURATION);
+        let mut is_long = false;
+        while self.process_slice((now, started_ms), &mut inputs, duration) {
             let paused = Instant::now();
             tokio::task::yield_now().await;
             // Writes and peers wait meanwhile, so a busy server must not stretch the turn indefinitely.
             duration = SLICE_DURATION.max(paused.elapsed() / 2);
+            (now, is_long) = (context.clock.now(), true);
+        }
+        let workload = self.core.take_workload();
+        if is_long {
+            self.latency.on_long_iteration(&workload);
         }
     }
 
@@ -471,10 +478,10 @@ impl CoreTask {
     }
 
     /// Handles inputs under one acquisition of the database lock. Returns true if it has stopped
-    /// after spending `duration` on a large closeSession, and must be called again.
+    /// after `duration`, and must be called again. The turn began at `started_ms`.
     fn process_slice(
         &mut self,
-        now: CurrentTime,
+        (now, started_ms): (CurrentTime, i64),
         inputs: &mut impl Iterator<Item = CoreInput>,
         duration: Duration,
     ) -> bool {
@@ -482,11 +489,10 @@ impl CoreTask {
         let is_partial;
         {
             let mut database = context.storage.database.write();
-            let was_partial = database.partial_close.is_some();
-            let (zxid_before, mut started) = (database.tree.last_zxid(), None);
             is_partial = loop {
-                if self.core.is_input_incomplete(&database) {
-                    if duration <= started.get_or_insert_with(Instant::now).elapsed() {
+                if self.core.is_input_incomplete() {
+                    let elapsed_ms = context.clock.now().monotonic_ms - now.monotonic_ms;
+                    if duration <= Duration::from_millis(elapsed_ms.unsigned_abs()) {
                         break true;
                     }
                     self.core.continue_input(now, &mut database);
@@ -499,10 +505,9 @@ impl CoreTask {
             if is_partial || self.restoring.is_some() {
                 self.core.enforce_leases(context.clock.now(), &mut database);
             }
-            if was_partial && (!is_partial || zxid_before != database.tree.last_zxid()) {
-                // Resume the reads that have waited for the transaction.
-                let clients = self.clients.iter().flatten();
-                self.to_wake.extend(clients.map(|client| client.id));
+            if is_partial {
+                self.core
+                    .send_heartbeats(context.clock.now(), started_ms, &mut database);
             }
             context
                 .clients

@@ -1,4 +1,4 @@
-//! What other clients observe while a large operation is performed in steps.
+//! What other clients observe during a large operation.
 
 use std::path::Path;
 

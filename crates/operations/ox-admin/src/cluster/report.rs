@@ -208,9 +208,7 @@ impl ClusterService {
             .map(|(zxid, digest)| (zxid.0, digest));
         let mut samples: DigestSamples = sampled.collect();
         samples.drain(..samples.len().saturating_sub(MAX_REPORTED_DIGESTS));
-        if database.partial_close.is_none() {
-            samples.push((database.tree.last_zxid().0, database.tree.digest()));
-        }
+        samples.push((database.tree.last_zxid().0, database.tree.digest()));
         samples
     }
 

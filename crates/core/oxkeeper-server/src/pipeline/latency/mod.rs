@@ -10,6 +10,7 @@ mod paths;
 mod syncs;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use ox_jute::decode;
@@ -19,6 +20,7 @@ use ox_metrics::{Metrics, Summary};
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_replica::{
     ClientRequest, Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch,
+    Workload,
 };
 use ox_session::{ClientId, FiredWatchStats};
 use ox_zab::{LinkId, NetworkAction, is_probe_session};
@@ -59,6 +61,8 @@ pub(crate) struct WriteLatencyTracker {
     taken: Vec<i64>,
     /// Whether the latency of a response has already been sampled in this event loop iteration.
     is_measured: bool,
+    /// When the latest long iteration ran. Log syncs and acknowledgements waited for its end.
+    long_iteration: Range<i64>,
     /// The time at which this member stopped serving clients. The `elected_at` field holds the time
     /// at which it learned of its new leader.
     unavailable_since: Option<i64>,
@@ -85,6 +89,7 @@ impl WriteLatencyTracker {
             peers: BTreeMap::new(),
             taken: Vec::new(),
             is_measured: false,
+            long_iteration: 0..0,
             unavailable_since: None,
             elected_at: None,
             metrics,
@@ -201,6 +206,23 @@ impl WriteLatencyTracker {
         self.paths.remove_applied(self.applied);
     }
 
+    /// Records that the iteration that has just ended ran in several slices, and logs its cause if it
+    /// has made requests slow.
+    #[cold]
+    pub(crate) fn on_long_iteration(&mut self, workload: &Workload) {
+        self.long_iteration = self.now..self.clock.elapsed_micros();
+        let took = self.long_iteration.end - self.now;
+        if SLOW_REQUEST_THRESHOLD_MICROS <= took {
+            tracing::warn!(
+                closed_sessions = workload.closed_sessions,
+                znode_changes = workload.znode_changes,
+                watches = workload.watches,
+                "writes waited {} ms while the server processed a burst of changes",
+                took / 1000
+            );
+        }
+    }
+
     /// Records this member's Zab state at the end of an event loop iteration.
     pub(crate) fn on_peer_state(&mut self, state: PeerState) {
         if state == PeerState::Looking {
@@ -270,11 +292,18 @@ impl WriteLatencyTracker {
             _ => return None,
         };
         let synced = batch.synced.unwrap_or(self.now);
+        // Waiting for a busy core is queueing, and says nothing about the disk or the quorum.
+        let Range { start, end } = self.long_iteration;
+        let busy = |from: i64, to: i64| (to.min(end) - from.max(start)).max(0);
+        let (before_sync, after_sync) = (busy(batch.proposed, synced), busy(synced, self.now));
         Some([
-            (WriteStage::Queued, taken - response.received),
+            (
+                WriteStage::Queued,
+                taken - response.received + before_sync + after_sync,
+            ),
             (WriteStage::Proposed, batch.proposed - taken),
-            (WriteStage::Synced, synced - batch.proposed),
-            (WriteStage::Committed, self.now - synced),
+            (WriteStage::Synced, synced - batch.proposed - before_sync),
+            (WriteStage::Committed, self.now - synced - after_sync),
             (WriteStage::Applied, now - self.now),
         ])
     }
