@@ -26,8 +26,9 @@ const OLDEST_MEMBER: ServerId = 1;
 const ROUND_INTERVAL: Duration = Duration::from_millis(125);
 const ROUNDS_PER_SAMPLE: usize = 16;
 const ROUNDS_PER_LEADER_CHANGE: usize = 100;
-/// The shortest run in which each window has several snapshots and every kind of leader change.
-const MIN_DURATION: Duration = Duration::from_secs(300);
+/// The shortest run. Resident memory rises for the first ten minutes, which a shorter run can
+/// report as growth.
+const MIN_DURATION: Duration = Duration::from_secs(1200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LeaderChange {
