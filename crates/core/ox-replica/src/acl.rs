@@ -110,16 +110,22 @@ fn causes_null_pointer_exception_in_apache(request_acl: &[RawAcl]) -> bool {
 }
 
 /// Caches the results of one client's permission checks against long ACLs, because a request may
-/// check the same ACL thousands of times. ACLs are keyed by memory address, so no cached ACL may be
-/// freed while the cache is in use.
+/// check the same ACL thousands of times. ACLs are keyed by memory address, so the cache holds a
+/// reference to each: compaction may free an ACL between the steps of a read, and reuse its address.
 #[derive(Debug, Default)]
-pub(crate) struct AclPermissionCache(BTreeMap<(usize, i32), bool>);
+pub(crate) struct AclPermissionCache(BTreeMap<(usize, i32), CachedPermission>);
+
+#[derive(Debug)]
+struct CachedPermission {
+    is_allowed: bool,
+    _acl: Arc<[Acl]>,
+}
 
 impl AclPermissionCache {
     /// The minimum number of entries that an ACL must have for its permission checks to be cached.
     const MIN_CACHED_ENTRIES: usize = 16;
 
-    /// Clears the cache. Call this when the client changes or an ACL may have been freed.
+    /// Clears the cache. Call this when the client changes.
     pub(crate) fn clear(&mut self) {
         // Clearing an empty map is not free, and it is almost always empty.
         if !self.0.is_empty() {
@@ -141,7 +147,11 @@ impl AclPermissionCache {
         }
         let place = acl.as_ptr().addr();
         let allowed = self.0.entry((place, perms));
-        *allowed.or_insert_with(|| settings.has_permission(acl, perms, ids))
+        let check = || CachedPermission {
+            is_allowed: settings.has_permission(acl, perms, ids),
+            _acl: Arc::clone(acl),
+        };
+        allowed.or_insert_with(check).is_allowed
     }
 }
 
@@ -262,6 +272,7 @@ mod tests {
                 );
             }
         }
+        assert!(Arc::strong_count(&own) > 1, "its address cannot be reused");
         acl_cache.clear();
         assert!(!acl_cache.has_permission(&settings, &own, Acl::READ, &[]));
     }
