@@ -14,6 +14,7 @@ use hashbrown::{HashMap, HashTable};
 use ox_proto::Acl;
 
 use crate::acl::is_open_acl;
+use crate::allocation::shrunk_capacity;
 
 /// The ID of the open ACL (`world:anyone:cdrwa`), which is always present in the table.
 pub(crate) const OPEN_ACL_NUMBER: u32 = 0;
@@ -137,6 +138,25 @@ impl AclTable {
             let found = self.numbers.find_entry(hash, |other| *other == number);
             found.expect("both maps hold the same numbers").remove();
         }
+    }
+
+    /// Frees unused capacity.
+    pub(crate) fn shrink(&mut self) {
+        let capacity = shrunk_capacity(self.entries.len());
+        self.entries.shrink_to(capacity);
+        let entries = &self.entries;
+        (self.numbers).shrink_to(capacity, |number| entries[number].hash);
+    }
+
+    /// Returns the exclusive upper bound of the positions that [`Self::acl_at`] accepts.
+    pub(crate) fn position_count(&self) -> usize {
+        self.numbers.num_buckets()
+    }
+
+    /// Returns the ACL at a position of the table, so that it can be replaced with a copy.
+    pub(crate) fn acl_at(&mut self, position: usize) -> Option<&mut Arc<[Acl]>> {
+        let number = self.numbers.get_bucket(position)?;
+        Some(&mut self.entries.get_mut(number)?.list)
     }
 
     fn next_free_number(&mut self) -> u32 {

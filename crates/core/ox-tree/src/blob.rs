@@ -145,6 +145,11 @@ impl ZnodeBlob {
         self.raw_parts().1.end
     }
 
+    /// Returns the whole allocation, which is empty if the blob holds no znode.
+    pub(crate) fn allocation(&self) -> &[u8] {
+        self.bytes_and_layout().0
+    }
+
     /// Returns the name followed by the data.
     #[inline]
     pub(crate) fn name_and_data(&self) -> &[u8] {

@@ -19,6 +19,10 @@ use crate::slab::ROOT_ID;
 /// bits select the slot at which probing starts.
 const SHARD_COUNT: usize = 256;
 
+/// The size in slots below which a shard doubles when it grows. Doubling a small shard costs little
+/// memory, and the lower load factor makes lookups faster.
+const SHARD_DOUBLING_THRESHOLD_SLOTS: usize = 1024;
+
 pub(crate) struct PathIndex {
     shards: Box<[IndexShard; SHARD_COUNT]>,
     seed: u64,
@@ -87,9 +91,6 @@ impl PathIndex {
 
     /// Adds an ID that is not in the index yet.
     pub(crate) fn insert(&mut self, hash: u32, id: u32) {
-        /// The size in slots below which a shard doubles when it grows. Doubling a small shard
-        /// costs little memory, and the lower load factor makes lookups faster.
-        const SHARD_DOUBLING_THRESHOLD_SLOTS: usize = 1024;
         let shard = &mut self.shards[hash as usize % SHARD_COUNT];
         match shard.slots.len() {
             length @ ..SHARD_DOUBLING_THRESHOLD_SLOTS if length <= shard.used * 2 => {
@@ -111,6 +112,19 @@ impl PathIndex {
         {
             shard.resize(length);
         }
+    }
+
+    /// Shrinks a shard that is much larger than its entries need. Returns the number of slots that it
+    /// has examined, or `None` if there is no such shard.
+    pub(crate) fn shrink_shard(&mut self, number: usize) -> Option<usize> {
+        let shard = self.shards.get_mut(number)?;
+        let small = (shard.used * 3).clamp(2, SHARD_DOUBLING_THRESHOLD_SLOTS);
+        let (length, needed) = (shard.slots.len(), small.max(shard.used * 3 / 2));
+        if length <= needed + needed / 3 {
+            return Some(0);
+        }
+        shard.resize(needed);
+        Some(length)
     }
 
     pub(crate) fn remove(&mut self, hash: u32, id: u32) {
@@ -189,9 +203,9 @@ impl IndexShard {
 mod tests {
     use super::*;
 
-    /// Checks that an index entry can be found until it is removed. All entries are placed in one
-    /// shard, with hashes that are uniformly distributed, clustered at the end of the shard, or
-    /// mostly equal.
+    /// Checks that an index entry can be found until it is removed, while its shard shrinks. All
+    /// entries are placed in one shard, with hashes that are uniformly distributed, clustered at the
+    /// end of the shard, or mostly equal.
     #[test]
     fn entry_is_found_until_removed() {
         for mask in [0xffff_ff00, 0x0fff_ff00, 0xf000_0000] {
@@ -203,6 +217,8 @@ mod tests {
                 for id in ids.clone().filter(|id| id % 5 == gone) {
                     index.remove(hash(id), id);
                 }
+                index.shrink_shard(0);
+                assert!(index.shards[0].slots.len() <= (index.shards[0].used * 4).max(2));
                 for id in ids.clone() {
                     let found = index.find_node_id(hash(id), |other| other == id);
                     assert_eq!(found, (gone < id % 5).then_some(id), "{mask:x}");

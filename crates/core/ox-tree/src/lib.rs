@@ -6,6 +6,7 @@
 
 pub mod acl;
 mod acl_table;
+mod allocation;
 mod apache_digest;
 mod apply;
 mod blob;
@@ -25,6 +26,7 @@ mod tree;
 mod znode;
 
 pub use acl_table::acl_memory_bytes;
+pub use allocation::Allocation;
 pub use change::{ChangeKind, TxnOutcome, ZnodeChange};
 pub use owner::{
     CONTAINER_OWNER, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
@@ -38,7 +40,7 @@ pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
 #[expect(deprecated, reason = "embedding programs may still use this")]
 pub use tree::deprecated::EphemeralGroup;
 pub use tree::{
-    ChildListing, DataTree, NodeHandle, NodeRef, PathHash, PreparedChange, SubtreeSize,
+    ChildListing, Compaction, DataTree, NodeHandle, NodeRef, PathHash, PreparedChange, SubtreeSize,
     TreeFingerprint,
 };
 

@@ -10,6 +10,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ox_proto::SessionId;
 
+use crate::allocation::shrunk_capacity;
 use crate::owner::{OwnerKind, TreeOptions, owner_kind};
 
 /// The number of TTL nodes that transactions have created and deleted.
@@ -62,6 +63,11 @@ impl OwnerIndex {
                 self.ttl_nodes.remove(&id);
             }
         }
+    }
+
+    /// Frees unused capacity. The sets do that as their entries are removed.
+    pub(crate) fn shrink(&mut self) {
+        self.owners.shrink_to(shrunk_capacity(self.owners.len()));
     }
 
     /// Returns the number of znodes with a nonzero `ephemeralOwner`.

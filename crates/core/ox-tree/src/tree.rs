@@ -20,6 +20,7 @@ use crate::quota_paths::QuotaPaths;
 use crate::slab::{ChunkedSlab, ROOT_ID};
 use crate::znode::{Directory, DirectoryLink, Znode};
 
+mod compaction;
 pub(crate) mod deprecated;
 mod digests;
 mod ephemerals;
@@ -32,6 +33,7 @@ mod prefetch;
 mod prepared;
 mod sizes;
 
+pub use compaction::Compaction;
 pub use history::TreeFingerprint;
 pub use listing::ChildListing;
 use listing::OpenListing;
