@@ -187,7 +187,7 @@ fn main() -> ExitCode {
     #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
     static_glibc::disable_nss_modules();
     #[cfg(all(feature = "jemalloc", target_os = "linux"))]
-    ox_platform::set_memory_release_hook(allocator::purge_arenas);
+    allocator::install_hooks();
     #[cfg(panic = "unwind")]
     panics::abort_on_panic();
     if let Some(arguments) = ox_container::official::args_if_invoked_as_script() {

@@ -3,7 +3,7 @@
 //!
 //! Invariant: each field appears in `mntr`, `monitor`, Prometheus and the reference page.
 
-use crate::instruments::Counter;
+use crate::instruments::{Counter, Gauge};
 use crate::registry::{Metric, MetricValue, metrics};
 
 // The groups are `counters`, `gauges`, `summaries`, `basic_histograms` and `histograms`. A name that
@@ -18,12 +18,26 @@ metrics! {
         /// Requests rejected by multiRead.maxOps or multiRead.maxResponseBytes.
         ext_multi_read_rejections_total: Counter,
     }
+
+    gauges {
+        /// Resident memory of the process without the page cache in bytes, or -1 if unknown.
+        ext_anonymous_memory_bytes: Gauge,
+        /// 1 if anonymous resident memory is close to the limit of the host or cgroup, otherwise 0.
+        ext_resident_memory_alarm: Gauge,
+    }
+}
+
+impl ExtensionMetrics {
+    /// Returns whether resident memory is close to the limit of the host or cgroup. That raises the
+    /// memory alarm, as the tree does when it reaches its limit.
+    pub fn has_resident_memory_alarm(&self) -> bool {
+        self.ext_resident_memory_alarm.value() > 0
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::instruments::Gauge;
     use crate::monitor::format_entries;
 
     metrics! {

@@ -6,6 +6,7 @@ use std::time::UNIX_EPOCH;
 use ox_proto::{ServerId, Zxid};
 
 use crate::exposition::ExpositionWriter;
+use crate::extension_registry::ExtensionMetrics;
 use crate::process::DROPPED_LOG_LINES;
 use crate::registry::Metrics;
 use crate::report::ServerReport;
@@ -50,6 +51,7 @@ pub(crate) fn write_extension_metrics(
     extensions: &ExtensionSamples,
     report: Option<&ServerReport>,
     metrics: &Metrics,
+    recorded: &ExtensionMetrics,
 ) {
     let name = "zk_ext_write_stage_seconds";
     let help = "Time that a sample of this server's writes spends in each stage, in seconds.";
@@ -75,7 +77,7 @@ pub(crate) fn write_extension_metrics(
     out.write_metric(name, "counter", help, DROPPED_LOG_LINES.value() as f64);
     metrics.leader_changes.write(out);
     if let Some(report) = report {
-        report.resources.write_metrics(out);
+        report.resources.write_metrics(out, recorded);
         write_learner_lag_metrics(out, metrics, report.zxid, &extensions.learners);
     }
     write_hot_path_metrics(out, &extensions.hot_paths);

@@ -32,7 +32,7 @@ pub fn collect_monitor_entries(
 ) -> Vec<(String, String)> {
     let recorded = recorded_metrics(metrics, extensions);
     let mut monitor = format_entries(collect_gauges(report, metrics).chain(recorded));
-    for (name, _, value) in report.resources.gauges() {
+    for (name, _, value) in report.resources.gauges(extensions) {
         monitor.push((
             name.to_owned(),
             value.map_or("-1".to_owned(), |it| it.to_string()),

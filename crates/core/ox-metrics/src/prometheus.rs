@@ -82,7 +82,7 @@ pub fn render_scrape_response(
     if let Some(usage) = &scrape.usage {
         write_process_metrics(&mut out, usage);
     }
-    write_extension_metrics(&mut out, &scrape.extensions, report, metrics);
+    write_extension_metrics(&mut out, &scrape.extensions, report, metrics, extensions);
     crate::data_state::write_data_state_metrics(&mut out, &scrape.data, scrape.quarantined);
     out.into_text()
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use ox_replica::{Limit, LimitRejections};
 
 use crate::exposition::ExpositionWriter;
+use crate::extension_registry::ExtensionMetrics;
 
 /// A resource that is exhausted or nearly so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,12 +66,16 @@ impl ResourceStatus {
     }
 
     /// Returns the name without `zk_`, the description and the value of each gauge.
-    pub(crate) fn gauges(&self) -> [(&'static str, &'static str, Option<u64>); 5] {
+    pub(crate) fn gauges(
+        &self,
+        extensions: &ExtensionMetrics,
+    ) -> [(&'static str, &'static str, Option<u64>); 5] {
+        let memory_alarm = self.is_active(Alarm::Memory) || extensions.has_resident_memory_alarm();
         [
             (
                 "ext_memory_alarm",
-                "1 if the tree has reached memoryLimitInMb, otherwise 0.",
-                Some(self.is_active(Alarm::Memory).into()),
+                "1 if the tree has reached memoryLimitInMb or resident memory is nearly exhausted, otherwise 0.",
+                Some(memory_alarm.into()),
             ),
             (
                 "ext_disk_alarm",
@@ -95,8 +100,8 @@ impl ResourceStatus {
         ]
     }
 
-    pub(crate) fn write_metrics(&self, out: &mut ExpositionWriter) {
-        for (name, help, value) in self.gauges() {
+    pub(crate) fn write_metrics(&self, out: &mut ExpositionWriter, extensions: &ExtensionMetrics) {
+        for (name, help, value) in self.gauges(extensions) {
             let name = format!("zk_{name}");
             out.write_metric(
                 &name,

@@ -90,6 +90,12 @@ pub trait Platform: Sync {
     /// Returns the resident set size in bytes. Unknown to the fallback.
     fn resident_memory(&self) -> Option<u64>;
 
+    /// Returns the part of the resident set that no file backs, in bytes. The kernel cannot reclaim
+    /// it without swapping. Unknown to the fallback.
+    fn anonymous_memory(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns the threads of this process. The fallback returns none.
     fn threads(&self) -> Vec<ThreadStatus>;
 

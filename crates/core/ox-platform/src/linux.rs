@@ -156,6 +156,10 @@ impl Platform for Linux {
         processes::resident_memory()
     }
 
+    fn anonymous_memory(&self) -> Option<u64> {
+        processes::anonymous_memory()
+    }
+
     fn threads(&self) -> Vec<ThreadStatus> {
         processes::own_threads()
     }

@@ -111,7 +111,7 @@ impl TxnRequest<'_> {
     ) -> PrepareContext<'a> {
         PrepareContext {
             tree: &context.database.tree,
-            limits: &context.database.limits,
+            limits: context.database.write_limits(),
             members: ReconfigPlanner::new(context.settings, context.peer, context.now),
             zxid,
             time: context.now.wall_ms,

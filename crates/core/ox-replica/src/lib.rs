@@ -69,8 +69,8 @@ pub use listing::{ListingProgress, ListingResponse};
 pub use mode::ServerMode;
 pub use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, LocalSessions};
 pub use ox_state::{
-    Database, DatabaseState, DigestLog, Limit, LimitRejections, MultiReadLimits, NamespaceCounts,
-    NamespaceTraffic, ResourceLimits,
+    Database, DatabaseState, DigestLog, Limit, LimitRejections, MemoryCeiling, MultiReadLimits,
+    NamespaceCounts, NamespaceTraffic, ResourceLimits,
 };
 pub use providers::{KEY_PATH, read_key};
 pub use read_context::{DatabaseAccess, ReadContext};

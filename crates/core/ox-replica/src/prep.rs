@@ -64,7 +64,7 @@ pub(crate) struct TxnPreparer {
 pub(crate) struct PrepareContext<'a> {
     /// The committed tree. Use [`TxnPreparer::existing_node`] to include pending changes.
     pub(crate) tree: &'a DataTree,
-    pub(crate) limits: &'a ResourceLimits,
+    pub(crate) limits: ResourceLimits,
     pub(crate) members: ReconfigPlanner<'a>,
     /// The zxid that the transaction will have.
     pub(crate) zxid: Zxid,
@@ -226,7 +226,7 @@ impl TxnPreparer {
         let content = (&path[..], data.as_deref().unwrap_or_default(), &acl[..]);
         if !(may_be_lock
             && cx.limits.is_memory_exhausted(cx.tree)
-            && is_exempt_lock(cx.limits, cx.tree, content))
+            && is_exempt_lock(&cx.limits, cx.tree, content))
         {
             self.check_memory(cx)?;
         }
@@ -400,7 +400,7 @@ impl TxnPreparer {
         let mut node = self.node_if_permitted(cx, &path, Acl::ADMIN)?;
         let version = check_version(version, node.stat.aversion)?;
         let previous = node.acl.as_deref().unwrap_or(&self.open);
-        if is_acl_growth(cx.limits, cx.tree, previous, &acl) {
+        if is_acl_growth(&cx.limits, cx.tree, previous, &acl) {
             self.check_memory(cx)?;
         }
         node.acl = restricted_acl(&acl);

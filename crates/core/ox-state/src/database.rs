@@ -10,7 +10,7 @@ use ox_session::{ClientId, WatchManager};
 use ox_tree::DataTree;
 
 use crate::digest_log::DigestLog;
-use crate::limits::{LimitRejections, ResourceLimits};
+use crate::limits::{LimitRejections, MemoryCeiling, ResourceLimits};
 use crate::state::DatabaseState;
 use crate::traffic::NamespaceTraffic;
 
@@ -42,6 +42,8 @@ pub struct Database {
     pub identities: HashMap<ClientId, Arc<[Id]>, FixedState>,
     /// The limits on what clients may store. They may change while the server runs.
     pub limits: ResourceLimits,
+    /// A further limit that follows from the memory of the process, measured with the current tree.
+    pub memory_ceiling: Option<MemoryCeiling>,
     pub rejections: LimitRejections,
     /// The requests that the request processor has handled, if per-namespace metrics are enabled.
     pub traffic: Option<NamespaceTraffic>,
@@ -62,6 +64,7 @@ impl Database {
             is_restoring: false,
             identities: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             limits: ResourceLimits::default(),
+            memory_ceiling: None,
             rejections: LimitRejections::default(),
             traffic: None,
         }
@@ -71,6 +74,12 @@ impl Database {
     #[inline]
     pub fn blocks_reads(&self) -> bool {
         self.is_paused || self.is_restoring
+    }
+
+    /// Returns the limits that a leader applies to writes.
+    #[inline]
+    pub fn write_limits(&self) -> ResourceLimits {
+        (self.memory_ceiling).map_or(self.limits, |ceiling| ceiling.restrict(self.limits))
     }
 
     /// Returns the last known ACL of `/zookeeper/config`, also while the state is discarded. A tree
@@ -99,6 +108,7 @@ impl Database {
         self.sessions = state.sessions;
         self.digests = state.digests;
         self.generation += 1;
+        self.memory_ceiling = None;
         self.is_discarded = false;
     }
 
@@ -124,6 +134,14 @@ mod tests {
             sessions: BTreeMap::new(),
             digests: DigestLog::default(),
         }
+    }
+
+    #[test]
+    fn memory_ceiling_of_a_replaced_tree_is_dropped() {
+        let mut database = Database::new(state_at(Zxid(1)), 0);
+        database.memory_ceiling = Some(MemoryCeiling::new(0, 0));
+        database.replace_state(state_at(Zxid(2)));
+        assert_eq!(database.write_limits(), ResourceLimits::default());
     }
 
     #[test]

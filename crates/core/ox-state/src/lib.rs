@@ -11,6 +11,6 @@ mod traffic;
 
 pub use database::Database;
 pub use digest_log::DigestLog;
-pub use limits::{Limit, LimitRejections, MultiReadLimits, ResourceLimits};
+pub use limits::{Limit, LimitRejections, MemoryCeiling, MultiReadLimits, ResourceLimits};
 pub use state::DatabaseState;
 pub use traffic::{NamespaceCounts, NamespaceTraffic};

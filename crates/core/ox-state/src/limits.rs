@@ -41,6 +41,39 @@ impl ResourceLimits {
     }
 }
 
+/// The sizes up to which the tree can grow before the process runs out of memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryCeiling {
+    tree_bytes: usize,
+    lock_bytes: usize,
+}
+
+impl MemoryCeiling {
+    /// Creates a ceiling at `tree_bytes`, which locks may exceed by `lock_reserve`.
+    pub fn new(tree_bytes: usize, lock_reserve: usize) -> Self {
+        Self {
+            tree_bytes,
+            lock_bytes: tree_bytes.saturating_add(lock_reserve),
+        }
+    }
+
+    /// Returns the [memory of the tree](DataTree::memory_bytes) at which growth is rejected.
+    pub fn tree_bytes(self) -> usize {
+        self.tree_bytes
+    }
+
+    /// Returns limits that reject whatever either `limits` or this ceiling rejects.
+    #[inline]
+    pub(crate) fn restrict(self, limits: ResourceLimits) -> ResourceLimits {
+        let configured = limits.memory_bytes.unwrap_or(usize::MAX);
+        ResourceLimits {
+            memory_bytes: Some(configured.min(self.tree_bytes)),
+            lock_memory_bytes: (limits.lock_memory_bytes.max(configured)).min(self.lock_bytes),
+            ..limits
+        }
+    }
+}
+
 /// Identifies one of the [`ResourceLimits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {

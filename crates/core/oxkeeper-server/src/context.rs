@@ -17,6 +17,7 @@ use crate::clock::ServerClock;
 use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::handler::HandlerSlot;
+use crate::memory::AvailableMemory;
 use crate::resources::{DiskSpace, default_disk_threshold};
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
@@ -32,6 +33,7 @@ pub struct ServerContext {
     pub config: Config,
     pub(crate) current: CurrentConfig,
     pub(crate) disk_space: DiskSpace,
+    pub(crate) available_memory: AvailableMemory,
     pub clock: ServerClock,
     pub storage: Arc<ServerStorage>,
     pub security: SecurityContext,

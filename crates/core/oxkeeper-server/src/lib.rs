@@ -36,6 +36,7 @@ mod handle;
 mod handler;
 mod link_traffic;
 mod listen;
+mod memory;
 mod pipeline;
 mod quorum;
 mod reload;
@@ -57,6 +58,8 @@ pub use builder::{BuildError, ConfigBuilder};
 pub use dry_run::dry_run_startup;
 pub use error::{FatalError, PortError, ServeError, ServerStopped};
 pub use handle::Server;
+#[doc(hidden)]
+pub use memory::{Defragmenter, set_defragmenter};
 pub use ox_config as config;
 pub use ox_config::Config;
 #[doc(hidden)]

@@ -66,7 +66,7 @@ impl ServerContext {
     }
 
     fn apply_limits(&self, config: &Config) -> Option<String> {
-        let limits = resources::resolve_limits(config);
+        let limits = resources::resolve_limits(config, self.available_memory.refresh());
         if self.storage.database.read().limits == limits {
             return None;
         }

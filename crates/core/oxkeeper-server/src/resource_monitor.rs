@@ -24,7 +24,8 @@ pub(crate) async fn run_monitor(context: Arc<ServerContext>, stop: CancellationT
     let monitor = async {
         let mut log = ResourceLog::default();
         for interval in 1_u64.. {
-            log.log_changes(&context.resource_status());
+            let has_resident_alarm = context.extension_metrics.has_resident_memory_alarm();
+            log.log_changes(&context.resource_status(), has_resident_alarm);
             {
                 let database = context.storage.database.read();
                 context.metrics.namespaces.remove_deleted(&database.tree);
@@ -54,7 +55,7 @@ struct ResourceLog {
 }
 
 impl ResourceLog {
-    fn log_changes(&mut self, status: &ResourceStatus) {
+    fn log_changes(&mut self, status: &ResourceStatus, has_resident_alarm: bool) {
         for alarm in Alarm::ALL {
             match (self.alarms.contains(&alarm), status.is_active(alarm)) {
                 (false, true) => log_raised_alarm(alarm, status),
@@ -66,8 +67,10 @@ impl ResourceLog {
         if status.rejections == self.rejections || self.limiter.record_event().is_none() {
             return;
         }
+        let is_process_full = has_resident_alarm && !status.is_active(Alarm::Memory);
         for limit in Limit::ALL {
             let key = match limit {
+                Limit::Memory if is_process_full => "the available memory",
                 Limit::Memory => "memoryLimitInMb",
                 Limit::Ephemerals => "maxEphemeralsPerSession",
                 Limit::Watches => "maxWatchesPerSession",

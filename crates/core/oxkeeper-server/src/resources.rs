@@ -16,20 +16,19 @@ const BUFFER_RESERVE_BYTES: u64 = 256 * MIB;
 const MAX_DISK_RESERVE_BYTES: u64 = 2048 * MIB;
 
 /// Returns the limits for `config`.
-pub(crate) fn resolve_limits(config: &Config) -> ResourceLimits {
+pub(crate) fn resolve_limits(config: &Config, available: u64) -> ResourceLimits {
     ResourceLimits {
         multi_read: MultiReadLimits {
             max_ops: config.extensions().multi_read_max_ops,
             max_bytes: config.extensions().multi_read_max_bytes,
         },
-        ..resolve_overload_limits(&config.overload)
+        ..resolve_overload_limits(&config.overload, available)
     }
 }
 
-/// Returns the limits for `settings`. The default memory limit is derived from the cgroup or the
-/// host.
-fn resolve_overload_limits(settings: &OverloadSettings) -> ResourceLimits {
-    let available = process::memory_limit();
+/// Returns the limits for `settings`. The default memory limit is derived from the `available`
+/// memory of the cgroup or the host.
+fn resolve_overload_limits(settings: &OverloadSettings, available: u64) -> ResourceLimits {
     let (memory, lock_memory) = match settings.memory_limit {
         Some(limit) => (limit, 0),
         // A tree that was migrated from Apache ZooKeeper may exceed the default.
@@ -46,7 +45,7 @@ fn resolve_overload_limits(settings: &OverloadSettings) -> ResourceLimits {
 
 /// Returns the size in bytes at which a server with these settings stops growing its tree.
 pub fn tree_memory_limit(settings: &OverloadSettings) -> Option<usize> {
-    resolve_overload_limits(settings).memory_bytes
+    resolve_overload_limits(settings, process::memory_limit()).memory_bytes
 }
 
 /// Returns the available memory minus the buffer reserve, clamped to between 40% and 75% of it.

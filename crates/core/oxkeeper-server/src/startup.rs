@@ -28,6 +28,7 @@ use crate::context::{CurrentConfig, ServerContext};
 use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::handler::HandlerSlot;
+use crate::memory::{AvailableMemory, run_memory_monitor};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
 use crate::resource_monitor::run_monitor;
@@ -154,7 +155,8 @@ impl LoadedState {
         let last = found.state.tree.last_zxid();
         let security = SecurityContext::load(&config, settings::auth_settings(&config), audit)?;
         let mut database = Database::new(found.state, hash_seed);
-        database.limits = resources::resolve_limits(&config);
+        let available_memory = AvailableMemory::new();
+        database.limits = resources::resolve_limits(&config, available_memory.bytes());
         database.traffic = config.metrics.is_some().then(NamespaceTraffic::default);
         let storage = ServerStorage::new(database, dirs, store);
         // The first snapshot must exist before the first log record. A member that may not start
@@ -184,6 +186,7 @@ impl LoadedState {
             clock: ServerClock::start(),
             current: CurrentConfig::new(&config),
             disk_space: DiskSpace::new(&storage.dirs),
+            available_memory,
             storage: Arc::new(storage),
             security,
             clients: ClientRegistry::new(
@@ -312,6 +315,7 @@ impl LoadedState {
             ));
         }
         tasks.spawn(run_monitor(Arc::clone(&context), stop.clone()));
+        tasks.spawn(run_memory_monitor(Arc::clone(&context), stop.clone()));
         tasks.spawn(clickhouse::forward_snapshot_requests(
             Arc::clone(storage),
             requested_snapshots,

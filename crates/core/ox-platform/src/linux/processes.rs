@@ -125,6 +125,14 @@ pub(super) fn resident_memory() -> Option<u64> {
     status.vmrss?.checked_mul(1024)
 }
 
+/// Reads `statm`, which is much cheaper than `status`. Its shared pages are those that a file backs.
+pub(super) fn anonymous_memory() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let mut pages = text.split(' ').skip(1).map(str::parse::<u64>);
+    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    Some(resident.saturating_sub(shared) * procfs::page_size())
+}
+
 /// Returns the status of each thread. Threads that exit while the list is being collected are
 /// omitted.
 pub(super) fn own_threads() -> Vec<ThreadStatus> {

@@ -232,8 +232,13 @@ impl ClusterService {
         status.tree_limit_bytes = resources.memory_limit;
         status.disk_free_bytes = resources.disk_free;
         self.report_disk(status, resources.sync_in_progress);
-        for alarm in resources.alarms() {
+        let is_process_full = self.context.extension_metrics.has_resident_memory_alarm();
+        for alarm in Alarm::ALL {
             let detail = match alarm {
+                Alarm::Memory if is_process_full => {
+                    "resident memory is close to the limit of the host or cgroup".to_owned()
+                }
+                _ if !resources.is_active(alarm) => continue,
                 Alarm::Memory => format!(
                     "the tree uses {} MiB and has reached its limit",
                     resources.memory_used >> 20

@@ -3,7 +3,7 @@
 use ox_proto::{
     Acl, AddWatchRequest, Id, MultiOp, Request, SetAclRequest, WatchChange, WriteOperation,
 };
-use ox_replica::Limit;
+use ox_replica::{Limit, MemoryCeiling};
 
 use crate::server::*;
 
@@ -93,6 +93,37 @@ fn locks_work_above_the_memory_limit_until_their_reserve_is_used() {
         let lock = [create_ephemeral_request(path)];
         assert_eq!(rejections(&mut server, 1, &lock), [is_rejected]);
     }
+}
+
+#[test]
+fn memory_ceiling_rejects_growth_but_has_a_reserve_for_locks() {
+    for configured in [None, Some(usize::MAX / 2)] {
+        let mut server = TestServer::new();
+        server.connect(1);
+        assert_eq!(rejections(&mut server, 1, &[create_request("/a")]), [false]);
+        server.database.limits.memory_bytes = configured;
+        let used = server.database.tree.memory_bytes();
+        server.database.memory_ceiling = Some(MemoryCeiling::new(used, 1));
+        server.connect(2);
+        for (request, is_rejected) in [
+            (create_request("/b"), true),
+            (create_ephemeral_request("/first"), false),
+            (create_ephemeral_request("/second"), true),
+            (delete_request("/a"), false),
+        ] {
+            assert_eq!(rejections(&mut server, 2, &[request]), [is_rejected]);
+        }
+    }
+}
+
+#[test]
+fn memory_ceiling_does_not_relax_the_memory_limit() {
+    let mut server = TestServer::new();
+    server.connect(1);
+    server.database.limits.memory_bytes = Some(1);
+    server.database.memory_ceiling = Some(MemoryCeiling::new(1 << 30, 1 << 20));
+    let requests = [create_request("/a"), create_ephemeral_request("/lock")];
+    assert_eq!(rejections(&mut server, 1, &requests), [true; 2]);
 }
 
 #[test]

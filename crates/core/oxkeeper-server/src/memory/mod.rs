@@ -1,0 +1,122 @@
+//! Keeps the memory of the process close to that of the live data, and below the host's limit.
+//!
+//! Invariant: this task never changes the content of the database, and holds its lock only briefly.
+
+mod compactor;
+mod guard;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use crate::context::ServerContext;
+use compactor::Compactor;
+pub use compactor::{Defragmenter, set_defragmenter};
+use guard::MemoryGuard;
+
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval during a compaction, and while more than half of the available memory is in use.
+const SHORT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The host's memory in bytes or the cgroup's limit, whichever was lower when they were last read.
+#[derive(Debug)]
+pub(crate) struct AvailableMemory(AtomicU64);
+
+impl AvailableMemory {
+    /// Takes the first sample. Blocks.
+    pub(crate) fn new() -> Self {
+        Self(ox_platform::current().memory_limit().into())
+    }
+
+    /// Takes a new sample and returns it. Blocks.
+    pub(crate) fn refresh(&self) -> u64 {
+        let bytes = ox_platform::current().memory_limit();
+        self.0.store(bytes, Relaxed);
+        bytes
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
+/// Samples the memory of the process and reacts to it, until `stop` is cancelled.
+pub(crate) async fn run_memory_monitor(context: Arc<ServerContext>, stop: CancellationToken) {
+    let mut monitor = MemoryMonitor {
+        context,
+        guard: MemoryGuard::default(),
+        compactor: Compactor::default(),
+    };
+    while let Ok((pause, returned)) = spawn_blocking(move || (monitor.poll(), monitor)).await {
+        monitor = returned;
+        let pause = tokio::time::sleep(pause);
+        if stop.is_cancelled() || stop.run_until_cancelled(pause).await.is_none() {
+            return;
+        }
+    }
+}
+
+struct MemoryMonitor {
+    context: Arc<ServerContext>,
+    guard: MemoryGuard,
+    compactor: Compactor,
+}
+
+/// The memory in use at one time, in bytes.
+#[derive(Clone, Copy, Debug)]
+struct MemorySample {
+    /// The estimated memory of the tree.
+    tree: u64,
+    /// The anonymous resident memory of the process, which excludes the page cache.
+    resident: Option<u64>,
+    available: u64,
+}
+
+impl MemoryMonitor {
+    /// Handles one sample, and returns the time until the next. Blocks.
+    fn poll(&mut self) -> Duration {
+        let (database, metrics) = (
+            &self.context.storage.database,
+            &self.context.extension_metrics,
+        );
+        let (generation, tree, previous) = {
+            let database = database.read();
+            let tree = database.tree.memory_bytes() as u64;
+            (database.generation, tree, database.memory_ceiling)
+        };
+        let mut sample = MemorySample {
+            tree,
+            resident: ox_platform::current().anonymous_memory(),
+            available: self.context.available_memory.bytes(),
+        };
+        if guard::is_high(sample) {
+            // Pages that the allocator has yet to return must not raise the alarm.
+            ox_platform::release_free_memory();
+            sample.resident = ox_platform::current().anonymous_memory();
+        }
+
+        let ceiling = guard::next_ceiling(sample, previous);
+        if ceiling != previous {
+            let mut database = database.write();
+            if database.generation == generation {
+                database.memory_ceiling = ceiling;
+            }
+        }
+        let has_alarm = self.guard.update_alarm(sample);
+        (metrics.ext_resident_memory_alarm).set(Some(has_alarm.into()));
+        metrics.ext_anonymous_memory_bytes.set(sample.resident);
+
+        if self.compactor.on_sample(sample) {
+            self.compactor.run_steps(database, SHORT_SAMPLE_INTERVAL);
+            Duration::ZERO
+        } else if sample.resident > Some(sample.available / 2) {
+            SHORT_SAMPLE_INTERVAL
+        } else {
+            SAMPLE_INTERVAL
+        }
+    }
+}
