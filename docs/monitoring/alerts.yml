@@ -122,7 +122,7 @@ groups:
         expr: zk_ext_memory_alarm{job="zookeeper"} > 0
         labels: {severity: critical}
         annotations:
-          summary: "The tree on {{ $labels.instance }} has reached the memory limit: see oxkeeper doctor explain ENV-1"
+          summary: "{{ $labels.instance }} has reached memoryLimitInMb or is running out of memory: see oxkeeper doctor explain ENV-1"
       - alert: ZooKeeperMemoryLow
         expr: zk_ext_tree_memory_bytes{job="zookeeper"} / zk_ext_tree_memory_limit_bytes{job="zookeeper"} > 0.8
         for: 5m

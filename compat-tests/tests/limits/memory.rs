@@ -1,5 +1,9 @@
 //! Tests that a server fits in the memory that its tree needs, and follows its cgroup's limit.
 
+mod cgroup;
+mod compaction;
+mod resident;
+
 use std::fs;
 use std::path::Path;
 
@@ -7,7 +11,7 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::faults::{require_root_and_commands, run};
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
-use compat_tests::wire::{Client, create_request_body, op};
+use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 
 static ZNODE_DATA: [u8; 50_000] = [7; 50_000];
 const EPHEMERAL: i32 = 1;
@@ -29,6 +33,34 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "limit_follows_a_resized_cgroup",
             limit_follows_a_resized_cgroup,
         ),
+        (
+            "cgroup_drifting_values_fit_in_512_mib",
+            compaction::drifting_values_fit_in_512_mib,
+        ),
+        (
+            "spike_of_znodes_is_returned",
+            compaction::spike_of_znodes_is_returned,
+        ),
+        (
+            "spike_of_ephemerals_with_acls_is_returned",
+            compaction::spike_of_ephemerals_with_acls_is_returned,
+        ),
+        (
+            "cgroup_growth_is_rejected_before_the_kernel_kills",
+            resident::growth_is_rejected_before_the_kernel_kills,
+        ),
+        (
+            "cgroup_page_cache_and_snapshots_raise_no_alarm",
+            resident::page_cache_and_snapshots_raise_no_alarm,
+        ),
+        (
+            "cgroup_restore_raises_no_alarm",
+            resident::restore_raises_no_alarm,
+        ),
+        (
+            "cgroup_stalled_learner_raises_no_alarm",
+            resident::stalled_learner_raises_no_alarm,
+        ),
     ])
 }
 
@@ -36,6 +68,24 @@ fn require_oxkeeper() -> Result<(), SkipReason> {
     match ServerKind::under_test() {
         ServerKind::Oxkeeper => Ok(()),
         _ => Err(SkipReason("a JVM's memory is set by its options".into())),
+    }
+}
+
+fn delete_body(path: &str) -> JuteWriter {
+    JuteWriter::new().write_string(path).write_int(-1)
+}
+
+/// Sends the requests in pipelined batches, and asserts that they succeed.
+fn send_all(client: &mut Client, opcode: i32, mut bodies: impl Iterator<Item = JuteWriter>) {
+    loop {
+        let batch = bodies.by_ref().take(500);
+        let count = batch.map(|body| client.send(opcode, &body)).count();
+        if count == 0 {
+            return;
+        }
+        for _ in 0..count {
+            assert_eq!(client.receive_reply().expect("receive a reply").error, 0);
+        }
     }
 }
 
@@ -105,7 +155,7 @@ fn limit_follows_a_resized_cgroup() -> Result<(), SkipReason> {
     let wrapper = [&unshare[..], &["sh", "-c", MOCK_CGROUP_SCRIPT, "sh", &path]].concat();
     run(&[&wrapper[..], &["true"]].concat())
         .map_err(|error| SkipReason(format!("cannot override the cgroup files: {error}")))?;
-    set_cgroup_limit(cgroup.path(), 20);
+    set_cgroup_limit(cgroup.path(), 200);
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_wrapper(&wrapper);
     let server = setup.start()?;
     let mut client = Client::connect(server.address());
@@ -113,15 +163,18 @@ fn limit_follows_a_resized_cgroup() -> Result<(), SkipReason> {
         let body = create_request_body(&format!("/{name}"), &ZNODE_DATA, 0);
         client.call(op::CREATE, &body).error == 0
     };
-    let created = (0..400).take_while(|number| grows(&mut client, &number.to_string()));
-    assert!((140..170).contains(&created.count()), "40% of 20 MiB fit");
+    let created = (0..4000).take_while(|number| grows(&mut client, &number.to_string()));
+    assert!(
+        (1400..1700).contains(&created.count()),
+        "40% of 200 MiB fit"
+    );
 
-    set_cgroup_limit(cgroup.path(), 40);
-    server.wait_for_log("the default memory limit is now 16 MiB");
+    set_cgroup_limit(cgroup.path(), 400);
+    server.wait_for_log("the default memory limit is now 160 MiB");
     assert!(grows(&mut Client::connect(server.address()), "grown"));
 
-    set_cgroup_limit(cgroup.path(), 15);
-    server.wait_for_log("the default memory limit is now 6 MiB");
+    set_cgroup_limit(cgroup.path(), 150);
+    server.wait_for_log("the default memory limit is now 60 MiB");
     let mut client = Client::connect(server.address());
     assert!(!grows(&mut client, "shrunk"));
     client.create("/lock", b"", EPHEMERAL);

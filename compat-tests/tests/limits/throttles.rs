@@ -65,7 +65,7 @@ fn parse_mntr_metric(mntr: &str, name: &str) -> Option<f64> {
 }
 
 #[track_caller]
-fn fetch_metric(server: &Server, name: &str) -> f64 {
+pub(crate) fn fetch_metric(server: &Server, name: &str) -> f64 {
     let mntr = server
         .four_letter_word("mntr")
         .expect("send the four-letter word");

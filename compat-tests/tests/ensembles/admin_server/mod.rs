@@ -4,7 +4,7 @@
 
 mod fields;
 mod https;
-mod snapshots;
+pub(crate) mod snapshots;
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};

@@ -18,14 +18,18 @@ const IP_AUTH_HEADER: &str = "Authorization: ip";
 /// The values of `snapshot.compression.method`.
 const COMPRESSION_METHODS: [&str; 3] = ["", "gz", "snappy"];
 
-fn admin_server_setup(kind: ServerKind, work_dir: &Path, port: &ReservedPort) -> ServerSetup {
+pub(crate) fn admin_server_setup(
+    kind: ServerKind,
+    work_dir: &Path,
+    port: &ReservedPort,
+) -> ServerSetup {
     ServerSetup::new(kind, work_dir)
         .with_config("admin.enableServer", "true")
         .with_config("admin.serverPort", &port.number().to_string())
         .with_config("admin.rateLimiterIntervalInMS", "0")
 }
 
-fn start(setup: &ServerSetup, port: &ReservedPort) -> Result<Server, SkipReason> {
+pub(crate) fn start(setup: &ServerSetup, port: &ReservedPort) -> Result<Server, SkipReason> {
     let server = setup.start()?;
     wait_for("the AdminServer", || {
         std::net::TcpStream::connect(loopback_address(port.number())).ok()
@@ -33,14 +37,14 @@ fn start(setup: &ServerSetup, port: &ReservedPort) -> Result<Server, SkipReason>
     Ok(server)
 }
 
-fn download_snapshot(port: u16, file: &Path) -> HttpResponse {
+pub(crate) fn download_snapshot(port: u16, file: &Path) -> HttpResponse {
     let url = format!("http://127.0.0.1:{port}/commands/snapshot");
     let file = file.display().to_string();
     run_curl(&["--header", IP_AUTH_HEADER, "--output", &file, &url])
         .expect("receive an HTTP response")
 }
 
-fn send_restore_request(port: u16, file: &Path) -> HttpResponse {
+pub(crate) fn send_restore_request(port: u16, file: &Path) -> HttpResponse {
     let url = format!("http://127.0.0.1:{port}/commands/restore");
     let body = format!("@{}", file.display());
     let kind = "Content-Type: application/octet-stream";
