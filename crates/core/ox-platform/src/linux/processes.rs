@@ -125,12 +125,13 @@ pub(super) fn resident_memory() -> Option<u64> {
     status.vmrss?.checked_mul(1024)
 }
 
-/// Reads `statm`, which is much cheaper than `status`. Its shared pages are those that a file backs.
+/// Parses only one line, because this is called often. `statm` would need the page size, whose lookup
+/// in rustix crashes under valgrind.
 pub(super) fn anonymous_memory() -> Option<u64> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let mut pages = text.split(' ').skip(1).map(str::parse::<u64>);
-    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
-    Some(resident.saturating_sub(shared) * procfs::page_size())
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    let (_, rest) = status.split_once("RssAnon:")?;
+    let kib: u64 = rest.split_ascii_whitespace().next()?.parse().ok()?;
+    kib.checked_mul(1024)
 }
 
 /// Returns the status of each thread. Threads that exit while the list is being collected are
