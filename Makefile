@@ -132,7 +132,7 @@ FETCHED_APART := collectors matrix peers
 override PART := $(PART:slips=operator_errors)
 
 .PHONY: compat
-compat: test-programs $(if $(filter-out pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
+compat: test-programs $(if $(filter-out memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
 compat: ## run the full compatibility tests; PART=<suite> selects one suite
 	rm -rf $(TARGET)/compat-results$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
