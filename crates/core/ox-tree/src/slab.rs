@@ -42,12 +42,14 @@ struct PackedChunk<T> {
     values: Vec<T>,
 }
 
+#[inline]
 fn chunk_and_offset(id: u32) -> (usize, u16) {
     let length = u32::from(CHUNK_LEN);
     let offset = u16::try_from(id % length).expect("less than the chunk length");
     ((id / length) as usize, offset)
 }
 
+#[inline]
 fn id_at(chunk: usize, offset: u16) -> u32 {
     let id = chunk * usize::from(CHUNK_LEN) + usize::from(offset);
     u32::try_from(id).unwrap_or(NO_ID)

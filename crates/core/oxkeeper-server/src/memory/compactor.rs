@@ -16,8 +16,9 @@ use crate::resources::MIB;
 /// The least amount by which the tree must shrink to begin a pass.
 const MIN_TREE_SHRINKAGE_BYTES: u64 = 2 * MIB;
 
-/// The least amount by which the memory outside the tree must grow to begin a pass.
-const MIN_OVERHEAD_GROWTH_BYTES: u64 = 8 * MIB;
+/// The least amount by which the memory outside the tree must grow to begin a pass, unless memory is
+/// scarce. It exceeds the cache of recent transactions, whose growth is not fragmentation.
+const MIN_OVERHEAD_GROWTH_BYTES: u64 = 32 * MIB;
 
 /// The time for which the database is left to requests after each step.
 const STEP_PAUSE: Duration = Duration::from_millis(1);
@@ -59,8 +60,9 @@ impl Compactor {
         }
         let overhead = resident.unwrap_or(0).saturating_sub(tree);
         self.lowest_overhead = self.lowest_overhead.min(overhead);
+        let min_growth = MIN_OVERHEAD_GROWTH_BYTES.min(sample.available / 32);
         if self.peak_tree - tree > (tree / 8).max(MIN_TREE_SHRINKAGE_BYTES)
-            || overhead - self.lowest_overhead > (tree / 8).max(MIN_OVERHEAD_GROWTH_BYTES)
+            || overhead - self.lowest_overhead > (tree / 8).max(min_growth)
         {
             *self = Self {
                 pass: Some(Compaction::default()),
@@ -126,7 +128,7 @@ mod tests {
 
     #[test]
     fn memory_that_a_pass_cannot_free_starts_no_further_pass() {
-        let samples = [(100, 300), (100, 300), (100, 310), (100, 105), (100, 120)];
+        let samples = [(100, 300), (100, 300), (100, 310), (100, 105), (100, 140)];
         assert_eq!(passes(samples), [true, false, false, false, true]);
     }
 }
