@@ -169,6 +169,7 @@ impl<'a> LargeRead<'a> {
                 let cursor = MultiReadCursor::new(out);
                 let max_bytes = database.limits.multi_read.max_bytes;
                 let limit = max_bytes.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
+                let limit = limit.min(reader.max_response_size);
                 (
                     Phase::MultiRead(ops, cursor),
                     limit.min(MAX_FRAME_BODY_BYTES),
@@ -216,7 +217,12 @@ impl<'a> LargeRead<'a> {
         };
         let result = match &mut self.phase {
             Phase::MultiRead(ops, cursor) => {
-                cursor.resume(database, (reader.auth, ids), ops, budget, out)
+                let result = cursor.resume(database, (reader.auth, ids), ops, budget, out);
+                if reader.max_response_size < out.len() - self.frame_start {
+                    out.truncate(self.frame_start);
+                    return LargeReadProgress::TooLong;
+                }
+                result
             }
             Phase::Ephemerals(cursor) => cursor.resume(tree, reader.session, budget, out),
             Phase::Extended(read, cursor) => {

@@ -21,6 +21,10 @@ use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
 /// The size above which decoding or freeing a multiRead takes more than about a millisecond.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
 
+/// The size up to which a multiRead is answered while larger responses have filled their budget. It
+/// is then counted like any other response.
+const MAX_UNRESERVED_MULTI_READ_BYTES: usize = 2 << 20;
+
 /// Returns whether `new_bytes` more bytes complete a large multiRead that begins with `partial`.
 #[inline]
 pub(super) fn completes_large_request(partial: &[u8], new_bytes: usize) -> bool {
@@ -74,10 +78,11 @@ impl ClientConnection {
             }
             (RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))), _) => {
                 self.memory.large_response = None;
-                reservation = budget.try_reserve(MultiReadLimits::DEFAULT_BYTES, false);
+                let limit = context.storage.database.read().limits.multi_read.max_bytes;
+                let limit = limit.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
+                reservation = budget.try_reserve(limit.min(i32::MAX as usize), false);
                 if reservation.is_none() {
-                    self.memory.waits_for_room = true;
-                    return Ok(());
+                    max_response_size = MAX_UNRESERVED_MULTI_READ_BYTES;
                 }
             }
             _ => {}

@@ -125,8 +125,7 @@ struct ClientConnection {
     has_used_main_queue: bool,
     /// The place of the connect request in the queue of resumed sessions.
     resume_ticket: Option<Ticket>,
-    /// Whether the queued reads are waiting for the next leader or for a partly applied
-    /// transaction.
+    /// Whether the queued reads are waiting for the next leader.
     is_paused: bool,
     conversation: ConnectionState,
     authenticator: Authenticator,

@@ -44,6 +44,17 @@ fn get_data(path: &str, count: usize) -> Vec<MultiOp> {
     vec![MultiOp::GetData(read(path)); count]
 }
 
+fn full_batch_body() -> Vec<u8> {
+    let mut body = Vec::new();
+    for _ in 0..FULL_BATCH {
+        let (r#type, done, err) = (OpCode::GetData.code(), false, -1);
+        MultiHeader { r#type, done, err }.encode(&mut body);
+        read("/large").encode(&mut body);
+    }
+    MultiHeader::TERMINATOR.encode(&mut body);
+    body
+}
+
 async fn is_served(client: &Client, ops: &[MultiOp]) -> TestResult<bool> {
     match client.multi_read(ops).await {
         Ok(results) => assert_eq!(results.len(), ops.len()),
@@ -100,13 +111,7 @@ async fn configured_limits_count_as_in_apache_and_are_reloaded() -> TestResult {
 async fn unread_full_response_does_not_block_other_clients() -> TestResult {
     let data = tempfile::tempdir()?;
     let (server, writer) = start_server(config(data.path(), &[])?).await?;
-    let mut body = Vec::new();
-    for _ in 0..FULL_BATCH {
-        let (r#type, done, err) = (OpCode::GetData.code(), false, -1);
-        MultiHeader { r#type, done, err }.encode(&mut body);
-        read("/large").encode(&mut body);
-    }
-    MultiHeader::TERMINATOR.encode(&mut body);
+    let body = full_batch_body();
     let mut request = Vec::new();
     for _ in 0..3 {
         push_request(&mut request, OpCode::MultiRead, |out| out.extend(&body));
@@ -127,6 +132,28 @@ async fn unread_full_response_does_not_block_other_clients() -> TestResult {
     for _ in 1..3 {
         let next = timeout(TEST_TIMEOUT, read_frame(&mut socket)).await??;
         assert_eq!(next.len(), first.len());
+    }
+    Ok(server.shutdown().await?)
+}
+
+#[tokio::test]
+async fn small_response_does_not_wait_for_unread_large_ones() -> TestResult {
+    let data = tempfile::tempdir()?;
+    let (server, client) = start_server(config(data.path(), &[])?).await?;
+    let mut request = Vec::new();
+    push_request(&mut request, OpCode::MultiRead, |out| {
+        out.extend(full_batch_body())
+    });
+    let mut stalled = Vec::new();
+    for _ in 0..2 {
+        let mut socket = open_session(&server).await?;
+        socket.write_all(&request).await?;
+        stalled.push((usize::try_from(socket.read_u32().await?)?, socket));
+    }
+    // If this had to wait for memory, the server would disconnect a stalled reader.
+    assert!(timeout(TEST_TIMEOUT, is_served(&client, &get_data("/byte", 5000))).await??);
+    for (length, mut socket) in stalled {
+        socket.read_exact(&mut vec![0; length]).await?;
     }
     Ok(server.shutdown().await?)
 }
