@@ -126,8 +126,10 @@ impl ServerRole {
     pub(crate) fn send_heartbeats(&mut self, context: &mut EventContext<'_>, busy_since_ms: i64) {
         let now = context.now.monotonic_ms;
         context.peer.on_busy(now, busy_since_ms);
-        if let Self::Learner(learning) = self {
-            learning.on_ping(context, Zxid::ZERO);
+        match self {
+            Self::Leader(leading) => leading.on_busy(context, busy_since_ms),
+            Self::Learner(learning) => learning.on_ping(context, Zxid::ZERO),
+            Self::Idle(_) | Self::ReadOnly(_) => {}
         }
         for output in context.peer.take_network_outputs() {
             context.effects.push_network_output(output);

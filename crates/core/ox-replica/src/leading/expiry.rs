@@ -59,6 +59,14 @@ impl LeaderRole {
         Some(due.max(self.expiry.paused_until))
     }
 
+    /// Postpones expiry after a long turn, during which reports of session activity were not read.
+    pub(crate) fn on_busy(&mut self, context: &EventContext<'_>, since_ms: i64) {
+        let (now, half_tick) = (context.now.monotonic_ms, context.settings.tick_ms / 2);
+        if half_tick <= now - since_ms {
+            self.expiry.paused_until = self.expiry.paused_until.max(now + half_tick);
+        }
+    }
+
     fn is_batch_pending(&self) -> bool {
         let oldest = self.proposed.front();
         oldest.is_some_and(|(zxid, _)| *zxid <= self.expiry.batch_end)

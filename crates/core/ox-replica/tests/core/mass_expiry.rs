@@ -50,6 +50,19 @@ fn session_that_waits_for_its_batch_can_be_resumed() {
     );
 }
 
+#[test]
+fn sessions_do_not_expire_before_the_activity_during_a_long_turn_is_read() {
+    let mut server = TestServer::new();
+    let (active, _idle) = (server.connect(1), server.connect(2));
+    server.advance_clock(10_000);
+    server.continue_input(0);
+    server.advance_time(0);
+    server.touch_session(1);
+    server.advance_time(1000);
+    server.flush();
+    assert_eq!(Vec::from_iter(server.database.sessions.keys()), [&active]);
+}
+
 /// Returns an ensemble whose leader commits eight large closes once its own log is synced.
 fn ensemble_before_large_commit() -> TestEnsemble {
     let mut ensemble = TestEnsemble::new(3, 0);

@@ -157,6 +157,7 @@ impl Leader {
         // The responses that arrived meanwhile are read before the next heartbeat.
         if std::mem::take(&mut self.was_busy) {
             self.ping_learners(cx);
+            self.transfer_before_rollover(cx);
             return Ok(());
         }
         if let Err(reason) = self.check_disk_and_quorum(cx.now - timeout) {

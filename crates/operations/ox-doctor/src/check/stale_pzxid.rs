@@ -21,8 +21,8 @@ use crate::id::Id;
 use crate::target::ServerDirs;
 
 /// The number of corrections, and of their combinations, that are tried. A digest has 32 bits per
-/// znode, so the chance of an accidental match stays near one in a thousand.
-const MAX_ATTEMPTS: usize = 1 << 22;
+/// znode, so the chance of an accidental match stays below one in four thousand.
+const MAX_ATTEMPTS: usize = 1 << 20;
 
 /// The number of closeSession transactions that are suspected after the start of each snapshot.
 const CLOSES_PER_SNAPSHOT: usize = 256;
