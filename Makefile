@@ -149,8 +149,8 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commits of 0.1 and 0.2, from which a running ensemble can be upgraded, and to which it can be rolled back.
-RELEASES := 6a9a9e0 5027a2d
+# The commits of 0.1, 0.2 and 0.3, from which a running ensemble can be upgraded, and to which it can be rolled back.
+RELEASES := 6a9a9e0 5027a2d 0f49a94c
 # The packages and the chart are upgraded from 0.1, whose chart has a static configuration.
 PREVIOUS := 6a9a9e0
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
