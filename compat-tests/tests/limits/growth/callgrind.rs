@@ -27,6 +27,9 @@ impl ProfiledServer {
             "valgrind",
             "--tool=callgrind",
             "--instr-atstart=no",
+            // Valgrind's own memory starts compactions, at times that depend on the clock.
+            "--toggle-collect=ox_server::memory::MemoryMonitor::poll",
+            "--collect-atstart=yes",
             &output,
         ];
         let server = setup.with_wrapper(&wrapper).start()?;
