@@ -184,7 +184,7 @@ impl Peer {
     }
 
     /// Asks for proof that the leader has received this server's packets so far, and still had a
-    /// quorum afterwards. The answer is [`ProcessorAction::Confirmed`](crate::ProcessorAction::Confirmed).
+    /// quorum afterwards. The answer is [`ProcessorAction::Confirmed`].
     /// Each probe gets one answer. An Apache ZooKeeper leader proves only the receipt.
     pub fn send_probe(&mut self, now: i64) {
         match self.split_role_and_context(now) {
@@ -204,7 +204,7 @@ impl Peer {
 
     /// On a leader, answers a learner's `sync` once all proposals so far have committed and a quorum
     /// has confirmed this server's leadership. The response precedes the commit of any later proposal.
-    /// Without a `link`, emits [`ProcessorAction::Synced`](crate::ProcessorAction::Synced) instead.
+    /// Without a `link`, emits [`ProcessorAction::Synced`] instead.
     pub fn add_sync(&mut self, now: i64, link: Option<LinkId>) {
         if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
             leader.add_sync(&mut cx, link);
@@ -213,7 +213,7 @@ impl Peer {
 
     /// Like [`add_sync`](Self::add_sync) for a revalidation, which waits only for the proposals up to
     /// `awaits`. Without a `link`, emits
-    /// [`ProcessorAction::Revalidated`](crate::ProcessorAction::Revalidated).
+    /// [`ProcessorAction::Revalidated`].
     pub fn add_revalidation(
         &mut self,
         now: i64,
