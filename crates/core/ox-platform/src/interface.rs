@@ -61,6 +61,12 @@ pub trait Platform: Sync {
     /// Lists the JVMs that the current user may inspect. The fallback returns `None`.
     fn java_processes(&self) -> Option<Vec<JavaProcess>>;
 
+    /// Lists the command lines of a user's processes, which other users can usually read too. The
+    /// fallback finds none.
+    fn command_lines_of_user(&self, _uid: u32) -> Vec<Vec<String>> {
+        Vec::new()
+    }
+
     /// Returns the TCP ports on which a process listens, or `None` if it cannot be inspected.
     fn listening_ports(&self, pid: u32) -> Option<Vec<u16>>;
 

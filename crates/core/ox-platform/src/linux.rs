@@ -112,6 +112,14 @@ impl Platform for Linux {
         Some(processes::java_processes())
     }
 
+    fn command_lines_of_user(&self, uid: u32) -> Vec<Vec<String>> {
+        let all = procfs::process::all_processes().into_iter().flatten();
+        let owned = all
+            .flatten()
+            .filter(|it| it.uid().is_ok_and(|it| it == uid));
+        owned.filter_map(|it| it.cmdline().ok()).collect()
+    }
+
     fn listening_ports(&self, pid: u32) -> Option<Vec<u16>> {
         processes::listening_ports(pid)
     }

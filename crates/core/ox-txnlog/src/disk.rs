@@ -51,6 +51,13 @@ pub trait Disk: Debug + Send + Sync + 'static {
         self.open(path, OpenMode::Replace)
     }
 
+    /// Gives each directory from below `base` down to `dir` the owner and permissions of `base`,
+    /// where permitted.
+    #[doc(hidden)]
+    fn inherit_permissions(&self, base: &Path, dir: &Path) {
+        let _ = (base, dir);
+    }
+
     fn length(&self, path: &Path) -> io::Result<u64>;
 
     /// Renames a file, replacing the destination if it exists.

@@ -22,6 +22,7 @@ mod dirs;
 mod disk;
 mod epoch;
 mod error;
+mod foreign_file;
 mod format;
 mod lock;
 mod log;
@@ -66,7 +67,7 @@ pub use missing::{
 };
 pub use purge::{MIN_RETAINED_SNAPSHOTS, PurgeError, purge_old_files};
 pub use reader::EntryDefect;
-pub use real_disk::RealDisk;
+pub use real_disk::{RealDisk, set_mode_if_supported};
 pub use repair_request::{RepairRequest, RepairRequestStatus};
 pub use replay::{
     CorruptionEvidence, LogContinuity, RecordCallback, ReplayError, ReplayOptions, ReplaySpan,

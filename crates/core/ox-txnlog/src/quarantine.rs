@@ -241,8 +241,12 @@ impl QuarantineEntry {
 
     /// Durably creates the directories that will hold the quarantined files.
     pub fn create_directories(&self) -> Result<(), IoFailure> {
-        self.directory_pairs()
-            .try_for_each(|(_, dir)| create_dir_durably(self.dirs.disk(), dir))
+        for (origin, dir) in self.directory_pairs() {
+            create_dir_durably(self.dirs.disk(), dir)?;
+            // After a start as root, the service user must still be able to add and delete entries.
+            self.dirs.disk().inherit_permissions(origin, dir);
+        }
+        Ok(())
     }
 
     /// Hard-links or copies the snapshots, logs and metadata into this quarantine entry, calls

@@ -255,17 +255,19 @@ impl LogReader {
     ///
     /// This is required for entries that are not known to be synced. After a failed fsync, the
     /// kernel marks the unwritten pages as clean, so later syncs skip them and a power failure
-    /// loses them.
+    /// loses them. Another user's log is only synced, because replacing it would lose the writes of a
+    /// server that still has it open.
     pub(crate) fn rewrite_entries_from(
         &self,
         disk: &dyn Disk,
         start_offset: u64,
     ) -> Result<(), IoFailure> {
         let write = || -> io::Result<()> {
-            let (source, target) = (
-                &self.input.get_ref().file,
-                disk.open(&self.path, OpenMode::Write)?,
-            );
+            let source = &self.input.get_ref().file;
+            let target = match disk.open(&self.path, OpenMode::Write) {
+                Err(error) if crate::real_disk::is_denied(&error) => return Ok(()),
+                opened => opened?,
+            };
             let mut chunk = vec![0; 64 << 10];
             let mut at = start_offset;
             while at < self.offset {

@@ -8,10 +8,10 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fc
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::fstatvfs;
+use rustix::fs::{Mode, OFlags, fstatvfs, openat};
 use rustix::io::{pwritev, retry_on_intr};
 
-use self::unsupported::{DIRECTORY_SYNC, FILE_LOCK_SYSCALL, PREALLOCATION_SYSCALL};
+use self::unsupported::{DIRECTORY_SYNC, FILE_LOCK_SYSCALL, MODE_CHANGE, PREALLOCATION_SYSCALL};
 use crate::disk::{Disk, DiskFile, OpenMode, Window};
 use crate::mapped::MappedRange;
 use crate::zero_fill::DirectFile;
@@ -43,7 +43,15 @@ impl Disk for RealDisk {
         options.write(how != OpenMode::Read);
         options.create(matches!(how, OpenMode::WriteOrCreate | OpenMode::Replace));
         options.truncate(how == OpenMode::Replace);
-        Ok(Box::new(options.open(path)?))
+        let file = match options.open(path) {
+            // Another user may have left the file. Deleting it needs only access to the directory.
+            Err(error) if how == OpenMode::Replace && is_denied(&error) => {
+                fs::remove_file(path).map_err(|_| error)?;
+                options.open(path)
+            }
+            opened => opened,
+        };
+        Ok(Box::new(file?))
     }
 
     fn create_with_permissions_of(
@@ -52,7 +60,7 @@ impl Disk for RealDisk {
         like: &Path,
     ) -> io::Result<Box<dyn DiskFile>> {
         let platform = ox_platform::current();
-        let (acl, like) = (platform.read_posix_acl(like)?, fs::metadata(like)?);
+        let (acl, like) = (platform.read_posix_acl(like), fs::metadata(like)?);
         // A leftover file may be readable by others, or open in another process.
         match fs::remove_file(path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -66,10 +74,31 @@ impl Disk for RealDisk {
         // own.
         let in_group = whole.or_else(|_| fchown(&file, None, Some(like.gid())));
         // With an ACL, the mode's group bits are the ACL mask, not the group's permissions.
-        let has_acl = acl.is_none_or(|acl| platform.write_posix_acl(&file, &acl).is_ok());
+        let has_acl = acl
+            .is_ok_and(|acl| acl.is_none_or(|acl| platform.write_posix_acl(&file, &acl).is_ok()));
         let mode = mode_for_new_file(like.mode(), in_group.is_ok() && has_acl);
-        file.set_permissions(Permissions::from_mode(mode))?;
+        set_mode_if_supported(&file, mode)?;
         Ok(Box::new(file))
+    }
+
+    fn inherit_permissions(&self, base: &Path, dir: &Path) {
+        let inherit = || -> io::Result<()> {
+            let mut current = File::open(base)?;
+            let like = current.metadata()?;
+            for name in dir.strip_prefix(base).map_err(io::Error::other)? {
+                // The owner of `base` must not be able to point root at another directory.
+                let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                current = openat(&current, name, flags, Mode::empty())?.into();
+                let _ = fchown(&current, Some(like.uid()), Some(like.gid()))
+                    .or_else(|_| fchown(&current, None, Some(like.gid())));
+                if current.metadata()?.gid() == like.gid() {
+                    let _ = current.set_permissions(like.permissions());
+                }
+            }
+            Ok(())
+        };
+        // This process can use the directories either way.
+        let _ = inherit();
     }
 
     fn length(&self, path: &Path) -> io::Result<u64> {
@@ -100,11 +129,11 @@ impl Disk for RealDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Any + Send + Sync>>> {
         let mut options = File::options();
-        let file = options
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(path)?;
+        let file = match options.write(true).create(true).truncate(false).open(path) {
+            // Another user's file must not be replaced, because that user may hold the lock.
+            Err(error) if is_denied(&error) => File::open(path).map_err(|_| error)?,
+            opened => opened?,
+        };
         match file.try_lock() {
             Ok(()) => Ok(Some(Box::new(file))),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -118,6 +147,18 @@ impl Disk for RealDisk {
     fn open_direct(&self, path: &Path) -> Option<DirectFile> {
         DirectFile::open(path)
     }
+}
+
+pub(crate) fn is_denied(error: &io::Error) -> bool {
+    error.kind() == ErrorKind::PermissionDenied
+}
+
+/// Sets the permissions of a file that this process has created, unless its volume has fixed
+/// permissions, as an SMB share does.
+#[doc(hidden)]
+pub fn set_mode_if_supported(file: &File, mode: u32) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(mode))
+        .or_else(|error| MODE_CHANGE.ignore_unsupported(error, file.metadata()))
 }
 
 /// Returns the permission bits for a new file. If the original file's group could not be preserved,

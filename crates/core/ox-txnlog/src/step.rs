@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use crate::DataDirs;
 use crate::disk::{Disk, OpenMode};
 use crate::error::{IoContext, IoFailure};
+use crate::foreign_file::replace_with_copy;
+use crate::real_disk::is_denied;
 use crate::sync_marker::SyncMarker;
 
 #[derive(Debug)]
@@ -70,7 +72,15 @@ impl FileOperation {
 }
 
 fn truncate_file(disk: &dyn Disk, path: &Path, length: u64) -> io::Result<()> {
-    let file = disk.open(path, OpenMode::Write)?;
+    let file = match disk.open(path, OpenMode::Write) {
+        Err(error) if is_denied(&error) => {
+            if length < disk.length(path)? {
+                replace_with_copy(disk, path, length)?;
+            }
+            return Ok(());
+        }
+        opened => opened?,
+    };
     if length < file.length()? {
         file.set_length(length)?;
         file.sync_all()?;

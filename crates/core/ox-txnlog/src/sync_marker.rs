@@ -16,7 +16,9 @@ use std::io::{self, Read as _};
 use std::path::Path;
 
 use crate::disk::{Disk, DiskFile, FileReader, OpenMode};
+use crate::foreign_file::replace_with_copy;
 use crate::format::compute_checksum;
+use crate::real_disk::is_denied;
 
 /// The name of the file that records how much of the newest transaction log is durable. Apache
 /// ZooKeeper ignores this file.
@@ -196,7 +198,15 @@ pub(crate) struct MarkerFile {
 impl MarkerFile {
     /// Opens the `oxkeeper.synced` file in `dir` for writing. The caller must sync the directory.
     pub(crate) fn open(disk: &dyn Disk, dir: &Path) -> io::Result<Self> {
-        let file = disk.open(&dir.join(SYNC_MARKER_FILE_NAME), OpenMode::WriteOrCreate)?;
+        let path = dir.join(SYNC_MARKER_FILE_NAME);
+        let file = match disk.open(&path, OpenMode::WriteOrCreate) {
+            Err(error) if is_denied(&error) => {
+                let length = disk.length(&path).map_err(|_| error)?;
+                replace_with_copy(disk, &path, length)?;
+                disk.open(&path, OpenMode::WriteOrCreate)?
+            }
+            opened => opened?,
+        };
         Ok(Self {
             salt: derive_file_salt(&*file)?,
             file,

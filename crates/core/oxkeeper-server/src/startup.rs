@@ -36,7 +36,7 @@ use crate::resources::{self, DiskSpace};
 use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::storage::log::{LogQueue, LogWriter};
-use crate::storage::{ServerStorage, purge, repair_request, snapshot};
+use crate::storage::{ServerStorage, foreign_server, purge, repair_request, snapshot};
 use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
 use crate::throttle::ServerThrottles;
 use crate::{clickhouse, listen, settings};
@@ -132,6 +132,7 @@ impl LoadedState {
             &config.data_log_dir,
             config.tree.create_directories,
         )?;
+        foreign_server::check_not_running(&dirs)?;
         let lock = Arc::new(dirs.lock_and_clean_up()?);
         let hash_seed = RandomState::new().hash_one("hash seed");
         let mut store = settings::store_settings(&config, hash_seed);

@@ -7,9 +7,10 @@
 use std::fs::File;
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
 use std::os::unix::fs::FileExt;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use ox_txnlog::{Disk, IoContext, IoFailure, RealDisk};
+use ox_txnlog::{Disk, IoContext, IoFailure, RealDisk, set_mode_if_supported};
 use tempfile::TempPath;
 
 use crate::files::record_bytes_written;
@@ -65,10 +66,8 @@ impl AtomicFileWriter {
         let path = path.canonicalize().io_context("replace", path)?;
         // Atomic replacement needs `rename`, and therefore a temporary name.
         let mut new = Self::open_temporary(&path, |_| None)?;
-        let permissions = older.metadata().io_context("replace", &path)?.permissions();
-        let file = new.file.get_ref();
-        file.set_permissions(permissions)
-            .io_context("create", &path)?;
+        let mode = older.metadata().io_context("replace", &path)?.mode();
+        set_mode_if_supported(new.file.get_ref(), mode).io_context("create", &path)?;
         new.replaces = true;
         Ok(new)
     }

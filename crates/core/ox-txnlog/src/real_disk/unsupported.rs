@@ -47,6 +47,17 @@ pub(super) static PREALLOCATION_SYSCALL: OptionalSyscall = OptionalSyscall::new(
     "the transaction log volume does not support preallocation: syncs will be slower",
 );
 
+pub(super) static MODE_CHANGE: OptionalSyscall = OptionalSyscall::new(
+    &[
+        Errno::PERM,
+        Errno::ACCESS,
+        Errno::OPNOTSUPP,
+        Errno::NOTSUP,
+        Errno::NOSYS,
+    ],
+    "this volume does not support chmod: its mount options decide who can read new files",
+);
+
 impl OptionalSyscall {
     const fn new(errors: &'static [Errno], warning: &'static str) -> Self {
         let warned = Mutex::new(BTreeSet::new());

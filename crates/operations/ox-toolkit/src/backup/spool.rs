@@ -4,10 +4,10 @@
 //! last. Invariant: a spool file is private. On Linux it has no name, so it disappears even if the
 //! process is killed. Memory use is one buffer.
 
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsRawFd;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use ox_txnlog::{IoContext, IoFailure};
@@ -54,8 +54,7 @@ impl SpoolFile {
                 (file, path, Some(name))
             }
         };
-        file.set_permissions(Permissions::from_mode(0o600))
-            .map_err(spool_failure)?;
+        ox_txnlog::set_mode_if_supported(&file, 0o600).map_err(spool_failure)?;
         Ok(Self { file, path, _name })
     }
 

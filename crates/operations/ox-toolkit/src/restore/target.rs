@@ -5,13 +5,14 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
 use ox_proto::Zxid;
 use ox_txnlog::{
     DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
-    SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, shell_quote,
+    SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, set_mode_if_supported,
+    shell_quote,
 };
 
 use super::{RebuiltState, build_metadata_files, highest_epoch};
@@ -225,15 +226,16 @@ fn create_private_dir(dir: &Path) -> io::Result<()> {
 /// snapshot can bypass all ACLs. Backups are protected in the same way.
 fn make_private(dir: &Path) -> io::Result<()> {
     for file in fs::read_dir(dir)? {
-        fs::set_permissions(file?.path(), fs::Permissions::from_mode(0o600))?;
+        set_mode_if_supported(&fs::File::open(file?.path())?, 0o600)?;
     }
-    fs::set_permissions(dir, fs::Permissions::from_mode(0o700))
+    set_mode_if_supported(&fs::File::open(dir)?, 0o700)
 }
 
 /// Changes the owner of the restored files to the owner of the data directory when running as root.
 fn chown_to_directory_owner(restored_dir: &Path, dir: &Path) -> io::Result<()> {
     let owner = fs::metadata(dir)?;
-    if owner.uid() == fs::metadata(restored_dir)?.uid() {
+    // Root owns many shared volumes. It can read any file, and cannot be given one.
+    if [0, fs::metadata(restored_dir)?.uid()].contains(&owner.uid()) {
         return Ok(());
     }
     for file in fs::read_dir(restored_dir)? {
