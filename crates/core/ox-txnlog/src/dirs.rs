@@ -117,6 +117,10 @@ impl DataDirs {
             match self.disk.remove(&path) {
                 Ok(()) => found = true,
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
+                // A read-only volume reports this even for a missing file.
+                Err(error)
+                    if error.kind() == ErrorKind::ReadOnlyFilesystem
+                        && self.disk.length(&path).is_err() => {}
                 Err(error) => Err(error).io_context("delete", &path)?,
             }
         }

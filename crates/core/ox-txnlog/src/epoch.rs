@@ -24,6 +24,10 @@ use crate::error::{IoContext, IoFailure};
 /// The file name prefix of temporary epoch files. Apache ZooKeeper ignores files with this prefix.
 pub(crate) const TEMPORARY_PREFIX: &str = "tmp.epoch.";
 
+/// An empty file that ZooKeeper 3.4 keeps from before it stores a leader's snapshot until it has stored
+/// the current epoch.
+const UPDATE_MARKER_FILE: &str = "updatingEpoch";
+
 /// The maximum number of bytes read from an epoch file or quoted in an error.
 const MAX_CONTENT_LENGTH: u64 = 40;
 
@@ -136,14 +140,19 @@ impl EpochFiles {
         let stored_accepted = self.read(EpochKind::Accepted.file_name())?.filter(counts);
 
         let mut current = stored_current.unwrap_or(of_data);
+        let mut update_marker = None;
         if of_data > current {
             let announced = self.read(EpochKind::Current.staging_file_name())?;
             if announced < Some(of_data) {
-                return Err(EpochError::OlderThanData {
-                    current,
-                    last_zxid,
-                    dir: self.dir.clone(),
-                });
+                let marker = self.dir.join(UPDATE_MARKER_FILE);
+                if self.disk.length(&marker).is_err() {
+                    return Err(EpochError::OlderThanData {
+                        current,
+                        last_zxid,
+                        dir: self.dir.clone(),
+                    });
+                }
+                update_marker = Some(marker);
             }
             current = of_data;
         }
@@ -164,6 +173,9 @@ impl EpochFiles {
             // No data of the announced epoch was received, so discard the announcement.
             true => self.remove_pending_epoch_file()?,
             false => self.replace_epoch_file(EpochKind::Current, current)?,
+        }
+        if let Some(marker) = update_marker {
+            self.disk.remove(&marker).io_context("delete", &marker)?;
         }
         Ok(StoredEpochs {
             accepted: u32::try_from(accepted).ok(),
