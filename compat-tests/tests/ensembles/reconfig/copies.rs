@@ -5,6 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, ServerId};
+use compat_tests::ports::MemberPorts;
 use compat_tests::programs;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
@@ -141,6 +142,39 @@ pub(super) fn copy_with_a_shared_address_needs_confirmation() -> Result<(), Skip
     }
     copy.wait_until_serving(3);
     assert_separate(&copy, 3, &original);
+    Ok(())
+}
+
+/// Checks the guard's false alarm: a pending file in Apache's format that shares no address with the
+/// active members.
+pub(super) fn own_pending_file_may_move_every_member() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = configure(home.path(), "own", 2);
+    ensemble.start_all()?;
+    Client::connect(ensemble.client_address(1)).create("/kept", b"", 0);
+    let ports = [MemberPorts::reserve(), MemberPorts::reserve()];
+    let lines = [1, 2].map(|sid| {
+        let (new, client) = (&ports[sid - 1], ensemble.client_address(sid));
+        let (host, quorum, election) = (new.host, new.quorum, new.election);
+        format!("server.{sid}={host}:{quorum}:{election}:participant;{client}\n")
+    });
+    for sid in [1, 2] {
+        ensemble.kill(sid);
+        let pending = ensemble.home_dir(sid).join("zoo.cfg.dynamic.next");
+        fs::write(pending, lines.concat() + "version=200000000").expect("write the file");
+    }
+    // A start that elects no leader must not change the verdict.
+    ensemble.start(1)?;
+    ensemble.wait_for_log(1, "LOOKING");
+    ensemble.kill(1);
+    ensemble.start_all()?;
+    let config = read_config_znode(&ensemble, 2).expect("a configuration");
+    assert!(config.contains(&lines.concat()), "{config}");
+    assert!(
+        Client::connect(ensemble.client_address(2))
+            .get("/kept")
+            .is_some()
+    );
     Ok(())
 }
 

@@ -75,6 +75,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "copy_does_not_lead_tools_to_the_original",
             copies::copy_does_not_lead_tools_to_the_original,
         ),
+        (
+            "own_pending_file_may_move_every_member",
+            copies::own_pending_file_may_move_every_member,
+        ),
         ("zkcli_can_reconfigure", reconfig_works_with_zkcli),
         (
             "clients_stay_connected_when_the_client_port_changes",

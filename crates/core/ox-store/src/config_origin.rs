@@ -1,6 +1,6 @@
 //! Decides whether a stored configuration is this ensemble's, or came with a copy of another's data.
 //!
-//! Everything in a data directory can be copied, so the only evidence is how the stored addresses
+//! Everything in a data directory can be copied, so the main evidence is how the stored addresses
 //! relate to the configured ones. Source: decision 0021.
 
 use std::collections::BTreeSet;

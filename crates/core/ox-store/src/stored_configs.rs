@@ -35,7 +35,12 @@ pub fn load_stored_configs(
     // The configuration parser has already warned about an unreadable file.
     let bytes = read_config_bytes(dirs.disk(), &path).ok();
     if let Some(stored) = bytes.as_deref().and_then(StoredConfig::parse) {
-        let origin = classify_proposal_file(&stored, files);
+        let origin = match classify_proposal_file(&stored, files) {
+            ConfigOrigin::Uncertain if is_own_apache_proposal(dirs, files, tree, &stored) => {
+                ConfigOrigin::Own
+            }
+            origin => origin,
+        };
         has_own_proposal_file = origin == ConfigOrigin::Own && stored.base.is_some();
         if check_origin(
             &stored.config,
@@ -123,6 +128,24 @@ fn classify_proposal_file(stored: &StoredConfig, files: &ConfigFiles) -> ConfigO
             compare_addresses(&stored.config, active)
         }
         false => classify_file(stored, files),
+    }
+}
+
+/// Returns whether a proposal without a base was made to the configured members, although it moves or
+/// replaces all of them.
+fn is_own_apache_proposal(
+    dirs: &DataDirs,
+    files: &ConfigFiles,
+    tree: &DataTree,
+    stored: &StoredConfig,
+) -> bool {
+    if stored.base.is_some() || files.active.version == 0 {
+        return false;
+    }
+    match config_from_tree(tree).filter(|config| config.version != stored.config.version) {
+        Some(config) => compare_addresses(&config, &files.active) == ConfigOrigin::Own,
+        // The members of a copy are configured after the original has written its files.
+        None => files.is_proposal_newer_than_members(dirs.disk()),
     }
 }
 

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use ox_proto::{
     DataState, EnsembleConfig, MemberRole, PeerState, ReconfigRules, RecoveryCommand, ServerId,
@@ -190,6 +192,50 @@ fn stored_configuration_is_loaded_only_by_its_own_ensemble() {
         let peer = load_member(&dirs, &files(configured, version), &database, state);
         let is_loaded = peer.ok().map(|peer| *peer.last_seen_config() == stored);
         assert_eq!(is_loaded, expected, "{case:?}");
+    }
+}
+
+#[test]
+fn apache_proposal_without_a_shared_address_needs_evidence() {
+    let (is_loaded, is_refused) = (true, false);
+    let (active, pending) = (Zxid::new(1, 0), LAST_ZXID);
+    // The members in the tree and in the dynamic file, and whether that file predates the proposal.
+    for case @ (in_tree, in_file, is_older, expected) in [
+        (Some(("abc", active)), "abc", false, is_loaded),
+        (Some(("def", active)), "abc", true, is_refused),
+        (Some(("xyz", pending)), "abc", true, is_loaded),
+        (Some(("xyz", pending)), "abc", false, is_refused),
+        (None, "abc", true, is_loaded),
+        (None, "abc", false, is_refused),
+        (None, "def", true, is_refused),
+    ] {
+        let root = tempfile::tempdir().unwrap();
+        let (dirs, _, mut database) = start_empty_member(&root, 1);
+        let files = ConfigFiles {
+            path: root.path().join("zoo.cfg"),
+            own: ServerId(1),
+            active: config_on_hosts("abc", active.0),
+        };
+        if let Some((hosts, zxid)) = in_tree {
+            let text = config_on_hosts(hosts, zxid.0).to_string();
+            database.tree.set_config(&text, zxid, 0);
+        }
+        let write = |path: PathBuf, config: &EnsembleConfig, seconds| {
+            fs::write(&path, config.to_string()).unwrap();
+            let time = UNIX_EPOCH + Duration::from_secs(seconds);
+            fs::File::open(&path).unwrap().set_modified(time).unwrap();
+        };
+        let proposed = config_on_hosts("xyz", pending.0);
+        write(files.proposed_config_path(), &proposed, 2);
+        let dynamic = files.committed_config_path(&files.active);
+        write(
+            dynamic,
+            &config_on_hosts(in_file, 0),
+            if is_older { 1 } else { 3 },
+        );
+        let peer = load_member(&dirs, &files, &database, DataState::Healthy);
+        let outcome = peer.ok().map(|peer| *peer.last_seen_config() == proposed);
+        assert_eq!(outcome, expected.then_some(true), "{case:?}");
     }
 }
 

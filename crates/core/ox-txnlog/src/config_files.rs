@@ -74,6 +74,18 @@ impl ConfigFiles {
         self.path_with_suffix(&format!(".dynamic.{:x}", config.version))
     }
 
+    /// Returns whether the active members come from a committed dynamic file that has not changed since
+    /// the proposed configuration was written.
+    #[doc(hidden)]
+    pub fn is_proposal_newer_than_members(&self, disk: &dyn Disk) -> bool {
+        let committed = self.committed_config_path(&self.active);
+        let bytes = read_config_bytes(disk, &committed).unwrap_or_default();
+        let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+        StoredConfig::parse(&bytes).is_some_and(|it| it.config.members == self.active.members)
+            && modified(&committed)
+                .is_some_and(|time| Some(time) < modified(&self.proposed_config_path()))
+    }
+
     fn path_with_suffix(&self, suffix: &str) -> PathBuf {
         let mut name = self.path.clone().into_os_string();
         name.push(suffix);
