@@ -34,6 +34,7 @@ mod recover;
 mod remote_tree;
 mod repair_from_peers;
 mod restore;
+mod rollback_check;
 mod serve;
 mod snapshot;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
@@ -102,6 +103,11 @@ enum Command {
     /// Evaluate Oxkeeper against an existing installation, without changing it
     #[command(subcommand)]
     Trial(trial::TrialCommand),
+    /// Confirm that Apache ZooKeeper may be started on a stopped server's data
+    ///
+    /// Waits for the server to exit, and changes nothing. Exits with 0 if the rollback is safe, and
+    /// otherwise with 3, the reason and the remedy.
+    RollbackCheck(rollback_check::RollbackCheckArgs),
     /// Compare the znodes of two servers, data directories or backups
     ///
     /// Files with a common history are compared at their last common zxid. Exits with 0 if the
@@ -209,6 +215,7 @@ fn main() -> ExitCode {
         Command::Snapshot(arguments) => snapshot::run(&arguments),
         Command::JavaToolkit(arguments) => java_toolkit::run(&arguments),
         Command::Trial(command) => trial::run(command),
+        Command::RollbackCheck(arguments) => rollback_check::run(&arguments),
         Command::Compare(arguments) => compare::run(arguments),
         Command::History(arguments) => history::run(&arguments),
         Command::Backup(arguments) => backup::run(&arguments),
