@@ -194,6 +194,12 @@ compat-degraded: quick test-programs ## compare Oxkeeper with Apache under the s
 	@echo "| Seed | Ensemble | Load | Fault | Server | Disconnects | Expired | Failed | Write stall, s | Read stall, s | Snapshots | Peak MiB | Disk MiB |"
 	OXKEEPER_BIN=$(QUICK) OX_SCHEDULES=$(SCHEDULES) OX_FIRST_SCHEDULE=$(FIRST) $(RUN_SUITES) degraded::schedule
 
+.PHONY: compat-aged
+compat-aged: SEEDS := 100
+compat-aged: OX_LANES ?= 4
+compat-aged: test-programs fetch ## age Apache ensembles with faults and reconfigurations, then migrate them (needs root); SEEDS=100, FIRST=1
+	OX_AGED_SEEDS=$(SEEDS) OX_FIRST_AGED=$(FIRST) $(RUN_TESTS) --nocapture --suite aged
+
 .PHONY: compat-fleet
 compat-fleet: CLIENTS := 10000
 compat-fleet: BINARY ?= $(RELEASE)

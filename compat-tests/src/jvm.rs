@@ -46,10 +46,14 @@ pub fn startup_options(class_path: &str) -> Vec<String> {
 /// This takes several seconds, so it must run before a test opens sessions or starts timers that
 /// could expire.
 pub(crate) fn prepare_class_archive() {
-    let Ok(jars) = cache::reference_class_path() else {
-        return;
-    };
-    build_once(&archive_name(&jars), |dir| {
+    if let Ok(jars) = cache::reference_class_path() {
+        prepare_class_archive_for(&jars);
+    }
+}
+
+/// Builds the CDS archive for the class path of any ZooKeeper release, unless it exists.
+pub fn prepare_class_archive_for(jars: &str) {
+    build_once(&archive_name(jars), |dir| {
         let logback = driver_source_path("java/logback.xml");
         // Before Java 13 this fails, and the tests run without an archive.
         let output = Command::new("java")
@@ -57,7 +61,7 @@ pub(crate) fn prepare_class_archive() {
             .arg(format!("-XX:ArchiveClassesAtExit={ARCHIVE_FILE}"))
             .arg(format!("-Dlogback.configurationFile={}", logback.display()))
             // A source file keeps the driver out of the archived class path.
-            .args(["-cp", &jars])
+            .args(["-cp", jars])
             .arg(driver_source_path("java/src/LoadClasses.java"))
             .current_dir(dir)
             .output();

@@ -4,6 +4,8 @@ use std::process::ExitCode;
 
 #[path = "ensembles/admin_server/mod.rs"]
 mod admin_server;
+#[path = "ensembles/aged/mod.rs"]
+mod aged;
 mod api;
 #[path = "clients/apps/mod.rs"]
 mod apps;
@@ -95,6 +97,8 @@ mod repair;
 mod restore;
 #[path = "disks/reverse.rs"]
 mod reverse;
+#[path = "disks/rollback_check.rs"]
+mod rollback_check;
 #[path = "ensembles/rolling.rs"]
 mod rolling;
 #[path = "disks/runbooks/mod.rs"]
@@ -106,6 +110,8 @@ mod scripts;
 mod shell;
 #[path = "limits/soak/mod.rs"]
 mod soak;
+#[path = "disks/startup.rs"]
+mod startup;
 #[path = "clients/test_servers/mod.rs"]
 mod test_servers;
 #[path = "limits/throttles.rs"]
@@ -122,6 +128,7 @@ fn main() -> ExitCode {
     pressure::take_over_if_requested();
     compat_tests::suite::main(vec![
         ("admin_server", admin_server::tests()),
+        ("aged", aged::tests()),
         ("api", api::tests()),
         ("apps", apps::tests()),
         ("audit", audit::tests()),
@@ -169,12 +176,14 @@ fn main() -> ExitCode {
         ("repair", repair::tests()),
         ("restore", restore::tests()),
         ("reverse", reverse::tests()),
+        ("rollback_check", rollback_check::tests()),
         ("rolling", rolling::tests()),
         ("runbooks", runbooks::tests()),
         ("sasl", sasl::tests()),
         ("scripts", scripts::tests()),
         ("shell", shell::tests()),
         ("soak", soak::tests()),
+        ("startup", startup::tests()),
         ("test_servers", test_servers::tests()),
         ("throttles", throttles::tests()),
         ("tls", tls::tests()),
