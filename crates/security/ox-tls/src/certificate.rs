@@ -15,6 +15,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::context::build_crypto_provider;
 use crate::handshake::HandshakeError;
+use crate::key_set::{Role, Suitability};
 use crate::settings::TlsContextSettings;
 use crate::store::{StoreError, StoreFile};
 use crate::{HostVerificationRules, host, name};
@@ -64,12 +65,15 @@ impl StoreCertificates {
 }
 
 impl CertificateInfo {
-    /// Reads the certificate chain from a key store, leaf first.
+    /// Reads the certificate chain from a key store, leaf first. Of several, it is the one that a
+    /// server currently prefers.
     ///
     /// # Errors
     /// Fails if the store cannot be read.
     pub fn load_chain(store: &StoreFile) -> Result<Vec<Self>, StoreError> {
-        let chain = store.load_key()?.chain.into_iter();
+        let chains = store.load_keys()?.into_iter().map(|entry| entry.chain);
+        let preferred = chains.min_by_key(|chain| Suitability::of(chain, Role::Server, None));
+        let chain = preferred.into_iter().flatten();
         Ok(chain.filter_map(Self::from_der).collect())
     }
 

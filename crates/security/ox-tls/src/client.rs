@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::context::{
-    LoadError, build_client_config, build_crypto_provider, build_trust_verifier, certify_key,
-    load_certified_key, load_crls, to_rustls_versions,
+    LoadError, build_client_config, build_crypto_provider, build_key_set, build_trust_verifier,
+    load_crls, to_rustls_versions,
 };
 use crate::handshake::HandshakeError;
 use crate::settings::ClientAuth;
@@ -69,9 +69,12 @@ impl TlsClient {
         let provider = Arc::new(build_crypto_provider(&settings.suites));
         let key = settings.key_store.as_ref();
         let key = key
-            .map(|store| match key_file {
-                Some(key_file) => certify_key(store.load_key_from(key_file)?, store, &provider),
-                None => load_certified_key(store, &provider),
+            .map(|store| {
+                let entries = match key_file {
+                    Some(key_file) => vec![store.load_key_from(key_file)?],
+                    None => store.load_keys()?,
+                };
+                build_key_set(entries, store, &provider, |_| Ok(()))
             })
             .transpose()?;
         let weak = match settings.refuse_weak {

@@ -16,11 +16,12 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, InconsistentKeys, ServerConfig, SupportedProtocolVersion};
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
+use crate::key_set::{KeySet, Role, Suitability};
 use crate::settings::{ClientAuth, TlsContextSettings};
 use crate::store::{self, KeyEntry, StoreError, StoreFile};
 use crate::suites::{TlsCipherSuite, TlsVersion};
@@ -188,13 +189,19 @@ impl TlsConfigs {
         weakness_log: &Arc<WeaknessLog>,
     ) -> Result<Self, LoadError> {
         let provider = Arc::new(build_crypto_provider(&settings.suites));
-        let key = load_certified_key(&settings.key_store, &provider)?;
-        let mut weaknesses = check_own_chain_strength(settings, &settings.key_store, &key.cert)?;
-        let mut client_key = Arc::clone(&key);
-        if let Some(store) = &settings.client_key_store {
-            client_key = load_certified_key(store, &provider)?;
-            weaknesses.extend(check_own_chain_strength(settings, store, &client_key.cert)?);
-        }
+        let mut weaknesses = Vec::new();
+        let mut load_keys = |store: &StoreFile, role| -> Result<_, LoadError> {
+            let keys = build_key_set(store.load_keys()?, store, &provider, |chain| {
+                refuse_weak_chain(settings, store, chain)
+            })?;
+            weaknesses.extend(list_own_weaknesses(&keys, role));
+            Ok(keys)
+        };
+        let keys = load_keys(&settings.key_store, Role::Server)?;
+        let client_keys = match &settings.client_key_store {
+            Some(store) => load_keys(store, Role::Client)?,
+            None => Arc::clone(&keys),
+        };
         let weak = match settings.refuse_weak {
             true => WeakCertificatePolicy::Refused,
             false => WeakCertificatePolicy::Accepted(Arc::clone(weakness_log)),
@@ -222,11 +229,11 @@ impl TlsConfigs {
         let mut server = server
             .map_err(LoadError::Suites)?
             .with_client_cert_verifier(Arc::clone(&client_verifier))
-            .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+            .with_cert_resolver(keys);
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
 
-        let client = build_client_config(&provider, &versions, trust, Some(client_key))?;
+        let client = build_client_config(&provider, &versions, trust, Some(client_keys))?;
         Ok(Self {
             server: Arc::new(server),
             client_verifier,
@@ -237,12 +244,12 @@ impl TlsConfigs {
     }
 }
 
-/// Builds the configuration for outgoing connections, with a client certificate if `key` is set.
+/// Builds the configuration for outgoing connections, with a client certificate if `keys` is set.
 pub(crate) fn build_client_config(
     provider: &Arc<CryptoProvider>,
     versions: &[&'static SupportedProtocolVersion],
     trust: Arc<TrustVerifier>,
-    key: Option<Arc<CertifiedKey>>,
+    keys: Option<Arc<KeySet>>,
 ) -> Result<ClientConfig, LoadError> {
     let client = ClientConfig::builder_with_provider(Arc::clone(provider));
     let client = client
@@ -250,8 +257,8 @@ pub(crate) fn build_client_config(
         .map_err(LoadError::Suites)?
         .dangerous()
         .with_custom_certificate_verifier(trust);
-    let mut client = match key {
-        Some(key) => client.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+    let mut client = match keys {
+        Some(keys) => client.with_client_cert_resolver(keys),
         None => client.with_no_client_auth(),
     };
     client.resumption = Resumption::disabled();
@@ -314,15 +321,31 @@ pub(crate) fn build_trust_verifier(
     ))
 }
 
-pub(crate) fn load_certified_key(
+/// Returns the entries that are usable and pass `check`. Fails with the first error if none does.
+pub(crate) fn build_key_set(
+    entries: Vec<KeyEntry>,
     store: &StoreFile,
     provider: &CryptoProvider,
-) -> Result<Arc<CertifiedKey>, LoadError> {
-    certify_key(store.load_key()?, store, provider)
+    check: impl Fn(&[CertificateDer<'_>]) -> Result<(), LoadError>,
+) -> Result<Arc<KeySet>, LoadError> {
+    let (mut keys, mut errors) = (Vec::new(), Vec::new());
+    for entry in entries {
+        match certify_key(entry, store, provider).and_then(|key| check(&key.cert).map(|()| key)) {
+            Ok(key) => keys.push(key),
+            Err(error) => errors.push(error),
+        }
+    }
+    for error in errors {
+        if keys.is_empty() {
+            return Err(error);
+        }
+        tracing::warn!("ignoring a key store entry: {error}");
+    }
+    Ok(Arc::new(KeySet(keys)))
 }
 
 /// Checks that a key from `store` is usable and matches its certificate.
-pub(crate) fn certify_key(
+fn certify_key(
     KeyEntry { key, chain }: KeyEntry,
     store: &StoreFile,
     provider: &CryptoProvider,
@@ -351,17 +374,22 @@ pub(crate) fn certify_key(
     }
 }
 
-/// Lists the cryptographic weaknesses in this server's own certificates. Fails if there are any and
-/// weak certificates are disallowed.
-fn check_own_chain_strength(
-    settings: &TlsContextSettings,
-    store: &StoreFile,
-    chain: &[CertificateDer<'_>],
-) -> Result<Vec<String>, LoadError> {
+/// Lists the cryptographic weaknesses of the most suitable entries, which excludes an expired entry
+/// that has been renewed.
+fn list_own_weaknesses(keys: &KeySet, role: Role) -> Vec<String> {
+    let suitability = |key: &Arc<CertifiedKey>| Suitability::of(&key.cert, role, None);
+    let best = keys.0.iter().map(suitability).min();
+    let preferred = keys.0.iter().filter(|key| Some(suitability(key)) == best);
+    preferred
+        .flat_map(|key| list_chain_weaknesses(&key.cert))
+        .collect()
+}
+
+fn list_chain_weaknesses(chain: &[CertificateDer<'_>]) -> Vec<String> {
     let parsed = chain
         .iter()
         .filter_map(|one| X509Certificate::from_der(one).ok());
-    let found: Vec<_> = parsed
+    parsed
         .filter_map(|(_, one)| {
             // Peers ignore the signature of a self-signed certificate.
             let basis = match one.subject() == one.issuer() {
@@ -370,13 +398,21 @@ fn check_own_chain_strength(
             };
             weak::describe_weaknesses(&one, basis, ASN1Time::now())
         })
-        .collect();
-    match found.first() {
+        .collect()
+}
+
+/// Fails if one of this server's own chains is weak, and weak certificates are disallowed.
+fn refuse_weak_chain(
+    settings: &TlsContextSettings,
+    store: &StoreFile,
+    chain: &[CertificateDer<'_>],
+) -> Result<(), LoadError> {
+    match list_chain_weaknesses(chain).first() {
         Some(first) if settings.refuse_weak => Err(LoadError::Key {
             path: store.path.display().to_string(),
             reason: format!("its certificate is weak and refuseWeakCertificates is set: {first}"),
         }),
-        _ => Ok(found),
+        _ => Ok(()),
     }
 }
 

@@ -9,6 +9,7 @@ mod client;
 mod context;
 mod handshake;
 mod host;
+mod key_set;
 mod name;
 mod quorum;
 mod settings;

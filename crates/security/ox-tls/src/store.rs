@@ -1,4 +1,4 @@
-//! Loads key stores (a private key and its certificate chain) and trust stores.
+//! Loads key stores (private keys and their certificate chains) and trust stores.
 //!
 //! Invariant: a store is loaded completely or not at all, and errors never contain a password.
 //! Source: `FileKeyStoreLoader.java`, `StandardTypeFileKeyStoreLoader.java`, `PEMFileLoader.java`;
@@ -12,6 +12,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::Secret;
 
+mod encrypted_key;
 mod entry;
 mod jks;
 mod pem;
@@ -62,15 +63,17 @@ pub struct StoreError {
 }
 
 impl StoreFile {
-    /// Returns the first private key and its certificate chain.
-    pub(crate) fn load_key(&self) -> Result<KeyEntry, StoreError> {
-        self.read(|bytes, password| match self.kind {
-            StoreKind::Pem => pem::parse_key_entry(bytes, password),
-            StoreKind::Binary => {
-                let keys = parse_binary_store(bytes, password)?.keys;
-                let first = keys.into_iter().next();
-                first.ok_or(StoreErrorKind::Missing("private key with a certificate"))
+    /// Returns at least one private key with its certificate chain. A PEM file has exactly one.
+    pub(crate) fn load_keys(&self) -> Result<Vec<KeyEntry>, StoreError> {
+        self.read(|bytes, password| {
+            let keys = match self.kind {
+                StoreKind::Pem => vec![pem::parse_key_entry(bytes, password)?],
+                StoreKind::Binary => parse_binary_store(bytes, password)?.keys,
+            };
+            if keys.is_empty() {
+                return Err(StoreErrorKind::Missing("private key with a certificate"));
             }
+            Ok(keys)
         })
     }
 

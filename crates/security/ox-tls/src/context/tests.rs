@@ -15,6 +15,7 @@ use crate::{
     Secret, StoreFile, StoreKind, StorePassword, TlsVersion,
 };
 
+mod key_choice;
 mod revocation;
 mod weak;
 

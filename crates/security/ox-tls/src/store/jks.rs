@@ -44,6 +44,7 @@ pub(super) fn read(bytes: &[u8], password: &Secret) -> Result<StoreEntries, Stor
         return Err(malformed_jks_error("unsupported version (expected 1 or 2)"));
     }
     let mut entries = StoreEntries::default();
+    let mut has_locked_key = false;
     for _ in 0..input.read_u32()? {
         let tag = input.read_u32()?;
         input.read_utf()?; // The alias.
@@ -55,12 +56,22 @@ pub(super) fn read(bytes: &[u8], password: &Secret) -> Result<StoreEntries, Stor
                 for _ in 0..input.read_u32()? {
                     chain.push(input.read_certificate(version)?);
                 }
-                let key = decrypt_key(protected, &password)?;
-                entries.keys.push(KeyEntry { key, chain });
+                match decrypt_key(protected, &password) {
+                    Ok(key) => entries.keys.push(KeyEntry { key, chain }),
+                    // A store that applications share can have keys with other passwords.
+                    Err(StoreErrorKind::Password) => {
+                        has_locked_key = true;
+                        entries.trusted.extend(chain.into_iter().next());
+                    }
+                    Err(error) => return Err(error),
+                }
             }
             2 => entries.trusted.push(input.read_certificate(version)?),
             _ => return Err(malformed_jks_error("unknown entry type")),
         }
+    }
+    if has_locked_key && entries.keys.is_empty() {
+        return Err(StoreErrorKind::Password);
     }
     Ok(entries)
 }

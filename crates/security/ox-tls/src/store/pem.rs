@@ -5,12 +5,12 @@
 
 use std::io::Cursor;
 
-use pkcs8::EncryptedPrivateKeyInfoRef;
 use rustls::pki_types::{
     CertificateDer, PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer,
 };
 use x509_parser::pem::Pem;
 
+use super::encrypted_key;
 use super::entry::{KeyEntry, StoreErrorKind};
 use crate::Secret;
 
@@ -34,10 +34,14 @@ pub(super) fn parse_private_key(
         let Pem { label, contents } = section?;
         let contents = zeroize::Zeroizing::new(contents);
         key = match label.as_str() {
+            // Apache ZooKeeper decrypts a key regardless of its label.
+            label if label.ends_with("PRIVATE KEY") && encrypted_key::is_encrypted(&contents) => {
+                Some(encrypted_key::decrypt(&contents, password)?)
+            }
             "PRIVATE KEY" => Some(PrivatePkcs8KeyDer::from(contents.to_vec()).into()),
             "RSA PRIVATE KEY" => Some(PrivatePkcs1KeyDer::from(contents.to_vec()).into()),
             "EC PRIVATE KEY" => Some(PrivateSec1KeyDer::from(contents.to_vec()).into()),
-            "ENCRYPTED PRIVATE KEY" => Some(decrypt_key(&contents, password)?),
+            "ENCRYPTED PRIVATE KEY" => Some(encrypted_key::decrypt(&contents, password)?),
             _ => continue,
         };
         break;
@@ -91,16 +95,4 @@ fn parse_sections(bytes: &[u8]) -> impl Iterator<Item = Result<Pem, StoreErrorKi
         }
     });
     binary_error.into_iter().chain(sections)
-}
-
-fn decrypt_key(
-    contents: &[u8],
-    password: &Secret,
-) -> Result<PrivateKeyDer<'static>, StoreErrorKind> {
-    let encrypted = EncryptedPrivateKeyInfoRef::try_from(contents)
-        .map_err(|error| StoreErrorKind::malformed("PEM", error))?;
-    let key = encrypted
-        .decrypt(password.reveal())
-        .map_err(|_| StoreErrorKind::Password)?;
-    Ok(PrivatePkcs8KeyDer::from(key.as_bytes().to_vec()).into())
 }

@@ -37,8 +37,8 @@ fn keys_load_from_every_store_format() {
         ("sealed.pem", "CN=ossl"),
         ("sealed-old.pem", "CN=ossl"),
     ] {
-        let entry = new_store_file(golden_file_path(name), "changeit").load_key();
-        let entry = entry.unwrap_or_else(|error| panic!("{error}"));
+        let entry = new_store_file(golden_file_path(name), "changeit").load_keys();
+        let entry = entry.unwrap_or_else(|error| panic!("{error}")).remove(0);
         assert_eq!(first_certificate_subject(&entry.chain), owner, "{name}");
         let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&entry.key);
         let key = rustls::sign::CertifiedKey::new(entry.chain, key.unwrap());
@@ -69,7 +69,7 @@ fn trusted_certificates_load_from_trust_stores_and_key_stores() {
 }
 
 #[track_caller]
-fn assert_error_reason(result: Result<KeyEntry, StoreError>, expected: &str) {
+fn assert_error_reason<T>(result: Result<T, StoreError>, expected: &str) {
     let Err(error) = result else {
         panic!("expected an error");
     };
@@ -91,7 +91,7 @@ fn wrong_password_is_reported() {
         for password in ["canary", ""] {
             let reason = "password was incorrect";
             assert_error_reason(
-                new_store_file(golden_file_path(name), password).load_key(),
+                new_store_file(golden_file_path(name), password).load_keys(),
                 reason,
             );
         }
@@ -108,7 +108,7 @@ fn wrong_format_is_identified() {
             kind,
             ..new_store_file(path, "changeit")
         };
-        assert_error_reason(store.load_key(), expected);
+        assert_error_reason(store.load_keys(), expected);
     };
     let pem = std::fs::read(golden_file_path("plain.pem")).unwrap();
     let jks = std::fs::read(golden_file_path("key.jks")).unwrap();
@@ -136,7 +136,7 @@ fn wrong_format_is_identified() {
         StoreKind::Binary,
         "contains no private key",
     );
-    let missing = new_store_file(dir.path().join("missing.p12"), "").load_key();
+    let missing = new_store_file(dir.path().join("missing.p12"), "").load_keys();
     assert_error_reason(missing, "cannot be read: No such file");
     for (complete, kind) in [
         (jks, StoreKind::Binary),
@@ -151,7 +151,7 @@ fn wrong_format_is_identified() {
                 kind,
                 ..new_store_file(path, "changeit")
             };
-            assert!(store.load_key().is_err(), "{length} of {}", complete.len());
+            assert!(store.load_keys().is_err(), "{length} of {}", complete.len());
         }
     }
 }
@@ -172,7 +172,7 @@ fn password_file_may_end_with_one_newline() {
             password: StorePassword::File(path.clone()),
             ..new_store_file(golden_file_path("key.p12"), "")
         };
-        assert_eq!(store.load_key().is_ok(), is_valid, "{text:?}");
+        assert_eq!(store.load_keys().is_ok(), is_valid, "{text:?}");
         assert_eq!(store.file_paths().count(), 2);
     }
     std::fs::remove_file(&path).unwrap();
@@ -180,5 +180,60 @@ fn password_file_may_end_with_one_newline() {
         password: StorePassword::File(path),
         ..new_store_file(golden_file_path("key.p12"), "")
     };
-    assert_error_reason(store.load_key(), "password: cannot be read");
+    assert_error_reason(store.load_keys(), "password: cannot be read");
+}
+
+fn read_encrypted_key(scheme: &str) -> String {
+    std::fs::read_to_string(golden_file_path(&format!("encrypted/{scheme}.pem"))).unwrap()
+}
+
+#[test]
+fn keys_decrypt_with_every_scheme_that_java_supports() {
+    let plain = new_store_file(golden_file_path("plain.pem"), "").load_keys();
+    let expected = plain.unwrap().remove(0).key;
+    let parse =
+        |text: &str, password| pem::parse_private_key(text.as_bytes(), &Secret::new(password));
+    for scheme in [
+        "PBE-MD5-DES",
+        "PBE-SHA1-3DES",
+        "PBE-SHA1-RC2-40",
+        "PBE-SHA1-RC2-128",
+        "PBE-SHA1-RC4-40",
+        "PBE-SHA1-RC4-128",
+        "hmacWithSHA512-224",
+        "hmacWithSHA512-256",
+    ] {
+        let text = read_encrypted_key(scheme);
+        for text in [&text, &text.replace("ENCRYPTED ", "")] {
+            assert_eq!(parse(text, "changeit").unwrap(), expected, "{scheme}");
+        }
+        for password in ["canary", ""] {
+            let error = parse(&text, password).unwrap_err();
+            assert!(
+                matches!(error, StoreErrorKind::Password),
+                "{scheme}: {error}"
+            );
+        }
+    }
+    let error = parse(&read_encrypted_key("PBE-SHA1-2DES"), "changeit").unwrap_err();
+    let reason = "unsupported algorithm 1.2.840.113549.1.12.1.4; convert it";
+    assert!(error.to_string().contains(reason), "{error}");
+}
+
+#[test]
+fn excessive_iteration_count_is_rejected() {
+    // PBE-SHA1-3DES with a salt of one byte, 2^31 - 1 iterations and no data.
+    let der = b"\x30\x1b\x30\x17\x06\x0a\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x01\x03\
+                \x30\x09\x04\x01\x00\x02\x04\x7f\xff\xff\xff\x04\x00";
+    let error = encrypted_key::decrypt(der, &Secret::default()).unwrap_err();
+    assert!(error.to_string().contains("count is 2147483647"), "{error}");
+}
+
+#[test]
+fn jks_key_with_another_password_is_skipped() {
+    let store = new_store_file(golden_file_path("two-passwords.jks"), "changeit");
+    let keys = store.load_keys().unwrap();
+    let subjects = keys.iter().map(|key| first_certificate_subject(&key.chain));
+    assert_eq!(subjects.collect::<Vec<_>>(), ["CN=open"]);
+    assert_eq!(store.load_trusted_certificates().unwrap().len(), 2);
 }
