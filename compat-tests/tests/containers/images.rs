@@ -279,6 +279,11 @@ fn confluent_variables_enable_sasl_and_tls() -> Result<(), SkipReason> {
         ),
         ("zookeeper-shell localhost:2181 ls /", 0, "[a, zookeeper]"),
         (
+            "echo ls / | zookeeper-shell localhost:2181 | tail -n 1 | grep -Fx '[a, zookeeper]'",
+            0,
+            "",
+        ),
+        (
             "oxkeeper serve --check-config /conf/confluent/zoo.cfg",
             0,
             "",

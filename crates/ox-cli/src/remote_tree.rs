@@ -98,7 +98,11 @@ async fn connect(target: &ServerTarget) -> Result<Client, CallerError> {
     })?;
     match authentication {
         SaslOutcome::None | SaslOutcome::Succeeded => Ok(client),
-        SaslOutcome::JaasSectionMissing => Err("no SASL credentials are configured".into()),
+        SaslOutcome::JaasSectionMissing => {
+            let warnings = target.session.warnings.iter();
+            let causes = warnings.map(|warning| format!("{warning}\n"));
+            Err((causes.collect::<String>() + "no SASL credentials are configured").into())
+        }
         SaslOutcome::LoginUnavailable(why) | SaslOutcome::Failed(why) => Err(why.into()),
     }
 }

@@ -55,6 +55,10 @@ pub(crate) fn run(arguments: &StatusArgs) -> ExitCode {
         server = Some(endpoint.to_string());
         query_server_mode(&endpoint, tls.as_ref())
     });
+    // The cause comes first, because monitoring scripts read the last line of both streams.
+    if let Err((_, reason)) = &mode {
+        eprintln!("{reason}");
+    }
     let _ = match &mode {
         _ if arguments.json => {
             let error = mode.as_ref().err().map(|(_, reason)| reason);
@@ -66,10 +70,7 @@ pub(crate) fn run(arguments: &StatusArgs) -> ExitCode {
     };
     match mode {
         Ok(_) => ExitCode::SUCCESS,
-        Err((_, reason)) => {
-            eprintln!("{reason}");
-            ExitCode::FAILURE
-        }
+        Err(_) => ExitCode::FAILURE,
     }
 }
 

@@ -132,6 +132,48 @@ fn unreachable_systemd_socket_is_only_a_warning() {
     assert!(log.contains("cannot notify systemd"), "{log}");
 }
 
+/// Runs a shell command, in which `$0` is the binary and `$1` is `argument`.
+fn run_in_shell(script: &str, argument: &str) -> String {
+    let arguments = ["-c", script, OXKEEPER_BINARY, argument];
+    let output = Command::new("sh").args(arguments).output().unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn status_of_a_stopped_server_ends_with_apaches_sentence() {
+    let address = format!("127.0.0.1:{}", ox_launch::ports::reserve_until_exit());
+    let text = run_in_shell(r#""$0" status "$1" 2>&1"#, &address);
+    let sentence = "\nError contacting service. It is probably not running.\n";
+    assert!(
+        text.contains("refused") && text.ends_with(sentence),
+        "{text}"
+    );
+}
+
+#[test]
+fn shell_without_prompts_ends_with_the_result() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(&mut serve_command(&["0", &path_to_string(dir.path())]));
+    let script = r#"echo ls / | "$0" shell --no-prompt -server "$1""#;
+    let text = run_in_shell(script, &format!("127.0.0.1:{}", server.port));
+    assert!(
+        text.ends_with("\n[zookeeper]\n") && !text.contains("[zk:"),
+        "{text}"
+    );
+}
+
+#[test]
+fn shell_continues_without_an_unreadable_jaas_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = ServerProcess::start(&mut serve_command(&["0", &path_to_string(dir.path())]));
+    let script = r#"JVMFLAGS=-Djava.security.auth.login.config=/nonexistent \
+                    "$0" shell -server "$1" ls / 2>&1 && echo succeeded"#;
+    let text = run_in_shell(script, &format!("127.0.0.1:{}", server.port));
+    for expected in ["cannot read /nonexistent", "[zookeeper]\n", "succeeded"] {
+        assert!(text.contains(expected), "{text}");
+    }
+}
+
 #[test]
 fn second_server_on_the_same_directory_is_rejected() {
     let dir = tempfile::tempdir().unwrap();

@@ -27,9 +27,13 @@ const INITIAL_CONNECT_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs commands until end of input or `quit`, and returns the exit code. In the scripting
 /// modes, a script stops at the first failed command.
-pub(crate) async fn run(mut shell: Shell) -> u8 {
+pub(crate) async fn run(mut shell: Shell, no_prompt: bool) -> u8 {
     shell.console.print_banner("Welcome to ZooKeeper!");
-    shell.console.print_banner("JLine support is enabled");
+    shell.console.print_banner(if no_prompt {
+        "JLine support is disabled"
+    } else {
+        "JLine support is enabled"
+    });
     // Ignore failures: each command waits for the connection itself.
     let _ = timeout(INITIAL_CONNECT_WAIT, shell.connected_client()).await;
     let (requests, mut lines) = spawn_input_thread(shell.console.mode);
@@ -39,7 +43,11 @@ pub(crate) async fn run(mut shell: Shell) -> u8 {
             .require_session()
             .ok()
             .and_then(ManagedSession::try_client);
-        let prompt = shell.format_prompt();
+        let prompt = if no_prompt {
+            String::new()
+        } else {
+            shell.format_prompt()
+        };
         let Some(line) = next_line(
             &mut shell,
             &requests,

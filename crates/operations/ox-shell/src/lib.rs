@@ -50,6 +50,7 @@ Options:
       --cert <FILE>             Connect with TLS, and present the certificate in a PEM file
       --key <FILE>              The private key of --cert, if it is in a separate PEM file
   -q, --quiet                   Print only results, without banners or prompts
+      --no-prompt               Print no prompts, like Kafka's zookeeper-shell
       --json                    Print results and errors as JSON, one object per line
   -h, --help                    Print help";
 
@@ -130,6 +131,6 @@ async fn run_session(invocation: ShellInvocation, credentials: ShellCredentials)
             commands::run(&mut shell, &words).await;
             shell.exit_code
         }
-        None => interactive::run(shell).await,
+        None => interactive::run(shell, invocation.no_prompt).await,
     }
 }

@@ -2,7 +2,7 @@
 
 use ox_sasl::{DigestInitiator, HOST_PLACEHOLDER, SaslCredentials, SaslService};
 
-use super::jaas_file::{check_login_modules, read_jaas_file};
+use super::jaas_file::{check_login_modules, find_open_error, read_jaas_file};
 use super::kerberos::{KerberosContext, LoginModuleEntry};
 use crate::keys::{self, JAAS_FILE};
 use crate::problem::SettingOrigin;
@@ -14,8 +14,8 @@ pub enum SaslIdentity {
     /// SASL is not configured.
     #[default]
     None,
-    /// The JAAS file has no client section. The Java client reports an authentication failure and
-    /// continues.
+    /// The JAAS file is unreadable or has no client section. The Java client reports an
+    /// authentication failure and continues.
     Missing,
     /// DIGEST-MD5 or Kerberos credentials.
     Known(SaslCredentials),
@@ -32,6 +32,14 @@ pub(crate) fn read_sasl_identity(reader: &mut ConfigReader) -> SaslIdentity {
 fn read(reader: &mut ConfigReader) -> Option<SaslIdentity> {
     let named = reader.read_setting(keys::SASL_CLIENT_CONFIG);
     let name = reader.read_string(keys::SASL_CLIENT_CONFIG);
+    // Flags that are shared with a server can name a file that only the server's user may read.
+    if let Some((error, origin)) = find_open_error(reader)
+        && origin != SettingOrigin::Arguments
+    {
+        let text = format!("{error}; SASL authentication is disabled");
+        reader.report_warning(origin, JAAS_FILE, text);
+        return Some(SaslIdentity::Missing);
+    }
     let problems = reader.problems.len();
     let Some(file) = read_jaas_file(reader, &name) else {
         if let Some(RawSetting { origin, .. }) = named

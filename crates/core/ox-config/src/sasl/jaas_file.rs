@@ -21,16 +21,22 @@ pub(super) struct JaasFile {
     pub(super) jaas: JaasConfig,
 }
 
+/// Returns why the configured JAAS file cannot be opened, and where it is configured.
+pub(super) fn find_open_error(reader: &mut ConfigReader) -> Option<(String, SettingOrigin)> {
+    let RawSetting { value, origin } = reader.read_setting(JAAS_FILE)?;
+    let path = resolve_path(&value, &property_lookup(reader)).ok()?;
+    let error = match path.metadata() {
+        // Closing a pipe would break it for its writer.
+        Ok(metadata) if !metadata.is_file() => return None,
+        _ => std::fs::File::open(&path).err()?,
+    };
+    Some((format!("cannot read {}: {error}", path.display()), origin))
+}
+
 /// Reads the JAAS file. `section` is used only in error messages.
 pub(super) fn read_jaas_file(reader: &mut ConfigReader, section: &str) -> Option<JaasFile> {
     let RawSetting { value, origin } = reader.read_setting(JAAS_FILE)?;
-    let (file, flags) = (
-        reader.file_settings().clone(),
-        reader.system_properties().clone(),
-    );
-    let property = move |name: &str| system_property(&file, &flags, name);
-    // In Java, a second equals sign means that only this file is used.
-    let written = value.strip_prefix('=').unwrap_or(&value);
+    let property = property_lookup(reader);
     let mut failed = |origin: SettingOrigin, key: &dyn Display, why: &dyn Display| {
         let reason = format!(
             "No JAAS configuration section named '{section}' was found in '{value}'. {why}"
@@ -38,8 +44,8 @@ pub(super) fn read_jaas_file(reader: &mut ConfigReader, section: &str) -> Option
         reader.report_error(origin, key, reason, "");
         reader.mark_as_runtime_error();
     };
-    let path = match expand_properties(written, &property) {
-        Ok(path) => parse_path_or_url(&path),
+    let path = match resolve_path(&value, &property) {
+        Ok(path) => path,
         Err(error) => {
             failed(origin, &JAAS_FILE, &error);
             return None;
@@ -90,11 +96,22 @@ pub(super) fn check_login_modules(
     are_known
 }
 
-/// Parses a file location that is given either as a path or as a `file:` URL, as Java does.
-fn parse_path_or_url(value: &str) -> PathBuf {
-    let path = value.strip_prefix("file:").unwrap_or(value);
-    let path = path.strip_prefix("//").unwrap_or(path);
-    PathBuf::from(path)
+/// Resolves a file location that is given either as a path or as a `file:` URL, as Java does.
+fn resolve_path(
+    value: &str,
+    property: &impl Fn(&str) -> Option<String>,
+) -> Result<PathBuf, String> {
+    // In Java, a second equals sign means that only this file is used.
+    let value = value.strip_prefix('=').unwrap_or(value);
+    let value = expand_properties(value, property).map_err(|error| error.to_string())?;
+    let path = value.strip_prefix("file:").unwrap_or(&value);
+    Ok(PathBuf::from(path.strip_prefix("//").unwrap_or(path)))
+}
+
+fn property_lookup(reader: &ConfigReader) -> impl Fn(&str) -> Option<String> + use<> {
+    let file = reader.file_settings().clone();
+    let flags = reader.system_properties().clone();
+    move |name| system_property(&file, &flags, name)
 }
 
 fn read_file_with_size_limit(path: &Path) -> std::io::Result<Vec<u8>> {

@@ -134,6 +134,27 @@ fn identity_comes_from_configured_jaas_section() {
 }
 
 #[test]
+fn unreadable_jaas_file_in_shared_flags_is_only_a_warning() {
+    let property = "java.security.auth.login.config=/nonexistent/jaas.conf";
+    for more in ["", "-Dzookeeper.sasl.clientconfig=Me"] {
+        let config = load_for_session(&ClientSources {
+            jvm_flags: format!("-D{property} {more}"),
+            ..ClientSources::default()
+        });
+        let config = config.unwrap();
+        assert!(matches!(config.sasl, SaslIdentity::Missing));
+        let warning = config.warnings[0].to_string();
+        assert!(
+            warning.contains("cannot read /nonexistent/jaas.conf"),
+            "{warning}"
+        );
+    }
+    load_with_properties(&[property]).unwrap_err();
+    let server = minimal_fixture("").with_jvm_flags("", &format!("-D{property}"));
+    assert!(server.expect_errors().0[0].contains("No JAAS configuration section"));
+}
+
+#[test]
 fn unusable_client_login_is_rejected() {
     let kerberos = "Client { com.sun.security.auth.module.Krb5LoginModule required; };";
     let no_credentials = "Client { org.apache.zookeeper.server.auth.DigestLoginModule required; };";

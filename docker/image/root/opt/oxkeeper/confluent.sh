@@ -52,7 +52,10 @@ case $name in
         [ $# -gt 0 ] || fail "usage: zookeeper-shell HOST:PORT [COMMAND]"
         [[ " $* " != *" -zk-tls-config-file "* ]] ||
             fail "-zk-tls-config-file is not supported; pass ZooKeeper's client properties with -client-configuration"
-        CLIENT_JVMFLAGS=$client_flags exec /oxkeeper shell -server "$@"
+        # Scripts pipe in a command, and expect its result on a line of its own.
+        options=()
+        [ -t 0 ] || options=(--no-prompt)
+        CLIENT_JVMFLAGS=$client_flags exec /oxkeeper shell "${options[@]}" -server "$@"
         ;;
     cub)
         [[ $# = 3 && $1 = zk-ready && $3 =~ ^[1-9][0-9]{0,5}$ ]] ||
