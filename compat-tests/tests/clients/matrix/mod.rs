@@ -7,6 +7,7 @@
 
 mod clients;
 mod driver_steps;
+mod source_versions;
 
 use clients::ClientLibrary;
 use compat_tests::comparison::check_results;
@@ -23,7 +24,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
         name: client.test_name(),
         run: Box::new(move || run_case(&client, full)),
     });
-    cases.collect()
+    let source_versions = TestCase {
+        name: "trial_check_lists_the_changes_from_old_servers".to_owned(),
+        run: Box::new(source_versions::check_lists_the_observed_changes),
+    };
+    cases.chain([source_versions]).collect()
 }
 
 fn run_case(client: &ClientLibrary, is_full_run: bool) -> Result<(), SkipReason> {

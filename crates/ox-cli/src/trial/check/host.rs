@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use indicatif::HumanBytes;
-use ox_config::Config;
+use ox_config::{Config, EnsembleSettings};
+use ox_proto::PeerAddress;
 use ox_toolkit::logs::VERSION_DIR_NAME;
 use rustix::fs::{Access, access, statvfs};
 
@@ -44,9 +45,61 @@ pub(super) fn check_ports(config: &Config, server: Option<&RunningServer>, repor
                     "cannot listen on the {name} {}:{port}: {error}",
                     host.as_deref().unwrap_or("*")
                 ),
-                "run this check on the server's host, and free the port or correct the address",
+                match (error.kind(), name) {
+                    (ErrorKind::AddrNotAvailable, "quorum port" | "election port") => {
+                        "run this check on the server's host; if this is a NAT or service \
+                         address, set quorumListenOnAllIPs=true"
+                    }
+                    _ => "run this check on the server's host, and free the port or correct the address",
+                },
             ),
             Ok(()) => {}
+        }
+    }
+    if let Some(ensemble) = &config.ensemble {
+        check_shared_quorum_port(config, ensemble, report);
+    }
+}
+
+/// Reports each member on this host that has the same quorum port. That works in Apache ZooKeeper,
+/// where only the leader listens on it.
+fn check_shared_quorum_port(config: &Config, ensemble: &EnsembleSettings, report: &mut Report) {
+    let resolve = |host: &str| -> Vec<IpAddr> {
+        let found = ox_net::resolve_host_blocking(host, 0, config.families);
+        found.iter().flatten().map(SocketAddr::ip).collect()
+    };
+    let is_local = |ip: &IpAddr| {
+        ip.is_loopback()
+            || ip.is_unspecified()
+            || ox_platform::current().local_addresses().contains(ip)
+    };
+    let conflicts = |own: &PeerAddress, other: &PeerAddress| {
+        // Members with the same election port are on different hosts, even if a proxy or a service
+        // address makes them appear local.
+        if own.quorum_port != other.quorum_port || own.election_port == other.election_port {
+            return false;
+        }
+        let (ours, theirs) = (resolve(&own.host), resolve(&other.host));
+        if ensemble.settings.listen_on_all_addresses || ours.iter().any(IpAddr::is_unspecified) {
+            theirs.iter().any(is_local)
+        } else {
+            theirs
+                .iter()
+                .any(|ip| ip.is_unspecified() || ours.contains(ip))
+        }
+    };
+    let members = &ensemble.members.members;
+    for (id, member) in members.iter().filter(|(id, _)| **id != ensemble.id) {
+        let mut own = members[&ensemble.id].addresses.iter();
+        if let Some(own) = own.find(|own| member.addresses.iter().any(|it| conflicts(own, it))) {
+            report.add_blocker(
+                format!(
+                    "server.{} is on this host and has the same quorum port, {}, on which Oxkeeper \
+                     listens even when it is not the leader",
+                    id.0, own.quorum_port
+                ),
+                "give each member on this host its own quorum port, in every member's configuration",
+            );
         }
     }
 }

@@ -1,4 +1,6 @@
-//! Identifies the running server, and reports the defaults in which its version differs.
+//! Identifies the running server and its version.
+
+mod changes;
 
 use std::path::Path;
 
@@ -8,6 +10,7 @@ use ox_proto::{Endpoint, Zxid};
 use ox_toolkit::apache_process::find_config_file;
 use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 
+use self::changes::Release;
 use super::report::Report;
 use crate::four_letter_word::query;
 
@@ -91,7 +94,7 @@ pub(super) fn check(
         ),
     }
     let release = version.as_deref().and_then(parse_release);
-    check_defaults(config, release, report);
+    changes::report_changes(config, release, report);
     report.version = release.and(version).map(|it| {
         format!(
             "Apache ZooKeeper {}",
@@ -147,30 +150,11 @@ fn find_jar_version(class_path: &str) -> Option<String> {
     })
 }
 
-/// Returns the major and minor version.
-fn parse_release(version: &str) -> Option<(u32, u32)> {
-    let mut numbers = version.split('.').map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
-}
-
-fn check_defaults(config: &Config, release: Option<(u32, u32)>, report: &mut Report) {
-    let settings = &config.redacted;
-    let is_unset = |key: &str| {
-        let property = format!("zookeeper.{key}");
-        settings.file_value(key).is_none() && !settings.properties.contains_key(&property)
-    };
-    if is_unset("admin.enableServer") && release.is_none_or(|it| ((3, 5)..(3, 10)).contains(&it)) {
-        report.add_warning(
-            "Apache ZooKeeper 3.5 to 3.9 enable the AdminServer by default, but Oxkeeper does not",
-            "set admin.enableServer to true if anything uses it, and otherwise to false",
-        );
-    }
-    if is_unset("4lw.commands.whitelist") && release.is_some_and(|it| it < (3, 5)) {
-        report.add_warning(
-            "Apache ZooKeeper 3.4 allows most four-letter words by default, but Oxkeeper allows only srvr",
-            "list the words that your probes use, such as 4lw.commands.whitelist=srvr,stat,ruok,mntr",
-        );
-    }
+/// Parses the first three numbers of a version, which a vendor may have extended.
+fn parse_release(version: &str) -> Option<Release> {
+    let mut numbers = version.split(['.', '-']).map(|number| number.parse().ok());
+    let (major, minor) = (numbers.next()??, numbers.next()??);
+    Some((major, minor, numbers.next().flatten().unwrap_or(0)))
 }
 
 #[cfg(test)]
@@ -184,6 +168,18 @@ mod tests {
         assert!(parse("0x200000000").is_ahead_of(Zxid::ZERO, 4));
         assert!(parse("0x200000001").is_ahead_of(Zxid::new(1, 9), 6));
         assert!(!parse("0x200000001").is_ahead_of(Zxid::new(2, 2), 4));
+    }
+
+    #[test]
+    fn vendor_suffixes_are_ignored() {
+        for version in [
+            "3.5.5",
+            "3.5.5-78--1",
+            "3.5.5.7.1.7.0-551",
+            "3.5.5-cdh6.3.2",
+        ] {
+            assert_eq!(parse_release(version), Some((3, 5, 5)), "{version}");
+        }
     }
 
     #[test]
