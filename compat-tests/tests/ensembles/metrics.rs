@@ -111,6 +111,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             server_log::json_log_goes_to_a_file_that_is_reopened,
         ),
         (
+            "rolling_file_replaces_stdout_after_startup",
+            server_log::rolling_file_replaces_stdout_after_startup,
+        ),
+        (
             "log_file_that_is_stdout_has_no_duplicates",
             server_log::log_file_that_is_stdout_has_no_duplicates,
         ),

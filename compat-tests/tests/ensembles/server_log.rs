@@ -51,6 +51,32 @@ pub(crate) fn json_log_goes_to_a_file_that_is_reopened() -> Result<(), SkipReaso
     Ok(())
 }
 
+pub(crate) fn rolling_file_replaces_stdout_after_startup() -> Result<(), SkipReason> {
+    for (appenders, log_dir, is_on_stdout) in [
+        ("INFO,ROLLINGFILE", "logs", false),
+        ("INFO, CONSOLE, ROLLINGFILE", "logs", true),
+        // The file cannot be opened.
+        ("INFO,ROLLINGFILE", "zoo.cfg", true),
+    ] {
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+            .with_env_var("ZOO_LOG4J_PROP", appenders)
+            .with_env_var("ZOO_LOG_DIR", log_dir);
+        setup.start()?.terminate();
+        let has_last_line = |name| {
+            let log = fs::read_to_string(home.path().join(name));
+            log.is_ok_and(|log| log.contains("Exiting JVM with code 0"))
+        };
+        assert_eq!(has_last_line("server.log"), is_on_stdout, "{appenders}");
+        assert_eq!(has_last_line("logs/zookeeper.log"), log_dir == "logs");
+
+        let failed = setup.with_config("dataDir", "zoo.cfg/data").try_start()?;
+        let log = failed.err().expect("the start fails").log;
+        assert!(log.contains("Exiting JVM with code 3"), "{log}");
+    }
+    Ok(())
+}
+
 pub(crate) fn log_file_that_is_stdout_has_no_duplicates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())

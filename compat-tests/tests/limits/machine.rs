@@ -7,6 +7,7 @@
 mod moved_members;
 
 use std::net::{Ipv6Addr, SocketAddr};
+use std::os::unix::net::UnixDatagram;
 
 use compat_tests::cache;
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, wait_for};
@@ -35,6 +36,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             ipv4_address_does_not_listen_on_ipv6,
         ),
         ("start_waits_for_the_end_of_a_dns_outage", waits_for_dns),
+        (
+            "systemd_does_not_wait_for_dns",
+            systemd_does_not_wait_for_dns,
+        ),
         (
             "unresolved_host_name_is_retried",
             responds_before_name_resolves,
@@ -216,6 +221,36 @@ fn waits_for_dns() -> Result<(), SkipReason> {
     let other_home = tempfile::tempdir().expect("create a temporary directory");
     let server = setup.with_home(other_home.path()).spawn()?;
     server.wait_for_log("retrying every second");
+    server.terminate();
+    Ok(())
+}
+
+fn systemd_does_not_wait_for_dns() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let hosts = PrivateHostsFile::create(home.path(), "")?;
+    let enter = hosts.wrapper_command();
+    let enter: Vec<&str> = enter.iter().map(String::as_str).collect();
+    let socket = home.path().join("notify");
+    let systemd = UnixDatagram::bind(&socket).expect("bind the socket");
+    systemd
+        .set_nonblocking(true)
+        .expect("set the socket option");
+    let receive = || {
+        let mut message = [0; 200];
+        let length = wait_for("a notification", || systemd.recv(&mut message).ok());
+        String::from_utf8_lossy(&message[..length]).into_owned()
+    };
+    let port = ReservedPort::reserve();
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_wrapper(&enter)
+        .with_env_var("NOTIFY_SOCKET", &socket.display().to_string())
+        .with_config("clientPort", &port.number().to_string())
+        .with_config("clientPortAddress", "zk.test")
+        .spawn()?;
+    let first = receive();
+    assert!(first.starts_with("READY=1\nSTATUS=Not serving"), "{first}");
+    hosts.add_entry("127.0.0.1 zk.test");
+    assert_eq!(receive(), "READY=1\nSTATUS=Mode: standalone\n");
     server.terminate();
     Ok(())
 }

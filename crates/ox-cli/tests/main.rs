@@ -5,5 +5,6 @@
 mod check_config;
 mod closed_stdout;
 mod dependencies;
+mod predictions;
 mod scripts;
 mod serving;

@@ -14,7 +14,7 @@ use crate::env_files::EnvFiles;
 use crate::extensions::Extensions;
 use crate::keys::{self, Key};
 use crate::listen::{ListenConfig, read_address_families, read_client_listener};
-use crate::logging::LoggingSettings;
+use crate::logging::{self, LoggingSettings};
 use crate::metrics::MetricsSettings;
 use crate::overload::OverloadSettings;
 use crate::problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
@@ -28,7 +28,7 @@ use crate::sections::{
 use crate::sources::ConfigSources;
 use crate::throttles::ThrottleSettings;
 use crate::tls::{self, TlsSettings};
-use crate::{data_dirs, file, flags, unused_settings, value};
+use crate::{data_dirs, file, flags, own_address, unused_settings, value};
 
 /// Apache ZooKeeper's exit code for an unusable data directory.
 const DATA_DIR_EXIT_CODE: u8 = 3;
@@ -168,6 +168,13 @@ impl Config {
         self.extensions().clickhouse_max_read_bytes
     }
 
+    /// Returns whether the log file replaces standard output. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn logs_only_to_file(&self) -> bool {
+        let root_logger = self.redacted.properties.get(&keys::ROOT_LOGGER.to_string());
+        root_logger.is_some_and(|root_logger| logging::is_file_only(root_logger))
+    }
+
     /// Returns the settings that have no field of their own.
     pub fn extensions(&self) -> &Extensions {
         &self.redacted.extensions
@@ -181,6 +188,14 @@ impl Config {
     ) -> Result<Self, ConfigErrors> {
         let mut config = Self::read(base, &mut reader);
         data_dirs::warn_if_swapped(&mut reader, &config.data_dir, &config.data_log_dir);
+        if let Some(ensemble) = &config.ensemble {
+            own_address::warn_if_not_local(
+                &mut reader,
+                ensemble,
+                &config.data_dir,
+                config.families,
+            );
+        }
         unused_settings::check_unread_settings(&mut reader);
         tls::warn_about_ignored_flags(&mut reader);
         warnings.append(&mut reader.warnings);

@@ -30,6 +30,7 @@ mod listen;
 mod logging;
 mod metrics;
 mod overload;
+mod own_address;
 mod problem;
 mod providers;
 mod rates;

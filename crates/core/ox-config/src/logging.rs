@@ -59,7 +59,7 @@ pub struct LoggingSettings {
     pub root_logger_level: LogLevel,
     /// `logFormat`.
     pub format: LogFormat,
-    /// The file that receives the log in addition to standard output.
+    /// The file that receives the log.
     pub file: Option<PathBuf>,
 }
 
@@ -104,6 +104,31 @@ impl LoggingSettings {
     }
 }
 
+/// Returns whether the root logger has the ROLLINGFILE appender, but no console appender.
+pub(crate) fn is_file_only(root_logger: &str) -> bool {
+    let has = |kind| appenders(root_logger).any(|(_, found)| found == Some(kind));
+    has(Appender::RollingFile) && !has(Appender::Console)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Appender {
+    Console,
+    RollingFile,
+}
+
+/// Returns the name of each appender of a root logger, and its kind if it is supported.
+fn appenders(root_logger: &str) -> impl Iterator<Item = (&str, Option<Appender>)> {
+    let names = root_logger.split(',').skip(1).map(str::trim);
+    names.filter(|name| !name.is_empty()).map(|name| {
+        let kind = match name.to_ascii_uppercase().as_str() {
+            "CONSOLE" | "STDOUT" => Some(Appender::Console),
+            "ROLLINGFILE" => Some(Appender::RollingFile),
+            _ => None,
+        };
+        (name, kind)
+    })
+}
+
 fn read_choice<T>(
     reader: &mut ConfigReader,
     key: Key,
@@ -121,14 +146,16 @@ fn read_choice<T>(
 /// Returns the path of the log file, if `logFile` or the ROLLINGFILE appender asks for one.
 fn read_file_path(reader: &mut ConfigReader, root_logger: &RawSetting) -> Option<PathBuf> {
     let directory = PathBuf::from(reader.read_string(keys::LOG_DIR));
-    let rolling_file = reader.read_string(keys::ROLLING_LOG_FILE);
+    let rolling_file = reader.read_non_empty(keys::ROLLING_LOG_FILE);
+    let rolling_file =
+        rolling_file.map_or_else(|| keys::ROLLING_LOG_FILE.default_value(), |it| it.value);
     let mut name = reader.read_non_empty(keys::LOG_FILE).map(|it| it.value);
     let RawSetting { value, origin } = root_logger;
-    for appender in value.split(',').skip(1).map(str::trim) {
-        match appender.to_ascii_uppercase().as_str() {
-            "" | "CONSOLE" | "STDOUT" => {}
-            "ROLLINGFILE" => name = name.or_else(|| Some(rolling_file.clone())),
-            _ => {
+    for (appender, kind) in appenders(value) {
+        match kind {
+            Some(Appender::Console) => {}
+            Some(Appender::RollingFile) => name = name.or_else(|| Some(rolling_file.clone())),
+            None => {
                 let text = format!(
                     "the appender {appender} is ignored; for a log file, use ROLLINGFILE or \
                          set logFile"
@@ -160,7 +187,7 @@ fn warn_about_file_appenders(reader: &mut ConfigReader) {
         };
         let asks_for_file = match path.extension().is_some_and(|it| it == "xml") {
             true => has_xml_file_appender(&String::from_utf8_lossy(&file.bytes)),
-            false => has_log4j_file_appender(&file.bytes),
+            false => has_log4j_file_appender(&file.bytes, reader.system_properties()),
         };
         if asks_for_file {
             let text = "no effect: the file appender is ignored, and the log goes to standard \
@@ -184,8 +211,9 @@ fn has_xml_file_appender(xml: &str) -> bool {
     })
 }
 
-/// Returns whether the root logger of a log4j configuration uses a file appender.
-fn has_log4j_file_appender(bytes: &[u8]) -> bool {
+/// Returns whether the root logger of a log4j configuration uses a file appender. As in log4j,
+/// system properties override the file's variables.
+fn has_log4j_file_appender(bytes: &[u8], flags: &BTreeMap<String, RawSetting>) -> bool {
     let entries = properties::parse(bytes).entries.into_iter();
     let values: BTreeMap<_, _> = entries.map(|entry| (entry.key, entry.value)).collect();
     let Some(root) = values.get("log4j.rootLogger") else {
@@ -195,7 +223,13 @@ fn has_log4j_file_appender(bytes: &[u8]) -> bool {
         .trim()
         .strip_prefix("${")
         .and_then(|it| it.strip_suffix('}'));
-    let root = variable.and_then(|name| values.get(name)).unwrap_or(root);
+    let look_up = |name| {
+        flags
+            .get(name)
+            .map(|it| &it.value)
+            .or_else(|| values.get(name))
+    };
+    let root = variable.and_then(look_up).unwrap_or(root);
     root.split(',').skip(1).any(|name| {
         let class = values.get(&format!("log4j.appender.{}", name.trim()));
         class.is_some_and(|class| class.contains("FileAppender"))
@@ -227,7 +261,7 @@ mod tests {
                  log4j.appender.C=org.apache.log4j.ConsoleAppender\n\
                  log4j.appender.F=org.apache.log4j.RollingFileAppender\n"
             );
-            has_log4j_file_appender(text.as_bytes())
+            has_log4j_file_appender(text.as_bytes(), &BTreeMap::new())
         };
         assert_eq!(["C", "C, F"].map(has_file), [false, true]);
     }

@@ -13,6 +13,7 @@ mod client;
 mod ensemble;
 mod files;
 mod inline;
+mod launchers;
 mod sasl;
 pub(crate) mod table;
 mod throttles;

@@ -3,11 +3,15 @@
 //! Invariant: if ignoring a setting would weaken security, it is a startup error. Any other unread
 //! setting that could have had an effect produces a warning. Source: operations.md 1.12.
 
+use std::collections::BTreeMap;
+
 use crate::keys::{self, Key, KeySource, SupportLevel, ValueType};
 use crate::problem::SettingOrigin;
 use crate::reader::{ConfigReader, RawSetting};
 use crate::value::is_empty_or_false;
 use crate::{lint, providers};
+
+const UNKNOWN_KEY_WARNING: &str = "unknown key, no effect";
 
 const REQUIRE_SASL_HINT: &str =
     "to reject clients without SASL, set sessionRequireClientSASLAuth=true";
@@ -51,13 +55,14 @@ const SECURITY_KEYS: &[Key] = &[
     keys::ANY_X509,
 ];
 
-/// Prefixes of JVM and logging properties, which are not reported as unknown.
+/// Prefixes of the properties of the JVM, of logging and of launchers, which are not reported as unknown.
 const JVM_PREFIXES: &[&str] = &[
     "com.sun.",
     "file.encoding",
     "java.",
     "javax.",
     "jdk.",
+    "kafka.logs.dir",
     "log4j.",
     "log4j2.",
     "logback.",
@@ -65,6 +70,7 @@ const JVM_PREFIXES: &[&str] = &[
     "sun.",
     "user.",
     "zookeeper.audit.log",
+    "zookeeper.auditlog.",
     "zookeeper.console.threshold",
     "zookeeper.jmx.",
     "zookeeper.log.",
@@ -86,8 +92,25 @@ pub(crate) fn check_unread_settings(reader: &mut ConfigReader) {
     for (key, setting) in reader.file_settings().clone() {
         check_file_key(reader, &key, &setting);
     }
+    let first_flag_warning = reader.warnings.len();
     for (name, setting) in reader.system_properties().clone() {
         check_flag(reader, &name, &setting);
+    }
+    merge_foreign_properties(reader, first_flag_warning);
+}
+
+/// Merges the warnings about the properties of other software into one for each origin. `first` is
+/// the index of the first warning about a property.
+fn merge_foreign_properties(reader: &mut ConfigReader, first: usize) {
+    let foreign = reader.warnings.extract_if(first.., |warning| {
+        warning.text == UNKNOWN_KEY_WARNING && !warning.key.starts_with("zookeeper.")
+    });
+    let mut names = BTreeMap::<_, Vec<_>>::new();
+    for warning in foreign {
+        names.entry(warning.origin).or_default().push(warning.key);
+    }
+    for (origin, names) in names {
+        reader.report_warning(origin, names.join(", "), UNKNOWN_KEY_WARNING);
     }
 }
 
@@ -307,7 +330,7 @@ fn unknown_key_warning(key: &str) -> String {
         Some((distance, name)) if distance <= 1 + name.len() / 8 => {
             format!("unknown key, no effect; did you mean {name}?")
         }
-        _ => "unknown key, no effect".to_owned(),
+        _ => UNKNOWN_KEY_WARNING.to_owned(),
     }
 }
 

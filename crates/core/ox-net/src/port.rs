@@ -29,6 +29,10 @@ pub fn bind_listeners(addresses: &[SocketAddr], backlog: i32) -> io::Result<Vec<
                 listeners.push(listener);
                 continue;
             }
+            Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => {
+                let text = format!("{address} is not an address of this host: {error}");
+                io::Error::new(error.kind(), text)
+            }
             Err(error) => io::Error::new(error.kind(), format!("{address}: {error}")),
         };
         match (error.kind(), listeners.is_empty()) {

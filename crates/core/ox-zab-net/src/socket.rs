@@ -127,7 +127,10 @@ async fn bind_endpoint(
         Err(error) => Err(error),
     };
     listeners.map_err(|error| {
-        let text = format!("cannot listen on {endpoint}: {error}");
+        let mut text = format!("cannot listen on {endpoint}: {error}");
+        if error.kind() == io::ErrorKind::AddrNotAvailable {
+            text += "; if it is a NAT or service address, set quorumListenOnAllIPs=true";
+        }
         io::Error::new(error.kind(), text)
     })
 }

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,13 @@ use super::log_output::LogOutput;
 /// How long an exiting process waits for buffered log lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
-static OUTPUTS: OnceLock<Vec<Arc<LogOutput>>> = OnceLock::new();
+static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
+
+struct Outputs {
+    stdout: Option<Arc<LogOutput>>,
+    file: Option<Arc<LogOutput>>,
+    is_stdout_muted: AtomicBool,
+}
 
 /// A handle that changes the log level.
 pub(super) struct LogFilter(reload::Handle<EnvFilter, Registry>);
@@ -60,7 +67,11 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
         Some((path, Err(error))) => (None, Some((path, error))),
         None => (None, None),
     };
-    OUTPUTS.get_or_init(|| stdout.into_iter().chain(file).collect());
+    OUTPUTS.get_or_init(|| Outputs {
+        stdout: stdout.ok(),
+        file,
+        is_stdout_muted: AtomicBool::new(false),
+    });
 
     let (filter, handle) = reload::Layer::new(build_filter(settings));
     let lines = tracing_subscriber::fmt::layer()
@@ -87,6 +98,14 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
         );
     }
     LogFilter(handle)
+}
+
+/// Stops logging to standard output, provided that the log file is open.
+pub(super) fn mute_standard_output(file: &Path) {
+    if let Some(outputs) = OUTPUTS.get().filter(|outputs| outputs.file.is_some()) {
+        tracing::info!("the log continues only in {}", file.display());
+        outputs.is_stdout_muted.store(true, Ordering::Relaxed);
+    }
 }
 
 fn is_standard_output(path: &Path) -> io::Result<bool> {
@@ -122,7 +141,8 @@ fn build_filter(settings: &LoggingSettings) -> EnvFilter {
 /// Waits until the buffered lines are written, for at most [`FLUSH_TIMEOUT`].
 pub(super) fn flush() {
     let deadline = Instant::now() + FLUSH_TIMEOUT;
-    for output in OUTPUTS.get().into_iter().flatten() {
+    let outputs = OUTPUTS.get().into_iter();
+    for output in outputs.flat_map(|outputs| outputs.stdout.iter().chain(&outputs.file)) {
         output.flush(deadline);
     }
 }
@@ -132,8 +152,12 @@ struct AllOutputs;
 
 impl Write for AllOutputs {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        for output in OUTPUTS.get().into_iter().flatten() {
-            output.push(line);
+        if let Some(outputs) = OUTPUTS.get() {
+            let is_muted = outputs.is_stdout_muted.load(Ordering::Relaxed);
+            let stdout = outputs.stdout.iter().filter(|_| !is_muted);
+            stdout
+                .chain(&outputs.file)
+                .for_each(|output| output.push(line));
         }
         Ok(line.len())
     }

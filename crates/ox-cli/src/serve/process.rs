@@ -59,6 +59,11 @@ impl Process {
             quit,
             hangup,
         } = self;
+        let only_log = config
+            .logging
+            .file
+            .clone()
+            .filter(|_| config.logs_only_to_file());
         // SIGTERM and SIGINT terminate the process while it loads.
         let loaded = LoadedServer::load(config)?;
         let mut terminate = listen(&runtime, SignalKind::terminate())?;
@@ -76,7 +81,12 @@ impl Process {
                 biased;
                 started = Server::start_from_loaded_state(loaded, services) => Arc::new(started?),
                 () = &mut signalled => return Ok(()),
+                never = systemd::report_delayed_start() => match never {},
             };
+            // Until now, standard output had to show why a start fails.
+            if let Some(file) = &only_log {
+                logging::mute_standard_output(file);
+            }
             let stopping = CancellationToken::new();
             tokio::spawn(dump_threads_on(quit, Arc::clone(&server)));
             tokio::spawn(reloader.run(hangup, Arc::clone(&server)));

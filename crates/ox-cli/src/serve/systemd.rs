@@ -1,10 +1,11 @@
 //! Notifies systemd of the server's readiness, role and shutdown.
 //!
-//! Invariant: the server never blocks on systemd. Ready means that the data is loaded and the ports
-//! are open, not that there is a leader; otherwise members that are started sequentially would
-//! deadlock. Source: sd_notify(3).
+//! Invariant: the server never blocks on systemd. Ready means that the data is loaded, and that the
+//! ports are open or [`MAX_PORT_WAIT`] has passed. It does not mean that there is a leader; otherwise
+//! members that are started sequentially would deadlock. Source: sd_notify(3).
 
-use std::ffi::OsStr;
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::net;
 use std::sync::Arc;
@@ -17,10 +18,31 @@ use tokio_util::sync::CancellationToken;
 /// How often the status text shown by `systemctl status` is refreshed.
 const STATUS_UPDATE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long systemd waits for the ports once the data is loaded. The server itself waits for as long
+/// as DNS fails, which is forever for some mistyped names.
+const MAX_PORT_WAIT: Duration = Duration::from_secs(10);
+
+fn notify_socket() -> Option<OsString> {
+    std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
+}
+
+/// Completes systemd's start job after [`MAX_PORT_WAIT`]. To be dropped when the ports are open.
+pub(super) async fn report_delayed_start() -> Infallible {
+    if let Some(name) = notify_socket() {
+        tokio::time::sleep(MAX_PORT_WAIT).await;
+        let status = "Not serving: cannot open the ports yet; see the log";
+        // The journal shows standard error, but not the log.
+        eprintln!("{status}");
+        // A failure is reported once the server has started.
+        let _ = send(&name, &format!("READY=1\nSTATUS={status}\n")).await;
+    }
+    std::future::pending().await
+}
+
 /// Sends systemd notifications until `stop` is cancelled. Does nothing unless `NOTIFY_SOCKET` is
 /// set.
 pub(crate) async fn run(server: Arc<Server>, stop: CancellationToken) {
-    let Some(name) = std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty()) else {
+    let Some(name) = notify_socket() else {
         return;
     };
     let reported = stop

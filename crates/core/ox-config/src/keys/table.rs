@@ -618,8 +618,8 @@ key_table! {
             "Oxkeeper extension. Also write the log to this rotating file, relative to \
              `zookeeper.log.dir`");
         ROOT_LOGGER = key("zookeeper.root.logger", Flag, Text, Value("INFO,CONSOLE"), Supported,
-            "Log level and appenders. `ROLLINGFILE` enables the log file. Also set by \
-             `ZOO_LOG4J_PROP`");
+            "Log level and appenders. `ROLLINGFILE` enables the log file, which replaces standard \
+             output unless `CONSOLE` is listed too. Also set by `ZOO_LOG4J_PROP`");
         ROLLING_LOG_FILE = key("zookeeper.log.file", Flag, Path, Value("zookeeper.log"), Supported,
             "Name of the log file that `ROLLINGFILE` enables");
     }

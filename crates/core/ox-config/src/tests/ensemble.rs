@@ -856,7 +856,14 @@ fn myid_of_another_host_produces_warning() {
         ],
     );
     assert_warnings(&start("0.0.0.0", "203.0.113.1"), &[]);
-    assert_warnings(&start("203.0.113.1", "203.0.113.2"), &[]);
+    assert_warnings(
+        &start("203.0.113.1", "203.0.113.2"),
+        &[
+            "zoo.cfg:5: server.1: 203.0.113.1 is not an address of this host, so the server cannot \
+             listen on it; correct the address or myid, or if it is a NAT or service address, set \
+             quorumListenOnAllIPs=true",
+        ],
+    );
 }
 
 #[test]

@@ -112,6 +112,7 @@ fn warning_fault_id(warning: &ConfigWarning) -> Id {
     match () {
         () if is_myid => Id::Id1,
         () if warning.text.contains("certificate") => Id::Tls1,
+        () if warning.text.contains("not an address of this host") => Id::Port1,
         () => Id::Cfg2,
     }
 }
