@@ -357,7 +357,9 @@ impl DiskStore {
                 quarantine::preserve_all_files(&self.dirs, QuarantineReason::Snap)
             }
             QuarantinePolicy::After(zxid) => {
-                quarantine::preserve_records_after(&self.dirs, zxid, QuarantineReason::Snap)
+                quarantine::preserve_records_after(&self.dirs, zxid, QuarantineReason::Snap)?;
+                // The snapshot also replaces the earlier history.
+                self.quarantine_history(QuarantinePolicy::Temporarily)
             }
             QuarantinePolicy::UntilPurge => quarantine::preserve_contained_files(&self.dirs),
             QuarantinePolicy::Temporarily => {

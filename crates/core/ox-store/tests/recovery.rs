@@ -695,6 +695,18 @@ fn snap_and_trunc_quarantine_what_they_replace() {
 }
 
 #[test]
+fn snap_keeps_the_history_before_an_uncommitted_tail() {
+    let server = TestServer::new(true);
+    server.log_record_and_shut_down(SECOND_ZXID, &encode_create_record(SECOND_ZXID));
+    server.execute_requests(&[DiskRequest::Install(QuarantinePolicy::After(FIRST_ZXID))]);
+    let expected = [QuarantineReason::Snap, QuarantineReason::Superseded];
+    assert_eq!(server.quarantine_reasons(), expected);
+    let kept = list_entries(&server.open_data_dirs()).unwrap();
+    let replaced = ox_store::load_database(&kept[1].dirs, &server.settings).unwrap();
+    assert_eq!(replaced.state.tree.last_zxid(), SECOND_ZXID);
+}
+
+#[test]
 fn recover_fails_if_the_only_data_is_in_a_legacy_quarantine() {
     let server = TestServer::with_logged_record(true, &encode_create_record(FIRST_ZXID));
     let dirs = server.open_data_dirs();
