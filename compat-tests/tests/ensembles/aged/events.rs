@@ -64,7 +64,7 @@ fn choose<T: Copy>(random: &mut StdRng, options: &[T]) -> T {
 }
 
 impl Event {
-    pub(super) fn generate(random: &mut StdRng, has_reconfig: bool) -> Self {
+    pub(super) fn generate(random: &mut StdRng, has_reconfig: bool, is_last: bool) -> Self {
         use Change::{Demote, MoveAllPorts, MovePorts, Remove};
         use Fault::{DropAcks, IsolateFollower, IsolateLeader, KillFollower, KillLeader};
         use SessionEnd::{Closes, Expires, StaysOpen};
@@ -77,7 +77,13 @@ impl Event {
         ];
         let fault = choose(random, &faults);
         let interruption = random.random_ratio(3, 4).then_some(fault);
-        match random.random_range(0..if has_reconfig { 5 } else { 3 }) {
+        // The last event decides what a full stop leaves pending.
+        let kinds = match (has_reconfig, is_last) {
+            (false, _) => 3,
+            (true, false) => 5,
+            (true, true) => 8,
+        };
+        match random.random_range(0..kinds) {
             // A member that misses more than 500 writes may need a snapshot.
             0 | 1 => Self::Writes(fault, choose(random, &[1, 50, 600])),
             2 => Self::LargeSession(
@@ -94,7 +100,16 @@ impl Event {
             ),
             _ => {
                 let sid = random.random_range(1..=3);
-                let changes = [Demote(sid), Remove(sid), MovePorts(sid), MoveAllPorts];
+                // A member that misses this change never finds the others, and the test has to
+                // wait for it on both servers.
+                let strands =
+                    !is_last || matches!(interruption, Some(KillFollower | IsolateFollower));
+                let moved = if strands {
+                    MovePorts(sid)
+                } else {
+                    MoveAllPorts
+                };
+                let changes = [Demote(sid), Remove(sid), MovePorts(sid), moved];
                 Self::Reconfig(choose(random, &changes), interruption)
             }
         }

@@ -126,6 +126,14 @@ impl Lab {
         all.filter(is_listed).collect()
     }
 
+    pub(super) fn count_pending_configs(&self) -> usize {
+        let homes = self.ensemble.server_ids().into_iter();
+        let homes = homes.map(|sid| self.ensemble.home_dir(sid));
+        homes
+            .filter(|home| home.join("zoo.cfg.dynamic.next").exists())
+            .count()
+    }
+
     /// Kills a member unless it is already stopped.
     pub(super) fn kill(&mut self, sid: ServerId) {
         if self.ensemble.active_members().contains(&sid) {

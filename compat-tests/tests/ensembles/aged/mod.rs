@@ -42,19 +42,24 @@ fn run(seed: usize) -> Result<(), SkipReason> {
     // Any 14 consecutive seeds migrate each release in both ways.
     let (version, is_rolling) = (VERSIONS[seed % VERSIONS.len()], seed.is_multiple_of(2));
     let has_reconfig = version > ApacheVersion::V3_4_14 && random.random_ratio(3, 4);
-    let events: Vec<_> = (0..EVENTS_PER_SEED)
-        .map(|_| Event::generate(&mut random, has_reconfig))
+    let events: Vec<_> = (1..=EVENTS_PER_SEED)
+        .map(|number| Event::generate(&mut random, has_reconfig, number == EVENTS_PER_SEED))
         .collect();
     let snap_count = random.random_range(100..1000);
     print_line(format!(
-        "   {version}, rolling: {is_rolling}, snapCount={snap_count}: {events:?}"
+        "   seed {seed}: {version}, rolling: {is_rolling}, snapCount={snap_count}: {events:?}"
     ));
     let mut lab = Lab::start(version, snap_count, has_reconfig)?;
     for event in events {
-        if lab.heal()? {
-            event.apply(&mut lab);
+        if lab.heal()? && event.apply(&mut lab).is_none() {
+            print_line(format!("   seed {seed}: {event:?} ended early"));
         }
     }
+    print_line(format!(
+        "   seed {seed}: {} acknowledged znodes, {} pending reconfigurations",
+        lab.acknowledged.len(),
+        lab.count_pending_configs()
+    ));
     // A full stop catches the ensemble in the middle of the last event.
     if is_rolling && lab.heal()? {
         migration::replace_one_by_one(&mut lab)
