@@ -30,6 +30,10 @@ const EPHEMERAL_FLAG: i32 = 1;
 pub(crate) fn tests() -> Vec<TestCase> {
     suite::test_cases(&[
         (
+            "server_255_joins_by_reconfiguration",
+            server_255_joins_by_reconfiguration,
+        ),
+        (
             "four_letter_words_report_the_role",
             members_answer_four_letter_words,
         ),
@@ -629,5 +633,44 @@ fn check_local_session_upgrade(plan: &EnsembleBuilder) -> Result<(), SkipReason>
         client.close();
     }
     ensemble.assert_members_consistent();
+    Ok(())
+}
+
+/// The session IDs of server 255 have the high byte that also marks TTL nodes.
+fn server_255_joins_by_reconfiguration() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
+        .with_initial_voters(2)
+        .with_config("reconfigEnabled", "true")
+        .with_property("zookeeper.skipACL", "yes")
+        .write_configs(home.path());
+    let line = ensemble.server_line(3).to_owned();
+    ensemble.update_setup(3, |it| {
+        it.without_config("server.3")
+            .with_config("server.255", &line)
+    });
+    std::fs::write(ensemble.home_dir(3).join("data/myid"), "255").expect("write myid");
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    ensemble.wait_until_all_serving();
+    ensemble.start_all()?;
+    let joining = JuteWriter::new().write_string(&format!("server.255={line}"));
+    let request = joining.write_buffer(None).write_buffer(None).write_long(-1);
+    Client::connect(ensemble.client_address(1)).call_expecting_success(op::RECONFIG, &request);
+
+    for path in ["/as-follower", "/as-leader"] {
+        ensemble.wait_until_all_serving();
+        let mut owner = Client::connect(ensemble.client_address(3));
+        owner.create(path, b"", EPHEMERAL_FLAG);
+        ensemble.assert_members_consistent();
+        let mut reader = Client::connect(ensemble.client_address(1));
+        let found = reader.get(path).map(|(_, stat)| stat.ephemeral_owner);
+        assert_eq!(found, Some(owner.session));
+        owner.close();
+        ensemble.assert_members_consistent();
+        assert!(reader.get(path).is_none());
+        // All members have the same zxid, so the highest ID succeeds the leader.
+        ensemble.kill(ensemble.wait_for_leader());
+    }
     Ok(())
 }

@@ -19,7 +19,7 @@ use ox_state::{Limit, ResourceLimits};
 use ox_tree::acl::is_open_acl;
 use ox_tree::{
     CONTAINER_OWNER, DataTree, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
-    is_unknown_extended_type, next_cversion, owner_kind,
+    next_cversion, owner_kind,
 };
 
 use crate::acl::{self, AclPermissionCache};
@@ -219,9 +219,6 @@ impl TxnPreparer {
             _ if ephemeral => cx.session.0,
             _ => 0,
         };
-        if is_unknown_extended_type(owner, &self.options) {
-            return Err(ErrorCode::BadArguments);
-        }
         let may_be_lock = ephemeral || owner == CONTAINER_OWNER;
         let content = (&path[..], data.as_deref().unwrap_or_default(), &acl[..]);
         if !(may_be_lock

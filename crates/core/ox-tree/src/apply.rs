@@ -13,7 +13,7 @@ use ox_proto::{
 use crate::acl_table::OPEN_ACL_NUMBER;
 use crate::blob::Modification;
 use crate::change::{ChangeKind, OnChange, TxnOutcome, ZnodeChange};
-use crate::owner::{CONTAINER_OWNER, ephemeral_owner_for_ttl, is_unknown_extended_type};
+use crate::owner::{CONTAINER_OWNER, ephemeral_owner_for_ttl};
 use crate::sequence::next_cversion;
 use crate::slab::ROOT_ID;
 use crate::tree::{DataTree, NewNode, PreparedChange};
@@ -109,11 +109,6 @@ impl DataTree {
                     true => header.client_id.0,
                     false => 0,
                 };
-                // No server allocates such a session ID. Apache ZooKeeper crashes here, and a
-                // snapshot with this znode would be unreadable.
-                if is_unknown_extended_type(owner, &self.options()) {
-                    return Err(ErrorCode::BadArguments);
-                }
                 let creation = CreateArgs {
                     path: &create.path,
                     data: create.data.as_deref(),

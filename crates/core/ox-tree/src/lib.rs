@@ -29,8 +29,7 @@ pub use acl_table::acl_memory_bytes;
 pub use allocation::Allocation;
 pub use change::{ChangeKind, TxnOutcome, ZnodeChange};
 pub use owner::{
-    CONTAINER_OWNER, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl,
-    is_unknown_extended_type, owner_kind,
+    CONTAINER_OWNER, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl, owner_kind,
 };
 pub use owner_index::TtlNodeCounters;
 pub use quota::{

@@ -43,9 +43,8 @@ pub enum OwnerKind {
     Ttl(i64),
 }
 
-/// Decodes a stored `ephemeralOwner` value. An unknown extended type is decoded as a session ID. If
-/// extended types are enabled, a snapshot that contains such a value is rejected before this
-/// function is called.
+/// Decodes a stored `ephemeralOwner` value. An unknown extended type is decoded as a session ID,
+/// because the sessions of server 255 have the same high byte.
 pub fn owner_kind(ephemeral_owner: i64, options: &TreeOptions) -> OwnerKind {
     if ephemeral_owner == 0 {
         OwnerKind::Persistent
@@ -71,14 +70,6 @@ pub fn ephemeral_owner_for_ttl(ttl: i64) -> Option<i64> {
 /// as a session ID when they are disabled.
 pub(crate) fn is_ttl_owner(ephemeral_owner: i64) -> bool {
     ephemeral_owner & !MAX_TTL_MS == EXTENDED_TYPE_MASK
-}
-
-/// Returns whether the `ephemeralOwner` value encodes an unknown extended type.
-pub fn is_unknown_extended_type(ephemeral_owner: i64, options: &TreeOptions) -> bool {
-    options.extended_types
-        && !options.emulate_353_ttl
-        && ephemeral_owner & EXTENDED_TYPE_MASK == EXTENDED_TYPE_MASK
-        && !is_ttl_owner(ephemeral_owner)
 }
 
 #[cfg(test)]
@@ -142,13 +133,5 @@ mod tests {
             owner_kind(longest, &EXTENDED_OPTIONS),
             OwnerKind::Ttl(1_099_511_627_775)
         );
-    }
-
-    #[test]
-    fn unknown_extended_type_is_detected_only_if_extended_types_are_enabled() {
-        let owner = 0xff00_0100_0000_0000_u64.cast_signed();
-        assert!(is_unknown_extended_type(owner, &EXTENDED_OPTIONS));
-        assert!(!is_unknown_extended_type(owner, &PLAIN_OPTIONS));
-        assert!(!is_unknown_extended_type(owner, &EMULATED_353_OPTIONS));
     }
 }

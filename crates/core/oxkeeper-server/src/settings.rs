@@ -78,8 +78,9 @@ pub(crate) fn store_settings(config: &Config, hash_seed: u64) -> StoreSettings {
 /// different configuration can still create them. If this server did not recognize them, it would
 /// delete them as orphaned ephemeral znodes when it becomes leader.
 ///
-/// Returns false if a member has server ID 255. That member's session IDs are indistinguishable
-/// from the `ephemeralOwner` values of TTL nodes (`EphemeralType.java`).
+/// Returns false if a member has server ID 255. If it runs Apache ZooKeeper, its session IDs come
+/// from the host's uptime, and for the first 4.6 hours look like the owners of TTL nodes
+/// (`EphemeralType.java`). All others are recognized, so that server can also be added later.
 fn may_receive_ttl_nodes(config: &Config) -> bool {
     let looks_the_same = |id: &ServerId| id.0 & 0xff == 0xff;
     config

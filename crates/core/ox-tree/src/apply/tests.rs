@@ -309,7 +309,7 @@ fn ttl_node_creations_and_deletions_are_counted() {
 }
 
 #[test]
-fn ephemeral_create_fails_if_session_id_encodes_an_unknown_extended_type() {
+fn session_of_server_255_owns_ephemerals_with_extended_types() {
     let mut tree = new_tree();
     // The TTL marker with an unknown feature.
     let client_id = SessionId(-256);
@@ -318,8 +318,8 @@ fn ephemeral_create_fails_if_session_id_encodes_an_unknown_extended_type() {
         ..build_txn_header(1)
     };
     let outcome = tree.apply_txn(&header, &build_ephemeral_create_txn("/e"), &mut |_| {});
-    assert_eq!(outcome.error, ErrorCode::BadArguments);
-    assert!(tree.resolve_path("/e").is_none());
+    assert_eq!(outcome.error, ErrorCode::Ok);
+    assert_eq!(tree.ephemeral_paths(client_id).collect::<Vec<_>>(), ["/e"]);
 }
 
 #[test]

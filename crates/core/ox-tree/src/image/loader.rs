@@ -13,7 +13,7 @@ use ox_proto::{Acl, SessionId, StatPersisted, path};
 
 use super::SERIALIZED_OPEN_ACL_ID;
 use crate::acl_table::OPEN_ACL_NUMBER;
-use crate::owner::{TreeOptions, is_unknown_extended_type};
+use crate::owner::TreeOptions;
 use crate::prefetch::PREFETCH_BATCH_SIZE;
 use crate::slab::ROOT_ID;
 use crate::tree::{DataTree, NewNode};
@@ -27,7 +27,7 @@ pub enum SnapshotDecodeError {
     /// A znode appears before its parent in the serialized tree.
     #[error("the parent of {path} is missing")]
     MissingParent { path: String },
-    /// Extended types are enabled, and a znode's `ephemeralOwner` encodes an unknown extended type.
+    /// Never returned: an unknown extended type is read as a session ID of server 255.
     #[error("the ephemeralOwner {owner:#x} of {path} has an unknown extended type")]
     UnknownFeature {
         path: String,
@@ -187,7 +187,6 @@ impl SnapshotTreeLoader {
         let stat = StatPersisted::decode(input)?;
         let path =
             str::from_utf8(path).map_or_else(|_| String::from_utf8_lossy(path), Cow::Borrowed);
-        self.check_owner(&path, stat.ephemeral_owner)?;
         let acl = self.resolve_and_retain_acl(acl);
         let new = NewNode {
             stat,
@@ -244,16 +243,6 @@ impl SnapshotTreeLoader {
             return None;
         }
         self.tree.resolve_path(parent)
-    }
-
-    fn check_owner(&self, path: &str, owner: i64) -> Result<(), SnapshotDecodeError> {
-        if is_unknown_extended_type(owner, &self.tree.options()) {
-            return Err(SnapshotDecodeError::UnknownFeature {
-                path: path.to_string(),
-                owner,
-            });
-        }
-        Ok(())
     }
 
     /// Translates an ACL ID in the snapshot to the corresponding ID in the tree, and increments
