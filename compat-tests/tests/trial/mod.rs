@@ -3,6 +3,7 @@
 mod check;
 mod command_line;
 mod compare;
+mod old_leaders;
 mod old_versions;
 mod replay;
 mod shadow;
@@ -10,6 +11,7 @@ mod shadow;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{self, SkipReason, TestCase};
@@ -154,6 +156,18 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "old_3.4_ensemble_rolls_back_after_a_create2",
             old_versions::ensemble_rolls_back_to_3_4,
         ),
+        ("old_3.4_leader_is_not_disturbed_by_newer_requests", || {
+            old_leaders::newer_requests_affect_only_their_sender(V3_4_14)
+        }),
+        ("old_3.5_leader_is_not_disturbed_by_newer_requests", || {
+            old_leaders::newer_requests_affect_only_their_sender(V3_5_10)
+        }),
+        ("old_3.6_leader_is_not_disturbed_by_newer_requests", || {
+            old_leaders::newer_requests_affect_only_their_sender(V3_6_4)
+        }),
+        ("old_3.7_leader_is_not_disturbed_by_newer_requests", || {
+            old_leaders::newer_requests_affect_only_their_sender(V3_7_2)
+        }),
     ])
 }
 

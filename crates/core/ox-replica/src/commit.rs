@@ -235,6 +235,12 @@ fn respond_to_write(
                 (txn, _) if let Some(write) = &extended => {
                     clickhouse::write_response(out, (xid, zxid), write, txn, outcome);
                 }
+                // A 3.4 leader has received this request as a plain create.
+                (Txn::Create(txn), _)
+                    if response_info.op == OpCode::Create2 && outcome.error == ErrorCode::Ok =>
+                {
+                    reply::write_create2_response(out, xid, zxid, &txn.path, outcome);
+                }
                 (txn, _) => reply::write_txn_response(out, xid, zxid, txn, outcome),
             });
     }

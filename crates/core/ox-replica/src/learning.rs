@@ -21,6 +21,7 @@ use crate::client_queue::RetainedRequest;
 use crate::event_context::{EventContext, PendingConnect, ProposalOrigin};
 use crate::leading::{OversizedPacketWarning, decode_session_touches};
 use crate::local_requests::SessionUpgrade;
+use crate::old_leader::opcode_for_3_4;
 use crate::request::{ClientRequest, RequestPayload};
 use crate::txn_match::txn_may_match_write;
 
@@ -224,6 +225,23 @@ impl LearnerRole {
         session: SessionId,
         request: &mut ClientRequest,
     ) {
+        let mut op = request.op;
+        if let RequestPayload::Request(Request::Write(write)) = &request.work
+            && context.peer.has_3_4_leader()
+        {
+            match opcode_for_3_4(op, write) {
+                Ok(understood) => op = understood,
+                Err(error) => {
+                    if context.settings.audit
+                        && let Some(intent) = AuditContext::from_write(client, &request.ids, write)
+                    {
+                        context.effects.audited.push(intent.on_failed(session));
+                    }
+                    let rejected = request.take().into_rejected(error);
+                    return context.respond_in_order(client, session, rejected);
+                }
+            }
+        }
         let (answers, retained) = (request.response_info(), RetainedRequest::new(request));
         let write = match request.work {
             RequestPayload::Request(Request::Write(ref mut write)) => {
@@ -252,7 +270,7 @@ impl LearnerRole {
                 return context.respond_in_order(client, session, request.take());
             }
         };
-        let (mut op, mut ids) = (request.op, &request.ids);
+        let mut ids = &request.ids;
         let envelope;
         let body: &[u8] = match &write {
             WriteOperation::CloseSession => &[],

@@ -30,6 +30,7 @@ mod local_requests;
 mod local_sessions;
 mod mode;
 mod multi_read;
+mod old_leader;
 mod pending;
 mod prep;
 mod providers;

@@ -76,6 +76,17 @@ pub(crate) fn write_txn_response(
     }
 }
 
+/// Appends the response to a create2 that has created `path`.
+pub(crate) fn write_create2_response(
+    out: &mut Vec<u8>,
+    xid: Xid,
+    zxid: Zxid,
+    path: &String,
+    outcome: &TxnOutcome,
+) {
+    write_success_frame(out, xid, zxid, |out| write_created(out, path, outcome));
+}
+
 fn write_success_frame(out: &mut Vec<u8>, xid: Xid, zxid: Zxid, body: impl FnOnce(&mut Vec<u8>)) {
     let start = start_frame(out);
     ReplyHeader { xid, zxid, err: 0 }.encode(out);

@@ -52,6 +52,7 @@ pub(crate) struct ObserverMaster {
     limit: usize,
     /// The leader's summary, if it lets the observers keep their client connections.
     summary: Option<EpochSummary>,
+    has_3_4_leader: bool,
     handlers: LearnerHandlers,
     /// The origin of each sync request that is waiting for the leader's response, oldest first.
     syncs: VecDeque<RequestOrigin>,
@@ -70,12 +71,14 @@ impl ObserverMaster {
         epoch: u32,
         limit: usize,
         summary: Option<EpochSummary>,
+        has_3_4_leader: bool,
     ) -> Self {
         Self {
             leader,
             epoch,
             limit,
             summary,
+            has_3_4_leader,
             handlers: LearnerHandlers::default(),
             syncs: VecDeque::new(),
             revalidations: VecDeque::new(),
@@ -203,6 +206,7 @@ impl ObserverMaster {
         SyncTarget {
             epoch: self.epoch,
             is_established: true,
+            has_3_4_leader: self.has_3_4_leader,
             last_processed: self.last_processed_zxid(cx),
         }
     }

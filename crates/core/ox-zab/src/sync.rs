@@ -32,6 +32,8 @@ pub(crate) struct SyncTarget {
     pub(crate) epoch: u32,
     /// Whether a quorum has acknowledged NEWLEADER for this epoch.
     pub(crate) is_established: bool,
+    /// Whether this is an observer master under Apache ZooKeeper 3.4.
+    pub(crate) has_3_4_leader: bool,
     /// The last committed zxid. Once the epoch is established, this is at least the epoch's first
     /// zxid.
     pub(crate) last_processed: Zxid,
@@ -220,6 +222,10 @@ impl LearnerHandlers {
         let after_ms = cx.settings.init_timeout_ms();
         cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
         let zxid = Zxid::new(target.epoch, 0);
+        if target.has_3_4_leader {
+            // The missing configuration tells the observer which requests it may forward.
+            return cx.send_without_data(link, PacketType::NewLeader, zxid);
+        }
         // A new leader completes a pending reconfiguration. An established one announces the active
         // configuration, because the learner activates it; a pending one follows as a proposal.
         let config = match target.is_established {

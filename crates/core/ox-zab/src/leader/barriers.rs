@@ -216,6 +216,7 @@ impl Leader {
         SyncTarget {
             epoch: self.epoch,
             is_established: self.is_serving(),
+            has_3_4_leader: false,
             last_processed: match self.is_serving() {
                 true => committed.max(Zxid::new(self.epoch, 0)),
                 false => committed,

@@ -272,7 +272,8 @@ impl Learner {
             (self.observes, self.link, cx.settings.observers.master_limit)
         {
             let summary = self.summary.filter(|it| it.logs_moves);
-            let observers = ObserverMaster::new(cx, link, self.epoch, limit, summary);
+            let observers =
+                ObserverMaster::new(cx, link, self.epoch, limit, summary, self.has_3_4_leader);
             self.observers = Some(Box::new(observers));
         }
         cx.push_output(ProcessorAction::Serve {

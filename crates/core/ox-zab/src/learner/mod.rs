@@ -122,6 +122,8 @@ pub(crate) struct Learner {
     /// The observer master state, present only on a serving follower that acts as an observer
     /// master.
     observers: Option<Box<ObserverMaster>>,
+    /// Whether the leader runs Apache ZooKeeper 3.4, whose NEWLEADER has no configuration.
+    has_3_4_leader: bool,
     /// Whether the leader sends beacons, and therefore also tracks session moves.
     receives_beacons: bool,
     /// Present while the leader sends beacons, if a failure timeout is set.
@@ -180,6 +182,7 @@ impl Learner {
             serves_from: None,
             serves: false,
             observers: None,
+            has_3_4_leader: false,
             receives_beacons: false,
             monitor: None,
             summary: None,
@@ -342,6 +345,10 @@ impl Learner {
         let may_be_counted =
             cx.configs.is_reconfig_enabled() && self.phase != LearnerPhase::Serving;
         !self.observes || cx.settings.observers.keep_log || may_be_counted
+    }
+
+    pub(crate) fn has_3_4_leader(&self) -> bool {
+        self.has_3_4_leader
     }
 
     pub(crate) fn is_observer(&self) -> bool {

@@ -199,6 +199,7 @@ impl Learner {
         if packet.zxid != Zxid::new(self.epoch, 0) {
             return Err(unexpected_packet_error(packet, "with the wrong epoch"));
         }
+        self.has_3_4_leader = packet.data.is_none();
         self.reconfigs.read_new_config(cx, packet)?;
         for entry in std::mem::take(&mut self.reconfigs.deferred) {
             self.append_synchronized_txn(cx, entry)?;

@@ -136,6 +136,11 @@ impl Peer {
             .unwrap_or_default()
     }
 
+    /// Returns whether this server is a learner of Apache ZooKeeper 3.4.
+    pub fn has_3_4_leader(&self) -> bool {
+        matches!(&self.state, RoleState::Learning(learner) if learner.has_3_4_leader())
+    }
+
     /// Returns whether this server is a leader that has announced that it tracks session moves.
     pub fn tracks_session_moves(&self) -> bool {
         matches!(&self.state, RoleState::Leading(leader) if leader.sends_beacons())
