@@ -3,6 +3,7 @@
 mod check;
 mod command_line;
 mod compare;
+mod differing_trees;
 mod old_leaders;
 mod old_versions;
 mod replay;
@@ -168,6 +169,26 @@ pub(crate) fn tests() -> Vec<TestCase> {
         ("old_3.7_leader_is_not_disturbed_by_newer_requests", || {
             old_leaders::newer_requests_affect_only_their_sender(V3_7_2)
         }),
+        (
+            "differing_trees_yield_to_the_majority",
+            differing_trees::majority_wins,
+        ),
+        (
+            "differing_trees_without_a_majority_elect_after_init_limit",
+            differing_trees::wait_is_bounded,
+        ),
+        (
+            "differing_trees_are_reported_and_migrated_member_by_member",
+            differing_trees::orphan_is_reported_and_migrated_member_by_member,
+        ),
+        (
+            "differing_trees_are_migrated_all_at_once",
+            differing_trees::orphan_is_migrated_all_at_once,
+        ),
+        (
+            "differing_trees_are_not_reported_for_a_busy_ensemble",
+            differing_trees::busy_ensemble_raises_no_alarm,
+        ),
     ])
 }
 

@@ -71,8 +71,8 @@ impl DataFiles {
         }
     }
 
-    /// Loads the latest state for a comparison, which has no `--data-log-dir` and must not mistake
-    /// an old snapshot for that state. Logs that may be elsewhere are reported in the warnings.
+    /// Loads the latest state for a comparison, which must not mistake an old
+    /// snapshot for that state. Logs that may be elsewhere are reported in the warnings.
     pub(crate) fn load_for_comparison(&self) -> Result<RebuiltState, CallerError> {
         let mut state = self
             .load_latest()

@@ -1,7 +1,8 @@
 //! Compares the tree's digest with the digest in each committed transaction.
 //!
 //! Invariant: [`Peer::on_digest_mismatch`] is called only if the trees
-//! differ. Any other mismatch is logged and counted, as in Apache, and the server keeps serving.
+//! differ. A tree that has not matched the leader's since it was migrated is replaced instead.
+//! Any other mismatch is logged and counted, as in Apache, and the server keeps serving.
 //! Source: `DataTree.compareDigest`; storage.md 9.4 and 9.5.
 
 use ox_proto::{TxnDigest, TxnRecord, Zxid};
@@ -91,7 +92,7 @@ impl DigestCheck {
             return;
         };
         if expected == found || reported() == Some(found) {
-            peer.on_digest_match();
+            peer.on_digest_match(zxid.epoch());
             self.mismatch = None;
             return;
         }
@@ -149,6 +150,12 @@ impl DigestCheck {
             return;
         };
         let (zxid, expected, found) = (mismatch.zxid, mismatch.expected, mismatch.found);
+        if peer.is_awaiting_tree_confirmation(zxid.epoch()) {
+            counters.digest_mismatches += std::mem::take(&mut mismatch.uncounted);
+            // The comparison is not suspended, because the election needs the digest.
+            mismatch.is_logged = true;
+            return peer.on_unconfirmed_tree_differs(now.monotonic_ms);
+        }
         let is_conclusive = !mismatch.is_explained && peer.has_reliable_digests(zxid.epoch());
         counters.digest_mismatches += std::mem::take(&mut mismatch.uncounted);
         if !std::mem::replace(&mut mismatch.is_logged, true) {

@@ -463,7 +463,13 @@ impl Peer {
             RoleState::Waiting if self.is_disk_idle() => self.election_at,
             RoleState::Waiting => i64::MAX,
             RoleState::Learning(learner) => learner.poll_timeout(),
-            RoleState::Looking => self.election.poll_timeout().unwrap_or(i64::MAX),
+            RoleState::Looking => {
+                let deadlines = [
+                    self.election.poll_timeout(),
+                    self.recovery.dispute_deadline(),
+                ];
+                deadlines.into_iter().flatten().min().unwrap_or(i64::MAX)
+            }
             RoleState::Leading(leader) => leader.poll_timeout(),
         }
     }

@@ -1,5 +1,7 @@
 //! The arguments of `oxkeeper compare`.
 
+use std::path::{Path, PathBuf};
+
 use ox_toolkit::compare::ComparisonScope;
 
 use crate::access::ClientOptions;
@@ -13,6 +15,9 @@ pub(crate) struct CompareArgs {
     /// The other target. Znodes that only it has are marked with +
     #[arg(value_name = "B")]
     pub(super) right: String,
+    /// The dataLogDir of A, if A is a dataDir or a quarantine entry and its logs are elsewhere
+    #[arg(long, value_name = "DIR")]
+    data_log_dir: Option<PathBuf>,
     /// Compare only the data, ACL and type of the latest states, as for separate ensembles
     #[arg(long)]
     pub(super) ignore_stat: bool,
@@ -24,6 +29,14 @@ pub(crate) struct CompareArgs {
 }
 
 impl CompareArgs {
+    /// Returns each target with its log directory, if one was given.
+    pub(super) fn targets(&self) -> [(&str, Option<&Path>); 2] {
+        [
+            (&self.left, self.data_log_dir.as_deref()),
+            (&self.right, None),
+        ]
+    }
+
     pub(super) fn scope(&self) -> ComparisonScope {
         match self.ignore_stat {
             true => ComparisonScope::Contents,

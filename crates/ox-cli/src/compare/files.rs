@@ -1,5 +1,7 @@
 //! Compares two data directories, backups or snapshots, at their last common zxid if they have one.
 
+use std::path::Path;
+
 use ox_proto::{TxnHeader, Zxid, path};
 use ox_toolkit::compare::compare_trees;
 use ox_toolkit::directory::DataDirListing;
@@ -20,8 +22,11 @@ pub(super) struct StoredState<'a> {
 
 impl<'a> StoredState<'a> {
     /// Loads the latest state, and reports missing or corrupt data.
-    pub(super) fn load(name: &'a str, report: &mut Report) -> Result<Self, CallerError> {
-        let files = DataFiles::resolve(name.as_ref(), None)?;
+    pub(super) fn load(
+        (name, logs): (&'a str, Option<&Path>),
+        report: &mut Report,
+    ) -> Result<Self, CallerError> {
+        let files = DataFiles::resolve(name.as_ref(), logs)?;
         let state = files.load_for_comparison();
         let state = state.map_err(|error| format!("{name}: {error}"))?;
         let warnings = state.warnings.iter();
@@ -87,8 +92,9 @@ impl<'a> StoredState<'a> {
 }
 
 pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<(), CallerError> {
-    let mut left = StoredState::load(&arguments.left, report)?;
-    let mut right = StoredState::load(&arguments.right, report)?;
+    let [left, right] = arguments.targets();
+    let mut left = StoredState::load(left, report)?;
+    let mut right = StoredState::load(right, report)?;
     let paths = [&left, &right].map(|it| it.files.data.canonicalize().ok());
     if paths[0].is_some() && paths[0] == paths[1] {
         let note = "Both targets name the same files, so they were compared with themselves.";

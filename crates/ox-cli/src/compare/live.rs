@@ -78,9 +78,9 @@ pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<()
     background_runtime()?.block_on(async {
         let mut sources = Vec::new();
         let mut server: Option<ServerTarget> = None;
-        for name in [&arguments.left, &arguments.right] {
+        for (name, logs) in arguments.targets() {
             if TargetKind::of(name) != TargetKind::Servers {
-                let stored = StoredState::load(name, report)?;
+                let stored = StoredState::load((name, logs), report)?;
                 report.notes.push(format!(
                     "{name} ends at zxid {}, and was compared with the server's current state.",
                     stored.zxid()

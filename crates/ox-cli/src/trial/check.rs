@@ -9,6 +9,7 @@ mod jvm;
 mod properties;
 mod report;
 mod source;
+mod trees;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -106,6 +107,7 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
             host::check_permissions(&config, &mut report);
             let progress = server.and_then(|server| server.progress);
             data::check(&config, progress, has_same_providers, &mut report)?;
+            trees::check(&config, progress.is_some(), &mut report);
         }
         Err(errors) => {
             add_config_warnings(&errors.warnings, &mut report);

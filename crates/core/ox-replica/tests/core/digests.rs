@@ -108,6 +108,20 @@ fn mismatch_under_an_oxkeeper_leader_stops_serving() {
 }
 
 #[test]
+fn tree_that_has_never_matched_the_leaders_is_replaced() {
+    let mut e = TestEnsemble::new(3, 0);
+    e.with_member(1, |s| {
+        s.database.tree = build_tree_with_znodes(&[("/x", StatPersisted::default())])
+    });
+    e.connect(3, 1);
+    e.advance_time(1000);
+    e.send_pending_snapshot(3);
+    e.advance_time(2000);
+    assert_eq!(e.modes()[0], Some(ServerMode::Follower));
+    assert!(e.member(1).database.tree.get_node("/x").is_none());
+}
+
+#[test]
 fn apache_digest_bugs_do_not_excuse_a_mismatch_under_an_oxkeeper_leader() {
     let mut e = TestEnsemble::new(3, 0);
     e.connect(3, 1);

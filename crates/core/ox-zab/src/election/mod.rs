@@ -155,6 +155,8 @@ pub struct VotingConstraints {
     pub refused_candidates: BTreeSet<ServerId>,
     /// Voters that this server does not follow even if a quorum elects them.
     pub refused_leaders: BTreeSet<ServerId>,
+    /// The refused candidates that may be accepted later, although their data has not changed.
+    pub disputed: BTreeSet<ServerId>,
 }
 
 /// The connection state of a voter that has sent at least one notification.
@@ -214,6 +216,7 @@ impl Election {
                 is_electable: true,
                 refused_candidates: BTreeSet::new(),
                 refused_leaders: BTreeSet::new(),
+                disputed: BTreeSet::new(),
             },
             outputs: VecDeque::new(),
         }
@@ -221,17 +224,31 @@ impl Election {
 
     /// Replaces the restrictions on which servers this server may vote for or follow. If its
     /// current vote is no longer allowed, a new round starts, because a server must never switch to
-    /// a lower-ranked candidate within a round.
+    /// a lower-ranked candidate within a round. One also starts when a dispute ends, if a
+    /// better vote was discarded because of it.
     pub fn set_voting_constraints(&mut self, now_ms: i64, constraints: VotingConstraints) {
         let before = std::mem::replace(&mut self.constraints, constraints);
         let VotingConstraints {
             rank, is_electable, ..
         } = self.constraints;
-        if let Some(round) = &self.round
-            && ((before.rank, before.is_electable) != (rank, is_electable)
-                || self.is_candidate_refused(round.proposal.leader))
+        let Some(round) = &mut self.round else {
+            return;
+        };
+        let has_dispute_ended = !before.disputed.is_subset(&self.constraints.disputed);
+        if has_dispute_ended {
+            round.interval_ms = self.timing.min_notification_interval_ms;
+        }
+        let (candidate, has_refused_better_vote) =
+            (round.proposal.leader, round.has_refused_better_vote);
+        // The best candidate must stay in its round, in which the others may have elected it.
+        if (before.rank, before.is_electable) != (rank, is_electable)
+            || self.is_candidate_refused(candidate)
+            || has_dispute_ended && has_refused_better_vote
         {
             self.start_round(now_ms, rank.1, rank.0);
+        } else if has_dispute_ended {
+            // The servers that have a leader reply with it.
+            self.broadcast_proposal(now_ms);
         }
     }
 

@@ -22,6 +22,8 @@ pub(super) struct ElectionRound {
     pub(super) received: BallotsByVoter,
     /// The votes received from FOLLOWING and LEADING servers, in any round.
     pub(super) settled: BallotsByVoter,
+    /// Whether a vote was discarded although it outranked the initial vote.
+    pub(super) has_refused_better_vote: bool,
     /// The current interval at which this server resends its vote, in milliseconds.
     pub(super) interval_ms: i64,
     /// When this server next resends its vote.
@@ -38,6 +40,7 @@ impl ElectionRound {
             proposal: initial,
             received: BallotsByVoter::new(),
             settled: BallotsByVoter::new(),
+            has_refused_better_vote: false,
             interval_ms,
             resend_at: i64::MAX,
             finalize_at: None,

@@ -19,6 +19,8 @@ impl Election {
             return;
         }
         let is_refused = is_refused && self.electorate.is_voter(vote.leader);
+        round.has_refused_better_vote |=
+            is_refused && self.electorate.is_better_vote(&vote, &round.initial);
         if is_refused && vote.election_epoch <= self.logical_clock {
             // The sender now supports a refused candidate, so its earlier vote is obsolete.
             round.received.remove(&from);

@@ -15,7 +15,7 @@ use crate::output::NetworkAction;
 
 impl Learner {
     pub(super) fn dial_if_due(&mut self, cx: &mut RoleContext<'_>) {
-        if self.phase != LearnerPhase::BackingOff || cx.now < self.dial_at {
+        if self.phase != LearnerPhase::BackingOff || cx.now < self.due_at {
             return;
         }
         self.phase = LearnerPhase::Dialing;

@@ -51,6 +51,9 @@ enum LearnerPhase {
     Syncing,
     /// Flushing the log and storing the current epoch, after NEWLEADER.
     Entering,
+    /// Waiting for the database to apply the leader's history, so that the trees can be compared.
+    /// The timer is due immediately, and the driver performs all outputs before it.
+    Comparing,
     /// Synchronized, and waiting for UPTODATE.
     AwaitingUpToDate,
     Serving,
@@ -75,8 +78,8 @@ pub(crate) struct Learner {
     /// The observer master that this observer connects to instead of the leader.
     master: Option<ServerId>,
     observes: bool,
-    /// When to connect, in monotonic milliseconds.
-    dial_at: i64,
+    /// When to connect or to compare the trees, in monotonic milliseconds.
+    due_at: i64,
     link: Option<LinkId>,
     phase: LearnerPhase,
     /// The leader's epoch, once it has been accepted.
@@ -160,7 +163,7 @@ impl Learner {
             shared: Zxid::ZERO,
             master: choice.master,
             observes,
-            dial_at: cx.now.saturating_add(choice.delay_ms),
+            due_at: cx.now.saturating_add(choice.delay_ms),
             link: None,
             phase: LearnerPhase::BackingOff,
             epoch: 0,
@@ -233,6 +236,11 @@ impl Learner {
             PeerInput::SnapshotReceived { .. } => return Err(DisconnectReason::Replaced),
             PeerInput::Flushed(_) => return self.on_flushed(cx),
             PeerInput::Done(done) => return self.on_disk_completion(cx, done),
+            PeerInput::Timeout { .. } if self.is_comparing_trees() => {
+                self.phase = LearnerPhase::AwaitingUpToDate;
+                self.ack_new_leader(cx);
+                return self.drain_backlog(cx);
+            }
             PeerInput::Timeout { .. } => self.dial_if_due(cx),
             _ => {}
         }
@@ -257,7 +265,7 @@ impl Learner {
     /// Returns the next deadline, in monotonic milliseconds.
     pub(crate) fn poll_timeout(&self) -> i64 {
         let next = match (self.phase, &self.observers) {
-            (LearnerPhase::BackingOff, _) => self.dial_at,
+            (LearnerPhase::BackingOff | LearnerPhase::Comparing, _) => self.due_at,
             (_, Some(observers)) => observers.poll_timeout(),
             (_, None) => i64::MAX,
         };
@@ -297,6 +305,10 @@ impl Learner {
 
     pub(crate) fn is_truncating(&self) -> bool {
         self.phase == LearnerPhase::Preparing && !self.awaits_snapshot
+    }
+
+    pub(crate) fn is_comparing_trees(&self) -> bool {
+        self.phase == LearnerPhase::Comparing
     }
 
     pub(crate) fn is_leader_link(&self, link: LinkId) -> bool {
@@ -413,7 +425,8 @@ impl Learner {
             | LearnerPhase::Dialing
             | LearnerPhase::Accepting
             | LearnerPhase::Preparing
-            | LearnerPhase::Entering => unreachable!("packets are buffered in these phases"),
+            | LearnerPhase::Entering
+            | LearnerPhase::Comparing => unreachable!("packets are buffered in these phases"),
         }
     }
 
@@ -425,7 +438,8 @@ impl Learner {
             | LearnerPhase::Dialing
             | LearnerPhase::Accepting
             | LearnerPhase::Preparing
-            | LearnerPhase::Entering => true,
+            | LearnerPhase::Entering
+            | LearnerPhase::Comparing => true,
             LearnerPhase::Registering
             | LearnerPhase::AwaitingSync
             | LearnerPhase::Syncing

@@ -256,6 +256,7 @@ impl Learner {
 
     pub(super) fn finish_sync(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
         self.phase = LearnerPhase::AwaitingUpToDate;
+        let compares_trees = self.admission.compares_trees && !self.by_snapshot;
         if self.by_snapshot {
             self.confirmed = cx.history.last_zxid();
         }
@@ -265,11 +266,16 @@ impl Learner {
             cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
         }
         self.apply_previously_committed_txns(cx)?;
-        self.ack_new_leader(cx);
+        if compares_trees {
+            // A leader whose tree no quorum shares must not be established.
+            (self.phase, self.due_at) = (LearnerPhase::Comparing, cx.now);
+        } else {
+            self.ack_new_leader(cx);
+        }
         Ok(())
     }
 
-    fn ack_new_leader(&mut self, cx: &mut RoleContext<'_>) {
+    pub(super) fn ack_new_leader(&mut self, cx: &mut RoleContext<'_>) {
         let is_entered = !self.has_log(cx) || cx.epochs.current == Some(self.epoch);
         assert!(is_entered, "the current epoch must be durable");
         let zxid = Zxid::new(self.epoch, 0);

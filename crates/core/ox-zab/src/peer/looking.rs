@@ -43,6 +43,9 @@ impl Peer {
                 self.start_election_if_ready(now);
             }
             PeerInput::Timeout { delivered } if matches!(self.state, RoleState::Looking) => {
+                if self.recovery.dispute_deadline().is_some_and(|at| at <= now) {
+                    self.update_voting_constraints(now);
+                }
                 self.election.on_timeout(now, delivered);
                 self.drain_election_outputs(now);
             }

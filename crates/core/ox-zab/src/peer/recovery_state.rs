@@ -76,10 +76,22 @@ impl Peer {
         self.with_recovery(now, |it, view| it.on_digest_mismatch(view.role, zxid));
     }
 
-    /// Records that the local tree matches the leader's digest, so that a later mismatch is treated
-    /// as local divergence.
-    pub fn on_digest_match(&mut self) {
-        self.recovery.on_digest_match();
+    /// Records that the local tree matches the digest of a transaction in `epoch`, so that a later
+    /// mismatch is treated as local divergence.
+    pub fn on_digest_match(&mut self, epoch: u32) {
+        self.recovery.on_digest_match(self.role_view(), epoch);
+    }
+
+    /// Returns whether a digest mismatch in `epoch` shows a difference that predates the cluster ID.
+    /// If so, call [`Self::on_unconfirmed_tree_differs`] instead of [`Self::on_digest_mismatch`].
+    pub fn is_awaiting_tree_confirmation(&self, epoch: u32) -> bool {
+        self.recovery
+            .is_awaiting_tree_confirmation(self.role_view(), epoch)
+    }
+
+    /// Leaves the leader, and requests a snapshot from the next one.
+    pub fn on_unconfirmed_tree_differs(&mut self, now: i64) {
+        self.with_recovery(now, |it, _| it.on_unconfirmed_tree_differs());
     }
 
     fn role_view(&self) -> RoleView {
@@ -137,7 +149,11 @@ impl Peer {
     /// Updates the set of servers that this member may vote for or follow, and restarts the
     /// election round if its current vote is no longer allowed.
     pub(super) fn update_voting_constraints(&mut self, now: i64) {
-        let constraints = self.with_recovery(now, |it, view| it.voting_constraints(view));
+        let limit_ms = self.settings.init_timeout_ms();
+        let constraints = self.with_recovery(now, |it, view| {
+            it.update_dispute_wait(view, now, limit_ms);
+            it.voting_constraints(view)
+        });
         self.election.set_voting_constraints(now, constraints);
     }
 
@@ -153,6 +169,9 @@ impl Peer {
             return;
         };
         match input {
+            PeerInput::Timeout { .. } if learner.is_comparing_trees() => {
+                self.with_recovery(now, |it, view| it.on_leader_history_applied(view));
+            }
             PeerInput::SnapshotReceived { link, shared } if learner.is_leader_link(*link) => {
                 let is_in_log = learner.is_leader_log_in_epoch(self.history.last_zxid().epoch());
                 *shared = self.with_recovery(now, |it, view| {
@@ -178,7 +197,7 @@ impl Peer {
                 PacketType::Ping if learner.is_up_to_date() => {
                     if let Some((cluster, status)) = announced_cluster_id(packet) {
                         self.with_recovery(now, |it, view| {
-                            it.on_announcement(cluster, status);
+                            it.on_announcement(view, cluster, status);
                             it.store_term_history(view);
                         });
                     }

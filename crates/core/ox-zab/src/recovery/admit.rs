@@ -181,12 +181,24 @@ fn check_history(
             _ => Err(RefusalReason::TheirFork),
         },
         (DataState::Unverified, _) => Ok(()),
+        _ if is_disputed_tree(local_status, peer_status) => Ok(()),
         _ if local_status.tip.has_conflicting_digest(peer_status.tip) => {
             Err(RefusalReason::OtherTree)
         }
         (_, DataState::Unverified) if !is_elected => Err(RefusalReason::Unelectable),
         _ => Ok(()),
     }
+}
+
+/// Returns whether this server has data without a cluster ID, and the peer has another tree at the
+/// same zxid. Neither is refused for that, because Apache ZooKeeper leaves such differences.
+pub(crate) fn is_disputed_tree(local_status: &DataStatus, peer_status: &DataStatus) -> bool {
+    let is_plain = |state| matches!(state, DataState::Healthy | DataState::Unverified);
+    !local_status.lineage.cluster.is_assigned()
+        && is_plain(local_status.state)
+        && is_plain(peer_status.state)
+        && local_status.tip.has_conflicting_digest(peer_status.tip)
+        && !local_status.is_empty()
 }
 
 /// Returns whether this server has data without a cluster ID, and is at least an epoch behind a
@@ -222,6 +234,7 @@ fn allowed_sync_modes(local_status: &DataStatus, peer_status: &DataStatus) -> Al
     let is_ordinary = !is_special(local_status.state)
         && !is_special(peer_status.state)
         && !overlaps_fork
+        && !is_disputed_tree(local_status, peer_status)
         && !is_unidentified_and_behind(local_status, peer_status);
     match is_ordinary
         || local_status.tip.is_consistent_with(peer_status.tip)

@@ -11,7 +11,8 @@
 //! - [`next_metadata()`] changes its state when something happens.
 //!
 //! Invariant: no decision depends on timing or on a count of attempts. Where the data does not prove
-//! that a step is safe, the server waits for the operator. See `docs/operating/recovery.md`.
+//! that a step is safe, the server waits for the operator. The exception is data without a cluster
+//! ID, whose differences are settled after a bounded wait. See `docs/operating/recovery.md`.
 
 mod admit;
 mod classify;
@@ -23,7 +24,7 @@ pub use crate::term_history::{TermEnd, TermHistory};
 pub use admit::{
     AllowedSyncModes, PeerElectionStatus, RefusalReason, check_admission, min_candidate_rank,
 };
-pub(crate) use admit::{has_pending_recovery, is_unidentified_and_behind};
+pub(crate) use admit::{has_pending_recovery, is_disputed_tree, is_unidentified_and_behind};
 pub use classify::{DataDirObservations, classify_data_dir};
 pub use inherit::inherited_cluster_id;
 pub(crate) use machine::{Admission, Leadership, MemberView, Recovery, RecoveryEffect, RoleView};

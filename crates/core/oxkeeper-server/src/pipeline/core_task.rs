@@ -17,7 +17,7 @@ use ox_replica::{Core, CoreInput, CoreOutput, CurrentTime, ServerMode};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::TtlNodeCounters;
-use ox_zab::TransferTarget;
+use ox_zab::{DiskCompletion, DiskRequest, QuarantinePolicy, TransferTarget};
 use parking_lot::RwLockWriteGuard;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
@@ -32,7 +32,7 @@ use crate::pipeline::delivery::{deliver_events, deliver_responses, split_respons
 use crate::pipeline::latency::WriteLatencyTracker;
 use crate::pipeline::response_counter::ResponseCounter;
 use crate::pipeline::transfer::PendingTransfer;
-use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport};
+use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
 use crate::status::ServerStatus;
 use crate::storage::log::{LogQueue, LogReport};
 use crate::throttle::permit::RequestPermit;
@@ -89,6 +89,8 @@ pub(crate) struct CoreTask {
     transfer: Option<PendingTransfer>,
     /// Whether a storage thread has failed.
     has_failed: bool,
+    /// Whether the snapshot that is being installed quarantines the whole local history.
+    is_replacing_tree: bool,
     latency: WriteLatencyTracker,
     /// The channel used to request a snapshot when this server first becomes leader after replaying
     /// its log. Apache ZooKeeper takes a snapshot at the same point. A learner skips this snapshot,
@@ -126,6 +128,7 @@ impl CoreTask {
             restoring: None,
             transfer: None,
             has_failed: false,
+            is_replacing_tree: false,
             first_snapshot,
         };
         // A standalone server starts serving before it accepts its first connection.
@@ -279,6 +282,12 @@ impl CoreTask {
                 return;
             }
             LogReport::Done(CompletedDiskRequest::Done(done)) => {
+                if let DiskCompletion::Installed { last } = done
+                    && std::mem::take(&mut self.is_replacing_tree)
+                {
+                    let dirs = self.context.storage.dirs.clone();
+                    tokio::task::spawn_blocking(move || replaced_tree::log_comparison(&dirs, last));
+                }
                 CoreInput::Peer(ox_zab::PeerInput::Done(done))
             }
             LogReport::Done(CompletedDiskRequest::Reloaded(done, state)) => {
@@ -640,7 +649,11 @@ impl CoreTask {
                     let clients = self.clients.iter().flatten();
                     self.to_wake.extend(clients.map(|client| client.id));
                 }
-                CoreOutput::Disk(request) => self.log.push_disk_request(*request),
+                CoreOutput::Disk(request) => {
+                    self.is_replacing_tree |=
+                        *request == DiskRequest::Install(QuarantinePolicy::All);
+                    self.log.push_disk_request(*request);
+                }
                 CoreOutput::State { link, begin, image } => {
                     if let Some(quorum) = &self.quorum {
                         quorum.send_snapshot(link, &begin, *image);

@@ -6,6 +6,7 @@
 
 mod address_file;
 mod log_source;
+pub(crate) mod replaced_tree;
 mod snapshot;
 
 use std::collections::{BTreeMap, VecDeque};

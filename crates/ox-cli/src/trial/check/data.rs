@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ox_config::Config;
 use ox_doctor::DryRunDisk;
-use ox_proto::{Zxid, path};
+use ox_proto::{DataState, Zxid, path};
 use ox_server::ServeError;
 use ox_store::{LATER_EPOCH_ADVICE, LoadError, StartError, StartedStore, describe_data_state};
 use ox_toolkit::directory::DataDirListing;
@@ -72,6 +72,12 @@ pub(super) fn check(
     let (tree, state) = (&started.state.tree, started.data.metadata.state);
     if !state.is_complete() {
         report.add_blocker(describe_data_state(state), &started.data.advice);
+    } else if state == DataState::Unverified && config.ensemble.is_some() {
+        report.add_warning(
+            "the tree contradicts the leader's digests in the log, so Oxkeeper will replace it with \
+             its leader's tree, and quarantine it",
+            "compare this member with the leader, with 'oxkeeper compare HOST1:PORT HOST2:PORT'",
+        );
     }
     if let Some(progress) = find_lead(&started) {
         report_missing_transactions(config, progress, tree.last_zxid(), report);

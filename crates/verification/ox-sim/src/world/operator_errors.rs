@@ -133,8 +133,10 @@ impl Simulation {
             }
             OperatorError::Edited => {
                 let is_small = setup.server_count() == 3 && setup.standalone_txns > 0;
-                // Without a cluster ID, digests of earlier epochs are inconclusive.
+                // Without a cluster ID, digests of earlier epochs are inconclusive, and a peer
+                // accepts the leader's tree.
                 is_small
+                    && self.peers_have_cluster_id(node_index)
                     && self.nodes[node_index].has_cluster_id(&self.env)
                     && checks.is_intact(node_index)
                     && checks.tolerates_silent_loss(node_index)

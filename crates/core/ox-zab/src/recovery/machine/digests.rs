@@ -65,13 +65,17 @@ impl Recovery {
         }
     }
 
-    pub(crate) fn on_digest_match(&mut self) {
+    pub(crate) fn on_digest_match(&mut self, role: RoleView, epoch: u32) {
+        if self.is_awaiting_tree_confirmation(role, epoch) {
+            self.is_tree_unconfirmed = false;
+        }
         if let Some(admitted) = &mut self.admitted {
             admitted.by_snapshot = false;
         }
     }
 
     pub(crate) fn on_snapshot_installed(&mut self) {
+        self.is_tree_unconfirmed = false;
         if let Some(admitted) = &mut self.admitted {
             admitted.by_snapshot = true;
         }

@@ -20,7 +20,7 @@ use crate::handshake::LeaderStatus;
 use crate::history::LogHistory;
 use crate::recovery::{
     AllowedSyncModes, PeerElectionStatus, RecoveryEvent, RefusalReason, has_pending_recovery,
-    is_unidentified_and_behind,
+    is_disputed_tree, is_unidentified_and_behind,
 };
 
 /// The terms on which a member follows its leader.
@@ -32,6 +32,8 @@ pub(crate) struct Admission {
     /// Whether this member's ACKEPOCH may count towards the quorum.
     pub(crate) is_counted: bool,
     pub(crate) is_legacy_leader: bool,
+    /// Whether the tree must be compared with the leader's before NEWLEADER is acknowledged.
+    pub(crate) compares_trees: bool,
     /// Whether the leader has the same term for the epoch of the last zxid, and so the same
     /// transactions under its zxids.
     pub(crate) shares_last_epoch: bool,
@@ -52,6 +54,8 @@ pub(super) struct AdmittedLeader {
     pub(super) by_snapshot: bool,
     /// Whether synchronization has yet to start, and may use a DIFF.
     is_awaiting_diff: bool,
+    /// Whether this leader's snapshot was requested because the trees differ.
+    replaces_tree: bool,
     is_legacy: bool,
 }
 
@@ -111,6 +115,24 @@ impl Recovery {
             verdict.ok()
         };
         check(self)?;
+        if self.keeps_tree_against(view, status.as_ref()) {
+            tracing::warn!(
+                sid,
+                "not following the elected leader, because its tree differs and a majority may \
+                 have the local one; starting a new election"
+            );
+            return None;
+        }
+        let replaces_tree = status.is_some_and(|it| is_disputed_tree(&ours, &it));
+        if replaces_tree {
+            tracing::warn!(
+                sid,
+                "the leader has another tree at zxid {}, and the local data has no cluster ID; \
+                 requesting a snapshot",
+                ours.tip.zxid
+            );
+        }
+        self.is_tree_unconfirmed |= !ours.lineage.cluster.is_assigned();
         // All ensembles share a new tree, so its ID may be another ensemble's, and must not label
         // the data of a leader without one. A legacy leader needs the ID to avoid assigning another.
         let unlabelled = reported.filter(|leader| {
@@ -145,6 +167,7 @@ impl Recovery {
             },
             by_snapshot: false,
             is_awaiting_diff: !needs_snapshot,
+            replaces_tree,
             is_legacy: reported.is_none(),
         });
         let ours = self
@@ -163,6 +186,8 @@ impl Recovery {
             // Otherwise ACKEPOCH reports all history, and the leader makes the comparison.
             is_counted: is_leader_current || !(needs_snapshot || is_log_lost),
             is_legacy_leader: reported.is_none(),
+            compares_trees: self.is_tree_unconfirmed
+                && status.is_some_and(|it| it.tip.digest != 0 && it.tip != ours.tip),
             term_end,
             shares_last_epoch: reported.is_some_and(|it| {
                 ours.lineage
@@ -218,7 +243,15 @@ impl Recovery {
     }
 
     /// Handles the leader's announcement of its cluster ID and, unless it is legacy, its status.
-    pub(crate) fn on_announcement(&mut self, cluster: ClusterId, status: Option<DataStatus>) {
+    pub(crate) fn on_announcement(
+        &mut self,
+        view: &MemberView<'_>,
+        cluster: ClusterId,
+        status: Option<DataStatus>,
+    ) {
+        if status.is_some_and(|it| self.differs_from_leader(view, it.tip)) {
+            return self.on_unconfirmed_tree_differs();
+        }
         let ours = self.cluster_id();
         let Some(admitted) = &mut self.admitted else {
             return;
@@ -268,6 +301,7 @@ impl Recovery {
         let is_replaced = before.is_some() && known != cluster && !is_leading;
         let is_other_tree = ours.tip.has_conflicting_digest(status.tip)
             && !admitted.by_snapshot
+            && !admitted.replaces_tree
             && !view.needs_reload;
         if known.conflicts_with(cluster) || is_replaced || has_worsened || is_other_tree {
             tracing::warn!(

@@ -8,6 +8,7 @@
 //! or when a leader replaces it.
 
 mod cluster_id;
+mod differing_trees;
 mod digests;
 mod following;
 mod terms;
@@ -20,6 +21,7 @@ use ox_proto::{
     ClusterId, DataDirMetadata, DataState, DataStatus, LastZxidAndDigest, ServerId, Zxid,
 };
 
+use self::differing_trees::DisputeWait;
 use self::following::AdmittedLeader;
 use self::voting::PeerRecord;
 use super::{RecoveryEvent, RefusalReason, TermHistory, next_metadata};
@@ -121,6 +123,10 @@ pub(crate) struct Recovery {
     is_leader_designated: bool,
     /// Why this member cannot follow the leader that a quorum has elected.
     excluded: Option<RefusalReason>,
+    dispute_wait: DisputeWait,
+    /// Whether the tree had no cluster ID when a leader was admitted, and has not matched an Oxkeeper
+    /// leader's since.
+    is_tree_unconfirmed: bool,
     /// Whether this process has been part of an established quorum.
     has_served: bool,
     /// Whether this member's first cluster ID has yet to reach its disk.
@@ -147,6 +153,9 @@ impl Recovery {
     /// Handles the start of service, as leader or learner.
     pub(crate) fn on_started_serving(&mut self) {
         (self.has_served, self.excluded) = (true, None);
+        self.dispute_wait = DisputeWait::NotStarted;
+        // A leader's tree is the reference.
+        self.is_tree_unconfirmed &= self.admitted.is_some();
         let now_ms = self.startup.now_ms;
         self.apply(match self.admitted {
             Some(admitted) => RecoveryEvent::Synchronized(admitted.lineage),

@@ -103,9 +103,15 @@ impl Recovery {
                 .copied()
                 .filter(|&id| id != view.own)
         };
+        let disputed = self.disputed_voters(view);
         let is_refused = |id, standing| {
-            self.check_peer_data(view, self.peer_status(id), standing)
-                .is_err()
+            let theirs = self.peer_status(id);
+            match standing {
+                Candidate if disputed.contains(&id) => true,
+                Candidate if self.is_unverified_candidate(view, theirs) => false,
+                Elected if self.keeps_tree_against(view, theirs) => true,
+                _ => self.check_peer_data(view, theirs, standing).is_err(),
+            }
         };
         // A member without data defers to the server that the operator marked, regardless of zxids.
         let is_chosen = |id| {
@@ -135,6 +141,7 @@ impl Recovery {
                 .filter(|&id| is_refused(id, Candidate) || defers && !is_chosen(id))
                 .collect(),
             refused_leaders: others().filter(|&id| is_refused(id, Elected)).collect(),
+            disputed,
         }
     }
 

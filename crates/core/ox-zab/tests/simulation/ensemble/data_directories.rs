@@ -532,7 +532,8 @@ fn ensemble_with_equal_zxids(standalone_after: Option<u32>) -> SimulatedEnsemble
     for id in [1, 2] {
         world.server_mut(id).peer.on_applied(5);
     }
-    let dir = DataDir::new(3, epoch, 1);
+    let dir = DataDir::new(3, epoch, 1).with_cluster_id(world.servers[&ServerId(2)].cluster);
+    assert!(dir.startup.metadata.lineage.cluster.is_assigned());
     let dir = match standalone_after {
         Some(counter) => dir.with_standalone_writes_after(counter),
         None => dir,

@@ -1,6 +1,7 @@
 //! Scripted tests of complete members, connected to each other or to fake learners.
 
 mod data_directories;
+mod differing_trees;
 mod harness;
 mod higher_epoch;
 mod lagging_learner;

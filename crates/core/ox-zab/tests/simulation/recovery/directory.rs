@@ -31,6 +31,8 @@ pub(super) enum Software {
 pub(super) struct History {
     pub(super) entries: Vec<LogEntry>,
     pub(super) snapshot: Zxid,
+    /// Identifies the changes that Apache ZooKeeper made without a transaction, or is 0.
+    pub(super) unlogged_change: i64,
 }
 
 impl History {
@@ -56,7 +58,7 @@ impl History {
     pub(super) fn tip(&self) -> LastZxidAndDigest {
         LastZxidAndDigest {
             zxid: self.last_zxid(),
-            digest: hash_of(&self.writes()).cast_signed(),
+            digest: hash_of(&(self.writes(), self.unlogged_change)).cast_signed(),
         }
     }
 }
@@ -208,6 +210,13 @@ impl Directory {
     }
 
     fn check_replacement(&self, snapshot: &History, policy: QuarantinePolicy) {
+        assert!(
+            policy == QuarantinePolicy::All
+                || self.history.unlogged_change == snapshot.unlogged_change
+                || self.history.last_zxid()
+                    != snapshot.entries.last().map_or(Zxid::ZERO, |it| it.zxid),
+            "another tree at the same zxid is replaced without a permanent copy"
+        );
         for entry in self.history.writes() {
             let is_quarantined = match policy {
                 QuarantinePolicy::All => true,

@@ -49,6 +49,12 @@ enum Change {
     },
     /// The tree does not match the digests in the log, so the member needs a snapshot.
     DigestMismatch,
+    /// Apache ZooKeeper has changed the tree without a transaction, before any cluster ID existed.
+    /// Its later digests may contradict the tree.
+    AlterTree {
+        change: i64,
+        is_noticed: bool,
+    },
     CorruptMetadata,
     DeleteMetadata,
     Foreign {
@@ -131,6 +137,7 @@ impl ModelState {
         match action {
             Action::Write(members) => {
                 start(&mut run, members);
+                self.check_tree_choice(&run, members);
                 run.propose(None);
                 if members.len() == self.dirs.len() {
                     self.check_availability(&run);
@@ -193,6 +200,46 @@ impl ModelState {
         run.settle();
         assert_all_serve(&run, &source.history, "the members did not recover");
         Some(run.state)
+    }
+
+    /// Checks the election among `members`, if the trees differ.
+    fn check_tree_choice(&self, run: &Run, members: Members) {
+        let change_of = |id: i64| self.dirs[&ServerId(id)].history.unlogged_change;
+        if self.dirs.keys().all(|id| change_of(id.0) == 0) {
+            return;
+        }
+        let leader = run.leader().expect("differing trees leave no leader");
+        let served = |id| run.served_history(id).map(|it| it.unlogged_change);
+        for &id in members {
+            assert_eq!(
+                served(ServerId(id)),
+                served(leader),
+                "server {id} serves another tree"
+            );
+        }
+        // A member that is behind a snapshot cannot replay its tree up to the leader's zxid.
+        let running = || members.iter().copied().filter(|&id| id <= 3);
+        let history_of = |id| &self.dirs[&ServerId(id)].history;
+        let is_comparable = running().all(|id| {
+            running().all(|other| history_of(other).snapshot <= history_of(id).last_zxid())
+        });
+        let is_unverified = |id| self.dirs[&ServerId(id)].metadata.state == DataState::Unverified;
+        let is_level =
+            running().all(|id| history_of(id).last_zxid() == history_of(leader.0).last_zxid());
+        if is_level || is_comparable && !running().any(is_unverified) {
+            let holders = |id| {
+                running()
+                    .filter(|&other| change_of(other) == change_of(id))
+                    .count()
+            };
+            if let Some(id) = running().find(|&id| holders(id) >= 2) {
+                assert_eq!(
+                    served(leader),
+                    Some(change_of(id)),
+                    "the majority's tree is replaced"
+                );
+            }
+        }
     }
 
     /// Checks a run of all members that started from this state.
@@ -293,6 +340,16 @@ impl ModelState {
             Change::DigestMismatch => {
                 dir.metadata = next_metadata(dir.metadata, RecoveryEvent::DataSuspect)
             }
+            Change::AlterTree { change, is_noticed } => {
+                let mut dirs = self.dirs.values();
+                if dirs.any(|it| it.metadata.lineage.cluster.is_assigned()) {
+                    return None;
+                }
+                dir.history.unlogged_change = change;
+                if is_noticed {
+                    dir.metadata = next_metadata(dir.metadata, RecoveryEvent::DataSuspect);
+                }
+            }
             Change::DeleteMetadata => dir.metadata = DataDirMetadata::default(),
             Change::Foreign { has_id } => {
                 dir = empty;
@@ -317,7 +374,10 @@ impl ModelState {
             Change::CopyOf(source) => dir = self.dirs[&source].clone(),
             Change::Install(software) => dir.software = software,
         }
-        self.is_damaged |= !matches!(change, Change::DeleteMetadata | Change::Install(_));
+        self.is_damaged |= !matches!(
+            change,
+            Change::AlterTree { .. } | Change::DeleteMetadata | Change::Install(_)
+        );
         self.is_rolled_back |= matches!(
             change,
             Change::Wipe | Change::CopyOf(_) | Change::Foreign { has_id: false }
@@ -445,6 +505,20 @@ fn migration() -> Scenario {
     )
 }
 
+/// The members are migrated with different trees, and one may be behind.
+fn differing_trees() -> Scenario {
+    let (state, _) = migration();
+    let writes = [&[1, 2][..], &[1, 3], &[2, 3], &[3, 2, 1], &[1, 2, 3, 4]];
+    let mut actions = Vec::from(writes.map(Action::Write));
+    for id in (1..=4).map(ServerId) {
+        let changes = [(1, false), (2, false), (1, true)];
+        actions.extend(changes.map(|(change, is_noticed)| {
+            Action::Change(id, Change::AlterTree { change, is_noticed })
+        }));
+    }
+    (state, actions)
+}
+
 /// Only the observer has kept its metadata.
 fn lost_cluster_id() -> Scenario {
     let (mut state, actions) = migration();
@@ -521,6 +595,7 @@ scenarios! {
     operator_errors: 3, 4;
     lost_logs: 3, 4;
     migration: 2, 4;
+    differing_trees: 3, 4;
     lost_cluster_id: 2, 3;
     reconfiguration: 3, 4;
 }

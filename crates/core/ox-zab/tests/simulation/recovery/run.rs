@@ -18,6 +18,9 @@ use crate::simulation::support::{build_reconfig_payload, reconfig_settings};
 /// How long the members may take to elect a leader and synchronize.
 const SETTLE_MS: i64 = 4000;
 
+/// How much longer they may take if their trees differ. This is `initLimit`.
+const DISPUTE_MS: i64 = 10_000;
+
 /// The zxid of the PING that announces a cluster ID, and the length of its data in Oxkeeper 0.2.
 const ANNOUNCEMENT: (Zxid, usize) = (Zxid((0x84_u64 << 56).cast_signed()), 16);
 
@@ -134,9 +137,14 @@ impl Run {
         process.role.and(Some(&process.database))
     }
 
-    /// Runs until all started members serve, or for [`SETTLE_MS`].
+    /// Runs until all started members serve, or the time for that is over.
     pub(super) fn settle(&mut self) {
-        let end = self.now + SETTLE_MS;
+        let mut dirs = self.state.dirs.values();
+        let may_wait = self.delivers_votes
+            && dirs.any(|dir| {
+                dir.history.unlogged_change != 0 || dir.metadata.state == DataState::Unverified
+            });
+        let end = self.now + SETTLE_MS + if may_wait { DISPUTE_MS } else { 0 };
         loop {
             while let Some((id, event)) = self.events.pop_front() {
                 self.deliver(id, event);

@@ -257,6 +257,19 @@ fn admission_of_different_tree_at_same_zxid_matches_table() {
     );
 }
 
+#[test]
+fn admission_of_different_tree_without_cluster_id_matches_table() {
+    let expected = format!(
+        "sskuuuuutt+ sskuuuuusss ooouuuuuooo ttkuuuuutt+ +++uuuuu+++ {FENCED_ROWS} sssuuuuuss+ sssuuuuuss+"
+    );
+    assert_admission_table(
+        PeerElectionStatus::Elected,
+        (0, tip_in_epoch_1(9, 8)),
+        (0, tip_in_epoch_1(9, 9)),
+        &expected,
+    );
+}
+
 /// Within the leader's epoch, a snapshot could discard an acknowledged proposal.
 #[test]
 fn data_without_a_cluster_id_needs_a_snapshot_only_across_epochs() {
