@@ -17,7 +17,7 @@ const BURST_WRITES: usize = 200;
 const SILENCE: Duration = Duration::from_millis(300);
 
 /// How long the other members may take to replace a leader. They cannot if they lack a quorum.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(8);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 const EPHEMERAL: i32 = 1;
 

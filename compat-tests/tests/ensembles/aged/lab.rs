@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{
-    ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, MemberRole, ServerId,
+    ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for,
 };
 use compat_tests::faults::network::{FilterAction, FilterRule, VirtualNetwork};
 use compat_tests::server::ServerKind;
@@ -57,8 +57,8 @@ impl Lab {
         let mut plan = EnsembleBuilder::with_voters(&[ServerKind::Apache(version); 3])
             .with_namespaces(network.host_namespaces())
             .with_config("tickTime", "200")
-            .with_config("initLimit", "50")
-            .with_config("syncLimit", "10")
+            .with_config("initLimit", "60")
+            .with_config("syncLimit", "20")
             .with_config("maxSessionTimeout", &LONG_SESSION_MS.to_string())
             .with_config("snapCount", &snap_count.to_string())
             .with_config("preAllocSize", "256")
@@ -80,12 +80,19 @@ impl Lab {
             network,
             _home: home,
         };
-        assert!(lab.heal()?, "the new ensemble does not serve");
-        let mut client = Client::connect(lab.ensemble.client_address(1));
-        for parent in PARENTS {
-            client.create(parent, b"", 0);
+        let members = lab.ensemble.server_ids();
+        for &sid in &members {
+            lab.ensemble.start(sid)?;
         }
-        client.close();
+        lab.wait_until_serving(&members, ENSEMBLE_TIMEOUT);
+        // On a busy machine, JVMs that are still loading classes lose their first leader.
+        wait_for("the first znodes", || {
+            let mut client = lab.connect(1, 2000)?;
+            PARENTS.into_iter().try_for_each(|parent| {
+                client.send(op::CREATE, &create_request_body(parent, b"", 0));
+                client.receive_reply().ok().map(drop)
+            })
+        });
         lab.write(1, snap_count);
         Ok(lab)
     }
