@@ -1,10 +1,20 @@
 # shellcheck shell=bash
 # Sourced by the scripts beside it: where the configuration is, what it sets, which binary runs.
 #
-# In: ZOOBINDIR. Out: ZOOCFGDIR, ZOOCFG (a path), ZOO_LOG_DIR, OXKEEPER, JVMFLAGS, SERVER_JVMFLAGS and
+# In: ZOOBINDIR, and `--config DIR`, which is removed from the arguments.
+# Out: ZOOCFGDIR, ZOOCFG (a path), ZOO_LOG_DIR, OXKEEPER, JVMFLAGS, SERVER_JVMFLAGS and
 # CLIENT_JVMFLAGS (exported: server and clients take their -D flags from there).
 
 ZOOKEEPER_PREFIX="$ZOOBINDIR/.."
+
+if [ "${1:-}" = "--config" ]; then
+  if [ ! -d "${2:-}" ]; then
+    echo "Error: Cannot find conf directory: ${2:-}" >&2
+    exit 1
+  fi
+  ZOOCFGDIR="$2"
+  shift 2
+fi
 
 # Whether the file $1 is there to be sourced. A shell goes on after a file that it cannot read or parse,
 # and a server without its properties might let everybody in: so this ends a script whose verb $2 starts one.
@@ -12,7 +22,7 @@ has_settings() {
   [ -f "$1" ] || return 1
   [[ "$2" =~ ^(start|start-foreground|restart|check-config|print-cmd)$ ]] || return 0
   if [ ! -r "$1" ]; then
-    echo "$1: the user $(id -un) must be able to read it" >&2
+    echo "$1: the user $(id -un 2> /dev/null) must be able to read it" >&2
     exit 2
   elif head -n 1 "$1" | LC_ALL=C grep -q $'^\xef\xbb\xbf[^#]*='; then
     echo "$1: remove the byte order mark; the shell would skip the first line" >&2
@@ -56,8 +66,19 @@ export ZOO_LOG_DIR="${ZOO_LOG_DIR:-$ZOOKEEPER_PREFIX/logs}"
 
 export ZOOCFGDIR JVMFLAGS="${JVMFLAGS:-}" SERVER_JVMFLAGS="${SERVER_JVMFLAGS:-}"
 export CLIENT_JVMFLAGS="${CLIENT_JVMFLAGS:-}"
-# Otherwise the binary parses the files itself.
-export OXKEEPER_ENV_LOADED_FOR="$ZOOCFG"
+
+# Stops the binary from parsing the environment files, unless ZOOCFG is in another directory that has
+# its own. Those are not run in a shell, because the directory may belong to another user.
+mark_settings_as_loaded() {
+  local dir
+  dir="$(dirname -- "$ZOOCFG")"
+  export OXKEEPER_ENV_LOADED_FOR="$ZOOCFG"
+  if [ ! "$dir" -ef "$ZOOCFGDIR" ] && [[ -e "$dir/java.env" || -e "$dir/zookeeper-env.sh" ]]; then
+    OXKEEPER_ENV_LOADED_FOR="$ZOOCFGDIR"
+  fi
+}
+mark_settings_as_loaded
+
 if [ -n "${ZOO_LOG4J_PROP:-}" ]; then
   export ZOO_LOG4J_PROP
 fi

@@ -5,15 +5,6 @@
 script="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$script")" && pwd)"
 
-if [ "$1" = "--config" ]; then
-  if [ ! -d "$2" ]; then
-    echo "Error: Cannot find conf directory: $2" >&2
-    exit 1
-  fi
-  ZOOCFGDIR="$2"
-  shift 2
-fi
-
 # shellcheck source=bin/zkEnv.sh
 . "$ZOOBINDIR/zkEnv.sh"
 
@@ -31,15 +22,16 @@ case "$config" in
   */*) ZOOCFG="$config" ;;
   *) ZOOCFG="$ZOOCFGDIR/$config" ;;
 esac
-export OXKEEPER_ENV_LOADED_FOR="$ZOOCFG"
+mark_settings_as_loaded
 
 echo "ZooKeeper JMX is not there: this server is no JVM" >&2
 echo "Using config: $ZOOCFG" >&2
 
 data_dir="$(setting dataDir)"
 data_log_dir="$(setting dataLogDir)"
+own_pid_file="${ZOOPIDFILE:-}"
 ZOOPIDFILE="${ZOOPIDFILE:-${data_dir:-$ZOO_LOG_DIR}/zookeeper_server.pid}"
-out="$ZOO_LOG_DIR/zookeeper-${USER:-$(id -un)}-server-${HOSTNAME:-$(uname -n)}.out"
+out="$ZOO_LOG_DIR/zookeeper-${USER:-$(id -un 2> /dev/null)}-server-${HOSTNAME:-$(uname -n)}.out"
 
 if [ -n "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ]; then
   command+=(-Dzookeeper.datadir.autocreate=false)
@@ -116,7 +108,7 @@ start() {
     exit 1
   fi
   check_directories
-  if [ -z "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ]; then
+  if [ -n "$own_pid_file" ] || [ -z "${ZOO_DATADIR_AUTOCREATE_DISABLE:-}" ]; then
     mkdir -p "$(dirname "$ZOOPIDFILE")"
   fi
   mkdir -p "$ZOO_LOG_DIR"
@@ -181,10 +173,22 @@ stop() {
   echo "STOPPED"
 }
 
+# Leaves a running server alone if the next one would refuse its configuration.
+check_before_restart() {
+  local report
+  serves_here "$(recorded_pid)" || return 0
+  check_directories
+  report="$("${command[@]}" --check-config 2>&1)" && return 0
+  echo "FAILED TO RESTART"
+  echo "$report" >&2
+  echo "The running server was not stopped." >&2
+  exit 1
+}
+
 # Includes the system properties, because the command may be run in another environment. Each is an
 # argument of its own, so that word splitting cannot drop one.
 print_command() {
-  local name word flags words=() quoted=()
+  local name word words=() quoted=()
   if [ -f "$ZOOCFGDIR/java.env" ] || [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
     words=(env)
     for name in ZOO_LOG_DIR ZOO_LOG4J_PROP OXKEEPER_ENV_LOADED_FOR; do
@@ -192,18 +196,10 @@ print_command() {
     done
   fi
   words+=("${command[@]:0:2}")
-  # As in the server, a stray quote is part of its value.
-  if ! flags="$(xargs printf '%s\n' 2> /dev/null <<< "$SERVER_JVMFLAGS $JVMFLAGS")" ||
-      [[ "$flags" == *[[:blank:]]-D* ]]; then
-    flags="$(tr -s ' \t' '\n' <<< "$SERVER_JVMFLAGS $JVMFLAGS")"
-    if grep -qE "^([^=]*=)?[\"']" <<< "$flags"; then
-      echo "Cannot split the JVM flags: escape the quotes that are part of a value with a backslash." >&2
-      exit 2
-    fi
-  fi
-  while IFS= read -r word; do
-    [[ "$word" != -D* ]] || words+=("${word%$'\r'}")
-  done <<< "$flags"
+  "$OXKEEPER" jvm-properties "$ZOOCFG" > /dev/null || exit 2
+  while IFS= read -r -d '' word; do
+    words+=("$word")
+  done < <("$OXKEEPER" jvm-properties "$ZOOCFG")
   for word in "${words[@]}" "${command[@]:2}"; do
     [[ "$word" =~ ^[[:alnum:]_./:=,+@%-]+$ ]] || printf -v word %q "$word"
     quoted+=("$word")
@@ -236,6 +232,7 @@ case "$verb" in
     "$OXKEEPER" version
     ;;
   restart)
+    check_before_restart
     stop || exit 1
     start
     ;;

@@ -21,6 +21,7 @@ mod four_letter_word;
 mod history;
 mod import;
 mod java_toolkit;
+mod jvm_properties;
 mod log;
 mod manuals;
 mod memory_budget;
@@ -37,6 +38,7 @@ mod restore;
 mod rollback_check;
 mod serve;
 mod snapshot;
+mod stand_in;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;
 mod status;
@@ -108,6 +110,12 @@ enum Command {
     /// Waits for the server to exit, and changes nothing. Exits with 0 if the rollback is safe, and
     /// otherwise with 3, the reason and the remedy.
     RollbackCheck(rollback_check::RollbackCheckArgs),
+    /// Create a Java home whose bin/java starts Oxkeeper instead of Apache ZooKeeper
+    ///
+    /// Set JAVA_HOME to DIR, or JAVA to DIR/bin/java, for the server's launcher. Oxkeeper then gets
+    /// every system property that the JVM would have received, and other Java programs run in the
+    /// real JVM. Run this again to record another Java home or Oxkeeper binary.
+    JavaStandIn(stand_in::create::JavaStandInArgs),
     /// Compare the znodes of two servers, data directories or backups
     ///
     /// Files with a common history are compared at their last common zxid. Exits with 0 if the
@@ -163,6 +171,9 @@ enum Command {
     /// Run one of Apache ZooKeeper's file tools, for the scripts in `bin`
     #[command(hide = true)]
     JavaToolkit(java_toolkit::JavaToolkitArgs),
+    /// List a server's system properties, for the scripts in `bin`
+    #[command(hide = true)]
+    JvmProperties(jvm_properties::JvmPropertiesArgs),
     /// Run one member of a `test-server` ensemble
     #[command(hide = true)]
     TestMember(test_server::member::TestMemberArgs),
@@ -196,6 +207,9 @@ fn main() -> ExitCode {
     allocator::install_hooks();
     #[cfg(panic = "unwind")]
     panics::abort_on_panic();
+    if let Some(code) = stand_in::run_if_invoked_as_java() {
+        return code;
+    }
     if let Some(arguments) = ox_container::official::args_if_invoked_as_script() {
         return ox_container::official::run(&arguments);
     }
@@ -214,6 +228,8 @@ fn main() -> ExitCode {
         Command::Log(arguments) => log::run(&arguments),
         Command::Snapshot(arguments) => snapshot::run(&arguments),
         Command::JavaToolkit(arguments) => java_toolkit::run(&arguments),
+        Command::JavaStandIn(arguments) => stand_in::create::run(&arguments),
+        Command::JvmProperties(arguments) => jvm_properties::run(&arguments),
         Command::Trial(command) => trial::run(command),
         Command::RollbackCheck(arguments) => rollback_check::run(&arguments),
         Command::Compare(arguments) => compare::run(arguments),

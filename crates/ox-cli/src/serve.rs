@@ -5,6 +5,7 @@
 mod log_format;
 mod log_output;
 mod logging;
+mod predecessor;
 mod process;
 mod reload;
 mod systemd;
@@ -15,7 +16,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ox_config::{
-    Config, ConfigErrors, ConfigSources, EnvFiles, LoggingSettings, SettingOrigin, SystemProperty,
+    Config, ConfigErrors, EnvFiles, Launch, LoggingSettings, SettingOrigin, SystemProperty,
 };
 use ox_doctor::{Id, startup_errors};
 use ox_server::ServeError;
@@ -50,22 +51,22 @@ pub(crate) fn run(arguments: &ServeArgs) -> ExitCode {
         .iter()
         .map(|text| SystemProperty::parse(text, SettingOrigin::Arguments))
         .collect();
-    let sources = ConfigSources::from_process(flags, arguments.arguments.clone());
-    let mut env_files = EnvFiles::inspect(&sources);
-    env_files.is_for_server = true;
+    let launch = Launch::direct(flags, arguments.arguments.clone());
     if arguments.check_config {
-        check_config(&sources, &env_files, arguments.repair_from_peers)
+        check_config(&launch, arguments.repair_from_peers)
     } else {
-        run_server(&sources, &env_files, arguments.repair_from_peers)
+        run_server(&launch, arguments.repair_from_peers)
     }
 }
 
-fn check_config(
-    sources: &ConfigSources,
-    env_files: &EnvFiles,
-    repair_from_peers: bool,
-) -> ExitCode {
-    let (warnings, problems, code) = match Config::load_with_env_files(sources, env_files) {
+/// Runs the server in place of a JVM.
+pub(crate) fn run_as_java(launch: &Launch) -> ExitCode {
+    run_server(launch, false)
+}
+
+fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
+    let env_files = &launch.env_files;
+    let (warnings, problems, code) = match launch.load() {
         Ok(config) => {
             let unresolved = env_files.unresolved.first().filter(|_| repair_from_peers);
             let problems: Vec<_> = unresolved
@@ -113,15 +114,24 @@ fn check_config(
     }
 }
 
-/// Runs the server configured by `sources` until shutdown.
-fn run_server(sources: &ConfigSources, env_files: &EnvFiles, repair_from_peers: bool) -> ExitCode {
+/// Runs the server until shutdown.
+fn run_server(launch: &Launch, repair_from_peers: bool) -> ExitCode {
+    let (sources, env_files) = (&launch.sources, &launch.env_files);
     // This comes first, because SIGHUP terminates the process until then.
     let process = Process::new();
     let log_filter = logging::init_logging(&LoggingSettings::load(sources));
     for file in &env_files.applied {
         tracing::info!("using the JVM flags in {}", file.display());
     }
-    let code = match Config::load_with_env_files(sources, env_files) {
+    let mut loaded = launch.load();
+    if let Some(class) = launch.main_class() {
+        tracing::info!("Oxkeeper was started through the java stand-in, in place of {class}");
+        // The previous server may have stored a reconfiguration before it exited.
+        if loaded.as_ref().is_ok_and(predecessor::wait_for_exit) {
+            loaded = launch.load();
+        }
+    }
+    let code = match loaded {
         Ok(mut config) => {
             logging::log_warnings(&config.warnings);
             config.repair_from_peers = repair_from_peers;
@@ -133,7 +143,7 @@ fn run_server(sources: &ConfigSources, env_files: &EnvFiles, repair_from_peers: 
             if let [path] = &sources.arguments[..] {
                 config.path = std::path::absolute(path).ok();
             }
-            let reloader = ConfigReloader::new(sources, &config, log_filter);
+            let reloader = ConfigReloader::new(launch, &config, log_filter);
             match process.and_then(|process| process.run(config, reloader)) {
                 Ok(()) => 0,
                 Err(error) => report_serve_error(&error),

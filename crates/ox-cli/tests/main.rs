@@ -6,5 +6,7 @@ mod check_config;
 mod closed_stdout;
 mod dependencies;
 mod predictions;
+mod launcher_variables;
 mod scripts;
 mod serving;
+mod stand_in;

@@ -124,9 +124,18 @@ impl Config {
         sources: &ConfigSources,
         env_files: &EnvFiles,
     ) -> Result<Self, ConfigErrors> {
+        Self::load_and_check(sources, env_files, |_| {})
+    }
+
+    /// Like [`Self::load_with_env_files`]. `check` can report further errors and warnings.
+    pub(crate) fn load_and_check(
+        sources: &ConfigSources,
+        env_files: &EnvFiles,
+        check: impl FnOnce(&mut ConfigReader),
+    ) -> Result<Self, ConfigErrors> {
         let (flags, warnings) = sources.all_flags();
         let flags: BTreeMap<_, _> = flags.into_iter().map(flags::to_setting_entry).collect();
-        let (reader, base) = match &sources.arguments[..] {
+        let (mut reader, base) = match &sources.arguments[..] {
             [] => {
                 let reader = ConfigReader::new(SettingOrigin::Arguments, flags);
                 (reader, BaseSettings::without_file())
@@ -143,6 +152,7 @@ impl Config {
                 (reader, base)
             }
         };
+        check(&mut reader);
         Self::read_and_validate(reader, base, warnings)
     }
 

@@ -1,11 +1,14 @@
 //! Gives a process that was started without the scripts the flags that they would have set.
 //!
 //! Invariants: no file is executed. A server never starts without a security property that one of
-//! the files names. An inherited property is never overridden. Source: `zkEnv.sh`, `zkPackageEnv.sh`.
+//! the files names. A property in an inherited `JVMFLAGS` or `SERVER_JVMFLAGS` is never overridden.
+//! Source: `zkEnv.sh`, `zkPackageEnv.sh`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+
+use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 
 use super::flags;
 use super::java_env::{EnvironmentVariables, FLAG_VARIABLES, UNSET_DELIMITER};
@@ -103,6 +106,13 @@ impl EnvFiles {
                 variables.set(name, &format!("{added} {inherited}"));
             }
         }
+        // As in a shell, an exported assignment replaces the inherited value.
+        for name in OPTION_VARIABLES {
+            if script.is_exported(name) {
+                let options = files.resolve_jvm_options(name, &script.value_or_empty(name));
+                variables.set(name, &options);
+            }
+        }
         for name in [
             "ZOO_LOG_DIR",
             "ZOO_LOG4J_PROP",
@@ -171,22 +181,37 @@ impl EnvFiles {
         let is_inherited =
             |flag: &str| split_property(flag).is_some_and(|(name, _)| inherited.contains_key(name));
         let mut resolved = Vec::new();
-        for word in flags::split_shell_words(flags) {
+        for word in flags::split_flags(flags) {
             match word.split(UNSET_DELIMITER).nth(1) {
                 _ if is_inherited(&word) => {}
-                _ if ["-X", "-server", "-verbose"]
-                    .iter()
-                    .any(|it| word.starts_with(it)) => {}
-                None => resolved.push(format!("'{}'", word.replace('\'', r"'\''"))),
+                _ if is_tuning_option(&word) => {}
+                None => resolved.push(flags::quote(&word)),
                 Some(_) if variable == "CLIENT_JVMFLAGS" => {}
-                Some(unset) => {
-                    let (name, file) = unset.split_once('=').unwrap_or((unset, ""));
-                    let reason = format!("{variable} depends on ${name}, which is not set");
-                    self.add_unresolved(SettingOrigin::File(file.into()), &reason);
-                }
+                Some(unset) => self.add_unset_variable(variable, unset),
             }
         }
         resolved.join(" ")
+    }
+
+    /// Returns the value of one of the JVM's variables without the words that depend on an unset
+    /// variable. The JVM's syntax applies to it, so nothing is quoted again.
+    fn resolve_jvm_options(&mut self, variable: &str, options: &str) -> String {
+        let mut resolved = String::new();
+        for word in options.split_inclusive(char::is_whitespace) {
+            match word.split(UNSET_DELIMITER).nth(1) {
+                None => resolved.push_str(word),
+                Some(_) if is_tuning_option(word) => {}
+                Some(unset) => self.add_unset_variable(variable, unset),
+            }
+        }
+        resolved
+    }
+
+    /// Records that `variable` depends on the one in the placeholder `unset`.
+    fn add_unset_variable(&mut self, variable: &str, unset: &str) {
+        let (name, file) = unset.split_once('=').unwrap_or((unset, ""));
+        let reason = format!("{variable} depends on ${name}, which is not set");
+        self.add_unresolved(SettingOrigin::File(file.into()), &reason);
     }
 
     fn add_unresolved(&mut self, origin: SettingOrigin, reason: &str) {
@@ -218,7 +243,7 @@ impl EnvFiles {
         for problem in &self.unresolved {
             let text = format!(
                 "{}{}. If you trust the file, use 'zkServer.sh start' or \
-                 'zkServer.sh check-config', which run it in a shell. To ignore the file, set {} to \
+                 'zkServer.sh check-config' with --config and its directory, which run it in a shell. To ignore the file, set {} to \
                  the path of zoo.cfg",
                 problem.reason,
                 detail.as_deref().unwrap_or_default(),
@@ -232,6 +257,11 @@ impl EnvFiles {
     }
 }
 
+fn is_tuning_option(word: &str) -> bool {
+    let mut prefixes = ["-X", "-server", "-verbose"].into_iter();
+    prefixes.any(|prefix| word.starts_with(prefix)) && !is_option_file(word)
+}
+
 fn split_property(flag: &str) -> Option<(&str, &str)> {
     let property = flag.strip_prefix("-D")?;
     Some(property.split_once('=').unwrap_or((property, "")))
@@ -239,7 +269,7 @@ fn split_property(flag: &str) -> Option<(&str, &str)> {
 
 /// Returns the last value of each system property in `flags`.
 fn parse_properties(flags: &str) -> BTreeMap<String, String> {
-    let words = flags::split_shell_words(flags);
+    let words = flags::split_flags(flags);
     let properties = words.iter().filter_map(|word| split_property(word));
     properties
         .map(|(name, value)| (name.to_owned(), value.to_owned()))
@@ -291,7 +321,7 @@ mod tests {
             let mut variables =
                 EnvironmentVariables::default().with_variable("SERVER_JVMFLAGS", "");
             EnvFiles::read_all(&etc.join(config), etc, &mut variables);
-            let words = flags::split_shell_words(&variables.value_or_empty("SERVER_JVMFLAGS"));
+            let words = flags::split_flags(&variables.value_or_empty("SERVER_JVMFLAGS"));
             assert_eq!(words.join(" "), expected, "{config}");
         }
     }

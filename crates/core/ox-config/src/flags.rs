@@ -5,6 +5,11 @@
 use super::problem::{ConfigWarning, SettingOrigin};
 use super::reader::RawSetting;
 
+/// The start of the warning about options that are not system properties.
+pub(crate) const IGNORED_OPTIONS: &str = "JVM options have no effect";
+
+const QUOTES: [char; 2] = ['\'', '"'];
+
 /// A Java system property, set with `-Dname=value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SystemProperty {
@@ -38,6 +43,11 @@ pub(crate) fn to_setting_entry(flag: SystemProperty) -> (String, RawSetting) {
     (name, RawSetting { value, origin })
 }
 
+/// Returns the `-Dname=value` option for a system property.
+pub(crate) fn to_word(flag: &SystemProperty) -> String {
+    format!("-D{}={}", flag.name, flag.value)
+}
+
 /// Extracts the `-D` flags from the value of `variable`. Any other JVM options are ignored, and
 /// listed in one warning.
 pub(crate) fn parse_flags_from_env_var(
@@ -45,62 +55,108 @@ pub(crate) fn parse_flags_from_env_var(
     text: &str,
 ) -> (Vec<SystemProperty>, Option<ConfigWarning>) {
     let origin = SettingOrigin::Variable(variable);
-    let (flags, other): (Vec<_>, Vec<_>) = split_shell_words(text)
+    let (flags, other): (Vec<_>, Vec<_>) = split_flags(text)
         .into_iter()
         .partition(|word| word.starts_with("-D"));
     let flags = flags
         .iter()
         .map(|word| SystemProperty::parse(&word[2..], origin.clone()))
         .collect();
-    // An argument that is not an option may be part of an unquoted secret, so it is elided.
-    let options: Vec<_> = other
-        .iter()
-        .map(|word| match word.starts_with('-') {
-            true => word.split('=').next().unwrap_or_default(),
-            false => "...",
-        })
-        .collect();
-    let warning = (!other.is_empty()).then(|| ConfigWarning {
-        origin,
-        key: String::new(),
-        text: format!("JVM options have no effect: {}", options.join(" ")),
-        severe: false,
-    });
-    (flags, warning)
+    (flags, describe_ignored_options(origin, &other))
 }
 
-/// Splits `text` on whitespace as a shell does, honouring quotes and backslashes. An unterminated
-/// quote extends to the end, except for a [stray one](is_stray_quote).
-pub(crate) fn split_shell_words(text: &str) -> Vec<String> {
+/// Returns the warning that names JVM options without effect, unless there are none.
+pub(crate) fn describe_ignored_options<'a>(
+    origin: SettingOrigin,
+    words: impl IntoIterator<Item = &'a String>,
+) -> Option<ConfigWarning> {
+    let names: Vec<_> = words.into_iter().map(|word| option_name(word)).collect();
+    (!names.is_empty()).then(|| ConfigWarning {
+        origin,
+        key: String::new(),
+        text: format!("{IGNORED_OPTIONS}: {}", names.join(" ")),
+        severe: false,
+    })
+}
+
+/// Returns an option without its value. Any other word may be part of an unquoted secret, so it is
+/// elided.
+pub(crate) fn option_name(word: &str) -> &str {
+    let name = word.split('=').next().filter(|name| name.starts_with('-'));
+    name.unwrap_or("...")
+}
+
+/// Quotes a word, so that [`split_flags`] returns it unchanged.
+pub(crate) fn quote(word: &str) -> String {
+    format!("'{}'", word.replace('\'', r"'\''"))
+}
+
+/// Splits `text` on whitespace. As in Apache ZooKeeper's scripts, quotes and backslashes are part
+/// of a word, unless it [uses shell quoting](uses_shell_quoting).
+pub(crate) fn split_flags(text: &str) -> Vec<String> {
     let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote = None;
-    let mut characters = text.chars();
-    while let Some(c) = characters.next() {
-        match (quote, c) {
-            (None, ' ' | '\t' | '\n' | '\r') => words.extend(word.take()),
-            (None, '\'' | '"') if !is_stray_quote(word.as_deref(), c, characters.as_str()) => {
-                quote = Some(c);
-                word.get_or_insert_default();
-            }
-            (Some(open), _) if c == open => quote = None,
-            (None | Some('"'), '\\') => word.get_or_insert_default().extend(characters.next()),
-            _ => word.get_or_insert_default().push(c),
-        }
+    let mut rest = text.trim_ascii_start();
+    while let Some(plain) = rest.split_ascii_whitespace().next() {
+        let (word, after) = if uses_shell_quoting(plain, rest) {
+            parse_shell_word(rest)
+        } else {
+            (plain.to_owned(), &rest[plain.len()..])
+        };
+        words.push(word);
+        rest = after.trim_ascii_start();
     }
-    words.extend(word);
     words
 }
 
-/// Returns whether a quote between `word` and `rest` is part of a value, such as a password, and
-/// would hide the flags after it. Apache ZooKeeper's scripts pass it through.
-fn is_stray_quote(word: Option<&str>, quote: char, rest: &str) -> bool {
-    let is_in_value = word.is_some_and(|word| word.contains('=') && !word.ends_with('='));
-    is_in_value
-        && rest.split_once(quote).is_none_or(|(quoted, _)| {
-            let mut later_words = quoted.split(char::is_whitespace).skip(1);
-            later_words.any(|word| word.starts_with("-D"))
-        })
+/// Returns whether `word`, with which `text` starts, has quotes around itself or its whole value,
+/// or protects a space before something that a JVM would not accept as an option.
+fn uses_shell_quoting(word: &str, text: &str) -> bool {
+    let value = word.find('=').map_or("", |equals| &text[equals + 1..]);
+    let next = text[word.len()..].trim_ascii_start();
+    let is_continued = !next.is_empty()
+        && !next.starts_with(['-', '@'])
+        && !next.trim_start_matches(QUOTES).starts_with("-D");
+    word.starts_with(QUOTES)
+        || is_quoted_value(value)
+        || is_continued && (word.contains(QUOTES) || word.ends_with('\\'))
+}
+
+/// Returns whether `text` starts with a quote that is closed at the end of a word, and that hides
+/// no other property.
+fn is_quoted_value(text: &str) -> bool {
+    let Some(quote) = text.chars().next().filter(|c| QUOTES.contains(c)) else {
+        return false;
+    };
+    let words = text[1..].split_ascii_whitespace().enumerate();
+    // The bound keeps the search linear in the length of the text.
+    words
+        .take(100)
+        .take_while(|(index, word)| *index == 0 || !word.starts_with("-D"))
+        .any(|(_, word)| word.ends_with(quote))
+}
+
+/// Parses one word as a shell does, and returns it with the remaining text. An unterminated quote
+/// ends before the next property.
+fn parse_shell_word(text: &str) -> (String, &str) {
+    let (mut word, mut quote) = (String::new(), None);
+    let mut rest = text.chars();
+    while let Some(c) = rest.next() {
+        let after = rest.as_str();
+        match (quote, c) {
+            (None, _) if c.is_ascii_whitespace() => break,
+            (Some(open), _)
+                if c.is_ascii_whitespace() && after.starts_with("-D") && !after.contains(open) =>
+            {
+                break;
+            }
+            (None, '\'' | '"') => quote = Some(c),
+            (Some(open), _) if c == open => quote = None,
+            (None, '\\') => word.extend(rest.next()),
+            (Some('"'), '\\') if after.starts_with(['"', '\\']) => word.extend(rest.next()),
+            _ => word.push(c),
+        }
+    }
+    (word, rest.as_str())
 }
 
 #[cfg(test)]
@@ -122,8 +178,26 @@ mod tests {
             ("", &[]),
         ];
         for (text, expected) in cases {
-            assert_eq!(split_shell_words(text), expected, "{text:?}");
+            assert_eq!(split_flags(text), expected, "{text:?}");
         }
+    }
+
+    #[test]
+    fn quotes_and_backslashes_within_a_value_are_kept() {
+        for text in [
+            r"-Dzookeeper.superUser=CORP\admin -Db=1",
+            r"-Da=ends\ -Db=1",
+            r#"-Da=p"ass"word -Db=x'y'z -Dc=a\\b"#,
+            "-Da='open -Db=1 -Dc=closed'",
+        ] {
+            assert_eq!(split_flags(text), Vec::from_iter(text.split(' ')));
+        }
+        let mixed = format!(r#"{} -Db=x\y -Dc="x\y""#, quote(r"-Da=it's \ -Dx"));
+        assert_eq!(
+            split_flags(&mixed),
+            [r"-Da=it's \ -Dx", r"-Db=x\y", r"-Dc=x\y"]
+        );
+        assert_eq!(split_flags("-Da=it's x -Db"), ["-Da=its x", "-Db"]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! Invariant: any line other than an assignment is an error, because skipping it could drop a
 //! security setting. Source: `zkEnv.sh`; the shell's quoting rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::Peekable;
 use std::path::Path;
 use std::str::Chars;
@@ -20,6 +20,7 @@ pub(crate) const UNSET_DELIMITER: char = '\0';
 #[derive(Clone, Default)]
 pub struct EnvironmentVariables {
     assigned: BTreeMap<String, String>,
+    exported: BTreeSet<String>,
     /// Whether unset variables leave a placeholder, because the service may have a value for them.
     marks_unset: bool,
 }
@@ -40,6 +41,11 @@ impl EnvironmentVariables {
 
     pub(crate) fn set(&mut self, name: &str, value: &str) {
         self.assigned.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Returns whether a program that the script starts would get the variable.
+    pub(crate) fn is_exported(&self, name: &str) -> bool {
+        self.exported.contains(name) || std::env::var_os(name).is_some()
     }
 
     /// Overrides one variable.
@@ -192,6 +198,7 @@ impl ScriptParser<'_> {
                 self.rest = before;
                 self.parse_statement()?;
             }
+            self.variables.exported.insert(name);
         }
     }
 

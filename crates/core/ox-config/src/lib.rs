@@ -25,6 +25,8 @@ mod inline;
 mod java_env;
 #[doc(hidden)]
 pub mod keys;
+mod launch;
+mod launcher_variables;
 mod lint;
 mod listen;
 mod logging;
@@ -63,6 +65,8 @@ pub use env_files::EnvFiles;
 pub use extensions::Extensions;
 pub use flags::SystemProperty;
 pub use java_env::EnvironmentVariables;
+#[doc(hidden)]
+pub use launch::Launch;
 pub use listen::ListenConfig;
 pub use logging::{LogFormat, LogLevel, LoggingSettings};
 pub use metrics::{MetricsPort, MetricsSettings};

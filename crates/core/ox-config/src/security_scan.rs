@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use ox_platform::java::{OPTION_VARIABLES, is_option_file};
+
 use super::java_env::EnvironmentVariables;
 use super::text;
 
@@ -53,7 +55,7 @@ impl SecurityScan {
             self.definitions.entry(name).or_default().insert(value);
         }
         let mut unlocated = None;
-        for word in find_sourced_files(&script) {
+        for word in find_sourced_files(&script).chain(find_option_files(&script)) {
             let word = word
                 .replace("${ZOOCFGDIR}", conf_dir)
                 .replace("$ZOOCFGDIR", conf_dir);
@@ -93,6 +95,19 @@ fn find_sourced_files(script: &str) -> impl Iterator<Item = String> {
         })
 }
 
+/// Returns the unexpanded paths of the files of JVM options that a script's variables name.
+fn find_option_files(script: &str) -> Vec<String> {
+    let words = shlex::split(script).unwrap_or_default();
+    let assignments = words.iter().filter_map(|word| word.split_once('='));
+    assignments
+        .filter(|(name, _)| *name != "CLIENT_JVMFLAGS")
+        .flat_map(|(_, value)| value.split_whitespace())
+        .filter(|option| is_option_file(option))
+        .filter_map(|option| option.split_once(['@', '=']))
+        .map(|(_, path)| path.to_owned())
+        .collect()
+}
+
 /// Returns the `-D` flags in a script, each with its value if that is a literal. If `is_last` is
 /// set, flags in a variable that neither the script nor `zkServer.sh` uses are omitted.
 fn find_definitions(script: &str, is_last: bool) -> Vec<(String, Option<String>)> {
@@ -109,6 +124,7 @@ fn find_definitions(script: &str, is_last: bool) -> Vec<(String, Option<String>)
     });
     let words: Vec<(&String, Option<&str>)> = words.iter().zip(assigned).collect();
     let mut used = BTreeSet::from(["SERVER_JVMFLAGS", "JVMFLAGS"]);
+    used.extend(OPTION_VARIABLES);
     for (word, variable) in &words {
         let expanded = word.split('$').skip(1).map(|it| it.trim_start_matches('{'));
         let expanded = expanded.filter_map(|it| it.split(|c| !is_variable_char(c)).next());

@@ -27,10 +27,19 @@ pub struct ConfigSources {
 
 impl ConfigSources {
     /// Creates the sources from the given command line, this process's environment variables, and
-    /// the environment files that belong to the configuration file.
-    pub fn from_process(mut flags: Vec<SystemProperty>, arguments: Vec<String>) -> Self {
+    /// the environment files that belong to the configuration file. Unlike `oxkeeper serve`, this
+    /// ignores the JVM's option variables and those of other launchers.
+    pub fn from_process(flags: Vec<SystemProperty>, arguments: Vec<String>) -> Self {
         let mut variables = EnvironmentVariables::default();
         EnvFiles::apply(&arguments, &mut variables);
+        Self::from_variables(&variables, flags, arguments)
+    }
+
+    pub(crate) fn from_variables(
+        variables: &EnvironmentVariables,
+        mut flags: Vec<SystemProperty>,
+        arguments: Vec<String>,
+    ) -> Self {
         let variable = "ZOO_DATADIR_AUTOCREATE_DISABLE";
         if variables
             .overrides()
@@ -65,9 +74,13 @@ impl ConfigSources {
     pub fn to_client_sources(&self) -> ClientSources {
         let mut variables = EnvironmentVariables::default();
         EnvFiles::apply(&self.arguments, &mut variables);
+        let inherited = self.flags.iter();
+        let inherited = inherited.filter(|flag| flag.origin != SettingOrigin::Arguments);
+        let mut jvm_flags = vec![self.server_jvm_flags.clone(), self.jvm_flags.clone()];
+        jvm_flags.extend(inherited.map(|flag| flags::quote(&flags::to_word(flag))));
         ClientSources {
             client_jvm_flags: variables.value_or_empty("CLIENT_JVMFLAGS"),
-            jvm_flags: format!("{} {}", self.server_jvm_flags, self.jvm_flags),
+            jvm_flags: jvm_flags.join(" "),
             ..ClientSources::default()
         }
     }

@@ -1,6 +1,7 @@
 //! The [`Platform`] trait, and the types and helpers that its implementations share.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
@@ -11,6 +12,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use socket2::{Domain, Socket, Type};
+
+use crate::java::{JavaCommand, OptionError, OptionReader};
 
 /// The operations that have a Linux implementation and a portable fallback.
 pub trait Platform: Sync {
@@ -58,7 +61,8 @@ pub trait Platform: Sync {
         predicate: &dyn Fn(&Path) -> bool,
     ) -> io::Result<Option<(u32, PathBuf)>>;
 
-    /// Lists the JVMs that the current user may inspect. The fallback returns `None`.
+    /// Lists the JVMs that the current user may inspect, including those that are still exiting, but
+    /// no stand-ins. The fallback returns `None`.
     fn java_processes(&self) -> Option<Vec<JavaProcess>>;
 
     /// Lists the command lines of a user's processes, which other users can usually read too. The
@@ -146,17 +150,28 @@ pub struct JavaProcess {
     pub pid: u32,
     /// The command line, including the program.
     pub arguments: Vec<String>,
-    /// The options in `JAVA_TOOL_OPTIONS` and `JDK_JAVA_OPTIONS`, which precede the command line.
-    pub environment_options: Vec<String>,
     /// The files that are open for writing, as the JVM names them.
     pub writable_files: Vec<PathBuf>,
     /// The start time, which may be up to a second late.
     pub started: Option<SystemTime>,
+    /// The values of those [`OPTION_VARIABLES`](crate::java::OPTION_VARIABLES) that are set.
+    pub(crate) option_variables: BTreeMap<&'static str, String>,
     pub(crate) root_dir: PathBuf,
     pub(crate) working_dir: PathBuf,
 }
 
 impl JavaProcess {
+    /// Parses the command line, with the current contents of the option files that it names.
+    ///
+    /// # Errors
+    /// Fails if such a file cannot be read.
+    pub fn command(&self) -> Result<JavaCommand, OptionError> {
+        let variable = |name: &str| self.option_variables.get(name).cloned().unwrap_or_default();
+        let resolve = |path: &Path| self.resolve(path);
+        let words = self.arguments.get(1..).unwrap_or_default();
+        OptionReader::new(&variable, &resolve).read_command(words)
+    }
+
     /// Translates one of the JVM's paths for use by this process. The JVM may be in a container.
     pub fn resolve(&self, path: &Path) -> PathBuf {
         match path.strip_prefix("/") {

@@ -9,6 +9,7 @@
 
 mod allocator;
 mod interface;
+pub mod java;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(any(not(target_os = "linux"), debug_assertions, test))]

@@ -262,12 +262,10 @@ fn find_confluent_variables(
         ),
         directories,
     };
-    // Platforms inject the JVM's own variables into containers of any image.
+    // The server applies the JVM's own variables in any image.
     let variables = environment
         .settings()
-        .filter(|(name, value)| {
-            !name.contains("JAVA_") || !name.ends_with("_OPTIONS") || value.contains("-Dzookeeper.")
-        })
+        .filter(|(name, _)| !name.contains("JAVA_") || !name.ends_with("_OPTIONS"))
         .filter(|(name, _)| {
             (name.starts_with("ZOOKEEPER_") || JVM_FLAG_VARS.contains(name)) && is_unused(name)
         });
@@ -652,8 +650,7 @@ mod tests {
             };
             let jaas = "KAFKA_OPTS=-Djava.security.auth.login.config=/a";
             assert!(is_rejected(jaas));
-            assert!(is_rejected("_JAVA_OPTIONS=-Dzookeeper.sslQuorum=true"));
-            assert!(!is_rejected("_JAVA_OPTIONS=-Djavax.net.ssl.trustStore=/a"));
+            assert!(!is_rejected("_JAVA_OPTIONS=-Dzookeeper.sslQuorum=true"));
             fs::create_dir_all(path(used).join("version-2")).unwrap();
             fs::write(path(used).join("version-2/log.1"), "").unwrap();
             assert!(!is_rejected(jaas), "{used}");

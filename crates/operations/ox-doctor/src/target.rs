@@ -6,7 +6,9 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use ox_config::{Config, ConfigErrors, ConfigSources, EnvironmentVariables, SystemProperty};
+use ox_config::{
+    Config, ConfigErrors, ConfigSources, EnvironmentVariables, Launch, SystemProperty,
+};
 use ox_proto::Endpoint;
 use ox_toolkit::file_type::{FileKind, PathError};
 use ox_toolkit::logs::VERSION_DIR_NAME;
@@ -126,7 +128,7 @@ impl CheckTarget {
             return Ok(Self::ServerLog(path.to_path_buf()));
         }
         let arguments = vec![path.to_string_lossy().into_owned()];
-        let config = Config::load(&ConfigSources::from_process(flags, arguments));
+        let config = Config::load(&Launch::direct(flags, arguments).sources);
         let path = path.to_path_buf();
         Ok(match config {
             Ok(config) => Self::Config(path, Box::new(config)),

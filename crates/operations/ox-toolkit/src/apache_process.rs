@@ -1,6 +1,7 @@
 //! Finds a running Apache ZooKeeper server by its data directory, which it does not lock.
 //!
 //! Invariant: a process that only reads the directory, or that serves a copy of it, is not reported.
+//! Neither is Oxkeeper, although its command line is Apache's under the `java` stand-in.
 
 use std::fs::File;
 use std::io::Read;
@@ -8,14 +9,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ox_platform::JavaProcess;
+use ox_platform::java::{HBASE_MAIN_CLASS, is_server_class};
 use ox_proto::properties;
 
+use crate::directory_in_use::{LOCK_FILE_NAME, is_locked};
 use crate::logs::VERSION_DIR_NAME;
 
-const MAIN_CLASSES: [&str; 2] = [
-    "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-    "org.apache.zookeeper.server.ZooKeeperServerMain",
-];
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 
 /// Returns the PID of an Apache server that has `dir` as its `dataDir` or `dataLogDir`. Only
@@ -24,13 +23,10 @@ pub fn find_apache_server(dir: &Path) -> Option<u32> {
     let dir = dir.join(VERSION_DIR_NAME);
     let wanted = file_id(&dir)?;
     let platform = ox_platform::current();
-    let Some(processes) = platform.java_processes() else {
+    let Some(processes) = list_jvms() else {
         let (pid, _) = platform.find_open_file(&dir, &is_log).ok()??;
         let line = platform.command_line(pid).ok()??;
-        return MAIN_CLASSES
-            .iter()
-            .any(|it| line.contains(it))
-            .then_some(pid);
+        return (line.split(' ').any(is_server_class) && !is_locked(&dir)).then_some(pid);
     };
     let found = processes.iter().find(|it| used_dirs(it).contains(&wanted));
     found.map(|process| process.pid)
@@ -45,18 +41,40 @@ pub fn find_apache_process(config: &Path) -> Option<JavaProcess> {
     let dirs: Vec<_> = dirs
         .filter_map(|dir| file_id(&dir.join(VERSION_DIR_NAME)))
         .collect();
-    let processes = ox_platform::current().java_processes()?;
-    processes
-        .into_iter()
-        .find(|process| match server_arguments(process) {
-            Some([own]) if file_id(&process.resolve(own.as_ref())) == Some(config_id) => true,
-            _ => used_dirs(process).iter().any(|dir| dirs.contains(dir)),
-        })
+    let processes = list_jvms()?;
+    processes.into_iter().find(|process| {
+        find_config_file(process).and_then(|own| file_id(&own)) == Some(config_id)
+            || used_dirs(process).iter().any(|dir| dirs.contains(dir))
+            || is_hbase_server_on_client_port(process, config)
+    })
+}
+
+/// Returns whether a JVM is HBase's server, and listens on the `clientPort` in `config`. It has no
+/// `zoo.cfg`, and no open log while it is idle.
+fn is_hbase_server_on_client_port(process: &JavaProcess, config: &Path) -> bool {
+    let listens = || {
+        let port = read_values(config, &["clientPort"])?.pop()?;
+        let ports = ox_platform::current().listening_ports(process.pid)?;
+        Some(ports.contains(&port.trim().parse().ok()?))
+    };
+    process
+        .arguments
+        .iter()
+        .any(|word| word == HBASE_MAIN_CLASS)
+        && listens() == Some(true)
+}
+
+/// Lists the JVMs. A copy of Oxkeeper that is named `java` is recognized by its lock.
+fn list_jvms() -> Option<Vec<JavaProcess>> {
+    let mut processes = ox_platform::current().java_processes()?;
+    let is_lock = |file: &PathBuf| file.ends_with(LOCK_FILE_NAME);
+    processes.retain(|process| !process.writable_files.iter().any(is_lock));
+    Some(processes)
 }
 
 /// Returns the configuration file that a server was started with.
 pub fn find_config_file(process: &JavaProcess) -> Option<PathBuf> {
-    match server_arguments(process)? {
+    match &server_arguments(process)?[..] {
         [config] => Some(process.resolve(config.as_ref())),
         _ => None,
     }
@@ -73,7 +91,7 @@ pub fn is_running_with(process: &JavaProcess, config: &Path) -> bool {
 /// them. Returns `None` if no such server is running, or if that cannot be determined.
 pub(crate) fn contains_running_server_logs(version_dirs: &[PathBuf]) -> Option<bool> {
     let given: Vec<_> = version_dirs.iter().filter_map(|dir| file_id(dir)).collect();
-    let processes = ox_platform::current().java_processes()?;
+    let processes = list_jvms()?;
     processes.iter().find_map(|process| {
         let is_given =
             |dir: &Path| file_id(&process.resolve(dir)).is_some_and(|id| given.contains(&id));
@@ -110,16 +128,19 @@ fn used_dirs(process: &JavaProcess) -> Vec<(u64, u64)> {
 }
 
 /// Returns the arguments after the server's main class.
-fn server_arguments(process: &JavaProcess) -> Option<&[String]> {
-    let arguments = &process.arguments;
-    let main = arguments
-        .iter()
-        .position(|it| MAIN_CLASSES.contains(&it.as_str()))?;
-    Some(&arguments[main + 1..])
+fn server_arguments(process: &JavaProcess) -> Option<Vec<String>> {
+    let words = &process.arguments;
+    if let Some(main) = words.iter().position(|word| is_server_class(word)) {
+        return Some(words[main + 1..].to_vec());
+    }
+    // The main class may be in an `@` file.
+    words.iter().find(|word| word.starts_with('@'))?;
+    let command = process.command().ok()?;
+    command.is_server().then_some(command.arguments)
 }
 
 fn configured_dirs(process: &JavaProcess) -> Option<Vec<PathBuf>> {
-    match server_arguments(process)? {
+    match &server_arguments(process)?[..] {
         [] => None,
         [config] => read_dirs(&Some(process.resolve(config.as_ref())).filter(|it| it.is_file())?),
         [_port, data_dir, ..] => Some(vec![data_dir.into()]),
@@ -128,13 +149,19 @@ fn configured_dirs(process: &JavaProcess) -> Option<Vec<PathBuf>> {
 
 /// Returns the `dataDir` and `dataLogDir` in a configuration file.
 fn read_dirs(config: &Path) -> Option<Vec<PathBuf>> {
+    let values = read_values(config, &["dataDir", "dataLogDir"])?;
+    Some(values.into_iter().map(PathBuf::from).collect())
+}
+
+/// Returns the values of those `keys` that a configuration file sets.
+fn read_values(config: &Path, keys: &[&str]) -> Option<Vec<String>> {
     let mut bytes = Vec::new();
     let file = File::open(config).ok()?;
     file.take(MAX_CONFIG_BYTES).read_to_end(&mut bytes).ok()?;
     let entries = properties::parse(&bytes).entries;
-    let last = |key| entries.iter().rfind(|entry| entry.key == key);
-    let found = ["dataDir", "dataLogDir"].into_iter().filter_map(last);
-    Some(found.map(|entry| PathBuf::from(&entry.value)).collect())
+    let last = |key: &&str| entries.iter().rfind(|entry| entry.key == *key);
+    let found = keys.iter().filter_map(last);
+    Some(found.map(|entry| entry.value.clone()).collect())
 }
 
 fn is_log(file: &Path) -> bool {

@@ -13,22 +13,26 @@ use ox_txnlog::{IoContext, IoFailure};
 /// The lock file held by a running Oxkeeper server.
 pub const LOCK_FILE_NAME: &str = "oxkeeper.lock";
 
+/// Returns whether an Oxkeeper server holds the lock on a `version-2` directory.
+pub fn is_locked(dir: &Path) -> bool {
+    File::open(dir.join(LOCK_FILE_NAME)).is_ok_and(|file| {
+        // The lock is released immediately.
+        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
+    })
+}
+
 /// Returns whether a server may be writing to the directory, in which case the newest log may end
 /// in a partial record.
 pub fn may_have_active_writer(dir: &Path) -> bool {
     /// How long a transaction log must remain unmodified to be considered inactive, meaning that no
     /// server is writing to it.
     const INACTIVITY_THRESHOLD: Duration = Duration::from_secs(10);
-    let is_locked = File::open(dir.join(LOCK_FILE_NAME)).is_ok_and(|file| {
-        // The lock is released immediately.
-        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
-    });
     let logs = ox_txnlog::list_log_files(&ox_txnlog::RealDisk, dir).unwrap_or_default();
     let changed = logs
         .last()
         .and_then(|(path, _)| path.metadata().ok()?.modified().ok());
     let age = changed.and_then(|time| time.elapsed().ok());
-    is_locked
+    is_locked(dir)
         || age.is_some_and(|age| age < INACTIVITY_THRESHOLD)
         // If the search fails, an incomplete record is reported rather than excused.
         || matches!(find_process_using_dir(dir), Ok(Some(_)))

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ox_admin::cluster::{AdminToken, CallError, Command, Credentials, Response, send_command};
-use ox_config::{ClientConfig, Config, ConfigSources, SaslIdentity};
+use ox_config::{ClientConfig, Config, Launch, SaslIdentity};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use ox_txnlog::CallerError;
 use tokio::time::timeout;
@@ -82,8 +82,7 @@ impl Target {
         });
         let mut membership = None;
         if is_config_file {
-            let server =
-                ConfigSources::from_process(options.system_properties(), vec![member.clone()]);
+            let server = Launch::direct(options.system_properties(), vec![member.clone()]).sources;
             match Config::load(&server) {
                 Ok(config) => {
                     data_dir = data_dir.or(Ok(config.data_dir));

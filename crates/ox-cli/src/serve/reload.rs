@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ox_config::{Config, ConfigSources, ConfigWarning};
+use ox_config::{Config, ConfigWarning, Launch};
 use ox_server::Server;
 use tokio::signal::unix::Signal;
 use tokio::task::spawn_blocking;
@@ -12,16 +12,16 @@ use tokio::task::spawn_blocking;
 use super::logging::{LogFilter, log_warnings};
 
 pub(super) struct ConfigReloader {
-    sources: ConfigSources,
+    launch: Launch,
     /// The warnings that have been logged for the configuration in effect.
     warnings: Vec<ConfigWarning>,
     log_filter: LogFilter,
 }
 
 impl ConfigReloader {
-    pub(super) fn new(sources: &ConfigSources, config: &Config, log_filter: LogFilter) -> Self {
+    pub(super) fn new(launch: &Launch, config: &Config, log_filter: LogFilter) -> Self {
         Self {
-            sources: sources.clone(),
+            launch: launch.clone(),
             warnings: config.warnings.clone(),
             log_filter,
         }
@@ -30,8 +30,8 @@ impl ConfigReloader {
     pub(super) async fn run(mut self, mut hangup: Signal, server: Arc<Server>) {
         while hangup.recv().await.is_some() {
             server.reload_tls();
-            let sources = self.sources.clone();
-            match spawn_blocking(move || Config::load(&sources)).await {
+            let launch = self.launch.clone();
+            match spawn_blocking(move || launch.load()).await {
                 Ok(Ok(config)) => self.apply(config, &server),
                 Ok(Err(errors)) => {
                     for problem in &errors.problems {

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use ox_config::Launch;
 use ox_platform::PortReservation;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
@@ -87,13 +88,14 @@ impl MemberProcess {
             .args(["test-member", "--parent", &std::process::id().to_string()])
             .args(properties.iter().map(|property| format!("-D{property}")))
             .arg(home.join("zoo.cfg"))
-            // Do not inherit flags that are meant for the user's other servers.
-            .env_remove("JVMFLAGS")
-            .env_remove("SERVER_JVMFLAGS")
             .env("ZOO_LOG_DIR", home)
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output);
+        // Do not inherit flags that are meant for the user's other servers.
+        for name in Launch::option_variables().chain(["JVMFLAGS", "SERVER_JVMFLAGS"]) {
+            command.env_remove(name);
+        }
         Ok(Self {
             id,
             client,

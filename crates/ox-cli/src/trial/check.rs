@@ -14,7 +14,7 @@ mod trees;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ox_config::{Config, ConfigSources, ConfigWarning, EnvFiles, SettingOrigin, SystemProperty};
+use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_doctor::Severity;
 use ox_toolkit::apache_process::{find_apache_process, is_running_with};
 use ox_toolkit::file_type::reject_data_file;
@@ -23,7 +23,7 @@ use ox_txnlog::CallerError;
 use crate::memory_budget::run_within_memory_budget;
 use crate::output::{self, ignore_broken_pipe};
 use crate::progress::ProgressIndicator;
-use jvm::JvmOptions;
+use jvm::RunningJvm;
 use report::Report;
 
 #[derive(clap::Args)]
@@ -34,6 +34,9 @@ pub(crate) struct CheckArgs {
     /// Set a Java system property, as you would for `oxkeeper serve`
     #[arg(short = 'D', value_name = "NAME=VALUE")]
     properties: Vec<String>,
+    /// Check for a start through the java stand-in, which gets the options of the running JVM
+    #[arg(long)]
+    stand_in: bool,
     /// Print the result as one JSON object
     #[arg(long)]
     json: bool,
@@ -66,41 +69,40 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
     }
     let parse = |text: &String| SystemProperty::parse(text, SettingOrigin::Arguments);
     let flags = arguments.properties.iter().map(parse).collect();
-    let mut sources = ConfigSources::from_process(flags, vec![name]);
-    let mut env_files = EnvFiles::inspect(&sources);
-    env_files.is_for_server = true;
 
     let mut report = Report::default();
-    let jvm = JvmOptions::collect(process.as_ref(), &sources);
-    jvm.check(&mut report);
+    let jvm = RunningJvm::inspect(process.as_ref(), &mut report);
+    let mut launch = if arguments.stand_in {
+        jvm.to_stand_in(flags, name, &mut report)
+    } else {
+        Launch::direct(flags, vec![name])
+    };
+    jvm.check_monitoring(&launch, &mut report);
     let has_same_providers = process
         .as_ref()
         .is_some_and(|it| is_running_with(it, &path))
-        && jvm.has_same_auth_providers(&sources);
-    if let Some(process) = &process {
-        let running = jvm.running_properties();
-        properties::check(
-            process,
-            running,
-            &path,
-            &env_files,
-            &mut sources,
-            &mut report,
-        );
-        env_files.unresolved.clear();
+        && jvm.has_same_auth_providers(&launch.sources.flags);
+    if let Some(process) = process.as_ref().filter(|_| !arguments.stand_in) {
+        properties::check(process, jvm.properties(), &path, &mut launch, &mut report);
+        launch.env_files.unresolved.clear();
     }
     report.pid = process.as_ref().map(|process| process.pid);
     report.files = [path]
         .into_iter()
-        .chain(env_files.applied.clone())
+        .chain(launch.env_files.applied.clone())
         .collect();
-    for problem in &env_files.unresolved {
+    for problem in &launch.env_files.unresolved {
         let remedy = "run this check while the server is running, so that its flags can be read";
         report.add_blocker(problem, remedy);
     }
-    match Config::load_with_env_files(&sources, &env_files) {
+    match launch.load() {
         Ok(config) => {
             add_config_warnings(&config.warnings, &mut report);
+            check_relative_dirs(
+                &config,
+                process.is_some() && !arguments.stand_in,
+                &mut report,
+            )?;
             check_certificates(&config, &mut report);
             let server = source::check(&config, process.as_ref(), &mut report);
             host::check_ports(&config, server.as_ref(), &mut report);
@@ -132,6 +134,31 @@ fn add_config_warnings(warnings: &[ConfigWarning], report: &mut Report) {
             "correct or remove the setting, unless this is intended",
         );
     }
+}
+
+/// Reports directories that depend on the working directory, which another launcher may change.
+fn check_relative_dirs(
+    config: &Config,
+    changes_launcher: bool,
+    report: &mut Report,
+) -> std::io::Result<()> {
+    let log_dir = Some(&config.data_log_dir).filter(|dir| **dir != config.data_dir);
+    for (key, dir) in [("dataDir", Some(&config.data_dir)), ("dataLogDir", log_dir)] {
+        let Some(dir) = dir.filter(|dir| dir.is_relative()) else {
+            continue;
+        };
+        let what = format!(
+            "{key} is a relative path, so a server that is started in another working directory \
+             would not find the data"
+        );
+        let remedy = format!("set {key}={}", std::path::absolute(dir)?.display());
+        if changes_launcher {
+            report.add_blocker(what, remedy);
+        } else {
+            report.add_warning(what, remedy);
+        }
+    }
+    Ok(())
 }
 
 fn check_certificates(config: &Config, report: &mut Report) {

@@ -10,6 +10,7 @@ use procfs::net::TcpState;
 use procfs::process::{FDPermissions, FDTarget, Process, Task, all_processes};
 
 use crate::interface::{JavaProcess, ProcessStats, ThreadStatus};
+use crate::java::{OPTION_VARIABLES, STAND_IN_MARKER};
 
 pub(super) fn find_open_file(
     dir: &Path,
@@ -31,40 +32,57 @@ pub(super) fn find_open_file(
 }
 
 pub(super) fn java_processes() -> Vec<JavaProcess> {
-    let inspect = |process: Process| {
-        process
-            .exe()
-            .ok()
-            .filter(|exe| exe.ends_with("java") || exe.ends_with("java (deleted)"))?;
-        let files = process.fd().ok()?.flatten();
-        let files = files.filter(|fd| fd.mode().contains(FDPermissions::WRITE));
-        let files = files.filter_map(|fd| match fd.target {
-            FDTarget::Path(file) => Some(file),
-            _ => None,
-        });
-        let pid = u32::try_from(process.pid).ok()?;
-        let environment = process.environ().unwrap_or_default();
-        let options = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS"].into_iter();
-        let options = options.filter_map(|name| environment.get(OsStr::new(name))?.to_str());
-        Some(JavaProcess {
-            environment_options: options
-                .flat_map(str::split_whitespace)
-                .map(str::to_owned)
-                .collect(),
-            pid,
-            arguments: process.cmdline().unwrap_or_default(),
-            writable_files: files.collect(),
-            started: start_time(&process),
-            root_dir: format!("/proc/{pid}/root").into(),
-            working_dir: format!("/proc/{pid}/cwd").into(),
-        })
+    let processes = all_processes().into_iter().flatten().flatten();
+    processes.filter_map(inspect_jvm).collect()
+}
+
+fn inspect_jvm(main_thread: Process) -> Option<JavaProcess> {
+    let pid = u32::try_from(main_thread.pid).ok()?;
+    let (process, exe) = find_live_thread(main_thread)?;
+    let dir = PathBuf::from(format!("/proc/{}", process.pid));
+    if pid == std::process::id() || !exe.ends_with("java") && !exe.ends_with("java (deleted)") {
+        return None;
+    }
+    // A stand-in's program has this name if its link was replaced with a copy.
+    let home = exe.parent()?.parent().unwrap_or("/".as_ref());
+    let home = dir.join("root").join(home.strip_prefix("/").ok()?);
+    if home.join(STAND_IN_MARKER).exists() {
+        return None;
+    }
+    let files = process.fd().ok()?.flatten();
+    let files = files.filter(|fd| fd.mode().contains(FDPermissions::WRITE));
+    let files = files.filter_map(|fd| match fd.target {
+        FDTarget::Path(file) => Some(file),
+        _ => None,
+    });
+    let environment = process.environ().unwrap_or_default();
+    let variable = |name| {
+        let value = environment.get(OsStr::new(name))?;
+        Some((name, value.to_string_lossy().into_owned()))
     };
-    all_processes()
-        .into_iter()
-        .flatten()
-        .flatten()
-        .filter_map(inspect)
-        .collect()
+    Some(JavaProcess {
+        pid,
+        arguments: process.cmdline().unwrap_or_default(),
+        writable_files: files.collect(),
+        started: start_time(&process),
+        option_variables: OPTION_VARIABLES.into_iter().filter_map(variable).collect(),
+        root_dir: dir.join("root"),
+        working_dir: dir.join("cwd"),
+    })
+}
+
+/// Returns a thread of a process that has not exited, and its program. After the main thread has
+/// exited, one that waits for the disk still holds the files and ports of the process.
+fn find_live_thread(main_thread: Process) -> Option<(Process, PathBuf)> {
+    if let Ok(exe) = main_thread.exe() {
+        return Some((main_thread, exe));
+    }
+    main_thread.stat().ok().filter(|stat| stat.state == 'Z')?;
+    main_thread.tasks().ok()?.flatten().find_map(|task| {
+        let thread = Process::new(task.tid).ok()?;
+        let exe = thread.exe().ok()?;
+        Some((thread, exe))
+    })
 }
 
 fn start_time(process: &Process) -> Option<SystemTime> {

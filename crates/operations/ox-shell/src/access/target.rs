@@ -4,9 +4,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use ox_client::Servers;
-use ox_config::{
-    ClientConfig, ClientSources, Config, ConfigSources, ConnectionPurpose, ServerEndpoint,
-};
+use ox_config::{ClientConfig, ClientSources, Config, ConnectionPurpose, Launch, ServerEndpoint};
 use ox_proto::Endpoint;
 use ox_toolkit::file_type::{is_config_file, reject_data_file};
 use ox_toolkit::logs::VERSION_DIR_NAME;
@@ -146,7 +144,7 @@ pub fn locate_client_port(
     options: &ClientOptions,
 ) -> Result<(Endpoint, ClientSources), String> {
     reject_data_file(path.as_ref())?;
-    let server = ConfigSources::from_process(options.system_properties(), vec![path.to_owned()]);
+    let server = Launch::direct(options.system_properties(), vec![path.to_owned()]).sources;
     let found = ServerEndpoint::from_sources(&server);
     let found = found.map_err(|errors| format_config_errors(&errors))?;
     let secure_port = || Config::load(&server).ok()?.tls.client?.listen;

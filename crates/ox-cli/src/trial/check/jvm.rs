@@ -1,93 +1,140 @@
 //! Checks the options of the JVM that Oxkeeper would replace.
 //!
-//! Invariant: no value of a property or agent option is printed, because it may be a password.
+//! Invariant: no value of a property or agent option is printed, because it may be a password. The
+//! exception is the address of a metrics exporter.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use ox_config::{ConfigSources, ConfigWarning, SettingOrigin, SystemProperty};
+use ox_config::{ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_platform::JavaProcess;
+use ox_platform::java::{JavaCommand, JvmOption};
 
 use super::report::Report;
 
 const ORIGIN: SettingOrigin = SettingOrigin::Variable("the running JVM");
 
-const MONITORING_REMEDY: &str = "move dashboards and alerts to the Prometheus endpoint \
-    (metricsProvider.className) or to the four-letter word mntr";
+const PROMETHEUS_PROVIDER: &str =
+    "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+const DEFAULT_METRICS_PORT: u16 = 7000;
 
-pub(super) struct JvmOptions {
-    /// The options of the running JVM.
-    running: Vec<String>,
-    /// The options in the environment and its files.
-    configured: Vec<String>,
-}
+/// The command of the running JVM, if there is one and its options can be read.
+pub(super) struct RunningJvm(Option<JavaCommand>);
 
-impl JvmOptions {
-    pub(super) fn collect(process: Option<&JavaProcess>, sources: &ConfigSources) -> Self {
-        let running = process.into_iter();
-        let running = running.flat_map(|it| it.environment_options.iter().chain(&it.arguments));
-        let configured = [&sources.server_jvm_flags, &sources.jvm_flags].into_iter();
-        let configured = configured.flat_map(|flags| flags.split_whitespace());
-        Self {
-            running: running.cloned().collect(),
-            configured: configured
-                .map(|word| word.trim_matches(['\'', '"']).to_owned())
-                .collect(),
-        }
+impl RunningJvm {
+    pub(super) fn inspect(process: Option<&JavaProcess>, report: &mut Report) -> Self {
+        let command = process.map(JavaProcess::command).transpose();
+        Self(command.unwrap_or_else(|error| {
+            report.add_blocker(
+                format!(
+                    "the options of the running JVM are unknown: {}",
+                    Launch::describe_error(error)
+                ),
+                "restore that file, or run this check as a user who can read it",
+            );
+            None
+        }))
+    }
+
+    /// Returns what the stand-in would get from this JVM's launcher, with `flags` added.
+    pub(super) fn to_stand_in(
+        &self,
+        flags: Vec<SystemProperty>,
+        config: String,
+        report: &mut Report,
+    ) -> Launch {
+        let Some(command) = self.0.clone().filter(JavaCommand::is_server) else {
+            let (what, remedy) = match &self.0 {
+                Some(_) => (
+                    "the stand-in would not replace this server, because another program runs it",
+                    "run this check without --stand-in, and start Oxkeeper with zkServer.sh",
+                ),
+                None => (
+                    "the settings that the launcher passes to the stand-in are unknown",
+                    "run this check on the server's host, as its user or root, while Apache \
+                     ZooKeeper is running",
+                ),
+            };
+            report.add_blocker(what, remedy);
+            return Launch::direct(flags, vec![config]);
+        };
+        let mut launch = Launch::from_java(JavaCommand {
+            arguments: vec![config],
+            ..command
+        });
+        launch.sources.flags = self.properties().chain(flags).collect();
+        launch
     }
 
     /// Reports agents and remote JMX, which Oxkeeper lacks.
-    pub(super) fn check(&self, report: &mut Report) {
-        let options = self.running.iter().chain(&self.configured);
-        let names: BTreeSet<&str> = options.filter_map(|it| it.split('=').next()).collect();
-        for name in names {
+    pub(super) fn check_monitoring(&self, launch: &Launch, report: &mut Report) {
+        let options = launch.options.iter().chain(self.options());
+        let options =
+            options.map(|JvmOption { text, .. }| text.split_once('=').unwrap_or((text, "")));
+        for (name, value) in options.collect::<BTreeMap<_, _>>() {
+            let mut agents = ["-javaagent:", "-agentlib:", "-agentpath:"].into_iter();
+            let is_exporter = ["jmx", "jolokia", "prometheus"].map(|word| name.contains(word));
             if name == "-Dcom.sun.management.jmxremote.port" {
                 report.add_warning(
-                    "remote JMX is enabled, but Oxkeeper has no JMX",
-                    MONITORING_REMEDY,
+                    "remote JMX is enabled, but Oxkeeper has no JMX, so monitoring that uses it will stop",
+                    format_monitoring_remedy(""),
                 );
-            } else if ["-javaagent:", "-agentlib:", "-agentpath:"]
-                .iter()
-                .any(|it| name.starts_with(it))
-            {
-                let remedy = match name.contains("jmx") || name.contains("jolokia") {
-                    true => MONITORING_REMEDY,
-                    false => "check that neither monitoring nor security depends on this agent",
-                };
-                report.add_warning(format!("Oxkeeper cannot load the agent {name}"), remedy);
-            } else if name.starts_with('@') {
-                report.add_blocker(
-                    format!("the running JVM has options in {name}, which were not checked"),
-                    "move the system properties to SERVER_JVMFLAGS in java.env, and restart the server",
+            } else if !agents.any(|prefix| name.starts_with(prefix)) {
+                continue;
+            } else if is_exporter.contains(&true) {
+                report.add_warning(
+                    format!("monitoring will stop, because Oxkeeper cannot load the agent {name}"),
+                    format_monitoring_remedy(value),
+                );
+            } else {
+                report.add_warning(
+                    format!("Oxkeeper cannot load the agent {name}"),
+                    "check that neither monitoring nor security depends on this agent",
                 );
             }
         }
     }
 
-    pub(super) fn running_properties(&self) -> impl Iterator<Item = SystemProperty> {
-        let properties = self.running.iter().filter_map(|it| it.strip_prefix("-D"));
+    pub(super) fn properties(&self) -> impl Iterator<Item = SystemProperty> {
+        let texts = self.options().iter().map(|option| &option.text);
+        let properties = texts.filter_map(|text| text.strip_prefix("-D"));
         properties.map(|text| SystemProperty::parse(text, ORIGIN))
     }
 
-    /// Returns whether the running JVM has every provider property in `sources`, with its value.
-    pub(super) fn has_same_auth_providers(&self, sources: &ConfigSources) -> bool {
-        let configured = self
-            .configured
-            .iter()
-            .filter_map(|it| it.strip_prefix("-D"));
-        let configured = configured.map(|text| SystemProperty::parse(text, ORIGIN));
-        let mut properties = configured.chain(sources.flags.iter().cloned());
-        properties.all(|property| {
-            let is_same =
-                |it: SystemProperty| it.name == property.name && it.value == property.value;
-            !property.name.contains("Provider") || self.running_properties().any(is_same)
+    /// Returns whether the running JVM has every provider property in `flags`, with its value.
+    pub(super) fn has_same_auth_providers(&self, flags: &[SystemProperty]) -> bool {
+        flags.iter().all(|flag| {
+            let is_same = |own: SystemProperty| own.name == flag.name && own.value == flag.value;
+            !flag.name.contains("Provider") || self.properties().any(is_same)
         })
     }
+
+    fn options(&self) -> &[JvmOption] {
+        self.0.as_ref().map_or(&[], |command| &command.options)
+    }
+}
+
+/// Returns the settings for the Prometheus endpoint. It takes over the address from the argument of
+/// the JMX exporter, `[host:]port:file`.
+fn format_monitoring_remedy(exporter_argument: &str) -> String {
+    let parse = |address: &str| match address.rsplit_once(':') {
+        Some((host, port)) => Some((Some(host.to_owned()), port.parse::<u16>().ok()?)),
+        None => Some((None, address.parse().ok()?)),
+    };
+    let address = exporter_argument.rsplit_once(':');
+    let address = address.and_then(|(address, _)| parse(address));
+    let (host, port) = address.unwrap_or((None, DEFAULT_METRICS_PORT));
+    let host = host.map(|host| format!(" metricsProvider.httpHost={host}"));
+    format!(
+        "move dashboards and alerts to the Prometheus endpoint, whose metrics have other names, or \
+         to the four-letter word mntr. Add these lines to zoo.cfg when you switch, and remove them \
+         for a rollback: metricsProvider.className={PROMETHEUS_PROVIDER} \
+         metricsProvider.httpPort={port}{}",
+        host.unwrap_or_default()
+    )
 }
 
 /// Returns whether a warning only says that an option of the JVM or of its launcher has no effect.
 pub(super) fn is_jvm_warning(warning: &ConfigWarning) -> bool {
-    match &warning.origin {
-        SettingOrigin::Variable(_) if warning.key.is_empty() => true,
-        origin => *origin == ORIGIN && !warning.key.starts_with("zookeeper."),
-    }
+    Launch::is_about_jvm_options(warning)
+        || warning.origin == ORIGIN && !warning.key.starts_with("zookeeper.")
 }

@@ -5,9 +5,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use ox_config::{ConfigSources, EnvFiles, PropertyDefinitions, SystemProperty};
+use ox_config::{EnvFiles, Launch, PropertyDefinitions, SettingOrigin, SystemProperty};
 use ox_platform::JavaProcess;
 use ox_proto::properties;
+use ox_txnlog::shell_quote;
 
 use super::report::Report;
 
@@ -61,8 +62,9 @@ const SCRIPT_PREFIXES: [&str; 6] = [
     "zookeeper.jmx.",
 ];
 
-const JVM_ONLY_REMEDY: &str = "add them to SERVER_JVMFLAGS in java.env next to zoo.cfg, or pass \
-    them with -D to both this check and Oxkeeper";
+const JVM_ONLY_REMEDY: &str = "keep the launcher, switch it to the java stand-in, and run this check with \
+    --stand-in. Otherwise add them to SERVER_JVMFLAGS in java.env next to zoo.cfg, or pass them with \
+    -D to both this check and Oxkeeper";
 
 const DIFFERENT_REMEDY: &str = "correct SERVER_JVMFLAGS in java.env, or confirm the new values by \
     passing them to this check with -D";
@@ -71,15 +73,15 @@ const UNKNOWN_REMEDY: &str = "source the files before this check, and export SER
     JVMFLAGS and OXKEEPER_ENV_LOADED_FOR, which is the path of zoo.cfg";
 
 /// Reports the properties that would be lost or changed, or are unknown. Adds those that only the
-/// JVM has to `sources`, in which they replace the flags that need a shell.
+/// JVM has to `launch`, in which they replace the flags that need a shell.
 pub(super) fn check(
     process: &JavaProcess,
     running: impl Iterator<Item = SystemProperty>,
     config: &Path,
-    env_files: &EnvFiles,
-    sources: &mut ConfigSources,
+    launch: &mut Launch,
     report: &mut Report,
 ) {
+    let (sources, env_files) = (&mut launch.sources, &launch.env_files);
     let mut running: BTreeMap<_, _> = running.map(|it| (it.name.clone(), it)).collect();
     // An unreadable file is reported when the configuration is loaded.
     let entries = properties::parse(&std::fs::read(config).unwrap_or_default()).entries;
@@ -131,7 +133,10 @@ pub(super) fn check(
             false => report.add_blocker(what, JVM_ONLY_REMEDY),
         }
     }
-    let is_confirmed = |name: &str| sources.flags.iter().any(|it| it.name == name);
+    let is_confirmed = |name: &str| {
+        let mut flags = sources.flags.iter();
+        flags.any(|flag| flag.name == name && flag.origin == SettingOrigin::Arguments)
+    };
     let (harmless, essential) = partition(different, |name| is_tuning(name) || is_confirmed(name));
     let describe =
         |names| format!("Oxkeeper would use other values than the running JVM for: {names}");
@@ -141,11 +146,23 @@ pub(super) fn check(
     if let Some(names) = essential {
         report.add_blocker(describe(names), DIFFERENT_REMEDY);
     }
+    let added = sources.flags.iter().map(|flag| flag.name.as_str());
+    let added = added.filter(|name| is_relevant(name) && !running.contains_key(*name));
+    let added = BTreeSet::from_iter(added.filter(|name| !is_confirmed(name)));
+    if !added.is_empty() {
+        let names = Vec::from_iter(added).join(", ");
+        let what = format!("Oxkeeper would get properties that the running JVM lacks: {names}");
+        report.add_warning(what, "none, if the change is intended");
+    }
 
     for problem in &env_files.unresolved {
         report.add_warning(
             format!("{problem}. This check uses the running JVM's flags instead"),
-            "start Oxkeeper with zkServer.sh, because 'oxkeeper serve' runs no shell",
+            format!(
+                "start Oxkeeper with zkServer.sh --config {} start {}, which runs a shell",
+                shell_quote(config.parent().unwrap_or(config)),
+                shell_quote(Path::new(config.file_name().unwrap_or_default()))
+            ),
         );
     }
     // The scripts that load the files also set this property.
@@ -194,10 +211,9 @@ fn partition(
     (join(first), join(second))
 }
 
-/// Returns whether two values are equal, or name the same file. Apache ZooKeeper's scripts keep
-/// quotes, and may spell a directory as `bin/../conf`.
+/// Returns whether two values are equal, or name the same file. Apache ZooKeeper's scripts may
+/// spell a directory as `bin/../conf`.
 fn is_same_value(configured: &str, running: &str) -> bool {
-    let [configured, running] = [configured, running].map(|it| it.trim_matches(['\'', '"']));
     let resolve = |value: &str| Path::new(value).canonicalize().ok();
     configured == running || resolve(configured).is_some_and(|it| Some(it) == resolve(running))
 }

@@ -1,0 +1,210 @@
+//! Collects a server's settings from everything that its launcher passes to it.
+//!
+//! Invariant: the server gets every system property that a JVM would have received, with the JVM's
+//! precedence, or it does not start. Embedded servers do not use this module.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use ox_platform::java::{
+    JavaCommand, JvmOption, OPTION_VARIABLES, OptionError, OptionReader, OptionSource,
+    STANDALONE_MAIN_CLASS,
+};
+
+use crate::config::Config;
+use crate::env_files::EnvFiles;
+use crate::flags::{self, SystemProperty};
+use crate::java_env::EnvironmentVariables;
+use crate::problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
+use crate::reader::ConfigReader;
+use crate::sources::ConfigSources;
+use crate::{keys, launcher_variables};
+
+/// The prefixes of the properties that configure features of the JVM itself.
+const JVM_FEATURE_PREFIXES: [&str; 5] = [
+    "-Dcom.sun.management.",
+    "-Djava.rmi.",
+    "-Djava.security.manager",
+    "-Djava.security.policy",
+    "-Djava.security.properties",
+];
+
+/// The settings that a server process is started with. Not part of the stable API.
+#[derive(Clone, Debug)]
+pub struct Launch {
+    /// The sources, with all system properties in `flags`.
+    pub sources: ConfigSources,
+    /// The environment files that were parsed instead of being run by a script.
+    pub env_files: EnvFiles,
+    /// The JVM options from all sources, including the system properties.
+    pub options: Vec<JvmOption>,
+    /// The main class, if Oxkeeper stands in for `java`.
+    main_class: Option<String>,
+    error: Option<OptionError>,
+}
+
+impl Launch {
+    /// Collects the settings of `oxkeeper serve` from its arguments, this process's variables, and
+    /// the environment files that belong to the configuration file.
+    pub fn direct(flags: Vec<SystemProperty>, arguments: Vec<String>) -> Self {
+        let mut variables = EnvironmentVariables::default();
+        let mut env_files = EnvFiles::apply(&arguments, &mut variables);
+        env_files.is_for_server = true;
+        let sources = ConfigSources::from_variables(&variables, flags, arguments);
+        let variable = |name: &str| variables.value_or_empty(name);
+        let reader = OptionReader::new(&variable, &Path::to_path_buf);
+        let (sources, options, error) = match reader.read_options(script_words(&sources)) {
+            Ok(options) => (to_sources(&options, sources.arguments), options, None),
+            Err(error) => (sources, Vec::new(), Some(error)),
+        };
+        Self {
+            sources,
+            env_files,
+            options,
+            main_class: None,
+            error,
+        }
+    }
+
+    /// Collects the settings of a `java` command. Its launcher has applied any environment files.
+    pub fn from_java(command: JavaCommand) -> Self {
+        Self {
+            sources: to_sources(&command.options, command.arguments),
+            env_files: EnvFiles::default(),
+            options: command.options,
+            main_class: command.main_class,
+            error: None,
+        }
+    }
+
+    /// Returns the names of the variables that hold options for a JVM or for another launcher.
+    pub fn option_variables() -> impl Iterator<Item = &'static str> {
+        OPTION_VARIABLES
+            .into_iter()
+            .chain(launcher_variables::NAMES)
+    }
+
+    /// Returns the main class, if Oxkeeper stands in for `java`.
+    pub fn main_class(&self) -> Option<&str> {
+        self.main_class.as_deref()
+    }
+
+    /// Returns the reason why options could not be read, in which case `sources` is incomplete.
+    pub fn problem(&self) -> Option<ConfigProblem> {
+        self.error.clone().map(Self::describe_error)
+    }
+
+    /// Converts an error in JVM options to a configuration error.
+    pub fn describe_error(error: OptionError) -> ConfigProblem {
+        to_problem(to_origin(&error.source), error.reason)
+    }
+
+    /// Returns whether a warning only lists JVM options that have no effect.
+    pub fn is_about_jvm_options(warning: &ConfigWarning) -> bool {
+        warning.text.starts_with(flags::IGNORED_OPTIONS)
+    }
+
+    /// Reads and validates the configuration.
+    ///
+    /// # Errors
+    /// Returns every invalid setting with its location.
+    pub fn load(&self) -> Result<Config, ConfigErrors> {
+        let config = Config::load_and_check(&self.sources, &self.env_files, |reader| {
+            reader.problems.extend(self.problem());
+            reader.warnings.extend(self.describe_ignored_options());
+            launcher_variables::check(reader, self.main_class.is_none());
+            self.check_arguments(reader);
+        })?;
+        if config.ensemble.is_some() && self.main_class() == Some(STANDALONE_MAIN_CLASS) {
+            let reason = "the main class ZooKeeperServerMain runs a standalone server, but the \
+                          configuration describes an ensemble. Remove the server.N lines to stay \
+                          standalone, or start QuorumPeerMain to join the ensemble";
+            return Err(ConfigErrors {
+                problems: vec![to_problem(SettingOrigin::Arguments, reason.to_owned())],
+                warnings: config.warnings,
+            });
+        }
+        Ok(config)
+    }
+
+    /// Rejects a main class without arguments, for which `serve` would use an empty `./data`.
+    fn check_arguments(&self, reader: &mut ConfigReader) {
+        if self.main_class.is_some() && self.sources.arguments.is_empty() {
+            let allowed = "configfile, or port datadir [ticktime] [maxcnxns]";
+            let reason = "Invalid number of arguments:[]";
+            reader.report_error(SettingOrigin::Arguments, "", reason, allowed);
+        }
+    }
+
+    /// Returns one warning for each source of options without effect. Each option is named once.
+    fn describe_ignored_options(&self) -> Vec<ConfigWarning> {
+        let (mut named, mut by_origin) = (BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+        for JvmOption { text, source } in &self.options {
+            let is_for_jvm = !text.starts_with("-D")
+                || (JVM_FEATURE_PREFIXES.iter()).any(|prefix| text.starts_with(prefix));
+            if is_for_jvm && named.insert(flags::option_name(text)) {
+                by_origin.entry(to_origin(source)).or_default().push(text);
+            }
+        }
+        let sources = by_origin.into_iter();
+        sources
+            .filter_map(|(origin, words)| flags::describe_ignored_options(origin, words))
+            .collect()
+    }
+}
+
+/// Returns the options that Apache ZooKeeper's scripts would put on the command line.
+fn script_words(sources: &ConfigSources) -> Vec<JvmOption> {
+    let mut words = Vec::new();
+    let mut add = |texts: Vec<String>, source: OptionSource| {
+        words.extend(JvmOption::from_words(texts, &source));
+    };
+    if !sources.log_dir.is_empty() {
+        let flag = format!("-D{}={}", keys::LOG_DIR, sources.log_dir);
+        add(vec![flag], OptionSource::Variable("ZOO_LOG_DIR"));
+    }
+    for (name, text) in [
+        ("SERVER_JVMFLAGS", &sources.server_jvm_flags),
+        ("JVMFLAGS", &sources.jvm_flags),
+    ] {
+        add(flags::split_flags(text), OptionSource::Variable(name));
+    }
+    for flag in &sources.flags {
+        let source = match flag.origin {
+            SettingOrigin::Variable(name) => OptionSource::Variable(name),
+            _ => OptionSource::CommandLine,
+        };
+        add(vec![flags::to_word(flag)], source);
+    }
+    words
+}
+
+fn to_sources(options: &[JvmOption], arguments: Vec<String>) -> ConfigSources {
+    let to_property = |option: &JvmOption| {
+        let text = option.text.strip_prefix("-D")?;
+        Some(SystemProperty::parse(text, to_origin(&option.source)))
+    };
+    ConfigSources {
+        flags: options.iter().filter_map(to_property).collect(),
+        arguments,
+        ..ConfigSources::default()
+    }
+}
+
+fn to_origin(source: &OptionSource) -> SettingOrigin {
+    match source {
+        OptionSource::CommandLine => SettingOrigin::Arguments,
+        OptionSource::Variable(name) => SettingOrigin::Variable(name),
+        OptionSource::File(path) => SettingOrigin::File(path.clone()),
+    }
+}
+
+fn to_problem(origin: SettingOrigin, reason: String) -> ConfigProblem {
+    ConfigProblem {
+        origin,
+        key: String::new(),
+        reason,
+        allowed: String::new(),
+        exit_code: 2,
+    }
+}
