@@ -112,6 +112,7 @@ mod shell;
 mod soak;
 #[path = "disks/startup.rs"]
 mod startup;
+mod switch;
 #[path = "clients/test_servers/mod.rs"]
 mod test_servers;
 #[path = "limits/throttles.rs"]
@@ -184,6 +185,7 @@ fn main() -> ExitCode {
         ("shell", shell::tests()),
         ("soak", soak::tests()),
         ("startup", startup::tests()),
+        ("switch", switch::tests()),
         ("test_servers", test_servers::tests()),
         ("throttles", throttles::tests()),
         ("tls", tls::tests()),

@@ -47,6 +47,13 @@ lay_out_manuals() { # share directory
     gzip -9n "$1"/man/man1/*.1
 }
 
+# The stand-in has no real Java home yet, so that the user's record survives an upgrade.
+lay_out_stand_in() { # directory, the path from its bin to the binary
+    mkdir -p "$1/bin"
+    echo "bin/java in this directory is Oxkeeper. See: oxkeeper java-stand-in --help" >"$1/oxkeeper-stand-in"
+    ln -s "$2" "$1/bin/java"
+}
+
 # What the .deb and the .rpm install.
 lay_out_system() { # root, its folder of units
     local home=$1/usr/share/zookeeper script
@@ -58,6 +65,7 @@ lay_out_system() { # root, its folder of units
         ln -s "../share/zookeeper/bin/$script" "$1/usr/bin/$script"
     done
     install -D -t "$1/usr/share/oxkeeper" "$here/service/set-up.sh"
+    lay_out_stand_in "$1/usr/share/oxkeeper/java" ../../../../bin/oxkeeper
     install -Dm644 -t "$1/usr/share/oxkeeper/conf" "$here/service/environment"
     sed '1s/ Copy this file.*//' conf/zoo_sample.cfg >"$1/usr/share/oxkeeper/conf/zoo.cfg"
     install -Dm644 -t "$1/$2" "$here"/service/*.{service,timer}

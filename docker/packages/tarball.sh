@@ -8,6 +8,7 @@ name=${5:-oxkeeper-$version-linux-$arch}
 top=$work/$name
 install -D -t "$top/bin" bin/zk*.sh
 install "$binary" "$top/bin/oxkeeper"
+lay_out_stand_in "$top/java" ../../bin/oxkeeper
 install -Dm644 -t "$top/conf" conf/zoo_sample.cfg
 # Roles copy jars there.
 mkdir "$top/lib"

@@ -167,6 +167,19 @@ fn unpacked_tarball_works() -> Result<(), SkipReason> {
         script("zkServer.sh").arg("start-foreground"),
         &mut script("zkCli.sh"),
     );
+    let java = |arguments: &[&str]| {
+        let output = Command::new(top.join("java/bin/java"))
+            .args(arguments)
+            .output();
+        String::from_utf8_lossy(&output.expect("run the stand-in").stderr).into_owned()
+    };
+    let advice = java(&["-version"]);
+    assert!(advice.contains("/java' --java-home"), "{advice}");
+    let refusal = java(&[
+        "org.apache.zookeeper.server.ZooKeeperServerMain",
+        "missing.cfg",
+    ]);
+    assert!(refusal.contains("Invalid config"), "{refusal}");
     Ok(())
 }
 

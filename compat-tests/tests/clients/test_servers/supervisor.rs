@@ -76,8 +76,10 @@ impl Drop for SupervisorProcess {
 fn test_server_command(project: &TestProject, arguments: &[&str]) -> Command {
     let mut command = project.command_without_timeout(project.binary_dir().join("oxkeeper"));
     command.arg("test-server").args(arguments);
-    // If a server inherited this, it would reject every request.
+    // If a server inherited one of these, it would reject every request or refuse to start.
     command.env("JVMFLAGS", "-Djute.maxbuffer=1");
+    command.env("JAVA_TOOL_OPTIONS", "-Djute.maxbuffer=1");
+    command.env("KAFKA_OPTS", "-Dzookeeper.enforce.auth.enabled=true");
     command
 }
 
