@@ -119,6 +119,9 @@ impl Installation {
         command.args(["trial", "check"]).args(options);
         let (code, text) = run(command.arg(self.config()));
         assert!(matches!(code, Some(0 | 3)), "{text}");
+        let is_inherited = text.contains("in its own variable");
+        let has_variable = (self.variable.as_ref()).is_some_and(|(name, _)| *name != "KAFKA_OPTS");
+        assert_eq!(is_inherited, has_variable && options.is_empty(), "{text}");
         code == Some(0)
     }
 }

@@ -33,8 +33,13 @@ const EMBEDDING_CLASSES: [&str; 3] = [
 pub(crate) fn run_if_invoked_as_java() -> Option<ExitCode> {
     let mut arguments = std::env::args_os();
     let program = arguments.next()?;
-    let is_java = Path::new(&program).ends_with("java");
-    is_java.then(|| run(program.as_ref(), &arguments.collect::<Vec<_>>()))
+    let arguments: Vec<OsString> = arguments.collect();
+    // A launcher may have resolved the link, so that the program has Oxkeeper's name.
+    let words = || arguments.iter().filter_map(|word| word.to_str());
+    let is_server_command =
+        words().next().is_some_and(|word| word.starts_with('-')) && words().any(is_server_class);
+    let is_java = Path::new(&program).ends_with("java") || is_server_command;
+    is_java.then(|| run(program.as_ref(), &arguments))
 }
 
 fn run(program: &Path, arguments: &[OsString]) -> ExitCode {
@@ -68,8 +73,10 @@ fn run(program: &Path, arguments: &[OsString]) -> ExitCode {
 fn starts_apache(command: &JavaCommand) -> bool {
     let mut names = command.main_class.iter().chain(&command.arguments);
     let mut options = command.options.iter();
+    let is_fat_jar = matches!(&command.arguments[..], [jar, verb, ..] if jar.ends_with("-fatjar.jar") && verb == "server");
     // Solr starts a server if this property is set.
-    options.any(|option| option.text.split('=').next() == Some("-DzkRun"))
+    is_fat_jar
+        || options.any(|option| option.text.split('=').next() == Some("-DzkRun"))
         || names.any(|name| is_server_class(name) || EMBEDDING_CLASSES.contains(&name.as_str()))
 }
 

@@ -51,6 +51,14 @@ fn restriction_that_is_not_in_effect_prevents_startup() {
             "-name zookeeper -Dzookeeper.allowSaslFailedClients=false",
         )],
         &[("JAVA_OPTS", &provider)],
+        &[
+            ("KAFKA_OPTS", "JAAS=invalid.jaas"),
+            ("invalid.jaas", "A { b };\nServer {"),
+        ],
+        &[
+            ("KAFKA_OPTS", "-Dzookeeper.ssl.clientAuth=need"),
+            ("JVMFLAGS", "-Dzookeeper.ssl.clientAuth=none"),
+        ],
         &[("KAFKA_OPTS", "JAAS=server.jaas")],
         &[
             ("KAFKA_OPTS", "JAAS=quorum.jaas"),
@@ -115,10 +123,21 @@ fn option_variables_have_the_precedence_of_a_jvm() {
 #[test]
 fn unreadable_jvm_options_prevent_startup() {
     assert_check(&[("JAVA_TOOL_OPTIONS", "-Da=it's")], 2, "unmatched quote");
-    assert_check(&[("JVMFLAGS", "@missing")], 2, "missing: cannot read");
+    assert_check(&[("JVMFLAGS", "@./missing")], 2, "missing: cannot read");
+    assert_check(
+        &[("JVMFLAGS", "-Da=b @secret")],
+        2,
+        "error: JVMFLAGS: cannot read",
+    );
+    assert_check(
+        &[("java.env", "true; JVMFLAGS=@relative")],
+        2,
+        "Cannot check",
+    );
     let secure = ("options", "-Dzookeeper.allowSaslFailedClients=false");
     for java_env in [
         "ulimit -n 9\nJVMFLAGS=\"-Xmx1g @$ZOOCFGDIR/options\"",
+        "if true; then JVMFLAGS=-XX:VMOptionsFile=$ZOOCFGDIR/options; fi",
         "export _JAVA_OPTIONS=-Dzookeeper.allowSaslFailedClients=$UNSET",
     ] {
         assert_check(&[("java.env", java_env), secure], 2, "is not in effect");
@@ -131,4 +150,32 @@ fn option_variable_in_java_env_applies_only_if_it_is_exported() {
     assert_check(&[("java.env", assignment)], 0, "0 warnings");
     let exported = format!("export {assignment}");
     assert_check(&[("java.env", &exported)], 0, "ACL checks are disabled");
+}
+
+#[test]
+fn launcher_variable_in_java_env_is_checked() {
+    let java_env = "export JAVA_OPTS=-Dzookeeper.sessionRequireClientSASLAuth=true";
+    assert_check(&[("java.env", java_env)], 2, "error: JAVA_OPTS: these");
+}
+
+#[test]
+fn java_env_does_not_hide_the_settings_of_another_launcher() {
+    let inherited = ("JAVA_TOOL_OPTIONS", "-Dzookeeper.skipACL=yes");
+    let java_env = ("java.env", "export JAVA_TOOL_OPTIONS=-Xmx1g");
+    assert_check(&[inherited, java_env], 0, "ACL checks are disabled");
+    let inputs = [
+        ("JVMFLAGS", "-Dzookeeper.snapCount=500"),
+        ("OXKEEPER_ENV_LOADED_FOR", "/"),
+        ("java.env", ". $UNSET/secure.sh"),
+    ];
+    assert_check(&inputs, 2, "Cannot check");
+}
+
+#[test]
+fn quotes_around_a_security_property_cause_a_warning() {
+    let flag = "-Dzookeeper.skipACL=\"yes\"";
+    let java_env = format!("JVMFLAGS='{flag}'");
+    for input in [("JVMFLAGS", flag), ("java.env", &java_env)] {
+        assert_check(&[input], 0, "the quotes around the value were removed");
+    }
 }

@@ -99,6 +99,7 @@ fn apache_server_in_the_real_jvm_is_announced() {
         "org.apache.hadoop.hbase.zookeeper.HQuorumPeer start",
         "com.example.Wrapper CLASS zoo.cfg",
         "-DzkRun -jar start.jar",
+        "-jar zookeeper-3.4.14-fatjar.jar server zoo.cfg",
     ] {
         place.expect("home/bin/java", line, 7, "starts Apache ZooKeeper");
     }
@@ -117,11 +118,13 @@ fn real_home_is_recorded_and_cannot_be_a_stand_in() {
         ("new --java-home new", "is a stand-in"),
         ("new --java-home link", "is a stand-in"),
         ("new --java-home real/bin", "contains bin/java"),
-        ("home --java-home home/real-home", "outside"),
+        ("home --java-home home/real-home", "must not lead through"),
         ("real --java-home real", "neither empty nor a stand-in"),
     ] {
         place.expect(OXKEEPER, &format!("java-stand-in {line}"), 1, expected);
     }
+
+    place.expect("home/bin/keytool", "-list", 7, "|-list|");
 
     place.create_java_home("newer", "jcmd");
     place.expect(OXKEEPER, "java-stand-in home --java-home newer", 0, "");
@@ -135,6 +138,20 @@ fn real_home_is_recorded_and_cannot_be_a_stand_in() {
     place.expect("home/bin/java", "-version", 127, "is unusable");
     symlink(place.path("home/bin/java"), place.path("newer/bin/java")).unwrap();
     place.expect("home/bin/java", "-version", 127, "is a stand-in");
+}
+
+#[test]
+fn link_to_the_current_version_is_kept() {
+    let place = Installation::new();
+    symlink(OXKEEPER, place.path("oxkeeper")).unwrap();
+    place.expect(
+        "oxkeeper",
+        "java-stand-in new --java-home home/../real",
+        0,
+        "",
+    );
+    let target = place.path("new/bin/java").read_link().unwrap();
+    assert_eq!(target, place.path("oxkeeper"));
 }
 
 #[test]
@@ -160,6 +177,7 @@ fn server_that_would_be_wrong_is_refused() {
     place.expect("home/bin/java", provider, 2, "would weaken security");
     place.expect("home/bin/java", "CLASS", 2, "Invalid number of arguments");
     place.expect("home/bin/java", "@missing CLASS zoo.cfg", 1, "not started");
+    place.expect(OXKEEPER, provider, 2, "would weaken security");
     assert!(!place.path("data").exists());
 
     place

@@ -1,8 +1,7 @@
 //! Gives a process that was started without the scripts the flags that they would have set.
 //!
 //! Invariants: no file is executed. A server never starts without a security property that one of
-//! the files names. A property in an inherited `JVMFLAGS` or `SERVER_JVMFLAGS` is never overridden.
-//! Source: `zkEnv.sh`, `zkPackageEnv.sh`.
+//! the files names. An inherited property is never overridden. Source: `zkEnv.sh`, `zkPackageEnv.sh`.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -12,6 +11,7 @@ use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 
 use super::flags;
 use super::java_env::{EnvironmentVariables, FLAG_VARIABLES, UNSET_DELIMITER};
+use super::launcher_variables;
 use super::problem::{ConfigProblem, SettingOrigin};
 use super::reader::ConfigReader;
 use super::security_scan::{PropertyDefinitions, SecurityScan, is_security_property};
@@ -28,6 +28,8 @@ pub struct EnvFiles {
     security: SecurityScan,
     /// Whether the environment has system properties, so that a launcher has probably loaded the files.
     has_inherited_flags: bool,
+    /// The security properties whose values lost their enclosing quotes.
+    pub(crate) unquoted: Vec<String>,
 }
 
 impl EnvFiles {
@@ -82,15 +84,18 @@ impl EnvFiles {
             files.read(&dir.join(name), config, &mut script);
         }
         let [server, common, client] = FLAG_VARIABLES.map(|name| variables.value_or_empty(name));
-        files.has_inherited_flags = server.contains("-D") || common.contains("-D");
+        // A launcher that names another configuration has not loaded these files.
+        let loaded_for = variables.value_or_empty(EnvironmentVariables::LOADED_FOR);
+        files.has_inherited_flags =
+            loaded_for.is_empty() && (server.contains("-D") || common.contains("-D"));
         // A skipped file may override the others.
         if !files.unresolved.is_empty() {
             files.applied.clear();
             return files;
         }
-        let inherited = parse_properties(&format!("{server} {common}"));
-        let [in_server, in_common, _] = FLAG_VARIABLES.map(|name| script.value_or_empty(name));
-        for (name, value) in parse_properties(&format!("{in_server} {in_common}")) {
+        files.unquoted = find_unquoted_security_properties(&script);
+        let inherited = server_properties(variables);
+        for (name, value) in server_properties(&script) {
             if is_security_property(&name) && inherited.get(&name).is_some_and(|it| *it != value) {
                 let file = files.applied.last().cloned().unwrap_or_default();
                 let reason = format!("the environment overrides -D{name} with another value");
@@ -106,11 +111,15 @@ impl EnvFiles {
                 variables.set(name, &format!("{added} {inherited}"));
             }
         }
-        // As in a shell, an exported assignment replaces the inherited value.
-        for name in OPTION_VARIABLES {
-            if script.is_exported(name) {
-                let options = files.resolve_jvm_options(name, &script.value_or_empty(name));
-                variables.set(name, &options);
+        for name in OPTION_VARIABLES
+            .into_iter()
+            .chain(launcher_variables::NAMES)
+        {
+            let (inherited, assigned) =
+                (variables.value_or_empty(name), script.value_or_empty(name));
+            if script.is_exported(name) && assigned != inherited {
+                let added = files.resolve_jvm_options(name, &assigned);
+                variables.set(name, &format!("{added} {inherited}"));
             }
         }
         for name in [
@@ -193,14 +202,14 @@ impl EnvFiles {
         resolved.join(" ")
     }
 
-    /// Returns the value of one of the JVM's variables without the words that depend on an unset
-    /// variable. The JVM's syntax applies to it, so nothing is quoted again.
+    /// Returns the value of an exported variable without the words that depend on an unset one.
+    /// The JVM's syntax may apply to it, so nothing is quoted again.
     fn resolve_jvm_options(&mut self, variable: &str, options: &str) -> String {
         let mut resolved = String::new();
         for word in options.split_inclusive(char::is_whitespace) {
             match word.split(UNSET_DELIMITER).nth(1) {
                 None => resolved.push_str(word),
-                Some(_) if is_tuning_option(word) => {}
+                Some(_) if is_tuning_option(word) || !OPTION_VARIABLES.contains(&variable) => {}
                 Some(unset) => self.add_unset_variable(variable, unset),
             }
         }
@@ -265,6 +274,29 @@ fn is_tuning_option(word: &str) -> bool {
 fn split_property(flag: &str) -> Option<(&str, &str)> {
     let property = flag.strip_prefix("-D")?;
     Some(property.split_once('=').unwrap_or((property, "")))
+}
+
+/// Returns the security properties in `variables` whose values are in quotes, which Apache
+/// ZooKeeper's scripts would pass on.
+pub(crate) fn find_unquoted_security_properties(variables: &EnvironmentVariables) -> Vec<String> {
+    let text = ["SERVER_JVMFLAGS", "JVMFLAGS"].map(|name| variables.value_or_empty(name));
+    let words = text.iter().flat_map(|flags| flags.split_whitespace());
+    let is_quoted = |value: &str| {
+        let mut quotes = ['\'', '"'].into_iter();
+        quotes.any(|quote| value.len() > 1 && value.starts_with(quote) && value.ends_with(quote))
+    };
+    words
+        .filter_map(split_property)
+        .filter(|(name, value)| is_security_property(name) && is_quoted(value))
+        .map(|(name, _)| name.to_owned())
+        .collect()
+}
+
+/// Returns the value of each system property that a server would get from `variables`.
+fn server_properties(variables: &EnvironmentVariables) -> BTreeMap<String, String> {
+    let [tool, launcher, overriding] = OPTION_VARIABLES;
+    let names = [tool, launcher, "SERVER_JVMFLAGS", "JVMFLAGS", overriding];
+    parse_properties(&names.map(|name| variables.value_or_empty(name)).join(" "))
 }
 
 /// Returns the last value of each system property in `flags`.

@@ -12,7 +12,7 @@ use ox_platform::java::{
 };
 
 use crate::config::Config;
-use crate::env_files::EnvFiles;
+use crate::env_files::{EnvFiles, find_unquoted_security_properties};
 use crate::flags::{self, SystemProperty};
 use crate::java_env::EnvironmentVariables;
 use crate::problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
@@ -40,6 +40,7 @@ pub struct Launch {
     pub options: Vec<JvmOption>,
     /// The main class, if Oxkeeper stands in for `java`.
     main_class: Option<String>,
+    launcher_properties: Vec<SystemProperty>,
     error: Option<OptionError>,
 }
 
@@ -50,6 +51,7 @@ impl Launch {
         let mut variables = EnvironmentVariables::default();
         let mut env_files = EnvFiles::apply(&arguments, &mut variables);
         env_files.is_for_server = true;
+        (env_files.unquoted).extend(find_unquoted_security_properties(&variables));
         let sources = ConfigSources::from_variables(&variables, flags, arguments);
         let variable = |name: &str| variables.value_or_empty(name);
         let reader = OptionReader::new(&variable, &Path::to_path_buf);
@@ -62,6 +64,7 @@ impl Launch {
             env_files,
             options,
             main_class: None,
+            launcher_properties: launcher_variables::read(&variables),
             error,
         }
     }
@@ -73,6 +76,7 @@ impl Launch {
             env_files: EnvFiles::default(),
             options: command.options,
             main_class: command.main_class,
+            launcher_properties: launcher_variables::read(&EnvironmentVariables::default()),
             error: None,
         }
     }
@@ -112,7 +116,8 @@ impl Launch {
         let config = Config::load_and_check(&self.sources, &self.env_files, |reader| {
             reader.problems.extend(self.problem());
             reader.warnings.extend(self.describe_ignored_options());
-            launcher_variables::check(reader, self.main_class.is_none());
+            launcher_variables::check(reader, &self.launcher_properties, self.main_class.is_none());
+            self.warn_about_quotes(reader);
             self.check_arguments(reader);
         })?;
         if config.ensemble.is_some() && self.main_class() == Some(STANDALONE_MAIN_CLASS) {
@@ -125,6 +130,16 @@ impl Launch {
             });
         }
         Ok(config)
+    }
+
+    fn warn_about_quotes(&self, reader: &mut ConfigReader) {
+        for name in &self.env_files.unquoted {
+            if let Some(setting) = reader.system_properties().get(name) {
+                let text = "the quotes around the value were removed, but Apache ZooKeeper's \
+                            scripts keep them; remove them so that both servers use the same value";
+                reader.report_warning(setting.origin.clone(), name, text);
+            }
+        }
     }
 
     /// Rejects a main class without arguments, for which `serve` would use an empty `./data`.

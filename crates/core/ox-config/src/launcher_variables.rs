@@ -43,16 +43,20 @@ const SERVER_PREFIXES: [&str; 5] = [
     "java.security.auth.",
 ];
 
-/// Reports the properties in these variables that are not in effect. Unless `may_refuse` is set,
-/// all reports are warnings.
-pub(crate) fn check(reader: &mut ConfigReader, may_refuse: bool) {
-    let variables = EnvironmentVariables::default();
-    for name in NAMES {
-        let origin = SettingOrigin::Variable(name);
-        let mut properties = read_properties(name, &variables.value_or_empty(name));
-        properties.retain(|property| !is_in_effect(reader, property));
-        let (restricting, other): (Vec<_>, Vec<_>) = properties
-            .iter()
+/// Returns the properties in these variables that a server might read.
+pub(crate) fn read(variables: &EnvironmentVariables) -> Vec<SystemProperty> {
+    let read = |name| read_properties(name, &variables.value_or_empty(name));
+    NAMES.into_iter().flat_map(read).collect()
+}
+
+/// Reports those `properties` that are not in effect. Unless `may_refuse` is set, all reports are
+/// warnings.
+pub(crate) fn check(reader: &mut ConfigReader, properties: &[SystemProperty], may_refuse: bool) {
+    for group in properties.chunk_by(|first, second| first.origin == second.origin) {
+        let origin = group[0].origin.clone();
+        let missing = group.iter().filter(|flag| !is_in_effect(reader, flag));
+        let (restricting, other): (Vec<_>, Vec<_>) = Vec::from_iter(missing)
+            .into_iter()
             .partition(|property| would_restrict_access(reader, property));
         let list = |properties: &[&SystemProperty]| {
             let names = properties.iter().map(|flag| format!("-D{}", flag.name));
@@ -67,7 +71,7 @@ pub(crate) fn check(reader: &mut ConfigReader, may_refuse: bool) {
                 let reason = format!(
                     "{reason}. Start the server with its own launcher and the java stand-in (see \
                      'oxkeeper java-stand-in --help'), or add them to SERVER_JVMFLAGS. If they are \
-                     meant for another program, unset {name}"
+                     meant for another program, unset {origin}"
                 );
                 reader.report_error(origin.clone(), "", reason, "");
             } else {
@@ -141,6 +145,14 @@ fn would_restrict_access(reader: &mut ConfigReader, property: &SystemProperty) -
         | "DigestAuthenticationProvider.enabled"
         | "admin.snapshot.enabled"
         | "admin.restore.enabled" => !is_true(value) && own.as_deref().is_none_or(is_true),
+        // These are strictest by default.
+        "ssl.clientAuth" | "ssl.quorum.clientAuth" => {
+            let is_needed = |text: &str| text.eq_ignore_ascii_case("need");
+            is_needed(value) && own.is_some_and(|own| !is_needed(&own))
+        }
+        "ssl.quorum.hostnameVerification" | "ssl.quorum.clientHostnameVerification" => {
+            is_true(value) && own.is_some_and(|own| !is_true(&own))
+        }
         "ensembleAuthName"
         | "sasl.serverconfig"
         | "ssl.authProvider"
@@ -157,11 +169,15 @@ fn would_restrict_access(reader: &mut ConfigReader, property: &SystemProperty) -
 /// it would have stopped a JVM that runs as this user.
 fn server_sections(location: &str) -> Vec<&'static str> {
     let path = Path::new(location.trim_start_matches('=').trim_start_matches("file:"));
-    let file = path.is_file().then(|| text::read(path).ok()).flatten();
-    let jaas = file.and_then(|file| JaasConfig::parse(&file.bytes, &|_| Some("?".into())).ok());
-    let has_section = |name: &&str| {
-        jaas.as_ref()
-            .is_some_and(|jaas| jaas.section(name).is_some())
+    let Some(Ok(file)) = path.is_file().then(|| text::read(path)) else {
+        return Vec::new();
+    };
+    let jaas = JaasConfig::parse(&file.bytes, &|_| Some("?".into()));
+    let text = String::from_utf8_lossy(&file.bytes);
+    let has_section = |name: &&str| match &jaas {
+        Ok(jaas) => jaas.section(name).is_some(),
+        Err(_) => (text.split('{'))
+            .any(|before| before.trim_end().rsplit([';', ' ', '\t', '\n']).next() == Some(*name)),
     };
     let names = ["Server", "QuorumServer"].into_iter();
     names.filter(has_section).collect()

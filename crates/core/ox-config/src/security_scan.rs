@@ -55,10 +55,20 @@ impl SecurityScan {
             self.definitions.entry(name).or_default().insert(value);
         }
         let mut unlocated = None;
-        for word in find_sourced_files(&script).chain(find_option_files(&script)) {
-            let word = word
-                .replace("${ZOOCFGDIR}", conf_dir)
-                .replace("$ZOOCFGDIR", conf_dir);
+        let expand = |word: String| {
+            word.replace("${ZOOCFGDIR}", conf_dir)
+                .replace("$ZOOCFGDIR", conf_dir)
+        };
+        for word in find_option_files(&script).into_iter().map(expand) {
+            let is_located = word.starts_with('/') && Path::new(&word).is_file();
+            let found = if is_located {
+                self.scan_file(word.as_ref(), conf_dir)
+            } else {
+                Some(word)
+            };
+            unlocated = unlocated.or(found);
+        }
+        for word in find_sourced_files(&script).map(expand) {
             match word.starts_with('/') && !word.contains(['$', '`', '*']) {
                 // The shell's startup files source others in loops.
                 true if is_shell_startup_file(&word) => {
@@ -101,7 +111,7 @@ fn find_option_files(script: &str) -> Vec<String> {
     let assignments = words.iter().filter_map(|word| word.split_once('='));
     assignments
         .filter(|(name, _)| *name != "CLIENT_JVMFLAGS")
-        .flat_map(|(_, value)| value.split_whitespace())
+        .flat_map(|(_, value)| value.split(|c: char| c.is_whitespace() || ";&|".contains(c)))
         .filter(|option| is_option_file(option))
         .filter_map(|option| option.split_once(['@', '=']))
         .map(|(_, path)| path.to_owned())

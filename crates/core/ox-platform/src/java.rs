@@ -235,7 +235,14 @@ impl<'a> OptionReader<'a> {
             let Some(path) = path.filter(|path| !is_in_file && !path.starts_with('@')) else {
                 return Ok(Some(word));
             };
-            let (text, source) = self.read_file(path)?;
+            let (text, source) = self.read_file(path).map_err(|mut error| {
+                // In a variable, the word may be the rest of a password with a space.
+                if word.source != OptionSource::CommandLine && !path.contains('/') {
+                    error.source = word.source.clone();
+                    error.reason += " (in a word that starts with @)";
+                }
+                error
+            })?;
             let words = JvmOption::from_words(syntax::split_argument_file(&text), &source);
             for word in words.into_iter().rev() {
                 self.pending.push_front(word);

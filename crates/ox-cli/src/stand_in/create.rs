@@ -13,7 +13,7 @@ use ox_platform::java::STAND_IN_MARKER;
 use ox_toolkit::text::escape_message;
 use ox_txnlog::{CallerError, IoContext, IoFailure, shell_quote};
 
-use super::home::{REAL_HOME_LINK, check_real_home, is_stand_in};
+use super::home::{REAL_HOME_LINK, check_real_home, is_stand_in, locate_program};
 use crate::output;
 
 const MARKER_TEXT: &str =
@@ -40,13 +40,14 @@ pub(crate) fn run(arguments: &JavaStandInArgs) -> ExitCode {
                 format!("--java-home must be the directory that contains bin/java: {reason}")
             })?;
         }
-        let program = std::env::current_exe()?.canonicalize()?;
+        let program = find_own_program()?;
         create(&dir, &program)?;
         if let Some(real_home) = &real_home {
             record(&dir, real_home)?;
         }
-        let mut warnings =
-            Vec::from_iter([&*dir, &*program].into_iter().find_map(find_private_dir));
+        let paths = [&dir, &program].into_iter().chain(&real_home);
+        let mut warnings = Vec::from_iter(paths.filter_map(|path| find_private_dir(path)));
+        warnings.dedup();
         let other = match dir.join(REAL_HOME_LINK).read_link() {
             Ok(real_home) => format!("run {}", real_home.join("bin/java").display()),
             Err(_) => {
@@ -68,6 +69,16 @@ pub(crate) fn run(arguments: &JavaStandInArgs) -> ExitCode {
     })
 }
 
+/// Returns the path by which this program was started. It may lead through a link that names the
+/// current version, and so outlast this version's directory.
+fn find_own_program() -> io::Result<PathBuf> {
+    let resolved = std::env::current_exe()?.canonicalize()?;
+    let invoked = std::env::args_os().next().map(PathBuf::from);
+    let invoked = invoked.and_then(|name| std::path::absolute(locate_program(&name)?).ok());
+    let is_same = |path: &PathBuf| path.canonicalize().is_ok_and(|path| path == resolved);
+    Ok(invoked.filter(is_same).unwrap_or(resolved))
+}
+
 /// Creates the marker and `bin/java`, unless they are in place.
 fn create(dir: &Path, program: &Path) -> Result<(), CallerError> {
     if !is_stand_in(dir) {
@@ -83,7 +94,7 @@ fn create(dir: &Path, program: &Path) -> Result<(), CallerError> {
     }
     create_public_dir(&dir.join("bin"))?;
     let java = dir.join("bin/java");
-    if java.canonicalize().ok().as_deref() != Some(program) {
+    if java.canonicalize().ok() != Some(program.canonicalize()?) {
         replace_link(program, &java)?;
     }
     Ok(())
@@ -91,11 +102,14 @@ fn create(dir: &Path, program: &Path) -> Result<(), CallerError> {
 
 /// Records the real Java home, and links to its other entries and programs.
 fn record(dir: &Path, real_home: &Path) -> Result<(), CallerError> {
-    if real_home.starts_with(dir) {
-        let text = format!("--java-home must be outside of {}", dir.display());
+    let link = dir.join(REAL_HOME_LINK);
+    let previous = link.read_link();
+    replace_link(real_home, &link)?;
+    if let (false, Ok(previous)) = (link.exists(), previous) {
+        replace_link(&previous, &link)?;
+        let text = format!("--java-home must not lead through {}", link.display());
         return Err(text.into());
     }
-    replace_link(real_home, &dir.join(REAL_HOME_LINK))?;
     link_entries(dir, Path::new(REAL_HOME_LINK))?;
     let programs = Path::new("..").join(REAL_HOME_LINK).join("bin");
     Ok(link_entries(&dir.join("bin"), &programs)?)
@@ -143,8 +157,8 @@ fn find_private_dir(path: &Path) -> Option<String> {
     let is_private = |path: &&Path| path.metadata().is_ok_and(|found| found.mode() & 0o001 == 0);
     let private = path.ancestors().find(is_private)?;
     Some(format!(
-        "not all users can access {}. If the server's user cannot, Apache ZooKeeper's scripts \
-         silently use the java on the PATH",
+        "not all users can access {}. If the server's user cannot run the stand-in, Apache ZooKeeper's \
+         scripts silently use the java on the PATH",
         private.display()
     ))
 }

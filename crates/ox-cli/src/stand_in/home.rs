@@ -20,10 +20,7 @@ pub(super) struct StandInHome(PathBuf);
 impl StandInHome {
     /// Returns the stand-in that `program` belongs to, or that it is a link into.
     pub(super) fn of_program(program: &Path) -> Option<Self> {
-        let mut path = match program.parent() {
-            Some(dir) if dir != Path::new("") => program.to_owned(),
-            _ => find_in_path(program)?,
-        };
+        let mut path = locate_program(program)?;
         for _ in 0..MAX_LINKS {
             let bin = path.parent()?.canonicalize().ok()?;
             if let Some(home) = bin.parent().filter(|dir| is_stand_in(dir)) {
@@ -75,8 +72,11 @@ pub(super) fn check_real_home(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds this program, which a launcher has started by its name alone.
-fn find_in_path(name: &Path) -> Option<PathBuf> {
+/// Returns the path of a program, which may have been started by its name alone.
+pub(super) fn locate_program(name: &Path) -> Option<PathBuf> {
+    if name.parent() != Some(Path::new("")) {
+        return Some(name.to_owned());
+    }
     let search_path = std::env::var_os("PATH")?;
     let dirs = std::env::split_paths(&search_path);
     let mut candidates = dirs.map(|dir| Path::new(".").join(dir).join(name));

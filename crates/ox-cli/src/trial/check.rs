@@ -16,6 +16,7 @@ use std::process::ExitCode;
 
 use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_doctor::Severity;
+use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 use ox_toolkit::apache_process::{find_apache_process, is_running_with};
 use ox_toolkit::file_type::reject_data_file;
 use ox_txnlog::CallerError;
@@ -75,6 +76,7 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
     let mut launch = if arguments.stand_in {
         jvm.to_stand_in(flags, name, &mut report)
     } else {
+        report_inherited_variables(&mut report);
         Launch::direct(flags, vec![name])
     };
     jvm.check_monitoring(&launch, &mut report);
@@ -133,6 +135,23 @@ fn add_config_warnings(warnings: &[ConfigWarning], report: &mut Report) {
             warning,
             "correct or remove the setting, unless this is intended",
         );
+    }
+}
+
+/// Reports the variables with system properties that this process has, and a service may lack.
+fn report_inherited_variables(report: &mut Report) {
+    for name in OPTION_VARIABLES
+        .into_iter()
+        .chain(["SERVER_JVMFLAGS", "JVMFLAGS"])
+    {
+        let value = std::env::var(name).unwrap_or_default();
+        let mut words = value.split_whitespace();
+        if words.any(|word| word.contains("-D") || is_option_file(word)) {
+            report.add_warning(
+                format!("this check uses the properties in its own variable {name}"),
+                "give the server the same variable, or move its properties to java.env",
+            );
+        }
     }
 }
 

@@ -51,7 +51,8 @@ impl RunningJvm {
                 None => (
                     "the settings that the launcher passes to the stand-in are unknown",
                     "run this check on the server's host, as its user or root, while Apache \
-                     ZooKeeper is running",
+                     ZooKeeper is running. If the member already runs Oxkeeper, use 'oxkeeper doctor \
+                     check' instead",
                 ),
             };
             report.add_blocker(what, remedy);
