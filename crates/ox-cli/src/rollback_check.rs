@@ -8,7 +8,7 @@ mod old_versions;
 mod permissions;
 
 use std::fmt::Display;
-use std::fs::{File, TryLockError};
+use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,9 +17,9 @@ use std::time::{Duration, Instant};
 
 use ox_doctor::DryRunDisk;
 use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::directory_in_use::{LOCK_FILE_NAME, running_server_pid};
+use ox_toolkit::directory_in_use::{LOCK_FILE_NAME, is_locked, running_server_pid};
 use ox_toolkit::text::escape_message;
-use ox_txnlog::{DataDirs, DirError, IoFailure};
+use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure};
 
 use crate::output::{self, ignore_broken_pipe};
 use layout::Layout;
@@ -93,7 +93,8 @@ fn check(arguments: &RollbackCheckArgs) -> Result<String, Obstacle> {
     let layout = Layout::read(&arguments.config)?;
     permissions::check(&dirs)?;
     let store = data::check(&layout, &dirs)?;
-    for (minor, obstacle) in old_versions::find_unreadable_data(&dirs, &store)? {
+    let unreadable = old_versions::find_unreadable_data(&dirs, &store)?.into_iter();
+    for (minor, obstacle) in unreadable.chain(old_versions::find_dynamic_config(&layout)) {
         match arguments.apache_version {
             Some(wanted) if wanted <= minor => return Err(obstacle),
             Some(_) => {}
@@ -128,9 +129,12 @@ fn wait_for_exit(dirs: &DataDirs, timeout: Duration) -> Result<(), Obstacle> {
 
 /// Describes the process that is using the `version-2` directory `dir`, if there is one.
 fn find_user_of(dir: &Path) -> Result<Option<String>, IoFailure> {
-    let lock = File::open(dir.join(LOCK_FILE_NAME));
-    // The lock is released immediately.
-    if lock.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))) {
+    let lock = dir.join(LOCK_FILE_NAME);
+    if lock.exists() {
+        // An unreadable file would count as unlocked.
+        File::open(&lock).io_context("open", &lock)?;
+    }
+    if is_locked(dir) {
         return Ok(Some("Oxkeeper".to_owned()));
     }
     if let Some(pid) = dir.parent().and_then(find_apache_server) {

@@ -5,8 +5,8 @@
 mod check_config;
 mod closed_stdout;
 mod dependencies;
-mod predictions;
 mod launcher_variables;
+mod predictions;
 mod scripts;
 mod serving;
 mod stand_in;

@@ -3,9 +3,10 @@
 //! Invariant: a configuration that came with another ensemble's data never reaches the peer, which
 //! would connect to its members. Source: decision 0021.
 
+use std::net::TcpListener;
 use std::sync::Arc;
 
-use ox_proto::{DataState, EnsembleConfig, RecoveryCommand, path};
+use ox_proto::{DataState, EnsembleConfig, PeerAddress, RecoveryCommand, ServerId, path};
 use ox_tree::DataTree;
 use ox_txnlog::{ConfigFiles, DataDirs, StoredConfig, read_config_bytes};
 use ox_zab::Peer;
@@ -145,8 +146,22 @@ fn is_own_apache_proposal(
     match config_from_tree(tree).filter(|config| config.version != stored.config.version) {
         Some(config) => compare_addresses(&config, &files.active) == ConfigOrigin::Own,
         // The members of a copy are configured after the original has written its files.
-        None => files.is_proposal_newer_than_members(dirs.disk()),
+        None => {
+            files.is_proposal_newer_than_members(dirs.disk())
+                && can_listen_as(&stored.config, files.own)
+        }
     }
+}
+
+/// Returns whether a member's election address belongs to this host and is free. For a copy, it is
+/// the address of the original, which is on another host or listens on it.
+fn can_listen_as(config: &EnsembleConfig, id: ServerId) -> bool {
+    let is_free = |address: &PeerAddress| {
+        !address.election_endpoint().is_wildcard()
+            && TcpListener::bind((address.host.as_str(), address.election_port)).is_ok()
+    };
+    let member = config.members.get(&id);
+    member.is_some_and(|member| member.addresses.iter().any(is_free))
 }
 
 fn classify_file(stored: &StoredConfig, files: &ConfigFiles) -> ConfigOrigin {

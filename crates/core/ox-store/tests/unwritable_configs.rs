@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -200,14 +201,21 @@ fn apache_proposal_without_a_shared_address_needs_evidence() {
     let (is_loaded, is_refused) = (true, false);
     let (active, pending) = (Zxid::new(1, 0), LAST_ZXID);
     // The members in the tree and in the dynamic file, and whether that file predates the proposal.
-    for case @ (in_tree, in_file, is_older, expected) in [
-        (Some(("abc", active)), "abc", false, is_loaded),
-        (Some(("def", active)), "abc", true, is_refused),
-        (Some(("xyz", pending)), "abc", true, is_loaded),
-        (Some(("xyz", pending)), "abc", false, is_refused),
-        (None, "abc", true, is_loaded),
-        (None, "abc", false, is_refused),
-        (None, "def", true, is_refused),
+    // They are followed by this member's election address in the proposal.
+    let original = TcpListener::bind("127.0.0.1:0").unwrap();
+    let used = ("127.0.0.1", original.local_addr().unwrap().port());
+    let (free, remote) = (("127.0.0.1", 0), ("192.0.2.1", 0));
+    for case @ (in_tree, in_file, is_older, (host, port), expected) in [
+        (Some(("abc", active)), "abc", false, remote, is_loaded),
+        (Some(("def", active)), "abc", true, free, is_refused),
+        (Some(("xyz", pending)), "abc", true, free, is_loaded),
+        (Some(("xyz", pending)), "abc", false, free, is_refused),
+        (None, "abc", true, free, is_loaded),
+        (None, "abc", false, free, is_refused),
+        (None, "def", true, free, is_refused),
+        (None, "abc", true, used, is_refused),
+        (None, "abc", true, remote, is_refused),
+        (None, "abc", true, ("0.0.0.0", 0), is_refused),
     ] {
         let root = tempfile::tempdir().unwrap();
         let (dirs, _, mut database) = start_empty_member(&root, 1);
@@ -216,8 +224,12 @@ fn apache_proposal_without_a_shared_address_needs_evidence() {
             own: ServerId(1),
             active: config_on_hosts("abc", active.0),
         };
+        let mut proposed = config_on_hosts("xyz", pending.0);
+        let own = &mut proposed.members.get_mut(&ServerId(1)).unwrap().addresses[0];
+        (own.host, own.election_port) = (host.to_owned(), port);
         if let Some((hosts, zxid)) = in_tree {
-            let text = config_on_hosts(hosts, zxid.0).to_string();
+            let config = Some(proposed.clone()).filter(|_| zxid == pending);
+            let text = config.unwrap_or(config_on_hosts(hosts, zxid.0)).to_string();
             database.tree.set_config(&text, zxid, 0);
         }
         let write = |path: PathBuf, config: &EnsembleConfig, seconds| {
@@ -225,7 +237,6 @@ fn apache_proposal_without_a_shared_address_needs_evidence() {
             let time = UNIX_EPOCH + Duration::from_secs(seconds);
             fs::File::open(&path).unwrap().set_modified(time).unwrap();
         };
-        let proposed = config_on_hosts("xyz", pending.0);
         write(files.proposed_config_path(), &proposed, 2);
         let dynamic = files.committed_config_path(&files.active);
         write(

@@ -14,6 +14,7 @@ pub(super) struct Layout {
     pub(super) data_dir: PathBuf,
     pub(super) data_log_dir: PathBuf,
     pub(super) is_member: bool,
+    pub(super) has_dynamic_config: bool,
     is_relative: bool,
 }
 
@@ -43,6 +44,7 @@ impl Layout {
             data_dir: locate(data_dir),
             data_log_dir: locate(data_log_dir),
             is_member: members > 1 || must_be_member,
+            has_dynamic_config: value("dynamicConfigFile").is_some(),
             is_relative: [data_dir, data_log_dir]
                 .iter()
                 .any(|dir| Path::new(dir).is_relative()),

@@ -8,6 +8,7 @@ use ox_txnlog::{
 };
 
 use super::Obstacle;
+use super::layout::Layout;
 
 const OFFLINE_ROLLBACK: &str = "roll back offline: delete all container and TTL nodes, run 'oxkeeper \
     backup', and restore that backup to a new directory on every server";
@@ -45,6 +46,15 @@ pub(super) fn find_unreadable_data(
     Ok(found)
 }
 
+/// Returns an obstacle for 3.4 if the members are not in `zoo.cfg`, where it would look for them.
+pub(super) fn find_dynamic_config(layout: &Layout) -> Option<(u32, Obstacle)> {
+    let obstacle = Obstacle::new(
+        "ZooKeeper 3.4 would ignore dynamicConfigFile, and start as a standalone server",
+        "replace that key with the server.N lines, in the form HOST:PORT:PORT, and set clientPort",
+    );
+    (layout.is_member && layout.has_dynamic_config).then_some((4, obstacle))
+}
+
 /// Describes the first transaction that 3.4 cannot decode. It reads a log from its start, even if the
 /// snapshot covers a part of it.
 fn find_newer_txn(dirs: &DataDirs, snapshot: Zxid) -> Result<Option<String>, IoFailure> {
@@ -76,5 +86,25 @@ fn is_newer_than_3_4(txn: &Txn) -> bool {
         | Txn::DeleteContainer(_)
         | Txn::Reconfig(_) => true,
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_in_a_dynamic_file_rule_out_3_4() {
+        let dir = tempfile::tempdir().unwrap();
+        let (config, dynamic) = (dir.path().join("zoo.cfg"), dir.path().join("dynamic"));
+        let members = "server.1=a:1:2\nserver.2=b:1:2".to_owned();
+        std::fs::write(&dynamic, &members).unwrap();
+        let key = format!("dynamicConfigFile={}", dynamic.display());
+        for (lines, expected) in [(members, None), (key, Some(4))] {
+            std::fs::write(&config, format!("dataDir=/data\n{lines}")).unwrap();
+            let layout = Layout::read(&config).ok().unwrap();
+            let newest_affected = find_dynamic_config(&layout).map(|(minor, _)| minor);
+            assert_eq!(newest_affected, expected);
+        }
     }
 }

@@ -62,6 +62,8 @@ fn read(path: &Path, now_ms: i64) -> Option<MemberSightings> {
 }
 
 fn write(path: &Path, sightings: &MemberSightings, now_ms: i64) -> io::Result<()> {
+    // A server that ran as another user may have left the file.
+    let _ = std::fs::remove_file(path);
     let mut file = File::create(path)?;
     let lines = sightings.iter().map(|(id, ip)| format!("{} {ip}\n", id.0));
     let (identity, lines) = (file_identity(&file)?, lines.collect::<String>());

@@ -3,17 +3,17 @@
 //! Such a server takes no lock, and its open files are hidden. It reveals itself by its command line,
 //! and by a newest log that this user cannot write.
 //!
-//! Invariant: in case of doubt, the directory counts as in use.
+//! Invariant: a visible server counts as using the directory, unless it is known to use another. One
+//! in another PID namespace, or hidden by `hidepid`, cannot be detected.
 
 use std::fs::File;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ox_platform::java::{HBASE_MAIN_CLASS, is_server_class};
 use ox_proto::properties;
 use ox_txnlog::{DataDirs, DirError, list_log_files, read_config_bytes};
-
-const MAIN_CLASSES: [&str; 2] = [".QuorumPeerMain", ".ZooKeeperServerMain"];
 
 /// Fails if the owner of the newest log still runs a server that may be writing to it.
 pub(crate) fn check_not_running(dirs: &DataDirs) -> Result<(), DirError> {
@@ -28,7 +28,7 @@ pub(crate) fn check_not_running(dirs: &DataDirs) -> Result<(), DirError> {
         return Ok(());
     };
     for line in ox_platform::current().command_lines_of_user(owner) {
-        let is_main = |word: &String| MAIN_CLASSES.iter().any(|class| word.ends_with(class));
+        let is_main = |word: &String| is_server_class(word) || word == HBASE_MAIN_CLASS;
         let arguments = line.iter().position(is_main).map(|main| &line[main + 1..]);
         if arguments.is_some_and(|it| !it.is_empty() && !uses_other_log_dir(dirs, it)) {
             tracing::error!(
@@ -47,7 +47,9 @@ fn uses_other_log_dir(dirs: &DataDirs, arguments: &[String]) -> bool {
         _ => arguments.get(1).map(PathBuf::from),
     };
     let id = |dir: &Path| dir.metadata().ok().map(|it| (it.dev(), it.ino()));
-    configured.is_some_and(|dir| dir.is_absolute() && id(&dir.join("version-2")) != id(&dirs.log))
+    let other = configured.filter(|dir| dir.is_absolute());
+    let other = other.and_then(|dir| id(&dir.join("version-2")));
+    other.is_some_and(|other| Some(other) != id(&dirs.log))
 }
 
 fn read_log_dir(dirs: &DataDirs, config: &Path) -> Option<PathBuf> {

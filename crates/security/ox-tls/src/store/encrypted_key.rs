@@ -137,6 +137,9 @@ fn decrypt_pkcs12(
     cipher(&key, &derive(Pkcs12KeyType::Iv, 8)?, data)
 }
 
+/// Derives a key from a password, a salt and an iteration count.
+type DeriveFn = fn(&[u8], &[u8], u32, &mut [u8]);
+
 /// Leaves PBES2 to the pkcs8 crate, except with the two hash functions that it lacks.
 fn decrypt_pbes2(
     der: &[u8],
@@ -149,12 +152,12 @@ fn decrypt_pbes2(
     let derivation = (derivation.id == PBKDF2).then(|| Derivation::decode(&derivation));
     let derivation = derivation.transpose()?;
     let function = derivation.as_ref().and_then(|it| it.function.as_ref());
-    let derive: Option<fn(&[u8], &[u8], u32, &mut [u8])> =
-        match function.map(|function| function.id.to_string()).as_deref() {
-            Some("1.2.840.113549.2.12") => Some(pbkdf2::pbkdf2_hmac::<Sha512_224>),
-            Some("1.2.840.113549.2.13") => Some(pbkdf2::pbkdf2_hmac::<Sha512_256>),
-            _ => None,
-        };
+    let derive: Option<DeriveFn> = match function.map(|function| function.id.to_string()).as_deref()
+    {
+        Some("1.2.840.113549.2.12") => Some(pbkdf2::pbkdf2_hmac::<Sha512_224>),
+        Some("1.2.840.113549.2.13") => Some(pbkdf2::pbkdf2_hmac::<Sha512_256>),
+        _ => None,
+    };
     let Some((derive, derivation)) = derive.zip(derivation) else {
         let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(malformed)?;
         let key = encrypted.decrypt(password).ok();
