@@ -71,7 +71,7 @@ pub(crate) fn rolling_file_replaces_stdout_after_startup() -> Result<(), SkipRea
         assert_eq!(has_last_line("logs/zookeeper.log"), log_dir == "logs");
 
         let failed = setup.with_config("dataDir", "zoo.cfg/data").try_start()?;
-        let log = failed.err().expect("the start fails").log;
+        let log = failed.expect_err("the start fails").log;
         assert!(log.contains("Exiting JVM with code 3"), "{log}");
     }
     Ok(())

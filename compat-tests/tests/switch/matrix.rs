@@ -182,7 +182,7 @@ pub(super) fn ready_means_the_same_security_and_data() -> Result<(), SkipReason>
             }
         }
     }
-    print_line(&format!("{} sources, 5 ways of starting", SOURCES.len()));
+    print_line(format!("{} sources, 5 ways of starting", SOURCES.len()));
     Ok(())
 }
 

@@ -131,7 +131,7 @@ pub(super) fn ensemble_switches_under_load() -> Result<(), SkipReason> {
         }
         load.wait_for_writes(30);
         let history = load.finish();
-        print_line(&history.format_summary());
+        print_line(history.format_summary());
         assert_eq!(history.expired_session_count(), 0);
         for address in addresses {
             let mut client = Client::connect(address);
