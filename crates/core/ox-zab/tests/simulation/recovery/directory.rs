@@ -213,8 +213,7 @@ impl Directory {
         assert!(
             policy == QuarantinePolicy::All
                 || self.history.unlogged_change == snapshot.unlogged_change
-                || self.history.last_zxid()
-                    != snapshot.entries.last().map_or(Zxid::ZERO, |it| it.zxid),
+                || self.history.last_zxid() != snapshot.last_zxid(),
             "another tree at the same zxid is replaced without a permanent copy"
         );
         for entry in self.history.writes() {

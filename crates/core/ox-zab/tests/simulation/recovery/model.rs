@@ -217,11 +217,15 @@ impl ModelState {
                 "server {id} serves another tree"
             );
         }
-        // A member that is behind a snapshot cannot replay its tree up to the leader's zxid.
+        // A member that needs a snapshot cannot replay its tree up to the leader's zxid.
         let running = || members.iter().copied().filter(|&id| id <= 3);
         let history_of = |id| &self.dirs[&ServerId(id)].history;
         let is_comparable = running().all(|id| {
-            running().all(|other| history_of(other).snapshot <= history_of(id).last_zxid())
+            running().all(|other| {
+                let (ours, theirs) = (history_of(id), history_of(other));
+                theirs.snapshot <= ours.last_zxid()
+                    && (theirs.includes(ours) || ours.includes(theirs))
+            })
         });
         let is_unverified = |id| self.dirs[&ServerId(id)].metadata.state == DataState::Unverified;
         let is_level =
