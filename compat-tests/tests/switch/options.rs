@@ -36,7 +36,7 @@ pub(super) fn properties_match_the_real_jvm() -> Result<(), SkipReason> {
         ("-DP=line @nested", "", "", ""),
         ("-XX:VMOptionsFile=vm -DP=line", "", "", ""),
         ("-DP=line", "", "", "-XX:VMOptionsFile=vm"),
-        ("-DP=line -cp -DP=path", "-XX:VMOptionsFile=vm", "", ""),
+        ("-cp a.jar -DP=line", "-XX:VMOptionsFile=vm", "", ""),
     ] {
         let run_with = |last: [&str; 2]| {
             let mut command = Command::new(&java);

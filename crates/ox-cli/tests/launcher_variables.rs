@@ -24,7 +24,7 @@ fn assert_check(inputs: &[(&str, &str)], code: i32, expected: &str) {
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_oxkeeper"));
     command.args(["serve", "--check-config", "zoo.cfg"]);
-    let mut config = "dataDir=data\nclientPort=2181\n".to_owned();
+    let mut config = "dataDir=./data\nclientPort=2181\n".to_owned();
     for (name, text) in inputs {
         let text = text.replace("JAAS", "-Djava.security.auth.login.config");
         match *name {

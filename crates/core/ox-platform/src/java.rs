@@ -209,7 +209,10 @@ impl<'a> OptionReader<'a> {
         while let Some(mut word) = self.next_word()? {
             let text = word.text.as_str();
             if OPTIONS_WITH_VALUE.contains(&text) {
-                self.next_word()?;
+                // If the value was an empty shell variable, the next option must not take its place.
+                if let Some(next) = self.next_word()?.filter(|next| next.text.starts_with('-')) {
+                    self.pending.push_front(next);
+                }
             } else if OPTIONS_WITHOUT_MAIN_CLASS.contains(&text) {
                 break;
             } else if ["-m", "--module"].contains(&text) || text.starts_with("--module=") {

@@ -27,7 +27,7 @@ fn options_are_in_the_order_of_precedence() {
         ("late", "-D7"),
         ("_JAVA_OPTIONS", "\"-D9\""),
     ];
-    let command = parse("-D5 @second -cp -Dx -D8 Main -Dy @first", &inputs).unwrap();
+    let command = parse("-D5 -cp a.jar @second -cp -D8 Main -Dy @first", &inputs).unwrap();
     assert_eq!(
         texts(&command).join("|"),
         "-D1|-D2=a b\\c|-D3|-D4|-D5|-D6|-D7|-D8|-D9"
