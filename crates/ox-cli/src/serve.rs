@@ -15,11 +15,13 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::ExitCode;
 
+use ox_admin::HttpServices;
 use ox_config::{
     Config, ConfigErrors, EnvFiles, Launch, LoggingSettings, SettingOrigin, SystemProperty,
 };
 use ox_doctor::{Id, startup_errors};
 use ox_server::ServeError;
+use ox_server::service::Service;
 use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::text::format_count;
 
@@ -46,6 +48,10 @@ pub(crate) struct ServeArgs {
 }
 
 pub(crate) fn run(arguments: &ServeArgs) -> ExitCode {
+    run_with_service(arguments, HttpServices::default())
+}
+
+pub(crate) fn run_with_service(arguments: &ServeArgs, service: impl Service) -> ExitCode {
     let flags = arguments
         .properties
         .iter()
@@ -55,13 +61,13 @@ pub(crate) fn run(arguments: &ServeArgs) -> ExitCode {
     if arguments.check_config {
         check_config(&launch, arguments.repair_from_peers)
     } else {
-        run_server(&launch, arguments.repair_from_peers)
+        run_server(&launch, arguments.repair_from_peers, service)
     }
 }
 
 /// Runs the server in place of a JVM.
 pub(crate) fn run_as_java(launch: &Launch) -> ExitCode {
-    run_server(launch, false)
+    run_server(launch, false, HttpServices::default())
 }
 
 fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
@@ -115,7 +121,7 @@ fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
 }
 
 /// Runs the server until shutdown.
-fn run_server(launch: &Launch, repair_from_peers: bool) -> ExitCode {
+fn run_server(launch: &Launch, repair_from_peers: bool, service: impl Service) -> ExitCode {
     let (sources, env_files) = (&launch.sources, &launch.env_files);
     // This comes first, because SIGHUP terminates the process until then.
     let process = Process::new();
@@ -144,7 +150,7 @@ fn run_server(launch: &Launch, repair_from_peers: bool) -> ExitCode {
                 config.path = std::path::absolute(path).ok();
             }
             let reloader = ConfigReloader::new(launch, &config, log_filter);
-            match process.and_then(|process| process.run(config, reloader)) {
+            match process.and_then(|process| process.run(config, reloader, service)) {
                 Ok(()) => 0,
                 Err(error) => report_serve_error(&error),
             }

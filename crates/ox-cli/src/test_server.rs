@@ -13,13 +13,17 @@ use std::time::Duration;
 use rustix::process::{Pid, getppid, setsid};
 use tokio::signal::unix::{SignalKind, signal};
 
+mod channel;
 mod command;
+mod cut_off;
 mod ensemble;
 mod error;
+mod fault_service;
 pub(crate) mod member;
 mod network;
 mod port;
 mod scratch_dir;
+mod sessions;
 mod settings;
 
 use ensemble::TestEnsemble;

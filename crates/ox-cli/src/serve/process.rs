@@ -4,8 +4,8 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use ox_admin::HttpServices;
 use ox_config::Config;
+use ox_server::service::Service;
 use ox_server::{FatalError, LoadedServer, ServeError, Server};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -49,7 +49,12 @@ impl Process {
     }
 
     /// Runs a server until SIGTERM or SIGINT. Exits the process if the server fails while running.
-    pub(super) fn run(self, config: Config, reloader: ConfigReloader) -> Result<(), ServeError> {
+    pub(super) fn run(
+        self,
+        config: Config,
+        reloader: ConfigReloader,
+        mut service: impl Service,
+    ) -> Result<(), ServeError> {
         if let Err(error) = ox_net::raise_open_file_limit() {
             tracing::warn!(%error, "cannot raise RLIMIT_NOFILE; the current file descriptor limit may restrict the \
          number of client connections");
@@ -75,11 +80,10 @@ impl Process {
                     _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
                 }
             });
-            let services = &mut HttpServices::default();
             // The start waits for as long as a DNS outage lasts.
             let server = tokio::select! {
                 biased;
-                started = Server::start_from_loaded_state(loaded, services) => Arc::new(started?),
+                started = Server::start_from_loaded_state(loaded, &mut service) => Arc::new(started?),
                 () = &mut signalled => return Ok(()),
                 never = systemd::report_delayed_start() => match never {},
             };

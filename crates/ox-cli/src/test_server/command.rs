@@ -6,12 +6,15 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read};
 
+use ox_proto::SessionId;
+use ox_toolkit::filter::parse_session_id;
 use tokio::sync::mpsc;
 
 use super::error::fail_with_message;
 
-pub(super) const COMMAND_SYNTAX_HELP: &str =
-    "stop N, kill N, restart N, log N, partition N..., heal, leader";
+pub(super) const COMMAND_SYNTAX_HELP: &str = "stop N, kill N, restart N, log N, partition N..., heal, leader, \
+    pause N, resume N, disconnect-all N, expire SESSION, disconnect SESSION, cut-off SESSION, \
+    restore SESSION";
 
 /// The maximum length of a command line.
 const MAX_COMMAND_BYTES: usize = 256;
@@ -26,6 +29,14 @@ pub(super) enum ControlCommand {
     /// Isolates these servers from the rest. An empty set heals the partition.
     Partition(BTreeSet<usize>),
     Leader,
+    Pause(usize),
+    Resume(usize),
+    DisconnectAll(usize),
+    Expire(SessionId),
+    Disconnect(SessionId),
+    CutOff(SessionId),
+    /// Ends a session's cut-off.
+    Restore(SessionId),
 }
 
 /// Reads commands from standard input. The channel closes at the end of input.
@@ -62,6 +73,13 @@ fn parse(line: &str, server_count: usize) -> io::Result<ControlCommand> {
             "unknown server {word:?}; expected 1 to {server_count}"
         )),
     };
+    let session = |word: &&str| match parse_session_id(word) {
+        Ok(SessionId::NONE) => fail_with_message(format!(
+            "invalid session {word:?}; wait until the client has connected"
+        )),
+        Ok(session) => Ok(session),
+        Err(expected) => fail_with_message(format!("invalid session {word:?}; {expected}")),
+    };
     match &line.split_whitespace().collect::<Vec<_>>()[..] {
         ["stop", id] => server(id).map(ControlCommand::Stop),
         ["kill", id] => server(id).map(ControlCommand::Kill),
@@ -78,6 +96,13 @@ fn parse(line: &str, server_count: usize) -> io::Result<ControlCommand> {
         }
         ["heal"] => Ok(ControlCommand::Partition(BTreeSet::new())),
         ["leader"] => Ok(ControlCommand::Leader),
+        ["pause", id] => server(id).map(ControlCommand::Pause),
+        ["resume", id] => server(id).map(ControlCommand::Resume),
+        ["disconnect-all", id] => server(id).map(ControlCommand::DisconnectAll),
+        ["expire", id] => session(id).map(ControlCommand::Expire),
+        ["disconnect", id] => session(id).map(ControlCommand::Disconnect),
+        ["cut-off", id] => session(id).map(ControlCommand::CutOff),
+        ["restore", id] => session(id).map(ControlCommand::Restore),
         _ => fail_with_message(format!(
             "unknown command {:?}; expected one of {COMMAND_SYNTAX_HELP}",
             line.trim()

@@ -2,16 +2,23 @@
 //!
 //! Invariant: a command returns only when the ensemble has settled, so tests never need to sleep:
 //! servers with a quorum serve under one leader, and the others have noticed that they have none.
+//! Pausing a server and closing connections do not wait for that, so a pause can be shorter than
+//! `syncLimit`.
 
 use std::io;
 use std::time::Instant;
 
+use ox_proto::{ServerId, SessionId};
+
+use super::channel::MemberRequest;
 use super::command::ControlCommand;
+use super::cut_off::CutOffList;
 use super::error::fail_with_message;
 use super::member::{MemberProcess, MemberState, sleep_before_next_poll};
 use super::network::RelayNetwork;
 use super::port::reserve_port;
 use super::scratch_dir::ScratchDir;
+use super::sessions::SessionFaults;
 use super::settings::TestServerSettings;
 
 pub(super) struct TestEnsemble {
@@ -53,7 +60,8 @@ impl TestEnsemble {
         if id == 1 {
             settings.validate_config(&home)?;
         }
-        let mut member = MemberProcess::new(id, home, client, &settings.properties)?;
+        let mut member =
+            MemberProcess::new(id, self.dir.path(), home, client, &settings.properties)?;
         member.start().await?;
         self.members.push(member);
         Ok(())
@@ -69,6 +77,14 @@ impl TestEnsemble {
 
     /// Executes a command and returns the response text.
     pub(super) async fn execute_command(&mut self, command: ControlCommand) -> io::Result<String> {
+        let changes_quorum = matches!(
+            command,
+            ControlCommand::Stop(_)
+                | ControlCommand::Kill(_)
+                | ControlCommand::Restart(_)
+                | ControlCommand::Partition(_)
+                | ControlCommand::Resume(_)
+        );
         match command {
             ControlCommand::Stop(id) => self.members[id - 1].stop().await?,
             ControlCommand::Kill(id) => self.members[id - 1].kill(),
@@ -76,18 +92,65 @@ impl TestEnsemble {
             ControlCommand::Partition(side) => self.network.set_partition(side),
             ControlCommand::Log(id) => return Ok(self.members[id - 1].log_path()),
             ControlCommand::Leader => return self.wait_for_leader().await,
+            ControlCommand::Pause(id) => self.members[id - 1].pause().await?,
+            ControlCommand::Resume(id) => self.resume(id).await?,
+            ControlCommand::DisconnectAll(id) => {
+                let member = &mut self.members[id - 1];
+                member.call(MemberRequest::DisconnectAll).await?;
+            }
+            ControlCommand::Expire(session) => {
+                let serving = self.wait_for_serving_members().await?;
+                self.faults(session).expire(&serving).await?;
+            }
+            ControlCommand::Disconnect(session) => self.faults(session).disconnect().await?,
+            ControlCommand::CutOff(session) => self.faults(session).cut_off().await?,
+            ControlCommand::Restore(session) => self.faults(session).restore()?,
         }
-        self.wait_until_settled().await?;
+        if changes_quorum {
+            self.wait_until_settled().await?;
+        }
         Ok(String::new())
     }
 
+    fn faults(&mut self, session: SessionId) -> SessionFaults<'_> {
+        SessionFaults {
+            members: &mut self.members,
+            cut_off: CutOffList::new(self.dir.path()),
+            session,
+        }
+    }
+
+    /// Resumes a server. A follower that its leader has dropped still reports its old role at first,
+    /// so the leader has to confirm it.
+    async fn resume(&mut self, id: usize) -> io::Result<()> {
+        self.members[id - 1].resume().await?;
+        let (has_learner, started) = (
+            MemberRequest::HasLearner(ServerId(id as i64)),
+            Instant::now(),
+        );
+        loop {
+            let states = self.wait_until_settled().await?;
+            let is_following = states.contains(&(id, MemberState::Following));
+            let Some(leader) = find_leader(&states).filter(|_| is_following) else {
+                return Ok(());
+            };
+            if self.members[leader - 1].call(has_learner).await? == true {
+                return Ok(());
+            }
+            let describe = || format!("server {id} has not rejoined leader {leader}");
+            sleep_before_next_poll(started, describe).await?;
+        }
+    }
+
+    async fn wait_for_serving_members(&mut self) -> io::Result<Vec<usize>> {
+        let mut states = self.wait_until_settled().await?;
+        states.retain(|(_, state)| matches!(state, MemberState::Leading | MemberState::Following));
+        Ok(states.into_iter().map(|(id, _)| id).collect())
+    }
+
     async fn wait_for_leader(&mut self) -> io::Result<String> {
-        let states = self.wait_until_settled().await?;
-        match states
-            .iter()
-            .find(|(_, state)| *state == MemberState::Leading)
-        {
-            Some((id, _)) => Ok(id.to_string()),
+        match find_leader(&self.wait_until_settled().await?) {
+            Some(id) => Ok(id.to_string()),
             None => {
                 fail_with_message("there is no leader: too few servers are running and connected")
             }
@@ -128,7 +191,7 @@ impl TestEnsemble {
         let running = || {
             states
                 .iter()
-                .filter(|(_, state)| *state != MemberState::Stopped)
+                .filter(|(_, state)| !matches!(state, MemberState::Stopped | MemberState::Paused))
         };
         if self.has_other_peers {
             return running().all(|(_, state)| *state != MemberState::Unresponsive);
@@ -143,4 +206,9 @@ impl TestEnsemble {
             leaders.count() == 1 && matches!(state, MemberState::Leading | MemberState::Following)
         })
     }
+}
+
+fn find_leader(states: &[(usize, MemberState)]) -> Option<usize> {
+    let mut states = states.iter();
+    states.find_map(|&(id, state)| (state == MemberState::Leading).then_some(id))
 }

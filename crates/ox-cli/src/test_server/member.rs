@@ -5,16 +5,22 @@
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
 use ox_config::Launch;
 use ox_platform::PortReservation;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use serde_json::Value;
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
+use super::channel::{Channel, MemberRequest};
+use super::cut_off::CutOffList;
 use super::error::fail_with_message;
+use super::fault_service::FaultService;
 use crate::{four_letter_word, serve};
 
 /// The timeout for startup, shutdown and elections, generous enough for a heavily loaded machine.
@@ -26,6 +32,9 @@ pub(crate) struct TestMemberArgs {
     /// Exit when this process exits
     #[arg(long)]
     parent: u32,
+    /// The parent's temporary directory
+    #[arg(long)]
+    scratch_dir: PathBuf,
     #[command(flatten)]
     serve: serve::ServeArgs,
 }
@@ -38,13 +47,15 @@ pub(crate) fn run(arguments: &TestMemberArgs) -> ExitCode {
     if std::os::unix::process::parent_id() != arguments.parent {
         return ExitCode::FAILURE;
     }
-    serve::run(&arguments.serve)
+    let service = FaultService::new(CutOffList::new(&arguments.scratch_dir));
+    serve::run_with_service(&arguments.serve, service)
 }
 
 /// A server's state, as reported by `srvr`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MemberState {
     Stopped,
+    Paused,
     Unresponsive,
     /// Not serving, or serving in read-only mode.
     WithoutLeader,
@@ -57,6 +68,7 @@ impl std::fmt::Display for MemberState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Stopped => "stopped",
+            Self::Paused => "paused",
             Self::Unresponsive => "unresponsive",
             Self::WithoutLeader => "without a leader",
             Self::Following => "following",
@@ -70,13 +82,27 @@ pub(super) struct MemberProcess {
     client: PortReservation,
     log: PathBuf,
     command: Command,
-    process: Option<Child>,
+    process: Option<LiveProcess>,
+}
+
+struct LiveProcess {
+    child: Child,
+    channel: Channel,
+    /// While the process is paused, the requests to send when it resumes.
+    paused: Option<Vec<MemberRequest>>,
+}
+
+impl LiveProcess {
+    fn signal(&self, signal: Signal) -> io::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), signal)?)
+    }
 }
 
 impl MemberProcess {
     /// Creates a server without starting it. `home` is the directory that contains its `zoo.cfg`.
     pub(super) fn new(
         id: usize,
+        scratch_dir: &Path,
         home: PathBuf,
         client: PortReservation,
         properties: &[String],
@@ -86,10 +112,14 @@ impl MemberProcess {
         let mut command = Command::new(std::env::current_exe()?);
         command
             .args(["test-member", "--parent", &std::process::id().to_string()])
+            .arg("--scratch-dir")
+            .arg(scratch_dir)
             .args(properties.iter().map(|property| format!("-D{property}")))
             .arg(home.join("zoo.cfg"))
             .env("ZOO_LOG_DIR", home)
-            .stdin(Stdio::null())
+            // Without `PR_SET_PDEATHSIG`, a paused server must run to notice that its parent has
+            // died. The kernel resumes a process group when it becomes orphaned.
+            .process_group(0)
             .stdout(output.try_clone()?)
             .stderr(output);
         // Do not inherit flags that are meant for the user's other servers.
@@ -116,8 +146,18 @@ impl MemberProcess {
     /// Starts the server, stopping it first if it is running.
     pub(super) async fn start(&mut self) -> io::Result<()> {
         self.stop().await?;
-        match self.command.spawn() {
-            Ok(process) => self.process = Some(process),
+        let (channel, stdin) = Channel::pair()?;
+        let spawned = self.command.stdin(stdin).spawn();
+        // Close this process's copy of the server's end, so that the server's exit is noticed.
+        self.command.stdin(Stdio::null());
+        match spawned {
+            Ok(child) => {
+                self.process = Some(LiveProcess {
+                    child,
+                    channel,
+                    paused: None,
+                })
+            }
             Err(error) => {
                 return fail_with_message(format!("{:?}: {error}", self.command.get_program()));
             }
@@ -127,9 +167,12 @@ impl MemberProcess {
 
     pub(super) async fn stop(&mut self) -> io::Result<()> {
         if let Some(process) = &mut self.process {
-            kill_process(Pid::from_child(process), Signal::TERM)?;
+            process.signal(Signal::TERM)?;
+            if process.paused.take().is_some() {
+                process.signal(Signal::CONT)?;
+            }
             let started = Instant::now();
-            while process.try_wait()?.is_none() {
+            while process.child.try_wait()?.is_none() {
                 sleep_before_next_poll(started, || format!("server {} is still running", self.id))
                     .await?;
             }
@@ -141,8 +184,73 @@ impl MemberProcess {
     pub(super) fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
             // These fail only if the process has already exited.
-            let _ = process.kill();
-            let _ = process.wait();
+            let _ = process.child.kill();
+            let _ = process.child.wait();
+        }
+    }
+
+    /// Sends SIGSTOP, and waits until all of the server's threads have stopped.
+    pub(super) async fn pause(&mut self) -> io::Result<()> {
+        let (id, started) = (self.id, Instant::now());
+        let process = self.live_process()?;
+        process.signal(Signal::STOP)?;
+        process.paused.get_or_insert_default();
+        let pid = Pid::from_child(&process.child);
+        let events = WaitIdOptions::STOPPED | WaitIdOptions::EXITED;
+        let options = events | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        while waitid(WaitId::Pid(pid), options)?.is_none() {
+            sleep_before_next_poll(started, || format!("server {id} is still running")).await?;
+        }
+        // This reports an unexpected exit.
+        self.query_state().await.map(drop)
+    }
+
+    pub(super) async fn resume(&mut self) -> io::Result<()> {
+        let process = self.live_process()?;
+        process.signal(Signal::CONT)?;
+        for request in process.paused.take().unwrap_or_default() {
+            self.call(request).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        (self.process.as_ref()).is_some_and(|process| process.paused.is_some())
+    }
+
+    /// Returns whether the server is neither stopped nor paused.
+    pub(super) fn is_running(&self) -> bool {
+        self.process.is_some() && !self.is_paused()
+    }
+
+    pub(super) fn defer_if_paused(&mut self, request: MemberRequest) {
+        if let Some(process) = &mut self.process
+            && let Some(deferred) = &mut process.paused
+        {
+            deferred.push(request);
+        }
+    }
+
+    pub(super) async fn call(&mut self, request: MemberRequest) -> io::Result<Value> {
+        let id = self.id;
+        if self.is_paused() {
+            return fail_with_message(format!("server {id} is paused; resume it first"));
+        }
+        let response = self.live_process()?.channel.call(request);
+        match timeout(STATE_CHANGE_TIMEOUT, response).await {
+            Ok(Ok(value)) => Ok(value),
+            Ok(Err(error)) => fail_with_message(format!("server {id}: {error}")),
+            Err(_) => fail_with_message(format!(
+                "timed out after {} s: server {id} is unresponsive",
+                STATE_CHANGE_TIMEOUT.as_secs()
+            )),
+        }
+    }
+
+    fn live_process(&mut self) -> io::Result<&mut LiveProcess> {
+        match &mut self.process {
+            Some(process) => Ok(process),
+            None => fail_with_message(format!("server {} is stopped; restart it first", self.id)),
         }
     }
 
@@ -152,13 +260,16 @@ impl MemberProcess {
         let Some(process) = &mut self.process else {
             return Ok(MemberState::Stopped);
         };
-        if let Some(status) = process.try_wait()? {
+        if let Some(status) = process.child.try_wait()? {
             self.process = None;
             let why = self.last_error().unwrap_or_default();
             return fail_with_message(format!(
                 "server {} exited unexpectedly ({status}) {why}",
                 self.id
             ));
+        }
+        if self.is_paused() {
+            return Ok(MemberState::Paused);
         }
         let response = self.query_srvr().await.unwrap_or_default();
         let mode = response

@@ -11,8 +11,9 @@ pub(crate) mod table;
 mod touches;
 pub(crate) mod turns;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use ox_proto::SessionId;
 use tokio::sync::Semaphore;
 
 use backlog::ClientMemoryBudget;
@@ -47,6 +48,7 @@ pub struct ClientRegistry {
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.
     pub(crate) lingering: Semaphore,
+    cut_off_filter: OnceLock<Box<dyn Fn(SessionId) -> bool + Send + Sync>>,
 }
 
 impl ClientRegistry {
@@ -64,6 +66,19 @@ impl ClientRegistry {
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
             large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
+            cut_off_filter: OnceLock::new(),
         }
+    }
+
+    /// Refuses reconnections to the sessions that match `filter`, for `oxkeeper test-server`. Only
+    /// the first call has an effect.
+    #[doc(hidden)]
+    pub fn set_cut_off_filter(&self, filter: impl Fn(SessionId) -> bool + Send + Sync + 'static) {
+        self.cut_off_filter.get_or_init(|| Box::new(filter));
+    }
+
+    pub(crate) fn is_cut_off(&self, session: SessionId) -> bool {
+        let filter = self.cut_off_filter.get();
+        filter.is_some_and(|matches| matches(session))
     }
 }

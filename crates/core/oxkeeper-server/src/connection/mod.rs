@@ -206,6 +206,8 @@ impl ClientConnection {
     }
 
     async fn establish_session(&mut self, request: ConnectRequest) -> Result<(), CloseReason> {
+        let session = request.session_id;
+        self.check_not_cut_off(session)?;
         self.request_session(request).await?;
         // Early requests are buffered until the session exists. Keep reading while there is space,
         // to detect a disconnect: a client that has left must not create a session or take its
@@ -218,8 +220,18 @@ impl ClientConnection {
                 read = self.buffer_early_requests(), if has_room => read?,
             }
         }
+        // A cut-off during the handshake could not find this connection by its session.
+        self.check_not_cut_off(session)?;
         self.decode_received_bytes(&[])?;
         self.wait_for_predecessor().await
+    }
+
+    fn check_not_cut_off(&self, session: SessionId) -> Result<(), CloseReason> {
+        if self.context.clients.is_cut_off(session) {
+            let reason = format!("the test has cut off session {session}");
+            return Err(CloseReason::Client(reason));
+        }
+        Ok(())
     }
 
     /// Waits for the requests of the session's earlier connections. As in Apache ZooKeeper, the client
