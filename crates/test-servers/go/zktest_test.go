@@ -74,7 +74,7 @@ func TestVictim(t *testing.T) {
 	if os.Getenv("OX_VICTIM") == "" {
 		t.Skip("has an ensemble until the suite test_servers kills it")
 	}
-	NewEnsemble(t, 3)
+	NewEnsemble(t, 3).Servers[0].Pause()
 	fmt.Println("serving")
 	_, _ = io.ReadAll(os.Stdin)
 }

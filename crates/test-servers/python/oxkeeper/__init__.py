@@ -1,7 +1,7 @@
 """ZooKeeper servers for tests: on free ports, in a temporary folder, and gone afterwards.
 
 A setting is a line of zoo.cfg ("tickTime=100") or a property ("-Djute.maxbuffer=4096"). Every call
-returns when its consequences are over, elections included.
+returns when its consequences are over, elections included, except that `pause` waits for none.
 """
 
 from __future__ import annotations
@@ -15,7 +15,34 @@ from ._supervisor import Error, Supervisor
 __all__ = ["Ensemble", "Error", "Server", "ensemble", "server"]
 
 
-class Server:
+class _SessionFaults:
+    """Faults for one session, on any member. With kazoo, its ID is `client.client_id[0]`."""
+
+    _supervisor: Supervisor
+
+    def expire_session(self, session_id: int) -> None:
+        """Expires a session, and waits until its ephemeral znodes are deleted."""
+        self._inject("expire", session_id)
+
+    def disconnect(self, session_id: int) -> None:
+        """Closes a session's connection. The client can reconnect."""
+        self._inject("disconnect", session_id)
+
+    def cut_off(self, session_id: int) -> None:
+        """Closes a session's connection, and makes all members refuse it until `restore`."""
+        self._inject("cut-off", session_id)
+
+    def restore(self, session_id: int) -> None:
+        """Lets a client reconnect after `cut_off`. Its session may have expired in the meantime."""
+        self._inject("restore", session_id)
+
+    def _inject(self, command: str, session_id: int) -> None:
+        if not isinstance(session_id, int):
+            raise Error(f"session_id must be an int, not {type(session_id).__name__}")
+        self._supervisor.ask(command, session_id)
+
+
+class Server(_SessionFaults):
     """A server alone, or a member of an ensemble. `hosts` is its connect string."""
 
     def __init__(self, supervisor: Supervisor, id: int, hosts: str) -> None:
@@ -39,12 +66,24 @@ class Server:
         """Starts it again, after stopping it if it runs."""
         self._supervisor.ask("restart", self.id)
 
+    def pause(self) -> None:
+        """Freezes the server with SIGSTOP. Its connections stay open."""
+        self._supervisor.ask("pause", self.id)
+
+    def resume(self) -> None:
+        """Resumes a paused server."""
+        self._supervisor.ask("resume", self.id)
+
+    def disconnect_all(self) -> None:
+        """Closes the connections of all sessions on this server. The clients can reconnect."""
+        self._supervisor.ask("disconnect-all", self.id)
+
     def log(self) -> str:
         """What it has logged so far."""
         return Path(self._supervisor.ask("log", self.id)).read_text("utf-8", "replace")
 
 
-class Ensemble:
+class Ensemble(_SessionFaults):
     """Several `servers` that serve as one. `hosts` is the connect string of them all."""
 
     def __init__(self, supervisor: Supervisor, hosts: str) -> None:

@@ -5,7 +5,8 @@ import sys
 
 import oxkeeper
 
-with oxkeeper.ensemble():
+with oxkeeper.ensemble() as ensemble:
+    ensemble.servers[0].pause()
     if os.fork():
         print("serving", flush=True)
     sys.stdin.read()

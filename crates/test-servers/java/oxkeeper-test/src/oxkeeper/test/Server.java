@@ -46,6 +46,41 @@ public class Server {
         supervisor.ask("restart " + id);
     }
 
+    /** Freezes the server with SIGSTOP. Its connections stay open. Does not wait for an election. */
+    public void pause() {
+        supervisor.ask("pause " + id);
+    }
+
+    /** Resumes a paused server. */
+    public void resume() {
+        supervisor.ask("resume " + id);
+    }
+
+    /** Closes the connections of all sessions on this server. The clients can reconnect. */
+    public void disconnectAll() {
+        supervisor.ask("disconnect-all " + id);
+    }
+
+    /** Expires a session, and waits until its ephemeral znodes are deleted. Throws if it does not exist. */
+    public void expireSession(long sessionId) {
+        supervisor.ask("expire " + sessionId);
+    }
+
+    /** Closes a session's connection, on any member. The client can reconnect. Throws if the session does not exist. */
+    public void disconnect(long sessionId) {
+        supervisor.ask("disconnect " + sessionId);
+    }
+
+    /** Closes a session's connection, and makes all members refuse the session until {@link #restore}. */
+    public void cutOff(long sessionId) {
+        supervisor.ask("cut-off " + sessionId);
+    }
+
+    /** Lets a client reconnect after {@link #cutOff}. Its session may have expired in the meantime. */
+    public void restore(long sessionId) {
+        supervisor.ask("restore " + sessionId);
+    }
+
     /** What it has logged so far. */
     public String log() {
         try {

@@ -49,6 +49,26 @@ public final class TestEnsemble implements AutoCloseable {
         supervisor.ask("heal");
     }
 
+    /** Expires a session, and waits until its ephemeral znodes are deleted. Throws if it does not exist. */
+    public void expireSession(long sessionId) {
+        supervisor.ask("expire " + sessionId);
+    }
+
+    /** Closes a session's connection, on any member. The client can reconnect. Throws if the session does not exist. */
+    public void disconnect(long sessionId) {
+        supervisor.ask("disconnect " + sessionId);
+    }
+
+    /** Closes a session's connection, and makes all members refuse the session until {@link #restore}. */
+    public void cutOff(long sessionId) {
+        supervisor.ask("cut-off " + sessionId);
+    }
+
+    /** Lets a client reconnect after {@link #cutOff}. Its session may have expired in the meantime. */
+    public void restore(long sessionId) {
+        supervisor.ask("restore " + sessionId);
+    }
+
     /** Ends all servers, and removes their folder. */
     @Override
     public void close() {
