@@ -248,6 +248,7 @@ impl Learner {
             _ if self.shared == Zxid::ZERO || self.admission.needs_snapshot => {
                 QuarantinePolicy::All
             }
+            _ if self.admission.may_have_other_tree => QuarantinePolicy::All,
             _ if is_proven => QuarantinePolicy::UntilPurge,
             contained if last_zxid <= contained => QuarantinePolicy::Temporarily,
             contained => QuarantinePolicy::After(contained),

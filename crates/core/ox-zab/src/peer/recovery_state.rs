@@ -184,7 +184,7 @@ impl Peer {
                 PacketType::LeaderInfo if learner.is_registering() => {
                     let (vote, status) = (learner.vote(), LeaderStatus::from_leader_info(packet));
                     let admission = self.with_recovery(now, |it, view| {
-                        it.on_leader_info(view, vote, status.as_ref())
+                        it.on_leader_info(view, vote, packet.zxid.epoch(), status.as_ref())
                     });
                     match (admission, &mut self.state) {
                         (Some(admission), RoleState::Learning(it)) => it.set_admission(admission),

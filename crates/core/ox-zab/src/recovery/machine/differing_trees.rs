@@ -5,7 +5,8 @@
 //! candidates as Apache does.
 //!
 //! Invariants: these rules only choose among candidates that the leader's barriers would accept. A
-//! tree that is known to differ is replaced by a snapshot, which quarantines it permanently.
+//! tree that is known to differ is replaced by a snapshot, which quarantines it permanently. So does
+//! an Oxkeeper leader's snapshot that replaces a tree before it could be compared.
 
 use std::collections::BTreeSet;
 

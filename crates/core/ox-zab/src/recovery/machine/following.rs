@@ -34,6 +34,9 @@ pub(crate) struct Admission {
     pub(crate) is_legacy_leader: bool,
     /// Whether the tree must be compared with the leader's before NEWLEADER is acknowledged.
     pub(crate) compares_trees: bool,
+    /// Whether the tree may differ from the leader's in a way that no transaction explains. A
+    /// snapshot at another zxid cannot rule that out.
+    pub(crate) may_have_other_tree: bool,
     /// Whether the leader has the same term for the epoch of the last zxid, and so the same
     /// transactions under its zxids.
     pub(crate) shares_last_epoch: bool,
@@ -77,12 +80,13 @@ impl Recovery {
             })
     }
 
-    /// Handles LEADERINFO from the leader that `vote` elected. Returns `None` if this member must
-    /// not follow it.
+    /// Handles LEADERINFO from the leader that `vote` elected for `epoch`. Returns `None` if this
+    /// member must not follow it.
     pub(crate) fn on_leader_info(
         &mut self,
         view: &MemberView<'_>,
         vote: Vote,
+        epoch: u32,
         reported: Option<&LeaderStatus>,
     ) -> Option<Admission> {
         let (ours, sid) = (self.status(view.history), vote.leader.0);
@@ -132,7 +136,10 @@ impl Recovery {
                 ours.tip.zxid
             );
         }
-        self.is_tree_unconfirmed |= !ours.lineage.cluster.is_assigned();
+        let has_cluster_id = ours.lineage.cluster.is_assigned();
+        // A confirmation remains valid under the same leader.
+        let is_reconnecting = self.has_served && ours.tip.zxid.epoch() == epoch;
+        self.is_tree_unconfirmed |= !has_cluster_id && !is_reconnecting;
         // All ensembles share a new tree, so its ID may be another ensemble's, and must not label
         // the data of a leader without one. A legacy leader needs the ID to avoid assigning another.
         let unlabelled = reported.filter(|leader| {
@@ -188,6 +195,9 @@ impl Recovery {
             is_legacy_leader: reported.is_none(),
             compares_trees: self.is_tree_unconfirmed
                 && status.is_some_and(|it| it.tip.digest != 0 && it.tip != ours.tip),
+            may_have_other_tree: self.is_tree_unconfirmed
+                && !has_cluster_id
+                && status.is_some_and(|it| it.tip.digest == 0 || it.tip != ours.tip),
             term_end,
             shares_last_epoch: reported.is_some_and(|it| {
                 ours.lineage

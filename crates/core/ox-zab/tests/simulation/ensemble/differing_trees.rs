@@ -98,6 +98,33 @@ fn late_member_yields_to_the_running_majority() {
 }
 
 #[test]
+fn only_the_first_snapshot_of_a_leader_quarantines_an_uncompared_tree() {
+    let write_past_the_commit_log = |world: &mut SimulatedEnsemble| {
+        for cxid in 0..600 {
+            world.propose(9, cxid);
+        }
+        world.run_for(1000);
+    };
+    // Server 5 never starts, so no cluster ID is assigned.
+    let mut world = SimulatedEnsemble::new([]);
+    start_migrated(&mut world, 5, &[(2, 7), (3, 7), (4, 7)]);
+    assert_eq!(replaced_members(&mut world, 1000), []);
+    write_past_the_commit_log(&mut world);
+    start_migrated(&mut world, 5, &[(1, 8)]);
+    assert_eq!(replaced_members(&mut world, INIT_LIMIT_MS), [1]);
+
+    world.server_mut(1).quarantine_policy = None;
+    world.cut.insert((ServerId(1), ServerId(4)));
+    world.close_links(1);
+    write_past_the_commit_log(&mut world);
+    world.cut.clear();
+    world.run_until(3 * INIT_LIMIT_MS, |world| {
+        world.server_mut(1).quarantine_policy.is_some()
+    });
+    assert_eq!(replaced_members(&mut world, INIT_LIMIT_MS), []);
+}
+
+#[test]
 fn members_with_a_cluster_id_refuse_each_other_indefinitely() {
     let mut world = SimulatedEnsemble::new([]);
     for id in 1..=3 {

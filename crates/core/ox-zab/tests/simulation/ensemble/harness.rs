@@ -279,6 +279,15 @@ impl SimulatedEnsemble {
         self.deliver_event(server, ServerEvent::Input(input));
     }
 
+    /// Resets the quorum connections of a running server.
+    pub(crate) fn close_links(&mut self, server: i64) {
+        let id = ServerId(server);
+        while let Some(&(_, link)) = self.ends.keys().find(|(at, _)| *at == id) {
+            self.close((id, link));
+            self.deliver_input(id, PeerInput::Closed { link });
+        }
+    }
+
     /// Removes a server and closes its connections.
     pub(crate) fn kill_server(&mut self, server: i64) {
         let gone = ServerId(server);

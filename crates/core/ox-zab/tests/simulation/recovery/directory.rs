@@ -212,9 +212,9 @@ impl Directory {
     fn check_replacement(&self, snapshot: &History, policy: QuarantinePolicy) {
         assert!(
             policy == QuarantinePolicy::All
-                || self.history.unlogged_change == snapshot.unlogged_change
-                || self.history.last_zxid() != snapshot.last_zxid(),
-            "another tree at the same zxid is replaced without a permanent copy"
+                || self.history.last_zxid() == Zxid::ZERO
+                || self.history.unlogged_change == snapshot.unlogged_change,
+            "another tree is replaced without a permanent copy"
         );
         for entry in self.history.writes() {
             let is_quarantined = match policy {

@@ -523,6 +523,38 @@ fn differing_trees() -> Scenario {
     (state, actions)
 }
 
+/// Like [`differing_trees`], but the first member has missed a write that is only in snapshots.
+fn lagging_tree() -> Scenario {
+    let (mut state, actions) = differing_trees();
+    state = after_first_write(&state, &[2, 3]);
+    for id in [2, 3].map(ServerId) {
+        let history = &mut state.dir_mut(id).history;
+        history.snapshot = history.last_zxid();
+    }
+    (state, actions)
+}
+
+#[test]
+fn tree_of_a_member_that_needs_a_snapshot_is_kept() {
+    assert!(explore_states(lagging_tree(), 2) > 100);
+}
+
+#[test]
+#[should_panic(expected = "the majority's tree is replaced")]
+fn replaced_tree_of_a_lagging_majority_is_reported() {
+    let (mut state, _) = differing_trees();
+    let ahead = &mut state.dir_mut(ServerId(3)).history;
+    let write = build_write(ahead.last_zxid().next().unwrap(), -1);
+    ahead.entries.push(write);
+    let mut run = Run::new(state.clone());
+    voters().for_each(|id| run.start(id, false));
+    run.settle();
+    for id in [1, 2].map(ServerId) {
+        state.dir_mut(id).history.unlogged_change = 1;
+    }
+    state.check_tree_choice(&run, &[1, 2, 3]);
+}
+
 /// Only the observer has kept its metadata.
 fn lost_cluster_id() -> Scenario {
     let (mut state, actions) = migration();
