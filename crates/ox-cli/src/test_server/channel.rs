@@ -22,6 +22,7 @@ pub(super) enum MemberRequest {
     IsConnected(SessionId),
     HasSession(SessionId),
     HasApplied(i64),
+    IsLeader,
     /// Returns whether the server is a leader with which this learner is synchronized.
     HasLearner(ServerId),
 }
@@ -37,6 +38,7 @@ impl MemberRequest {
             Self::IsConnected(session) => ("is-connected", session.0),
             Self::HasSession(session) => ("has-session", session.0),
             Self::HasApplied(zxid) => ("has-applied", zxid),
+            Self::IsLeader => ("is-leader", 0),
             Self::HasLearner(learner) => ("has-learner", learner.0),
         };
         format!("{name} {number}")
@@ -52,6 +54,7 @@ impl MemberRequest {
             "is-connected" => Self::IsConnected(SessionId(number)),
             "has-session" => Self::HasSession(SessionId(number)),
             "has-applied" => Self::HasApplied(number),
+            "is-leader" => Self::IsLeader,
             "has-learner" => Self::HasLearner(ServerId(number)),
             _ => return None,
         })

@@ -9,8 +9,8 @@ use std::time::Duration;
 use ox_admin::HttpServices;
 use ox_config::Config;
 use ox_proto::SessionId;
-use ox_server::ServeError;
 use ox_server::service::{Service, ServiceContext, TlsStores};
+use ox_server::{ServeError, ServerMode};
 use serde_json::Value;
 
 use super::channel::{Channel, MemberRequest, MemberResponse};
@@ -72,6 +72,9 @@ async fn execute(server: &ServiceContext, request: MemberRequest) -> MemberRespo
         }
         MemberRequest::HasSession(session) => has_session(server, session).await.into(),
         MemberRequest::HasApplied(zxid) => Value::Bool(zxid <= last_zxid(server)),
+        MemberRequest::IsLeader => {
+            Value::Bool(server.context.status.lock().mode == Some(ServerMode::Leader))
+        }
         MemberRequest::HasLearner(learner) => {
             let status = server.context.status.lock();
             Value::Bool(status.learners.iter().any(|(id, _)| *id == learner))

@@ -279,7 +279,12 @@ impl MemberProcess {
             Some("leader" | "standalone") => MemberState::Leading,
             Some("follower" | "observer") => MemberState::Following,
             _ if response.is_empty() => MemberState::Unresponsive,
-            _ => MemberState::WithoutLeader,
+            // With `leaderServes=no`, the leader's response has no mode.
+            _ => match self.call(MemberRequest::IsLeader).await {
+                Ok(Value::Bool(true)) => MemberState::Leading,
+                Ok(_) => MemberState::WithoutLeader,
+                Err(_) => MemberState::Unresponsive,
+            },
         })
     }
 
