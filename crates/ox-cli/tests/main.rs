@@ -10,3 +10,4 @@ mod predictions;
 mod scripts;
 mod serving;
 mod stand_in;
+mod test_faults;

@@ -6,12 +6,17 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.TimeUnit;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryNTimes;
 import org.apache.curator.test.InstanceSpec;
 import org.apache.curator.test.TestingCluster;
 import org.apache.curator.test.TestingServer;
+import org.apache.zookeeper.Watcher.Event.KeeperState;
+import org.apache.zookeeper.ZooKeeper;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
@@ -96,6 +101,57 @@ class LibraryTest {
                 cluster.killServer(own);
                 assertEquals(3, client.getData().forPath("/kept").length);
             }
+        }
+    }
+
+    @Test
+    void faultsReachAClientOfAServer(TestServer server) throws Exception {
+        BlockingQueue<KeeperState> states = new LinkedBlockingQueue<>();
+        ZooKeeper client = new ZooKeeper(server.getConnectString(), 40_000, event -> states.add(event.getState()));
+        try {
+            expect(states, KeeperState.SyncConnected);
+            long session = client.getSessionId();
+            server.disconnect(session);
+            expect(states, KeeperState.Disconnected, KeeperState.SyncConnected);
+            server.pause();
+            refused("is paused", server::disconnectAll);
+            server.resume();
+            server.disconnectAll();
+            expect(states, KeeperState.Disconnected, KeeperState.SyncConnected);
+            server.cutOff(session);
+            expect(states, KeeperState.Disconnected);
+            server.expireSession(session);
+            server.restore(session);
+            expect(states, KeeperState.Expired);
+            refused("does not exist", () -> server.expireSession(session));
+        } finally {
+            client.close();
+        }
+    }
+
+    @Test
+    void faultsReachAClientOfAnEnsemble(TestEnsemble ensemble) throws Exception {
+        BlockingQueue<KeeperState> states = new LinkedBlockingQueue<>();
+        ZooKeeper client = new ZooKeeper(ensemble.getConnectString(), 40_000, event -> states.add(event.getState()));
+        try {
+            expect(states, KeeperState.SyncConnected);
+            long session = client.getSessionId();
+            ensemble.disconnect(session);
+            expect(states, KeeperState.Disconnected, KeeperState.SyncConnected);
+            ensemble.cutOff(session);
+            expect(states, KeeperState.Disconnected);
+            ensemble.expireSession(session);
+            ensemble.restore(session);
+            expect(states, KeeperState.Expired);
+            refused("does not exist", () -> ensemble.expireSession(session));
+        } finally {
+            client.close();
+        }
+    }
+
+    private static void expect(BlockingQueue<KeeperState> states, KeeperState... expected) throws Exception {
+        for (KeeperState state : expected) {
+            assertEquals(state, states.poll(60, TimeUnit.SECONDS));
         }
     }
 
