@@ -64,8 +64,14 @@ async fn serve_requests(server: &ServiceContext) -> io::Result<()> {
 async fn execute(server: &ServiceContext, request: MemberRequest) -> MemberResponse {
     Ok(match request {
         MemberRequest::CloseSession(session) => close_session(server, session).await?,
-        MemberRequest::Disconnect(session) => disconnect(server, |id| id == session).await.into(),
-        MemberRequest::DisconnectAll => disconnect(server, |_| true).await.into(),
+        MemberRequest::Disconnect(session) => {
+            disconnect(server, |id| id == session).await;
+            Value::Null
+        }
+        MemberRequest::DisconnectAll => {
+            disconnect(server, |_| true).await;
+            Value::Null
+        }
         MemberRequest::IsConnected(session) => {
             let mut open = server.context.clients.table.open_connections().into_iter();
             Value::Bool(open.any(|client| client.session_id() == Some(session)))
