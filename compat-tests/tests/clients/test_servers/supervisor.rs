@@ -194,8 +194,11 @@ pub(crate) fn invalid_arguments_are_rejected() -> Result<(), SkipReason> {
         format!("clientPort={taken}"),
         format!("admin.serverPort={taken}"),
     );
+    project.write("bad.cfg", "tickTime=100\n=secret\n");
     for (arguments, printed) in [
         (&["--servers=0"][..], "1 to 9"),
+        (&["--settings-file=none.cfg"], "cannot read none.cfg"),
+        (&["--settings-file=bad.cfg"], "bad.cfg:2: invalid setting;"),
         (&["zoo.cfg"], "expected key=value"),
         (&["tickTime=1\nclientPort=1"], "tickTime: For input string"),
         (&["clientPort=65536"], "is not a valid port"),

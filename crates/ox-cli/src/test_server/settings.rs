@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ox_config::{Config, ConfigSources, SettingOrigin, SystemProperty};
-use ox_proto::properties::escape_value;
+use ox_proto::properties::{self, escape_value};
 
 use super::command::COMMAND_SYNTAX_HELP;
 use super::error::fail_with_message;
@@ -24,6 +24,10 @@ pub(crate) struct TestServerArgs {
     /// Set a Java system property, such as -Djute.maxbuffer=4194304
     #[arg(short = 'D', value_name = "NAME=VALUE")]
     properties: Vec<String>,
+    /// Read zoo.cfg settings from this file, to keep passwords off the command line.
+    /// Arguments override them
+    #[arg(long, value_name = "FILE")]
+    settings_file: Option<PathBuf>,
     /// A zoo.cfg setting, such as tickTime=100
     #[arg(value_name = "KEY=VALUE")]
     lines: Vec<String>,
@@ -90,7 +94,10 @@ impl TestServerSettings {
                 "invalid server count {servers}; expected 1 to {MAX_SERVERS}"
             ));
         }
-        let lines = arguments.lines.iter().map(|line| parse(line, servers));
+        let from_file = arguments.settings_file.as_deref().map(read_settings_file);
+        let from_file = from_file.transpose()?.unwrap_or_default();
+        let lines = from_file.iter().chain(&arguments.lines);
+        let lines = lines.map(|line| parse(line, servers));
         let mut lines: BTreeMap<_, _> = lines.collect::<io::Result<_>>()?;
         let client_port = lines.remove("clientPort").map_or(Ok(0), |text| {
             let number = text.parse();
@@ -172,14 +179,38 @@ impl TestServerSettings {
     }
 }
 
+/// Returns the entries of a properties file as `key=value`. Errors omit the file's content.
+fn read_settings_file(path: &Path) -> io::Result<Vec<String>> {
+    let name = path.display();
+    let bytes = fs::read(path)
+        .or_else(|error| fail_with_message(format!("cannot read {name}: {error}")))?;
+    let file = properties::parse(&bytes);
+    let invalid = file
+        .entries
+        .iter()
+        .filter(|entry| !is_valid_key(&entry.key));
+    if let Some(line) = invalid.map(|entry| entry.line).chain(file.malformed).min() {
+        return fail_with_message(format!(
+            "{name}:{line}: invalid setting; expected key=value"
+        ));
+    }
+    let entries = file.entries.iter();
+    Ok(entries
+        .map(|entry| format!("{}={}", entry.key, entry.value))
+        .collect())
+}
+
+fn is_valid_key(key: &str) -> bool {
+    !key.is_empty()
+        && key
+            .chars()
+            .all(|c| c.is_alphanumeric() || "._-".contains(c))
+}
+
 fn parse(line: &str, server_count: usize) -> io::Result<(String, String)> {
     let (key, value) = line.split_once('=').unwrap_or_default();
     let (key, value) = (key.trim(), value.trim());
-    if key.is_empty()
-        || !key
-            .chars()
-            .all(|c| c.is_alphanumeric() || "._-".contains(c))
-    {
+    if !is_valid_key(key) {
         return fail_with_message(format!(
             "invalid setting {line:?}; expected key=value or -Dname=value"
         ));
