@@ -69,7 +69,7 @@ pack_central() {
     jar cMf "$output/oxkeeper-maven-central-$version.zip" -C "$work/oxkeeper-maven" .
 }
 
-# Writes a Maven repository with both artifacts to $work/oxkeeper-maven.
+# Writes a Maven repository with all artifacts to $work/oxkeeper-maven.
 maven_repository() { # group ID
     needs peers/curator
     local program
@@ -82,17 +82,20 @@ maven_repository() { # group ID
     artifact "$1" oxkeeper-test -protected
     # Its classes are internal to Curator's package.
     artifact "$1" oxkeeper-curator-test -package
+    artifact "$1" oxkeeper-zookeeper-test -public
 }
 
 artifact() { # group ID, name, the visibility that javadoc includes
-    local stem=$work/oxkeeper-maven/${1//.//}/$2/$version/$2-$version sources file
+    local stem=$work/oxkeeper-maven/${1//.//}/$2/$version/$2-$version sources file manifest=()
     local options=(-J-XX:TieredStopAtLevel=1 --release 8 -cp "$work/oxkeeper-test:$cache/peers/curator/*")
     mapfile -t sources < <(find "$here/java/$2/src" -name '*.java')
     install -D -m 644 "$root/LICENSE" "$work/$2/META-INF/LICENSE"
-    javac "${options[@]}" -g -Xlint:all,-options,-path -Werror -d "$work/$2" "${sources[@]}"
+    javac "${options[@]}" -g -Xlint:all,-classfile,-options,-path -Werror -d "$work/$2" "${sources[@]}"
     javadoc "${options[@]}" "$3" -quiet -notimestamp -Xdoclint:all,-missing -d "$work/$2-javadoc" "${sources[@]}"
     mkdir -p "$(dirname "$stem")"
-    jar cf "$stem.jar" -C "$work/$2" .
+    [ ! -d "$here/java/$2/resources" ] || cp -R "$here/java/$2/resources/." "$work/$2"
+    [ ! -f "$here/java/$2/manifest.txt" ] || manifest=(--manifest "$here/java/$2/manifest.txt")
+    jar --create --file "$stem.jar" "${manifest[@]}" -C "$work/$2" .
     jar cf "$stem-sources.jar" -C "$here/java/$2/src" . -C "$work/$2" META-INF/LICENSE
     jar cf "$stem-javadoc.jar" -C "$work/$2-javadoc" .
     sed "/<!--/d; s/@GROUP@/$1/; s/@VERSION@/$version/; s|@REPOSITORY@|$repository|" "$here/java/$2/pom.xml.in" >"$stem.pom"

@@ -11,3 +11,10 @@ dist-test-servers: dist-binaries fetch ## build the test server wheels, Maven ar
 .PHONY: compat-test-servers
 compat-test-servers: test-programs fetch ## run the test servers under Maven, and time Curator's tests on Oxkeeper and Apache
 	OX_TEST_SERVERS=full $(RUN_SUITES) --suite test_servers
+
+.PHONY: compat-app-suites
+compat-app-suites: $(if $(BINARY),,test-programs) ## run Kafka's, Hadoop's and HBase's own ZooKeeper tests on Oxkeeper; APP=hbase selects one, BINARY=<file>
+	compat-tests/fetch.sh app-suites
+	rm -rf $(TARGET)/app-suites
+	compat-tests/drivers/app-suites/run.py $(or $(BINARY),$(TARGET)/debug/oxkeeper) $(TARGET)/app-suites \
+	    $(APP:%=--app %) $(OX_LANES:%=--lanes %)

@@ -63,7 +63,7 @@ assert_contains "$(tar -xOf "dist/oxkeeper-maven-$version.tar.gz" "$pom")" "<gro
 
 echo "== the POMs are complete, with sources and javadoc"
 python3 -m zipfile --extract "dist/oxkeeper-maven-central-$version.zip" repository
-for name in oxkeeper-test oxkeeper-curator-test; do
+for name in oxkeeper-test oxkeeper-curator-test oxkeeper-zookeeper-test; do
     python3 - "repository/${group//.//}/$name/$version/$name-$version" $url <<'END'
 import sys, zipfile
 from xml.etree import ElementTree
@@ -80,7 +80,7 @@ for classifier, suffix in ("sources", ".java"), ("javadoc", "index.html"):
 END
 done
 
-echo "== Maven resolves both artifacts"
+echo "== Maven resolves an adapter and its dependency"
 cat >pom.xml <<END
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>

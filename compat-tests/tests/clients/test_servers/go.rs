@@ -7,7 +7,7 @@ use compat_tests::programs::{assert_succeeds, driver_source_path};
 use compat_tests::suite::SkipReason;
 
 use crate::test_servers::project::{
-    TestProject, read_docs_example, run_and_capture_stdout, tools_dir,
+    TestProject, library_source_path, read_docs_example, run_and_capture_stdout, tools_dir,
 };
 
 pub(crate) fn go_package_passes_tests() -> Result<(), SkipReason> {
@@ -19,6 +19,8 @@ pub(crate) fn go_package_passes_tests() -> Result<(), SkipReason> {
         fs::copy(driver_source_path("go").join(file), project.path(file)).expect("copy the file");
     }
     project.write("example_test.go", &read_docs_example("go"));
+    let faults = library_source_path("go-tests/faults_test.go");
+    fs::copy(faults, project.path("faults_test.go")).expect("copy the file");
     let path = std::env::var("PATH").expect("go was found");
     let path = format!("{}:{path}", project.binary_dir().display());
     let shell = |line: &str| {

@@ -13,8 +13,24 @@ use crate::test_servers::project::{
     PACKAGE_VERSION, TestProject, library_source_path, read_docs_example, run_and_capture_stdout,
 };
 
-/// The number of tests in `LibraryTest` and in the example.
-const TEST_COUNT: usize = 8;
+/// Options that reduce the CPU time of a short-lived JVM.
+pub(crate) const LIGHT_JVM: [&str; 2] = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
+
+/// The number of tests in the example.
+const EXAMPLE_TESTS: usize = 1;
+
+/// Returns the number of tests in a class of `java/tests`.
+pub(crate) fn count_tests(class: &str) -> usize {
+    let source = fs::read_to_string(library_source_path(&format!("java/tests/{class}.java")));
+    source.expect("read the file").matches("@Test\n").count()
+}
+
+/// Returns the path of a jar that [`ClassPaths::unpack`] has unpacked.
+pub(crate) fn artifact_path(project: &TestProject, name: &str) -> String {
+    let jar =
+        format!("oxkeeper-maven/oxkeeper/{name}/{PACKAGE_VERSION}/{name}-{PACKAGE_VERSION}.jar");
+    project.path(&jar).display().to_string()
+}
 
 /// The class paths of the Maven artifacts under test and of their dependencies.
 pub(crate) struct ClassPaths {
@@ -28,12 +44,8 @@ impl ClassPaths {
         cache::require_command("javac")?;
         let curator = format!("{}/*", cache::client_suite_dir("curator")?.display());
         project.build_and_unpack_package("java");
-        let ours = ["oxkeeper-test", "oxkeeper-curator-test"].map(|name| {
-            let jar = format!(
-                "oxkeeper-maven/oxkeeper/{name}/{PACKAGE_VERSION}/{name}-{PACKAGE_VERSION}.jar"
-            );
-            project.path(&jar).display().to_string()
-        });
+        let ours =
+            ["oxkeeper-test", "oxkeeper-curator-test"].map(|name| artifact_path(project, name));
         Ok(Self {
             ours: ours.join(":"),
             curator,
@@ -41,9 +53,10 @@ impl ClassPaths {
     }
 }
 
-fn configure_java_command(project: &TestProject, java: &mut Command, class_path: &str) {
+pub(crate) fn configure_java_command(project: &TestProject, java: &mut Command, class_path: &str) {
     java.env("XDG_CACHE_HOME", project.path("cache"));
     java.arg(format!("-Djava.io.tmpdir={}", project.temp_dir().display()));
+    java.args(LIGHT_JVM);
     java.args(["-Xmx512m", "-XX:-UsePerfData", "-cp", class_path]);
 }
 
@@ -78,11 +91,9 @@ pub(crate) fn packaged_jars_pass_tests() -> Result<(), SkipReason> {
         driver_source_path("stand-ins/curator/RunTests.java"),
     ];
     let class_path = compile_java_sources(&project.path(""), &format!("{ours}:{curator}"), &files)?;
+    let expected = vec![TestOutcome::Passed; count_tests("LibraryTest") + EXAMPLE_TESTS];
     let outcomes = run_junit(&project, &class_path);
-    assert!(
-        outcomes.values().eq([&TestOutcome::Passed; TEST_COUNT]),
-        "{outcomes:#?}"
-    );
+    assert!(outcomes.values().eq(&expected), "{outcomes:#?}");
     project.assert_no_leftover_processes_or_dirs();
 
     // Hide any installed Oxkeeper binary.
@@ -138,7 +149,8 @@ pub(crate) fn maven_project_passes_tests() -> Result<(), SkipReason> {
     maven.arg(format!("-Doxkeeper.version={PACKAGE_VERSION}"));
     let _ports = reserve_cluster_ports(&mut maven);
     let report = run_and_capture_stdout(maven.args(["-B", "-ntp", "test"]));
-    let passed = format!("Tests run: {TEST_COUNT}, Failures: 0, Errors: 0, Skipped: 0");
+    let count = count_tests("LibraryTest") + EXAMPLE_TESTS;
+    let passed = format!("Tests run: {count}, Failures: 0, Errors: 0, Skipped: 0");
     assert!(report.contains(&passed), "{report}");
     project.assert_no_leftover_processes_or_dirs();
     Ok(())

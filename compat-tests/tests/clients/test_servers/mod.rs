@@ -4,6 +4,7 @@
 use compat_tests::suite::{self, TestCase, TestFn};
 
 mod curator;
+mod fixtures;
 mod go;
 mod java;
 mod project;
@@ -55,6 +56,15 @@ const TESTS: &[(&str, TestFn)] = &[
         "java_tests_run_with_the_jars",
         java::packaged_jars_pass_tests,
     ),
+    ("java_passes_checkstyle", fixtures::sources_pass_checkstyle),
+    (
+        "java_fixtures_work_with_3_6_and_3_10",
+        fixtures::oldest_and_newest_jars_work,
+    ),
+    (
+        "java_adapters_never_start_apache_silently",
+        fixtures::apache_never_starts_silently,
+    ),
     ("go_tests_run_with_the_archive", go::go_package_passes_tests),
 ];
 
@@ -67,6 +77,10 @@ const LONG_TESTS: &[(&str, TestFn)] = &[
     (
         "maven_resolves_the_artifacts",
         java::maven_project_passes_tests,
+    ),
+    (
+        "java_fixtures_work_with_3_7_to_3_9",
+        fixtures::other_jars_work,
     ),
     (
         "repeated_starts_all_serve",

@@ -14,10 +14,11 @@ use crate::test_servers::project::{
 pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
+    let runner = "../../../compat-tests/drivers/app-suites";
     for args in [
-        &["ruff", "check", "--no-cache"][..],
-        &["ruff", "format", "--no-cache", "--diff"],
-        &["mypy", "--strict"],
+        &["ruff", "check", "--no-cache", runner][..],
+        &["ruff", "format", "--no-cache", "--diff", runner],
+        &["mypy", "--strict", runner],
         &[
             "ruff",
             "check",

@@ -24,6 +24,9 @@ public final class UnsupportedPlatform {
             cluster.start();
             checkApacheServes(cluster.getConnectString(), cluster.getInstances().iterator().next().getPort());
         }
+        System.setProperty("oxkeeper.required", "true");
+        message = assertThrows(IllegalStateException.class, () -> new TestingServer(0)).getMessage();
+        assertTrue(message.contains("no Oxkeeper binary for Linux (s390x)"), message);
         // Apache ZooKeeper may leave threads running.
         System.exit(0);
     }

@@ -2,6 +2,7 @@ package org.apache.curator.test;
 
 import java.io.IOException;
 import java.util.Properties;
+import org.apache.zookeeper.server.quorum.QuorumPeerConfig;
 import oxkeeper.test.TestServer;
 
 /**
@@ -12,15 +13,9 @@ import oxkeeper.test.TestServer;
 public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
     private static final boolean USES_OXKEEPER = TestServer.isAvailable();
 
-    static {
-        if (!USES_OXKEEPER) {
-            System.err.println(
-                "oxkeeper-curator-test: no Oxkeeper binary for " + System.getProperty("os.name") + " ("
-                    + System.getProperty("os.arch") + "); using Apache ZooKeeper's server instead");
-        }
-    }
-
     private volatile ZooKeeperMainFace server;
+    private QuorumConfigBuilder instances;
+    private int index;
 
     @Override
     public void start(QuorumPeerConfigBuilder builder) {
@@ -28,8 +23,26 @@ public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
         server.start(builder);
     }
 
+    /** Selects the instance to start. Only Curator 5.4 calls this method and the next two. */
+    public void configure(QuorumConfigBuilder builder, int instanceIndex) {
+        instances = builder;
+        index = instanceIndex;
+    }
+
+    public QuorumPeerConfig getConfig() throws Exception {
+        return instances == null ? null : instances.buildConfig(index);
+    }
+
+    public void start() {
+        OxkeeperMain main = new OxkeeperMain();
+        server = main;
+        main.start(() -> instances.buildConfigProperties(index));
+    }
+
     /** Returns the in-process server that Curator uses when ZooKeeper has no embedding API. */
     private static ZooKeeperMainFace newApacheServer(QuorumPeerConfigBuilder builder) {
+        OxkeeperFallback.report(
+            "no Oxkeeper binary for " + System.getProperty("os.name") + " (" + System.getProperty("os.arch") + ")");
         Properties settings;
         try {
             settings = builder.buildProperties();
