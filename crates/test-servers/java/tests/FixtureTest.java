@@ -221,7 +221,8 @@ class FixtureTest {
     void secondFactoryAddsATlsPort() throws Exception {
         String store = new File(directory, "store.p12").getPath();
         ProcessBuilder keytool = new ProcessBuilder(System.getProperty("java.home") + "/bin/keytool", "-genkeypair",
-            "-keyalg", "EC", "-dname", "CN=ann", "-ext", "san=ip:127.0.0.1", "-keystore", store, "-storepass:env", "P");
+            "-keyalg", "EC", "-dname", "CN=ann", "-ext", "san=ip:127.0.0.1,dns:localhost",
+            "-keystore", store, "-storepass:env", "P");
         keytool.environment().put("P", "store=secret");
         assertEquals(0, keytool.inheritIO().start().waitFor());
         KeyStore keys = KeyStore.getInstance(new File(store), "store=secret".toCharArray());
