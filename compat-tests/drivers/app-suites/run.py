@@ -49,6 +49,7 @@ class Result:
     selector: str
     name: str
     reason: str
+    # Everything that the JVM printed. A fixture's thread may report a refusal after its test ended.
     output: str
 
 
@@ -80,12 +81,12 @@ class Suite:
             subprocess.run(command, cwd=directory, stdout=output, stderr=output, check=False)
         # A server that a test left running may still be writing.
         shutil.rmtree(directory, ignore_errors=True)
-        parts = re.split(r"\n@result\t(.*)", log.read_text(errors="replace"))
+        printed = log.read_text(errors="replace")
         results = []
-        for printed, line in zip(parts[::2], parts[1::2]):
+        for line in re.findall(r"\n@result\t(.*)", printed):
             status, packets, test, name, reason = line.split("\t", 4)
             results.append(Result(status, int(packets), test, name, reason[:200], printed))
-        if not results or "\n@finished" not in parts[-1]:
+        if not results or "\n@finished" not in printed:
             results.append(Result("CRASHED", 0, selector, "*", f"incomplete run; see {log}", ""))
         return results
 
