@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use compat_tests::apache::ApacheVersion;
-use compat_tests::ensemble::{ClientPorts, EnsembleBuilder, wait_for};
+use compat_tests::ensemble::{ClientPorts, ENSEMBLE_TIMEOUT, EnsembleBuilder, wait_for};
 use compat_tests::faults::{require_root_and_commands, tracer};
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
@@ -47,6 +47,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         (
             "running_server_of_root_is_refused",
             running_server_of_root_is_refused,
+        ),
+        (
+            "server_with_relative_paths_is_identified_by_its_port",
+            server_with_relative_paths_is_identified_by_its_port,
         ),
         (
             "server_and_tools_work_without_chmod",
@@ -208,6 +212,31 @@ fn running_server_of_root_is_refused() -> Result<(), SkipReason> {
         let _other = ServerSetup::new(kind, &home.path().join("other")).start()?;
         add_znode(&user.start()?, &mut written);
     }
+    Ok(())
+}
+
+fn server_with_relative_paths_is_identified_by_its_port() -> Result<(), SkipReason> {
+    let (home, mut written) = (create_home()?, Vec::new());
+    let start_as_root = |name| {
+        ServerSetup::new(ServerKind::reference(), &home.path().join(name))
+            .with_config("dataDir", "data")
+            .start()
+    };
+    let user = ServerSetup::new(ServerKind::Oxkeeper, &home.path().join("first"))
+        .with_home(&home.path().join("second"))
+        .with_wrapper(&AS_SERVICE_USER);
+    fs::create_dir_all(user.snapshot_dir()).expect("create the directory");
+    give_to_service_user(home.path());
+    let server = start_as_root("first")?;
+    add_znode(&server, &mut written);
+    let port = server.address().port().to_string();
+    let second = user.clone().with_config("clientPort", &port).spawn()?;
+    let (status, log) = second.wait_for_exit(ENSEMBLE_TIMEOUT);
+    assert_eq!(status.and_then(|status| status.code()), Some(3), "{log}");
+    add_znode(&server, &mut written);
+    server.terminate();
+    let _unrelated = start_as_root("unrelated")?;
+    add_znode(&user.start()?, &mut written);
     Ok(())
 }
 

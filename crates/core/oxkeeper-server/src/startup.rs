@@ -132,7 +132,7 @@ impl LoadedState {
             &config.data_log_dir,
             config.tree.create_directories,
         )?;
-        foreign_server::check_not_running(&dirs)?;
+        foreign_server::check_not_running(&dirs, &config)?;
         let lock = Arc::new(dirs.lock_and_clean_up()?);
         let hash_seed = RandomState::new().hash_one("hash seed");
         let mut store = settings::store_settings(&config, hash_seed);

@@ -3,20 +3,23 @@
 //! Such a server takes no lock, and its open files are hidden. It reveals itself by its command line,
 //! and by a newest log that this user cannot write.
 //!
-//! Invariant: a visible server counts as using the directory, unless it is known to use another. One
-//! in another PID namespace, or hidden by `hidepid`, cannot be detected.
+//! Invariant: an unrelated server never prevents the start. If a server's directory is unknown, it
+//! counts only while this server's client port is in use. One in another PID namespace, or hidden by
+//! `hidepid`, cannot be detected.
 
 use std::fs::File;
 use std::io::ErrorKind;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ox_config::Config;
 use ox_platform::java::{HBASE_MAIN_CLASS, is_server_class};
 use ox_proto::properties;
 use ox_txnlog::{DataDirs, DirError, list_log_files, read_config_bytes};
 
 /// Fails if the owner of the newest log still runs a server that may be writing to it.
-pub(crate) fn check_not_running(dirs: &DataDirs) -> Result<(), DirError> {
+pub(crate) fn check_not_running(dirs: &DataDirs, config: &Config) -> Result<(), DirError> {
     let logs = list_log_files(dirs.disk(), &dirs.log).unwrap_or_default();
     let newest = logs.last().map(|(path, _)| path).filter(|path| {
         let opened = File::options().write(true).open(path);
@@ -30,7 +33,10 @@ pub(crate) fn check_not_running(dirs: &DataDirs) -> Result<(), DirError> {
     for line in ox_platform::current().command_lines_of_user(owner) {
         let is_main = |word: &String| is_server_class(word) || word == HBASE_MAIN_CLASS;
         let arguments = line.iter().position(is_main).map(|main| &line[main + 1..]);
-        if arguments.is_some_and(|it| !it.is_empty() && !uses_other_log_dir(dirs, it)) {
+        let Some(arguments) = arguments.filter(|arguments| !arguments.is_empty()) else {
+            continue;
+        };
+        if uses_same_log_dir(dirs, arguments).unwrap_or_else(|| is_client_port_in_use(config)) {
             tracing::error!(
                 "user {owner} wrote the newest transaction log, and still runs a ZooKeeper server"
             );
@@ -40,16 +46,29 @@ pub(crate) fn check_not_running(dirs: &DataDirs) -> Result<(), DirError> {
     Ok(())
 }
 
-/// Returns whether a server's arguments prove that it writes its logs elsewhere.
-fn uses_other_log_dir(dirs: &DataDirs, arguments: &[String]) -> bool {
+/// Returns whether a server writes its logs to `dirs`, or `None` if its arguments do not show that.
+/// Relative paths cannot be resolved, because another user's working directory is hidden.
+fn uses_same_log_dir(dirs: &DataDirs, arguments: &[String]) -> Option<bool> {
     let configured = match arguments {
         [config] => read_log_dir(dirs, Path::new(config)),
         _ => arguments.get(1).map(PathBuf::from),
     };
     let id = |dir: &Path| dir.metadata().ok().map(|it| (it.dev(), it.ino()));
-    let other = configured.filter(|dir| dir.is_absolute());
-    let other = other.and_then(|dir| id(&dir.join("version-2")));
-    other.is_some_and(|other| Some(other) != id(&dirs.log))
+    let other = configured.filter(|dir| dir.is_absolute())?;
+    Some(id(&other.join("version-2"))? == id(&dirs.log)?)
+}
+
+/// Returns whether a client port is bound. The server itself binds it only after loading the data,
+/// which may replace the newest log.
+fn is_client_port_in_use(config: &Config) -> bool {
+    let tls = config.tls.client.as_ref();
+    let secure = tls.and_then(|tls| tls.listen.as_ref());
+    let hosts: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];
+    let ports = config.client.iter().chain(secure);
+    ports
+        .flat_map(|listen| hosts.map(|host| (host, listen.port)))
+        .filter_map(|address| TcpListener::bind(address).err())
+        .any(|error| error.kind() == ErrorKind::AddrInUse)
 }
 
 fn read_log_dir(dirs: &DataDirs, config: &Path) -> Option<PathBuf> {
