@@ -3,9 +3,8 @@
 //! Such a server takes no lock, and its open files are hidden. It reveals itself by its command line,
 //! and by a newest log that this user cannot write.
 //!
-//! Invariant: an unrelated server never prevents the start. If a server's directory is unknown, it
-//! counts only while this server's client port is in use. One in another PID namespace, or hidden by
-//! `hidepid`, cannot be detected.
+//! Invariant: a server whose directory is unknown prevents the start only while this server's client
+//! port is in use. One in another PID namespace, or hidden by `hidepid`, cannot be detected.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -36,11 +35,19 @@ pub(crate) fn check_not_running(dirs: &DataDirs, config: &Config) -> Result<(), 
         let Some(arguments) = arguments.filter(|arguments| !arguments.is_empty()) else {
             continue;
         };
-        if uses_same_log_dir(dirs, arguments).unwrap_or_else(|| is_client_port_in_use(config)) {
+        let is_same_dir = uses_same_log_dir(dirs, arguments);
+        if is_same_dir.unwrap_or_else(|| is_client_port_in_use(config)) {
             tracing::error!(
                 "user {owner} wrote the newest transaction log, and still runs a ZooKeeper server"
             );
             return Err(DirError::Locked(dirs.log.clone()));
+        }
+        if is_same_dir.is_none() {
+            tracing::warn!(
+                "user {owner} wrote the newest transaction log, and runs a ZooKeeper server on \
+                 another port; make sure that it does not use {}",
+                dirs.log.display()
+            );
         }
     }
     Ok(())
