@@ -182,7 +182,7 @@ def main() -> int:
             build_artifacts(arguments.binary, work)
         counts += Suite(application, work).run(arguments.lanes)
     print(summary(counts))
-    return 1 if counts["error"] else 0
+    return 1 if counts["error"] or not counts["passed"] else 0
 
 
 if __name__ == "__main__":

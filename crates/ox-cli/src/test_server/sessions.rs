@@ -95,9 +95,10 @@ impl SessionFaults<'_> {
                 Err(error) => failures.push(error.to_string()),
             }
         }
-        if failures.len() < serving.len() {
+        if failures.is_empty() {
             return self.fail_as_unknown();
         }
+        self.check_exists().await?;
         let failures = failures.join("; ");
         fail_with_message(format!("cannot expire session {session}: {failures}"))
     }

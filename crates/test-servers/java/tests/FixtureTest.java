@@ -34,6 +34,7 @@ import org.apache.zookeeper.data.Id;
 import org.apache.zookeeper.data.Stat;
 import org.apache.zookeeper.server.ServerCnxn;
 import org.apache.zookeeper.server.ServerCnxnFactory;
+import org.apache.zookeeper.server.ZKDatabase;
 import org.apache.zookeeper.server.ZooKeeperServer;
 import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
 import org.apache.zookeeper.server.quorum.QuorumPeer;
@@ -115,8 +116,31 @@ class FixtureTest {
 
     @Test
     void occupiedPortFailsInConfigure() throws Exception {
+        assertThrows(BindException.class, () -> ServerCnxnFactory.createFactory(factory.getLocalAddress(), 0));
         start();
         assertThrows(BindException.class, () -> ServerCnxnFactory.createFactory(factory.getLocalAddress(), 0));
+    }
+
+    @Test
+    void treeChangedBeforeStartupIsServed() throws Exception {
+        server.startdata();
+        server.getZKDatabase().getDataTree().createNode("/seed", DATA, ZooDefs.Ids.OPEN_ACL_UNSAFE, 0, -1, 0, 0);
+        start();
+        assertArrayEquals(DATA, client.getData("/seed", false, null));
+    }
+
+    @Test
+    void customDatabaseIsRefused() {
+        server.setZKDatabase(new ZKDatabase(server.getTxnLogFactory()) {});
+        assertRefused("ZKDatabase subclass", () -> factory.startup(server));
+    }
+
+    @Test
+    void fourLetterWordsNeedTheWhitelist() throws Exception {
+        System.clearProperty("zookeeper.4lw.commands.whitelist");
+        factory.startup(server);
+        String response = send4LetterWord("127.0.0.1", factory.getLocalPort(), "envi", false, 60_000);
+        assertTrue(response.contains("not in the whitelist"), response);
     }
 
     @Test

@@ -5,6 +5,7 @@ import static org.apache.zookeeper.server.OxkeeperRefusal.unsupported;
 import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.net.InetSocketAddress;
+import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.Arrays;
 import java.util.Map;
@@ -13,7 +14,7 @@ import java.util.concurrent.CountDownLatch;
 /** A client port whose connections are served by an Oxkeeper process. */
 public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
     private final CountDownLatch stopped = new CountDownLatch(1);
-    private Socket reservation;
+    private ServerSocket reservation;
     private volatile InetSocketAddress address;
     private volatile OxkeeperProcess process;
     private int connectionsPerHost;
@@ -23,20 +24,11 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
     @Override
     public void configure(InetSocketAddress requested, int maxPerHost, int listenBacklog, boolean isSecure)
             throws IOException {
-        // A bound socket that does not listen keeps the port from being assigned, but lets the server bind it.
-        reservation = new Socket();
-        try {
-            reservation.setReuseAddress(true);
-            reservation.bind(requested);
-        } catch (IOException error) {
-            reservation.close();
-            throw error;
+        if (requested.isUnresolved()) {
+            throw new IOException("oxkeeper: cannot resolve " + requested);
         }
+        reservation = new ServerSocket(requested.getPort(), 0, requested.getAddress());
         address = (InetSocketAddress) reservation.getLocalSocketAddress();
-        if (!System.getProperty("os.name").equals("Linux")) {
-            // Other systems would refuse the server's bind.
-            reservation.close();
-        }
         connectionsPerHost = maxPerHost;
         backlog = listenBacklog;
         secure = isSecure;
@@ -47,11 +39,18 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
         if (address == null) {
             throw new IllegalStateException("oxkeeper: call ServerCnxnFactory.configure before startup");
         }
-        try {
+        reservation.close();
+        try (Socket bound = new Socket()) {
+            // On Linux, a socket that does not listen keeps the port from being assigned, but lets the server bind it.
+            if (System.getProperty("os.name").equals("Linux")) {
+                bound.setReuseAddress(true);
+                bound.bind(address);
+            }
             OxkeeperForwarding.requireReplaceable(server);
             ServerCnxnFactory first = secure ? server.getServerCnxnFactory() : server.getSecureServerCnxnFactory();
             if (startServer && !server.isRunning()) {
                 process = new OxkeeperProcess(server);
+                OxkeeperForwarding.saveLoadedTree(server);
             } else if (first instanceof OxkeeperCnxnFactory && server.isRunning()) {
                 process = ((OxkeeperCnxnFactory) first).process;
             } else {
@@ -60,8 +59,6 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
             setZooKeeperServer(server);
             process.listen(this);
             OxkeeperForwarding.attach(server, process);
-        } finally {
-            reservation.close();
         }
     }
 

@@ -2,6 +2,7 @@ package org.apache.zookeeper.server;
 
 import static org.apache.zookeeper.server.OxkeeperRefusal.unsupported;
 
+import java.io.IOException;
 import java.lang.reflect.Method;
 import java.lang.reflect.Proxy;
 import java.util.Arrays;
@@ -18,12 +19,30 @@ final class OxkeeperForwarding {
     private OxkeeperForwarding() {}
 
     static void requireReplaceable(ZooKeeperServer server) {
+        ZKDatabase database = server.getZKDatabase();
+        if (database != null && database.getClass() != ZKDatabase.class && !(database instanceof OxkeeperDatabase)) {
+            throw unsupported("the ZKDatabase subclass " + database.getClass().getName());
+        }
         for (Class<?> type = server.getClass(); type != ZooKeeperServer.class; type = type.getSuperclass()) {
             for (Method method : type.getDeclaredMethods()) {
                 if (REQUEST_HOOKS.contains(method.getName())) {
                     throw unsupported("overriding ZooKeeperServer." + method.getName() + " in " + type.getName());
                 }
             }
+        }
+    }
+
+    /** Writes a tree that the fixture has loaded to a snapshot, because the fixture may have changed it. */
+    static void saveLoadedTree(ZooKeeperServer server) throws IOException {
+        ZKDatabase database = server.getZKDatabase();
+        if (database == null || !database.isInitialized() || database.dataTree instanceof OxkeeperTree) {
+            return;
+        }
+        try {
+            // The return type differs between ZooKeeper's versions.
+            ZooKeeperServer.class.getMethod("takeSnapshot").invoke(server);
+        } catch (ReflectiveOperationException error) {
+            throw new IOException("oxkeeper: cannot write the fixture's tree to a snapshot", error);
         }
     }
 

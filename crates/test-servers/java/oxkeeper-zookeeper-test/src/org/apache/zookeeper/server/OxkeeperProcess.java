@@ -38,6 +38,8 @@ final class OxkeeperProcess {
         settings.put("dataDir", directory(files, "snapDir"));
         settings.put("dataLogDir", directory(files, "dataDir"));
         settings.putAll(timeouts());
+        // This is ZooKeeper's default. A test server would allow every word, and fixtures listen on all interfaces.
+        settings.putIfAbsent("-Dzookeeper.4lw.commands.whitelist", "srvr");
         superuser.addTo(settings);
     }
 
