@@ -56,11 +56,22 @@ const open = async (path) => {
   await has(".way a[aria-current]", path.split("/").at(-1));
 };
 
+const signIn = async (user, password) => {
+  await page.click("#identity");
+  await page.type("dialog input[name=user]", user);
+  await page.type("dialog input[name=password]", password);
+  await press("dialog button.main", "Sign in");
+  await page.waitForSelector("dialog", { hidden: true });
+};
+const identity = () => page.$eval("#identity", (button) => button.textContent);
+
 const steps = {
   async "the overview tells how it is"() {
     await page.goto(url);
     await has(".verdict", "standalone server is serving");
     await has(".tiles strong", "/s");
+    await has(".tiles span", "Writes by this server's clients");
+    await has(".tiles span", "Transactions on this server");
   },
   async "a visitor browses from the root to a value"() {
     await press("nav a", "Znodes");
@@ -103,6 +114,46 @@ const steps = {
     await go("#/tree/app/owned");
     await press(".facts a", "0x");
     await has(".paths a", "/app/owned");
+  },
+  async "unreadable subtrees are marked"() {
+    await go("#/search/config");
+    await has("main p", "Skipped 1 subtree that you cannot read");
+    await go("#/tree/");
+    await has(".children a", "private");
+    const marked = await page.$$eval(".children a:has(.warn)", (links) => links.map((link) => link.textContent));
+    assert.deepEqual(marked, ["privateno access"]);
+  },
+  async "a wrong password is not shown as signed in"() {
+    for (const user of ["änn", "super"]) {
+      await signIn(user, "wrong");
+      await has(".children a", "private");
+      assert.equal(await identity(), "Unverified");
+      await has("#unverified:not([hidden])", `${user} matches no superuser`);
+    }
+    await screenshot("unverified");
+    await signIn("super", "secret");
+    assert.equal(await identity(), "super");
+    await page.waitForSelector("#unverified", { hidden: true });
+    await signIn("", "");
+    assert.equal(await identity(), "Anonymous");
+  },
+  async "replacing valid JSON with invalid JSON needs confirmation"() {
+    const enter = async (text) => {
+      await press(".data button", "Edit");
+      await page.$eval("dialog textarea", (area, value) => (area.value = value), text);
+    };
+    await open("/app/config");
+    await enter('{"valid": 1}');
+    await save();
+    await has("pre", "valid");
+    await enter('{"truncated": ');
+    await press("dialog button.main", "Save");
+    await has("dialog .bad", "the new value is not");
+    assert.equal(atob((await znode("/app/config")).data), '{"valid": 1}');
+    await screenshot("json");
+    await page.click("dialog .check input");
+    await save();
+    await has("pre", "truncated");
   },
   async "who may not read is told so, and can say who it is"() {
     await go("#/tree/private");

@@ -22,6 +22,9 @@ use rustix::process::Signal;
 const CONSOLE_PAGES_DIR: &str = "crates/operations/ox-admin/src/console/page";
 const CONSOLE_DRIVER_DIR: &str = "compat-tests/drivers/console";
 
+/// The digest of `super:secret`.
+const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
+
 const EPHEMERAL_FLAG: i32 = 1;
 const SEQUENTIAL_FLAG: i32 = 2;
 
@@ -189,6 +192,7 @@ fn start(access: &str) -> Result<(tempfile::TempDir, Server, ReservedPort), Skip
         .with_config("admin.serverPort", &port.number().to_string())
         .with_config("admin.console", access)
         .with_config("admin.consolePublicDetails", "true")
+        .with_config("DigestAuthenticationProvider.superDigest", SUPER_DIGEST)
         .with_config("maxSessionTimeout", "600000")
         .start()?;
     Ok((home, server, port))

@@ -30,6 +30,7 @@ pub(crate) use reply::ReplyFrame;
 pub(crate) struct Caller {
     address: SocketAddr,
     ids: Arc<[Id]>,
+    is_password_verified: bool,
 }
 
 impl Caller {
@@ -44,7 +45,10 @@ impl Caller {
         let has_certificate = certificate_ids.is_some();
         let mut ids = Vec::from_iter(credentials.address_id());
         ids.extend(certificate_ids.into_iter().flatten());
-        ids.extend(credentials.header_ids(context, has_certificate)?);
+        let header_ids = credentials.header_ids(context, has_certificate)?;
+        let is_password_verified =
+            is_superuser(&header_ids) || header_ids.iter().any(|id| id.scheme == "sasl");
+        ids.extend(header_ids);
         if !context.security.auth.has_required_identity(&ids) {
             let schemes = context.security.auth.required_schemes.join(", ");
             return Err(AdmissionError::MissingScheme(schemes));
@@ -53,6 +57,7 @@ impl Caller {
         Ok(Self {
             address: credentials.client_address(),
             ids: ids.into(),
+            is_password_verified,
         })
     }
 
@@ -101,6 +106,24 @@ impl Caller {
             .security
             .auth
             .has_permission(acl, Acl::READ, &self.ids)
+    }
+
+    /// Returns whether the password is that of a superuser or SASL user. The `digest` scheme
+    /// accepts any password.
+    pub(crate) fn is_password_verified(&self) -> bool {
+        self.is_password_verified
+    }
+
+    /// Returns whether `acl` proves the caller's digest password, by granting access that the
+    /// caller would otherwise lack. A client learns the same from `getData` and `getACL`.
+    pub(crate) fn is_password_verified_by(&self, context: &ServerContext, acl: &[Acl]) -> bool {
+        let others = self.ids.iter().filter(|id| id.scheme != "digest");
+        let others: Vec<Id> = others.cloned().collect();
+        let auth = &context.security.auth;
+        [Acl::READ, Acl::ADMIN].into_iter().any(|permission| {
+            auth.has_permission(acl, permission, &self.ids)
+                && !auth.has_permission(acl, permission, &others)
+        })
     }
 
     pub(crate) fn ids(&self) -> &[Id] {

@@ -27,7 +27,7 @@ pub(super) struct ChildrenPage {
     matching: usize,
 }
 
-/// A summary of one child znode. If the caller may not read the child, only the name is set,
+/// A summary of one child znode. If the caller may not read the child, its stat is omitted,
 /// because an `exists` request for it would also be denied.
 #[derive(Default, Serialize)]
 struct ChildSummary {
@@ -35,6 +35,7 @@ struct ChildSummary {
     children: usize,
     length: usize,
     ephemeral: bool,
+    unreadable: bool,
 }
 
 /// Lists the children of `path` whose names sort after `after` and contain `part`, ignoring case.
@@ -84,6 +85,7 @@ pub(super) fn list_children(
         if !caller.may_read(context, node.acl()) {
             return Some(ChildSummary {
                 name,
+                unreadable: true,
                 ..ChildSummary::default()
             });
         }
@@ -92,6 +94,7 @@ pub(super) fn list_children(
             children: node.child_count(),
             length: node.data().map_or(0, <[u8]>::len),
             ephemeral: matches!(owner, OwnerKind::Ephemeral(_)),
+            unreadable: false,
             name,
         })
     });

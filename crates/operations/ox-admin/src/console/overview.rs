@@ -30,6 +30,7 @@ pub(super) struct ServerOverview {
     /// The status of all members, unless it is hidden or the request has the parameter `local`.
     cluster: Option<ClusterStatus>,
     may_change: bool,
+    password_verified: bool,
     counts: ResourceCounts,
 }
 
@@ -136,6 +137,7 @@ pub(super) async fn build_server_overview(
         members: members.filter_map(summarize_member).collect(),
         cluster,
         may_change: are_writes_enabled(context),
+        password_verified: caller.is_some_and(Caller::is_password_verified),
         counts: collect_resource_counts(context, &status, shows_metrics),
     }
 }

@@ -28,6 +28,8 @@ pub(super) struct SearchResult {
     /// False if the search stopped early, so more matches may exist.
     #[serde(rename = "is_whole")]
     is_complete: bool,
+    /// The number of znodes whose children the caller may not list.
+    unreadable: usize,
 }
 
 /// A znode whose children have not all been searched yet. The first `children` children remain to
@@ -93,6 +95,7 @@ fn search_subtree(
             continue;
         };
         if !caller.may_read(context, node.acl()) {
+            found.unreadable += 1;
             continue;
         }
         // Scan backwards, because deleting a child moves the last child into its slot.
@@ -104,13 +107,15 @@ fn search_subtree(
                 true => contains_ignore_case(&path::join_child(&parent.path, name), substring),
                 false => contains_ignore_case(name, substring),
             };
-            let has_children = child.child_count() > 0;
-            if matches || has_children {
+            // The count of unreadable znodes must not reveal which of them are leaves.
+            let may_have_children =
+                child.child_count() > 0 || !caller.may_read(context, child.acl());
+            if matches || may_have_children {
                 let path = path::join_child(&parent.path, name);
                 if matches {
                     found.paths.push(path.clone());
                 }
-                if has_children {
+                if may_have_children {
                     parents.push(path);
                 }
             }

@@ -32,6 +32,8 @@ pub(super) struct ZnodeDetails {
     /// The number of watchers, or `None` if the caller may not see sessions.
     watches: Option<usize>,
     watchers: Vec<String>,
+    /// Whether this znode's ACL proves the caller's password.
+    password_verified: bool,
 }
 
 /// A znode's stat. Zxids are strings because JavaScript numbers cannot represent all 64-bit
@@ -120,6 +122,8 @@ pub(super) fn get_znode_details(
     };
     let watching: Option<Vec<ClientId>> =
         is_privileged.then(|| database.watches.clients_watching(path).collect());
+    let password_verified = (database.tree.get_node(path))
+        .is_some_and(|node| caller.is_password_verified_by(context, node.acl()));
     drop(database);
     Ok(ZnodeDetails {
         path: path.to_owned(),
@@ -131,6 +135,7 @@ pub(super) fn get_znode_details(
         ttl_ms,
         watches: watching.as_ref().map(Vec::len),
         watchers: watcher_sessions(context, &watching.unwrap_or_default()),
+        password_verified,
     })
 }
 

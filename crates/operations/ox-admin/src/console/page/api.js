@@ -18,7 +18,8 @@
  * @typedef {{health: Health, summary: string, members: Member[], redacted: boolean}} Cluster
  * @typedef {{
  *   version: string, at: number, id: number | null, role: string, serves: boolean, since_ms: number | null,
- *   zxid: string, cluster: Cluster | null, may_change: boolean, counts: Counts | BasicCounts,
+ *   zxid: string, cluster: Cluster | null, may_change: boolean, password_verified: boolean,
+ *   counts: Counts | BasicCounts,
  * }} Overview
  * @typedef {{
  *   czxid: string, mzxid: string, pzxid: string, ctime: number, mtime: number, version: number,
@@ -28,10 +29,11 @@
  * @typedef {{
  *   path: string, data: string | null, stat: Stat, acl: Acl[] | null, kind: string,
  *   owner: string | null, ttl_ms: number | null, watches: number | null, watchers: string[],
+ *   password_verified: boolean,
  * }} Znode
- * @typedef {{name: string, children: number, length: number, ephemeral: boolean}} Child
+ * @typedef {{name: string, children: number, length: number, ephemeral: boolean, unreadable: boolean}} Child
  * @typedef {{children: Child[], total: number, matching: number}} Children
- * @typedef {{paths: string[], looked_at: number, is_whole: boolean}} Found
+ * @typedef {{paths: string[], looked_at: number, is_whole: boolean, unreadable: number}} Found
  * @typedef {{data: string, length: number}} Value
  * @typedef {{
  *   zxid: string, time: number, session: string | null, what: string, before: Value | null,
@@ -72,14 +74,23 @@ export class Refused extends Error {
 let authorization = "";
 
 /**
- * Shows these credentials with each request from now on; nobody's, if the user is empty.
+ * Sends these credentials with every later request, unless the server refuses them. An empty user signs out.
  * @param {string} user
  * @param {string} password
+ * @returns {Promise<boolean>} whether the server verified the password
  */
-export function identify(user, password) {
+export async function identify(user, password) {
+  if (!user) {
+    authorization = "";
+    return false;
+  }
   const bytes = new TextEncoder().encode(`${user}:${password}`);
   // A header holds bytes, and fetch wants each of them as a character.
-  authorization = user ? `digest ${String.fromCharCode(...bytes)}` : "";
+  const candidate = `digest ${String.fromCharCode(...bytes)}`;
+  /** @type {Overview} */
+  const overview = await send("api/overview?local=true", { headers: { authorization: candidate } });
+  authorization = candidate;
+  return overview.password_verified;
 }
 
 /**
@@ -109,7 +120,7 @@ export function change(change) {
  */
 async function send(url, request) {
   const headers = new Headers(request.headers);
-  if (authorization) {
+  if (authorization && !headers.has("authorization")) {
     headers.set("authorization", authorization);
   }
   let response;

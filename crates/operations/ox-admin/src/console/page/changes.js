@@ -11,7 +11,7 @@ import { bytes, count, counted, join, visible } from "./format.js";
  * @param {string} title
  * @param {string} verb
  * @param {HTMLElement[]} parts
- * @param {(box: HTMLDialogElement) => Promise<{path: string}>} apply
+ * @param {(box: HTMLDialogElement) => Promise<{path?: string}>} apply
  * @param {boolean} isDestructive whether to mark the button as dangerous and focus Cancel
  * @returns {Promise<string | null>}
  */
@@ -30,7 +30,7 @@ export function dialog(title, verb, parts, apply, isDestructive = false) {
       send.disabled = true;
       try {
         const { path } = await apply(box);
-        done(path);
+        done(path ?? null);
         box.close();
       } catch (error) {
         if (!(error instanceof Refused)) {
@@ -53,6 +53,19 @@ export function dialog(title, verb, parts, apply, isDestructive = false) {
 }
 
 /**
+ * Returns the syntax error in a JSON text, or null if it is valid.
+ * @param {string} text
+ */
+function jsonError(text) {
+  try {
+    JSON.parse(text.replace(/^\uFEFF/, ""));
+    return null;
+  } catch (error) {
+    return error instanceof Error ? error.message : String(error);
+  }
+}
+
+/**
  * @param {Znode} znode
  * @param {string} text
  */
@@ -65,14 +78,23 @@ export function edit(znode, text) {
   const [ending = "\n"] = endings.size === 1 ? endings : [];
   const parts = [data, ...(endings.size > 1 ? [make("p", { class: "warn" }, "The line endings are mixed. An edit converts them to LF.")] : [])];
   const { path } = znode;
-  return dialog(`Edit ${visible(path)}`, "Save", parts, () =>
-    change({
+  // A bare number or boolean is more likely plain text than JSON.
+  const wasJson = /^\s*[[{"]/.test(text) && jsonError(text) === null;
+  const force = make("input", { type: "checkbox" });
+  const confirmation = make("label", { class: "check", hidden: true }, force, "Save as invalid JSON");
+  return dialog(`Edit ${visible(path)}`, "Save", [...parts, confirmation], () => {
+    const error = wasJson && !force.checked && jsonError(data.value);
+    if (error) {
+      confirmation.hidden = false;
+      throw new Refused(0, `Not saved. The current value is valid JSON, but the new value is not: ${error}`);
+    }
+    return change({
       what: "set",
       path,
       data: data.value === initial ? znode.data : base64(data.value.replaceAll("\n", ending)),
       version: znode.stat.version,
-    }),
-  );
+    });
+  });
 }
 
 /** @param {Znode} znode */

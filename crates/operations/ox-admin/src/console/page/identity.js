@@ -1,51 +1,46 @@
-/** Asks who the visitor is. */
+/** The sign-in dialog, and the identity in the header. A user counts as signed in only once the password is verified. */
 
 import { identify } from "./api.js";
+import { dialog } from "./changes.js";
 import { make } from "./dom.js";
+import { visible } from "./format.js";
 
-/**
- * The user's name; nothing for anybody, and null if nothing has changed.
- * @returns {Promise<string | null>}
- */
-export function askWhoYouAre() {
+const button = /** @type {HTMLElement} */ (document.getElementById("identity"));
+const notice = /** @type {HTMLElement} */ (document.getElementById("unverified"));
+
+let currentUser = "";
+
+/** @param {boolean} isVerified */
+export function showIdentity(isVerified) {
+  const isPending = currentUser !== "" && !isVerified;
+  button.textContent = isPending ? "Unverified" : currentUser || "Anonymous";
+  notice.hidden = !isPending;
+  notice.textContent = `The password for ${currentUser} matches no superuser or SASL user, and may be wrong. To verify a digest password, open a znode that requires it.`;
+}
+
+/** @param {() => void} onChange is called once the credentials have changed */
+export function signIn(onChange) {
   const user = make("input", { name: "user", autocomplete: "username", autofocus: true });
   const password = make("input", {
     name: "password",
     type: "password",
     autocomplete: "current-password",
   });
-  return new Promise((done) => {
-    const dialog = make("dialog", { onclose: () => end(null) });
-    const end = (/** @type {string | null} */ name) => {
-      dialog.remove();
-      done(name);
-    };
-    const form = make(
-      "form",
-      {
-        onsubmit: (event) => {
-          event.preventDefault();
-          identify(user.value, password.value);
-          end(user.value);
-        },
-      },
-      make("h2", {}, "Sign in"),
-      make(
-        "p",
-        { class: "soft" },
-        "Sign in as a digest user or a SASL password user. As on the client port, a wrong digest password is not rejected; it only matches no ACL. Leave the name empty to browse anonymously. The credentials are discarded when this page is closed.",
-      ),
-      make("label", {}, "User", user),
-      make("label", {}, "Password", password),
-      make(
-        "div",
-        { class: "buttons" },
-        make("button", { type: "button", onclick: () => dialog.close() }, "Cancel"),
-        make("button", { class: "main" }, "Sign in"),
-      ),
-    );
-    dialog.append(form);
-    document.body.append(dialog);
-    dialog.showModal();
+  const parts = [
+    make(
+      "p",
+      { class: "soft" },
+      "Sign in as a digest user or a SASL password user. Leave the name empty to browse anonymously. The credentials are discarded when this page is closed.",
+    ),
+    make("label", {}, "User", user),
+    make("label", {}, "Password", password),
+  ];
+  dialog("Sign in", "Sign in", parts, async () => {
+    const name = user.value;
+    const isVerified = await identify(name, password.value);
+    currentUser = visible(name);
+    showIdentity(isVerified);
+    onChange();
+    return {};
   });
 }

@@ -2,7 +2,7 @@
 
 import { Refused } from "./api.js";
 import { fill, make } from "./dom.js";
-import { askWhoYouAre } from "./identity.js";
+import { signIn } from "./identity.js";
 import * as overview from "./overview.js";
 import * as quotas from "./quotas.js";
 import * as search from "./search.js";
@@ -69,12 +69,8 @@ function show() {
   });
 }
 
-async function whoAreYou() {
-  const user = await askWhoYouAre();
-  if (user !== null) {
-    identity.textContent = user || "Anonymous";
-    show();
-  }
+function whoAreYou() {
+  signIn(show);
 }
 
 identity.addEventListener("click", whoAreYou);

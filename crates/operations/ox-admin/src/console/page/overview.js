@@ -24,6 +24,18 @@ function between(now, before, seconds) {
   return { rate: times / seconds, ms: times ? ms / times : 0 };
 }
 
+/**
+ * Returns the number of transactions committed between two samples, or null if this server cannot tell.
+ * @param {Overview} now
+ * @param {Overview} before
+ */
+function committedBetween(now, before) {
+  const [last, first] = [BigInt(now.zxid), BigInt(before.zxid)];
+  const isInQuorum = [now, before].every((sample) => sample.serves && sample.role !== "read-only");
+  // The counter restarts in each epoch.
+  return isInQuorum && last >> 32n === first >> 32n && last >= first ? Number(last - first) : null;
+}
+
 /** @type {Map<string, Trend>} The curves go on when the visitor comes back. */
 const trends = new Map();
 
@@ -40,7 +52,7 @@ export function show(place, _rest, signal, tell) {
   const hidden = make("p", { class: "soft" });
   const members = make("section", {});
   const tiles = make("section", { class: "tiles", "aria-label": "Metrics" });
-  put(place, make("h1", {}, "Overview"), state, problems, about, hidden, members, make("h2", {}, "This server"), tiles);
+  put(place, make("h1", {}, "Overview"), state, problems, about, hidden, members, make("h2", {}, "Activity"), tiles);
   /** @type {Map<string, {value: HTMLElement, note: HTMLElement, trend: Trend}>} */
   const known = new Map();
   const tile = (/** @type {string} */ name, /** @type {string} */ text, /** @type {string} */ note, /** @type {number} */ value) => {
@@ -80,26 +92,31 @@ export function show(place, _rest, signal, tell) {
       const past = before ?? seen;
       before = seen;
       if (!counts.reads) {
-        tile("Outstanding requests", brief(counts.outstanding), "", counts.outstanding);
-        tile("Connections", brief(counts.connections), "", counts.connections);
+        tile("Outstanding requests", brief(counts.outstanding), "on this server", counts.outstanding);
+        tile("Connections to this server", brief(counts.connections), "", counts.connections);
         tile("Znodes", brief(counts.znodes), "", counts.znodes);
         return;
       }
       const earlier = past.counts.reads ? past.counts : counts;
       const seconds = Math.max(0.001, (seen.at - past.at) / 1000);
-      /** @type {["Reads" | "Writes", "reads" | "writes"][]} */
+      const perSecond = (/** @type {number} */ rate) => (past === seen ? "…" : `${brief(Math.round(rate))}/s`);
+      const committed = committedBetween(seen, past);
+      const commitRate = (committed ?? 0) / seconds;
+      const scope = seen.role === "alone" ? "on this server" : "in the ensemble";
+      tile(`Transactions ${scope}`, committed === null ? "unknown" : perSecond(commitRate), "all writes and session changes", commitRate);
+      /** @type {[string, "reads" | "writes"][]} */
       const kinds = [
-        ["Reads", "reads"],
-        ["Writes", "writes"],
+        ["Reads by this server's clients", "reads"],
+        ["Writes by this server's clients", "writes"],
       ];
       for (const [title, kind] of kinds) {
         const { rate, ms } = between(counts[kind], earlier[kind], seconds);
-        tile(title, `${brief(Math.round(rate))}/s`, `${latency(ms)} average latency`, rate);
+        tile(title, perSecond(rate), `${latency(ms)} average latency`, rate);
       }
       const syncs = between(counts.syncs, earlier.syncs, seconds);
-      tile("Fsync latency", latency(syncs.ms), `${brief(Math.round(syncs.rate))} fsyncs/s`, syncs.ms);
-      tile("Outstanding requests", brief(counts.outstanding), "", counts.outstanding);
-      tile("Connections", brief(counts.connections), `${counted(counts.sessions, "session")} in the ensemble`, counts.connections);
+      tile("Fsync latency", latency(syncs.ms), `${perSecond(syncs.rate)} on this server`, syncs.ms);
+      tile("Outstanding requests", brief(counts.outstanding), "on this server", counts.outstanding);
+      tile("Connections to this server", brief(counts.connections), `${counted(counts.sessions, "session")} in the ensemble`, counts.connections);
       tile("Znodes", brief(counts.znodes), `${brief(counts.ephemerals)} ephemeral`, counts.znodes);
       tile("Data size", bytes(counts.bytes), "paths and values", counts.bytes);
       tile("Watches", brief(counts.watches), "on this server", counts.watches);

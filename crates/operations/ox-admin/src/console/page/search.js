@@ -22,7 +22,8 @@ export function show(place, rest, signal, tell) {
     const found = await ask("search", { text }, signal);
     const [first = "No matches"] = found.paths.length ? [`${count(found.paths.length)} found`] : [];
     const more = found.is_whole ? "" : "; results may be incomplete, so try a more specific search";
-    note.textContent = `${first}${more}. Scanned ${counted(found.looked_at, "znode")}.`;
+    const skipped = found.unreadable ? ` Skipped ${counted(found.unreadable, "subtree")} that you cannot read.` : "";
+    note.textContent = `${first}${more}. Scanned ${counted(found.looked_at, "znode")}.${skipped}`;
     fill(list, ...found.paths.map((path) => make("li", {}, make("a", { href: link(path) }, visible(path)))));
   });
 }

@@ -4,6 +4,7 @@ import { Refused, ask } from "./api.js";
 import { fill, make, put, watch } from "./dom.js";
 import { brief, bytes, count, join, link, visible } from "./format.js";
 import { history } from "./history.js";
+import { showIdentity } from "./identity.js";
 import { LockView } from "./locks.js";
 import { ZnodeView, way } from "./znode.js";
 
@@ -36,6 +37,9 @@ export function show(place, rest, signal, tell) {
         try {
           /** @type {Znode} */
           const seen = await ask("znode", { path }, signal);
+          if (seen.password_verified) {
+            showIdentity(true);
+          }
           view.show(seen);
           children.follow(seen.stat.pzxid);
           await lock.update(seen);
@@ -155,11 +159,13 @@ class ChildList {
           "a",
           { href: link(join(this.path, child.name)), class: child.ephemeral ? "ephemeral" : "" },
           make("span", { class: "name" }, visible(child.name)),
-          make(
-            "small",
-            { title: child.ephemeral ? "ephemeral" : "" },
-            child.children ? `${brief(child.children)} ›` : child.length ? bytes(child.length) : "",
-          ),
+          child.unreadable
+            ? make("small", { class: "warn", title: "The ACL hides this znode's data and any children" }, "no access")
+            : make(
+                "small",
+                { title: child.ephemeral ? "ephemeral" : "" },
+                child.children ? `${brief(child.children)} ›` : child.length ? bytes(child.length) : "",
+              ),
         ),
       );
     fill(this.list, ...children.map(item));
