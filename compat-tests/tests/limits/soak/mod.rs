@@ -1,4 +1,4 @@
-//! Tests that nothing keeps growing on an ensemble under churn, leader changes and scrapes.
+//! Tests that nothing keeps growing on an ensemble under churn, leader changes, backups and scrapes.
 //!
 //! The load is light, and a lost connection or an extra election fails only one round of it, so the
 //! test can share a machine with other work.
@@ -25,6 +25,7 @@ const OLDEST_MEMBER: ServerId = 1;
 /// The time from the start of one round to the start of the next, which limits the load.
 const ROUND_INTERVAL: Duration = Duration::from_millis(125);
 const ROUNDS_PER_SAMPLE: usize = 16;
+const ROUNDS_PER_BACKUP: usize = 24;
 const ROUNDS_PER_LEADER_CHANGE: usize = 100;
 /// The shortest run. Resident memory rises for the first ten minutes, which a shorter run can
 /// report as growth.
@@ -84,9 +85,10 @@ struct Soak {
     metrics_ports: [ReservedPort; 3],
     churn: Churn,
     failed_rounds: usize,
+    backups: usize,
     changes: BTreeMap<LeaderChange, usize>,
     samples: BTreeMap<ServerId, Vec<[u64; RESOURCES.len()]>>,
-    _home: tempfile::TempDir,
+    home: tempfile::TempDir,
 }
 
 impl Soak {
@@ -111,9 +113,10 @@ impl Soak {
             ensemble,
             metrics_ports,
             failed_rounds: 0,
+            backups: 0,
             changes: BTreeMap::new(),
             samples: BTreeMap::new(),
-            _home: home,
+            home,
         })
     }
 
@@ -132,11 +135,28 @@ impl Soak {
                 self.samples.entry(sid).or_default().extend(values);
             }
         }
+        if round.is_multiple_of(ROUNDS_PER_BACKUP) {
+            self.back_up();
+        }
         if round.is_multiple_of(rounds_per_leader_change) {
             self.change_leader(round / rounds_per_leader_change)?;
         }
         thread::sleep(ROUND_INTERVAL.saturating_sub(started.elapsed()));
         Ok(())
+    }
+
+    /// Takes and verifies an online backup, which an election can interrupt.
+    fn back_up(&mut self) {
+        let mut command = Command::new(oxkeeper_binary());
+        command.args(["backup", "--keep", "1", &self.ensemble.connect_string()]);
+        let file = self.home.path().join("backup.tar");
+        let output = command.arg(file).output().expect("run oxkeeper");
+        let errors = String::from_utf8_lossy(&output.stderr);
+        match output.status.code() {
+            Some(0) => self.backups += 1,
+            Some(1) => print_line(errors.trim()),
+            _ => panic!("the backup ended with {}: {errors}", output.status),
+        }
     }
 
     /// Replaces the leader. The oldest member regularly gets the leadership, and hands it over by
@@ -179,10 +199,11 @@ impl Soak {
 
     fn progress(&self) -> String {
         format!(
-            "{} sessions, {} rounds ({} interrupted), {} transfers, {} kills, {} restarts",
+            "{} sessions, {} rounds ({} interrupted), {} backups, {} transfers, {} kills, {} restarts",
             self.churn.sessions,
             self.churn.rounds,
             self.failed_rounds,
+            self.backups,
             self.count(LeaderChange::Transfer),
             self.count(LeaderChange::Kill),
             self.count(LeaderChange::Restart)
@@ -211,9 +232,11 @@ impl Soak {
         growing
     }
 
-    /// Asserts that the load and the leader changes have run, and that the members agree.
+    /// Asserts that the load, the backups and the leader changes have run, and that the members agree.
     fn finish(mut self) {
-        let has_run = self.failed_rounds < self.churn.rounds / 2 && self.changes.len() == 3;
+        let has_run = self.failed_rounds < self.churn.rounds / 2
+            && self.backups >= self.churn.rounds / ROUNDS_PER_BACKUP / 2
+            && self.changes.len() == 3;
         assert!(has_run, "too little has run: {}", self.progress());
         // The trees are compared once no abandoned session is left to expire.
         drop(self.churn);

@@ -44,11 +44,15 @@ impl PeerStats {
 }
 
 impl PeerStatsTable {
-    /// Returns a member's statistics, creating them if needed, or `None` if the table is full.
+    /// Returns a member's statistics, creating them if needed. A full table evicts an entry that
+    /// is not in use, and returns `None` if there is none.
     pub fn get(&self, server: ServerId) -> Option<Arc<PeerStats>> {
         let mut peers = self.0.lock();
         if peers.len() == MAX_PEERS && !peers.contains_key(&server) {
-            return None;
+            let (&unused, _) = peers
+                .iter()
+                .find(|(_, peer)| Arc::strong_count(peer) == 1)?;
+            peers.remove(&unused);
         }
         Some(Arc::clone(peers.entry(server).or_default()))
     }
@@ -84,6 +88,16 @@ mod tests {
         known.record_ack(Zxid(7));
         known.record_ack(Zxid(6));
         assert_eq!(peers.get(ServerId(3)).unwrap().transaction_lag(Zxid(9)), 2);
+    }
+
+    #[test]
+    fn departed_peers_do_not_displace_members() {
+        let peers = PeerStatsTable::default();
+        let connected = peers.get(ServerId(1)).unwrap();
+        for server in 1000..2000 {
+            assert!(peers.get(ServerId(server)).is_some());
+        }
+        assert!(Arc::ptr_eq(&connected, &peers.get(ServerId(1)).unwrap()));
     }
 
     #[test]

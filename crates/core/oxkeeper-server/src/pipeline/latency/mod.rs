@@ -123,10 +123,7 @@ impl WriteLatencyTracker {
                         _ => self.on_packet(*link, packet, run.len() as u64),
                     }
                 }
-                CoreInput::Peer(ox_zab::PeerInput::Closed { link }) => {
-                    self.peers.remove(link);
-                    self.syncs.on_finished(*link);
-                }
+                CoreInput::Peer(ox_zab::PeerInput::Closed { link }) => self.on_link_closed(*link),
                 _ => {}
             }
         }
@@ -196,7 +193,7 @@ impl WriteLatencyTracker {
                 self.syncs
                     .on_packet_sent(*link, packet.r#type, &self.metrics);
             }
-            CoreOutput::Network(NetworkAction::Close { link }) => self.syncs.on_finished(*link),
+            CoreOutput::Network(NetworkAction::Close { link }) => self.on_link_closed(*link),
             _ => {}
         }
     }
@@ -308,6 +305,11 @@ impl WriteLatencyTracker {
         ])
     }
 
+    fn on_link_closed(&mut self, link: LinkId) {
+        self.peers.remove(&link);
+        self.syncs.on_finished(link);
+    }
+
     fn on_requests(&mut self, client: ClientId, requests: &[ClientRequest]) {
         if let (Some(ServerMode::Leader | ServerMode::Standalone), Some(first)) =
             (self.mode, requests.first())
@@ -349,7 +351,9 @@ impl WriteLatencyTracker {
         match packet.r#type {
             PacketType::FollowerInfo | PacketType::ObserverInfo => {
                 let info = packet.data.as_deref().map(LearnerInfo::parse);
+                // Backups and shadows are observers with negative IDs, which are rarely reused.
                 if let Some(Ok(info)) = info
+                    && (info.server.0 >= 0 || packet.r#type == PacketType::FollowerInfo)
                     && let Some(peer) = self.metrics.peers.get(info.server)
                 {
                     self.peers.insert(link, peer);
