@@ -15,6 +15,8 @@ metrics! {
     pub struct ExtensionMetrics;
 
     counters {
+        /// Successful addAuth requests and SASL logins.
+        ext_auth_success_total: Counter,
         /// Requests rejected by multiRead.maxOps or multiRead.maxResponseBytes.
         ext_multi_read_rejections_total: Counter,
     }

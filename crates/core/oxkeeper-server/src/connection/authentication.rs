@@ -75,7 +75,8 @@ impl Authenticator {
                 ids,
                 granted,
                 self.context.config.limits.jute_max_buffer,
-            ),
+            )
+            .inspect(|_| self.context.extension_metrics.ext_auth_success_total.add(1)),
             AuthOutcome::Named(check) => {
                 self.on_ensemble_check(check, packet)?;
                 Some(Arc::clone(ids))
@@ -191,6 +192,7 @@ impl Authenticator {
         let ids = identities::extend_identities(ids, granted, limit).ok_or_else(|| {
             ProtocolError::Rejected("too many identities on this connection".into())
         })?;
+        self.context.extension_metrics.ext_auth_success_total.add(1);
         tracing::info!(
             "Successfully authenticated client: authenticationID={authentication_id};  \
              authorizationID={authentication_id}."
