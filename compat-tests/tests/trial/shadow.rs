@@ -1,8 +1,9 @@
 //! Tests `oxkeeper trial shadow`.
 
+pub(super) mod leader_cost;
+mod mock_leader;
+
 use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,7 +20,10 @@ use compat_tests::wire::{Client, JuteWriter, op};
 use ox_launch::Process;
 use rustix::process::Signal;
 
-use super::{Run, command, command_with_mount, run, setup, temporary_dir, write_file};
+use super::{Run, command, command_with_mount, run, setup, temporary_dir};
+use mock_leader::{
+    DIFF, MockLeader, NEW_LEADER, SNAP, send_packet, skip_packet, start_synchronization,
+};
 
 const SEQUENTIAL: i32 = 2;
 
@@ -364,62 +368,14 @@ pub(super) fn known_digest_bug_suspends_verification() -> Result<(), SkipReason>
     Ok(())
 }
 
-/// Sends a quorum packet to a learner, with a zxid in epoch 1.
-fn send_packet(learner: &mut TcpStream, packet_type: i32) {
-    let packet = JuteWriter::new().write_int(packet_type).write_long(1 << 32);
-    let frame = packet.write_buffer(None).write_int(-1).into_frame();
-    learner.write_all(&frame[4..]).expect("send the packet");
-}
-
-/// Reads a quorum packet without authentication data.
-fn skip_packet(learner: &mut TcpStream) {
-    let mut header = [[0; 4]; 4];
-    learner
-        .read_exact(header.as_flattened_mut())
-        .expect("read the header");
-    let length = usize::try_from(i32::from_be_bytes(header[3])).unwrap_or(0);
-    learner
-        .read_exact(&mut vec![0; length + 4])
-        .expect("read the data");
-}
-
 pub(super) fn freeze_during_a_snapshot_transfer_is_bounded() -> Result<(), SkipReason> {
-    const NEW_LEADER: i32 = 10;
-    const DIFF: i32 = 13;
-    const SNAP: i32 = 15;
-    const LEADER_INFO: i32 = 17;
     let home = temporary_dir();
     let dir = home.path();
-    // Like Apache ZooKeeper during a transfer, this leader never times out.
-    let leader = TcpListener::bind("127.0.0.1:0").expect("bind a port");
-    leader.set_nonblocking(true).expect("configure the socket");
-    let (port, election) = (
-        leader.local_addr().expect("get the address").port(),
-        ReservedPort::reserve(),
-    );
-    fs::create_dir(dir.join("data")).expect("create the directory");
-    write_file(dir.join("data/myid"), "1\n");
-    write_file(
-        dir.join("zoo.cfg"),
-        &format!(
-            "dataDir=data\ninitLimit=5\nsyncLimit=2\nstandaloneEnabled=false\nserver.1=127.0.0.1:{port}:{}\n",
-            election.number()
-        ),
-    );
+    let leader = MockLeader::listen(dir);
     let connect = |name: &str, arguments: &str, first_packet| {
-        let mut shadow =
-            Shadow::launch(command(dir, &format!("{arguments} {name}")), dir.join(name));
-        let (mut stream, _) = wait_for("a connection", || {
-            assert!(shadow.process.is_running(), "it has exited");
-            leader.accept().ok()
-        });
-        stream
-            .set_read_timeout(Some(ENSEMBLE_TIMEOUT))
-            .expect("configure the socket");
-        for reply in [LEADER_INFO, first_packet] {
-            skip_packet(&mut stream);
-            send_packet(&mut stream, reply);
-        }
+        let shadow = Shadow::launch(command(dir, &format!("{arguments} {name}")), dir.join(name));
+        let mut stream = leader.accept();
+        start_synchronization(&mut stream, first_packet);
         (shadow, stream)
     };
     let shadow = "trial shadow zoo.cfg --data-dir";

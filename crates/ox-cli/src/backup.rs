@@ -25,8 +25,10 @@ use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::doctor::load_server_config;
+use crate::observer::supervise_if_init;
 use crate::output::{ignore_broken_pipe, print_warnings};
 use crate::progress::ProgressIndicator;
+use crate::remote_tree::ignore_chroot;
 use server::SourceEnsemble;
 use streams::{BackupInputs, BackupOutput, is_standard_stream};
 
@@ -75,6 +77,9 @@ enum BackupCommand {
 }
 
 pub(crate) fn run(arguments: &BackupArgs) -> ExitCode {
+    if let Some(code) = supervise_if_init() {
+        return code;
+    }
     output::run(
         |out| match (&arguments.command, &arguments.source, &arguments.file) {
             (Some(BackupCommand::Verify { files, json }), ..) => {
@@ -213,7 +218,7 @@ impl BackupRequest<'_> {
             .as_ref()
             .map(read_base_manifest)
             .transpose()?;
-        let _progress = ProgressIndicator::show("backing up");
+        let progress = ProgressIndicator::show("backing up");
         let of_files = |data_dir: &Path, configured_log_dir: Option<&Path>| {
             if arguments.data_log_dir.is_none() {
                 require_current_logs(data_dir, configured_log_dir)?;
@@ -228,7 +233,10 @@ impl BackupRequest<'_> {
                 None,
             ))
         };
-        let of_ensemble = |ensemble| {
+        let of_ensemble = |ensemble: SourceEnsemble| {
+            for limit in ensemble.voters.unenforced_limits() {
+                progress.print_line(&format!("note: {limit}"));
+            }
             let (outcome, leader) =
                 server::back_up_ensemble(ensemble, destination, since.as_ref(), now_ms)?;
             Ok((outcome, Some(format!("Read from the leader, {leader}."))))
@@ -237,7 +245,8 @@ impl BackupRequest<'_> {
             Some(server) if TargetKind::of(server) == TargetKind::Servers => {
                 // Validate the destination before connecting.
                 BackupArchiveWriter::create(destination, now_ms)?;
-                let target = ServerTarget::resolve(server, &arguments.client)?;
+                let mut target = ServerTarget::resolve(server, &arguments.client)?;
+                ignore_chroot(&mut target);
                 of_ensemble(SourceEnsemble::from_server(server, &target, file)?)
             }
             _ if source.is_file() => {

@@ -2,26 +2,32 @@
 //!
 //! Only the leader responds on its quorum port, so all voters are tried concurrently. Invariants: the
 //! only packets sent are the handshake, the ACK of NEWLEADER and pings without sessions. The server
-//! ID is random and negative, so it collides neither with members nor with another such observer.
-//! It has no accepted epoch and its ACKEPOCH is empty, so it cannot influence an election. Source:
-//! quorum.md 4, 6.3, 6.4 and 14.10.
+//! ID is negative, so it does not collide with a member's. It has no accepted epoch and its ACKEPOCH
+//! is empty, so it cannot influence an election. Source: quorum.md 4, 6.3, 6.4 and 14.10.
 
+mod limits;
 mod members;
+mod supervisor;
 mod watchdog;
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use indicatif::HumanBytes;
 use ox_net::AddressFamilies;
 use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, TxnRecord, Zxid};
 use ox_toolkit::restore::{IncomingSnapshot, RebuiltState};
 use ox_txnlog::CallerError;
-use ox_zab_net::{BoxError, LearnerTransport, LinkEvent, LinkSettings, QuorumLink, SnapshotSink};
+use ox_zab_net::{
+    BoxError, CloseReason, LearnerTransport, LinkEvent, LinkSettings, QuorumLink, SnapshotSink,
+};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
+use limits::{MAX_STALL, disconnect_on_stall, snapshot_time_limit};
 pub(crate) use members::{VotingMembers, read_membership};
+pub(crate) use supervisor::supervise_if_init;
 use watchdog::FreezeWatchdog;
 
 /// The timeout for reads from the leader, which may be busy synchronizing other learners.
@@ -33,6 +39,12 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for LEADERINFO after connecting. The timeout is needed because a member that
 /// expects TLS never responds to a plaintext handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The server ID that all backups share.
+pub(crate) const BACKUP_ID: ServerId = ServerId(-999_998);
+
+/// The server ID that all shadows share.
+pub(crate) const SHADOW_ID: ServerId = ServerId(-999_999);
 
 /// What the leader sends after the handshake.
 pub(crate) enum LeaderEvent {
@@ -64,14 +76,49 @@ pub(crate) struct LeaderConnection {
     /// Proposals that are not yet committed.
     proposed: VecDeque<(TxnRecord, usize)>,
     is_up_to_date: bool,
-    /// Present while the leader may be sending a snapshot.
+    /// Whether the leader is Oxkeeper 0.3 or later, which limits its own queue.
+    is_oxkeeper: bool,
+    has_tls: bool,
+    /// Present while the leader would not drop a frozen learner.
     watchdog: Option<FreezeWatchdog>,
 }
 
 impl LeaderConnection {
     /// Finds the leader among `voters`, and requests the transactions after `after`, or the entire
     /// state if that is zero.
-    pub(crate) async fn open(voters: &VotingMembers, after: Zxid) -> Result<Self, CallerError> {
+    ///
+    /// Apache ZooKeeper keeps metrics for each ID until it restarts, and accepts several learners
+    /// with one ID, so it gets `shared_id`. Oxkeeper closes the other connections of an ID at
+    /// ACKEPOCH, so it gets a random one.
+    pub(crate) async fn open(
+        voters: &VotingMembers,
+        shared_id: ServerId,
+        after: Zxid,
+    ) -> Result<Self, CallerError> {
+        let mut leader = Self::register(voters, shared_id, true).await?;
+        if leader.is_oxkeeper {
+            let mut voters = voters.clone();
+            voters.members.retain(|(name, _)| *name == leader.name);
+            leader.close().await;
+            let id = ServerId(-i64::from(rand::random::<u32>()) - 1_000_000);
+            leader = Self::register(&voters, id, false).await?;
+        }
+        if !leader.is_oxkeeper {
+            leader.watchdog = Some(FreezeWatchdog::start()?);
+            leader.incoming = disconnect_on_stall(leader.incoming);
+        }
+        let no_epoch = (-1_i32).to_be_bytes();
+        send(&leader.link, PacketType::AckEpoch, after, Some(&no_epoch));
+        Ok(leader)
+    }
+
+    /// Sends OBSERVERINFO to all `voters`, and keeps the connection that answers with LEADERINFO.
+    /// The leader queues nothing for it yet.
+    async fn register(
+        voters: &VotingMembers,
+        id: ServerId,
+        limits_snapshot_time: bool,
+    ) -> Result<Self, CallerError> {
         let settings = LinkSettings {
             // This observer sends only handshake packets and pings.
             max_queued_bytes: 1 << 20,
@@ -86,7 +133,10 @@ impl LeaderConnection {
         let (events, mut incoming) = mpsc::channel::<LinkEvent>(16);
         let transport = LearnerTransport::new(settings, events);
         let links = voters.members.iter().map(|(name, addresses)| {
-            let sink = Box::new(LeaderSnapshotSink::default());
+            let sink = Box::new(LeaderSnapshotSink {
+                started: limits_snapshot_time.then(Instant::now),
+                ..LeaderSnapshotSink::default()
+            });
             let link = transport.connect_to_leader(addresses.clone(), sink);
             (link.id(), (link, name.clone()))
         });
@@ -98,7 +148,7 @@ impl LeaderConnection {
             match event {
                 LinkEvent::Connected { link, .. } => {
                     let info = LearnerInfo {
-                        server: ServerId(-i64::from(rand::random::<u32>()) - 1_000_000),
+                        server: id,
                         protocol_version: LearnerInfo::PROTOCOL_VERSION,
                         config_version: 0,
                     };
@@ -121,9 +171,8 @@ impl LeaderConnection {
                         .find(|it| it.r#type == PacketType::LeaderInfo)
                         && let Some((link, name)) = links.remove(&link)
                     {
-                        let watchdog = Some(FreezeWatchdog::start()?);
-                        let no_epoch = (-1_i32).to_be_bytes();
-                        send(&link, PacketType::AckEpoch, after, Some(&no_epoch));
+                        // Apache ZooKeeper sends only its protocol version.
+                        let data = info.data.as_deref().unwrap_or_default();
                         return Ok(Self {
                             name,
                             epoch: info.zxid.epoch(),
@@ -133,7 +182,9 @@ impl LeaderConnection {
                             packets: VecDeque::new(),
                             proposed: VecDeque::new(),
                             is_up_to_date: false,
-                            watchdog,
+                            is_oxkeeper: data.get(4..6) == Some(b"OX"),
+                            has_tls: voters.credentials.tls.is_some(),
+                            watchdog: None,
                         });
                     }
                 }
@@ -161,7 +212,14 @@ impl LeaderConnection {
                 return Ok(event);
             }
             let received = self.incoming.recv().await;
-            let received = received.ok_or("all quorum connections closed")?;
+            let received = received.ok_or_else(|| {
+                format!(
+                    "disconnected from {} to protect it, after {} s without progress; check this \
+                     host's disk and network, and that the command's output is being read",
+                    self.name,
+                    MAX_STALL.as_secs()
+                )
+            })?;
             if let Some(event) = self.on_link_event(received)? {
                 return Ok(event);
             }
@@ -198,17 +256,33 @@ impl LeaderConnection {
         self.transport.shutdown().await;
     }
 
+    /// Handles the end of the snapshot, if any. From now on, a leader without TLS drops a frozen
+    /// learner by itself, and the shadow can reconnect when it resumes.
+    fn on_sender_started(&mut self) {
+        if !self.has_tls {
+            self.watchdog = None;
+        }
+    }
+
     fn on_link_event(&mut self, event: LinkEvent) -> Result<Option<LeaderEvent>, CallerError> {
         let own = self.link.id();
         match event {
             LinkEvent::Packets { link, packets } if link == own => self.packets.extend(packets),
             LinkEvent::Snapshot { link, zxid, sink } if link == own => {
-                self.watchdog = None;
+                self.on_sender_started();
                 let sink: Box<dyn Any> = sink;
                 let sink = sink
                     .downcast::<LeaderSnapshotSink>()
                     .map_err(|_| "unexpected snapshot sink type")?;
-                return Ok(Some(LeaderEvent::Snapshot(Box::new(sink.0.finish(zxid)?))));
+                return Ok(Some(LeaderEvent::Snapshot(Box::new(
+                    sink.snapshot.finish(zxid)?,
+                ))));
+            }
+            LinkEvent::Closed {
+                link,
+                reason: reason @ CloseReason::Snapshot(_),
+            } if link == own => {
+                return Err(format!("disconnected from {}: {reason}", self.name).into());
             }
             LinkEvent::Closed { link, reason } if link == own => {
                 return Err(format!(
@@ -227,7 +301,7 @@ impl LeaderConnection {
         let data = packet.data.as_deref().unwrap_or_default();
         let committed = |(record, length)| Some(LeaderEvent::Committed(record, length));
         if matches!(packet.r#type, PacketType::Diff | PacketType::Trunc) {
-            self.watchdog = None;
+            self.on_sender_started();
         }
         Ok(match packet.r#type {
             PacketType::Diff => Some(LeaderEvent::Diff),
@@ -276,10 +350,58 @@ fn decode(data: &[u8]) -> Result<(TxnRecord, usize), CallerError> {
 
 /// Loads the leader's snapshot as it arrives.
 #[derive(Default)]
-struct LeaderSnapshotSink(IncomingSnapshot);
+struct LeaderSnapshotSink {
+    snapshot: IncomingSnapshot,
+    /// When the connection was opened, if the transfer has a time limit.
+    started: Option<Instant>,
+    bytes: u64,
+}
 
 impl SnapshotSink for LeaderSnapshotSink {
     fn feed(&mut self, window: &[u8]) -> Result<(usize, bool), BoxError> {
-        self.0.feed_bytes(window)
+        let (consumed, is_complete) = self.snapshot.feed_bytes(window)?;
+        self.bytes += consumed as u64;
+        let elapsed = self
+            .started
+            .map_or(Duration::ZERO, |started| started.elapsed());
+        if !is_complete && elapsed > snapshot_time_limit(self.bytes) {
+            return Err(format!(
+                "only {} arrived in {} s, and the leader queues all writes meanwhile. Run this \
+                 command closer to the ensemble, or back up a member's dataDir",
+                HumanBytes(self.bytes),
+                elapsed.as_secs()
+            )
+            .into());
+        }
+        Ok((consumed, is_complete))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Feeds a session table at the given rate for 150 s. Returns the second at which that fails.
+    async fn feed_sessions(bytes_per_second: usize, received: u64) -> Option<u32> {
+        let mut sink = LeaderSnapshotSink {
+            started: Some(Instant::now()),
+            bytes: received,
+            ..LeaderSnapshotSink::default()
+        };
+        sink.feed(&i32::MAX.to_be_bytes()).unwrap();
+        for second in 1..=150 {
+            tokio::time::advance(Duration::from_secs(1)).await;
+            if sink.feed(&vec![1; bytes_per_second]).is_err() {
+                return Some(second);
+            }
+        }
+        None
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn snapshot_time_limit_grows_with_the_size() {
+        assert_eq!(feed_sessions(12, 0).await, Some(121));
+        assert_eq!(feed_sessions(12_000, 0).await, Some(122));
+        assert_eq!(feed_sessions(12, 100 << 20).await, None);
     }
 }

@@ -85,8 +85,14 @@ pub trait Platform: Sync {
     fn kill_on_parent_exit(&self) -> io::Result<()>;
 
     /// Kills this process after `timeout`, even if it is stopped, unless the returned timer is
-    /// dropped first. Unsupported by the fallback.
+    /// dropped first. Unsupported by the fallback, and for PID 1.
     fn start_kill_timer(&self, timeout: Duration) -> io::Result<Box<dyn Any>>;
+
+    /// Returns whether this process is in a cgroup v1 freezer group. Freezing such a group also
+    /// delays SIGKILL.
+    fn has_unkillable_freezer(&self) -> bool {
+        false
+    }
 
     /// Raises the soft limit on open files as far as the system allows.
     fn raise_open_file_limit(&self) -> io::Result<()>;
@@ -99,6 +105,11 @@ pub trait Platform: Sync {
 
     /// Returns the resident set size in bytes. Unknown to the fallback.
     fn resident_memory(&self) -> Option<u64>;
+
+    /// Returns the resident set size of another process in bytes. Unknown to the fallback.
+    fn resident_memory_of(&self, _pid: u32) -> Option<u64> {
+        None
+    }
 
     /// Returns the part of the resident set that no file backs, in bytes. The kernel cannot reclaim
     /// it without swapping. Unknown to the fallback.

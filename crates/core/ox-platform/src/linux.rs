@@ -134,6 +134,9 @@ impl Platform for Linux {
 
     /// Any other signal would stay pending while the process is stopped.
     fn start_kill_timer(&self, timeout: Duration) -> io::Result<Box<dyn Any>> {
+        if rustix::process::getpid().is_init() {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         let event = SigEvent::new(SigevNotify::SigevSignal {
             signal: SIGKILL,
             si_value: 0,
@@ -144,6 +147,10 @@ impl Platform for Linux {
             TimerSetTimeFlags::empty(),
         )?;
         Ok(Box::new(timer))
+    }
+
+    fn has_unkillable_freezer(&self) -> bool {
+        host::is_in_v1_freezer_group()
     }
 
     fn raise_open_file_limit(&self) -> io::Result<()> {
@@ -162,6 +169,10 @@ impl Platform for Linux {
 
     fn resident_memory(&self) -> Option<u64> {
         processes::resident_memory()
+    }
+
+    fn resident_memory_of(&self, pid: u32) -> Option<u64> {
+        processes::resident_memory_of(pid)
     }
 
     fn anonymous_memory(&self) -> Option<u64> {

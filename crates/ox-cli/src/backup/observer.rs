@@ -4,7 +4,7 @@ use ox_proto::{OpCode, TxnRecord, Zxid};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
 
-use crate::observer::{LeaderConnection, LeaderEvent, VotingMembers};
+use crate::observer::{BACKUP_ID, LeaderConnection, LeaderEvent, VotingMembers};
 
 /// The outcome of synchronizing with the leader.
 pub(super) enum SyncOutcome {
@@ -32,7 +32,7 @@ pub(super) async fn sync_from_leader(
     after_zxid: Zxid,
     on_transaction: &mut TransactionCallback<'_>,
 ) -> Result<(SyncOutcome, SourceLeader), CallerError> {
-    let mut leader = LeaderConnection::open(voters, after_zxid).await?;
+    let mut leader = LeaderConnection::open(voters, BACKUP_ID, after_zxid).await?;
     let (mut state, mut is_log, mut digest) = (None, false, None);
     let outcome = loop {
         let event = leader.next().await;

@@ -14,6 +14,7 @@ use super::observer::{SourceLeader, SyncOutcome, sync_from_leader};
 use crate::access::ServerTarget;
 use crate::four_letter_word::{query, select_server};
 use crate::observer::{VotingMembers, read_membership};
+use crate::remote_tree::background_runtime;
 
 /// A running ensemble to back up.
 pub(super) struct SourceEnsemble {
@@ -21,7 +22,7 @@ pub(super) struct SourceEnsemble {
     name: String,
     /// The contents of `/zookeeper/config`.
     config: String,
-    voters: VotingMembers,
+    pub(super) voters: VotingMembers,
 }
 
 impl SourceEnsemble {
@@ -73,9 +74,7 @@ pub(super) fn back_up_ensemble(
         voters,
     } = ensemble;
     let mut backup = BackupArchiveWriter::create(destination, now_ms)?;
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
+    let runtime = background_runtime()?;
     let before = base_manifest.filter(|before| before.last_zxid() > Zxid::ZERO);
     let (received, instead) = match before {
         None => {

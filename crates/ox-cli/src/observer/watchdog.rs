@@ -1,14 +1,13 @@
-//! Kills this process if it is frozen while the leader sends it a snapshot.
+//! Kills this process if it is frozen while the leader cannot drop it.
 //!
-//! An Apache ZooKeeper leader writes the snapshot without a timeout, and meanwhile queues every
-//! transaction on its heap. `initLimit` and `syncLimit` apply only afterwards. TCP timeouts do not
-//! help, because the kernel keeps responding for a stopped process. Source: `LearnerHandler.java`.
+//! TCP timeouts do not help, because the kernel keeps responding for a stopped process.
 
 use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-const MAX_FREEZE: Duration = Duration::from_secs(30);
+use super::limits::MAX_STALL;
+
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A kill timer that its own thread renews, so that slow work does not trigger it. Dropping it
@@ -23,7 +22,7 @@ impl FreezeWatchdog {
         let (cancel, cancelled) = mpsc::channel();
         let (starting, started) = mpsc::channel::<()>();
         std::thread::Builder::new().spawn(move || {
-            let start_timer = || ox_platform::current().start_kill_timer(MAX_FREEZE);
+            let start_timer = || ox_platform::current().start_kill_timer(MAX_STALL);
             let mut timer = start_timer();
             drop(starting);
             while timer.is_ok()

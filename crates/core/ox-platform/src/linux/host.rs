@@ -26,6 +26,17 @@ pub(super) fn available_memory() -> Option<u64> {
     Some(cgroup.map_or(host, |headroom| headroom.min(host)))
 }
 
+/// The root group cannot be frozen. In a cgroup namespace, another group appears as the root, but
+/// it has a state file.
+pub(super) fn is_in_v1_freezer_group() -> bool {
+    let is_freezable = |group: &ProcessCGroup| {
+        group.pathname != "/" && group.controllers.iter().any(|name| name == "freezer")
+    };
+    let cgroups = Process::myself().and_then(|process| process.cgroups());
+    cgroups.is_ok_and(|cgroups| cgroups.0.iter().any(is_freezable))
+        || Path::new("/sys/fs/cgroup/freezer/freezer.state").exists()
+}
+
 /// Returns the lowest memory limit among the given cgroups and their ancestors.
 fn cgroup_memory_limit(cgroups: &[ProcessCGroup], mounts: &[MountInfo]) -> Option<u64> {
     let dirs = memory_cgroup_dirs(cgroups, mounts).into_iter();

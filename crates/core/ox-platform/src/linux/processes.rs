@@ -143,6 +143,11 @@ pub(super) fn resident_memory() -> Option<u64> {
     status.vmrss?.checked_mul(1024)
 }
 
+pub(super) fn resident_memory_of(pid: u32) -> Option<u64> {
+    let status = Process::new(pid.try_into().ok()?).ok()?.status().ok()?;
+    status.vmrss?.checked_mul(1024)
+}
+
 /// Parses only one line, because this is called often. `statm` would need the page size, whose lookup
 /// in rustix crashes under valgrind.
 pub(super) fn anonymous_memory() -> Option<u64> {
