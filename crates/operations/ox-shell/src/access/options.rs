@@ -99,9 +99,21 @@ fn read_digest_file(path: &Path) -> Result<Vec<Bytes>, String> {
     }
     let lines = (1_u32..).zip(text.trim_start_matches('\u{feff}').lines());
     let mut credentials = Vec::new();
-    for (number, line) in lines.filter(|(_, line)| !line.is_empty()) {
-        if !line.contains(':') {
+    for (number, line) in lines.filter(|(_, line)| !line.trim().is_empty()) {
+        let Some((user, password)) = line.split_once(':') else {
             return Err(format!("{shown}:{number}: expected user:password"));
+        };
+        // Any character is valid in a password, so none is removed.
+        if line.contains('\r') {
+            eprintln!(
+                "warning: {shown}:{number}: a carriage return (CR) is used as part of the \
+                 credentials; if it is a line ending, save the file with LF or CRLF line endings"
+            );
+        } else if [user, password].iter().any(|part| part.trim() != *part) {
+            eprintln!(
+                "warning: {shown}:{number}: the whitespace around the user name or password is \
+                 used as part of it; remove it unless that is intended"
+            );
         }
         credentials.push(Bytes::copy_from_slice(line.as_bytes()));
     }
