@@ -1,5 +1,10 @@
 //! Tests `oxkeeper copy`, which reads a server over the client protocol into a new data directory.
 
+#[path = "copy/completeness.rs"]
+mod completeness;
+#[path = "copy/mock_keeper.rs"]
+mod mock_keeper;
+
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -18,7 +23,7 @@ use crate::export::expect_success;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
+    let mut tests = suite::test_cases(&[
         (
             "mixed_ensemble_starts_from_a_copy_of_apache",
             copy_is_lossless,
@@ -31,7 +36,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "unreadable_source_or_used_destination_is_refused",
             bad_input_is_refused,
         ),
-    ])
+    ]);
+    tests.extend(completeness::tests());
+    tests
 }
 
 fn start(kind: ServerKind, home: &Path) -> Result<Server, SkipReason> {

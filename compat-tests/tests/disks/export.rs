@@ -1,5 +1,10 @@
 //! Tests `oxkeeper export` and `oxkeeper import`, which convert between a subtree and a text file.
 
+#[path = "export/counter_limits.rs"]
+mod counter_limits;
+#[path = "export/inputs.rs"]
+mod inputs;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -13,7 +18,7 @@ use compat_tests::wire::{
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
+    let mut tests = suite::test_cases(&[
         (
             "subtree_round_trips_between_apache_and_oxkeeper",
             export_and_import_preserve_znodes,
@@ -29,7 +34,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         ),
         ("json_summary_is_separate_from_the_export", json_summary),
         ("invalid_input_changes_nothing", usage_errors_are_reported),
-    ])
+    ]);
+    tests.extend(counter_limits::tests());
+    tests.extend(inputs::tests());
+    tests
 }
 
 fn start(kind: ServerKind, work_dir: &Path) -> Result<Server, SkipReason> {
@@ -51,6 +59,18 @@ pub(crate) fn expect_success(args: &[&str]) -> (String, String) {
     let (out, errors) = (text(output.stdout), text(output.stderr));
     assert!(output.status.success(), "{args:?}: {out}{errors}");
     (out, errors)
+}
+
+/// Runs a command that must exit with `code` and print all `fragments`, and returns its output.
+#[track_caller]
+pub(crate) fn expect_exit(args: &[&str], code: i32, fragments: &[&str]) -> String {
+    let output = run_oxkeeper(args);
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{args:?}: {text}");
+    for fragment in fragments {
+        assert!(text.contains(fragment), "{fragment:?} is not in: {text}");
+    }
+    text
 }
 
 /// Creates znodes whose names and data need escaping.
@@ -255,7 +275,7 @@ fn counters_survive() -> Result<(), SkipReason> {
     let far = text.replace("sequence 20", "sequence 20000000");
     let locked = text.replace("sequence 20", "sequence 20\nacl world:anyone:cr");
     let container = "oxkeeper export 2\n\n/lock\ncontainer\nsequence 9\n\nend\n";
-    let large = text.replace("sequence 20", "sequence 9000000");
+    let large = text.replace("sequence 20", "sequence 1000000");
     for (text, line, is_printed) in [
         (container, "sequence counter", false),
         (
@@ -311,7 +331,7 @@ fn json_summary() -> Result<(), SkipReason> {
         let summary: serde_json::Value = serde_json::from_str(&summary).expect("JSON");
         let expected = serde_json::json!({
             "path": "/app", "file": file, "znodes": 1, "skipped_ephemerals": 1,
-            "types_preserved": false, "warnings": [],
+            "skipped_reserved": 0, "skipped_deleted": 0, "types_preserved": false, "warnings": [],
         });
         assert_eq!(summary, expected);
     }

@@ -118,7 +118,7 @@ pub(super) fn missing_logs_are_not_equal() -> Result<(), SkipReason> {
         let cause = "contains no transaction logs";
         run(dir, "compare copy.cfg copy.cfg").expect(4, &["inconclusive", cause]);
         run(dir, "snapshot compare copy.cfg copy.cfg").expect(3, &[cause]);
-        run(dir, "export copy.cfg /").expect(0, &[]);
+        run(dir, "export copy.cfg /").expect(3, &[cause]);
         run(dir, "backup copy.cfg stale.tar").expect(1, &[cause]);
     }
     run(dir, "backup copy.cfg c.tar --data-log-dir logs").expect(0, &[]);
@@ -197,6 +197,10 @@ pub(super) fn memory_is_bounded() -> Result<(), SkipReason> {
         for index in 0..megabytes {
             client.create(&format!("/{megabytes}-{index}"), &vec![b'x'; 1_000_000], 0);
         }
+        let copy = format!("copy {} --to copy{megabytes} --json", server.address());
+        let copy = command_with_mount(dir, "--bind meminfo /proc/meminfo", &copy)?.output();
+        let loaded = format!(r#""loaded":{}"#, code == 0);
+        Run::from(copy.expect("run oxkeeper")).expect(0, &[&loaded]);
         server.terminate();
         for command in &mut commands {
             Run::from(command.output().expect("run oxkeeper")).expect(code, &[expected]);

@@ -36,6 +36,7 @@ fn compare_within(limit: Option<u64>, arguments: CompareArgs) -> Result<ExitCode
             stat_differences: 0,
             zxid: None,
             znodes: 0,
+            skipped_reserved: 0,
             notes: Vec::new(),
             warnings: Vec::new(),
         };

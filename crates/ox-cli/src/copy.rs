@@ -1,7 +1,7 @@
 //! `oxkeeper copy`: copies an idle server over the client protocol into a new data directory.
 //!
 //! Invariant: the directory is written only if every znode was read, and all of them are as they
-//! were at one zxid.
+//! were at one zxid. The snapshot is read back before it appears there.
 
 use std::io::Write;
 use std::path::PathBuf;
@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use ox_client::Client;
 use ox_proto::{OpCode, ReadRequest, Stat, Zxid, path};
-use ox_toolkit::copy::{SourceKind, StoredZnode, ZnodeSpool};
+use ox_toolkit::copy::{CopyCheck, SourceKind, StoredZnode, ZnodeSpool};
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::RestoreTarget;
@@ -18,9 +18,12 @@ use ox_txnlog::CallerError;
 use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget};
+use crate::memory_budget::memory_budget;
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
-use crate::remote_tree::{RemoteTreeWalker, operation_error, reject_masked_acl, with_session};
+use crate::remote_tree::{
+    RemoteTreeWalker, count_znodes, ignore_chroot, operation_error, reject_masked_acl, with_session,
+};
 
 /// The root of ClickHouse Keeper's own znodes.
 const KEEPER_PATH: &str = "/keeper";
@@ -51,6 +54,8 @@ pub(crate) struct CopyArgs {
 struct Totals {
     znodes: u64,
     ephemerals: u64,
+    /// The number of skipped znodes that describe the source's servers.
+    reserved: usize,
     /// Whether the zxid advanced during the last verification.
     is_unsettled: bool,
     max_data_len: usize,
@@ -61,13 +66,18 @@ pub(crate) fn run(arguments: &CopyArgs) -> ExitCode {
 }
 
 fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, CallerError> {
-    let server = ServerTarget::resolve(&arguments.source, &arguments.client)?;
+    let mut server = ServerTarget::resolve(&arguments.source, &arguments.client)?;
+    ignore_chroot(&mut server);
     RestoreTarget::validate_empty_dir(&arguments.to)?;
     let mut spool = ZnodeSpool::create(&arguments.to)?;
     let progress = ProgressIndicator::show("copying");
     let (zxid, totals) = with_session(&server, async |client| {
         let source = Source::identify(client).await?;
         let mut totals = source.read(|znode| Ok(spool.push(&znode)?)).await?;
+        totals.reserved = count_znodes(client, path::CONFIG_PATH).await?;
+        if source.kind == SourceKind::ClickHouseKeeper {
+            totals.reserved += count_znodes(client, KEEPER_PATH).await?;
+        }
         // A later zxid does not prove a change. Sessions also consume zxids, and so does every ping
         // and sync in ClickHouse Keeper.
         let mut before_pass = source.zxid;
@@ -92,14 +102,20 @@ fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, Call
     progress.set_message("writing".into());
     // A server may have started in the directory meanwhile.
     let target = RestoreTarget::validate_empty_dir(&arguments.to)?;
-    let file = spool.write_to(&target, zxid)?.path;
+    let check = match memory_budget() {
+        Some(budget) if budget < spool.estimated_tree_bytes() => CopyCheck::Parse,
+        _ => CopyCheck::Load,
+    };
+    let file = spool.write_to(&target, zxid, check)?.path;
     drop(progress);
-    print_warnings(&totals);
+    print_warnings(&totals, check);
     if arguments.json {
         let summary = json!({
             "zxid": zxid.to_string(),
             "znodes": totals.znodes,
             "skipped_ephemerals": totals.ephemerals,
+            "skipped_reserved": totals.reserved,
+            "loaded": check == CopyCheck::Load,
             "file": file.to_string_lossy(),
         });
         write_json_line(out, &summary)?;
@@ -114,7 +130,13 @@ fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, Call
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_warnings(totals: &Totals) {
+fn print_warnings(totals: &Totals, check: CopyCheck) {
+    if check == CopyCheck::Parse {
+        eprintln!(
+            "warning: the copy's checksum was verified, but the copy was not loaded, because that \
+             needs more than half of this host's available memory"
+        );
+    }
     if totals.ephemerals > 0 {
         eprintln!(
             "warning: skipped {}. Their sessions are still open, and later writes to the source are \
@@ -132,6 +154,12 @@ fn print_warnings(totals: &Totals) {
         eprintln!(
             "warning: the largest znode has {} bytes; set jute.maxbuffer above that on every member",
             totals.max_data_len
+        );
+    }
+    if totals.reserved > 0 {
+        eprintln!(
+            "note: skipped {} with the configuration of the source's servers",
+            format_count(totals.reserved, "reserved znode")
         );
     }
     eprintln!(
@@ -238,13 +266,11 @@ impl<'a> Source<'a> {
             reject_masked_acl(&znode)?;
             visit(StoredZnode::new(znode, &stat, self.kind)?)?;
         }
-        match walker.first_missing_child() {
-            // The client replaces invalid UTF-8 in a name, which then names no znode.
-            Some(path) if path.contains(char::REPLACEMENT_CHARACTER) => Err(format!(
-                "{}: the name is not valid UTF-8; rename or delete the znode",
-                escape_for_display(path)
-            )
-            .into()),
+        let omissions = walker.find_omissions().await?;
+        if !omissions.unreadable.is_empty() {
+            return Err(omissions.unreadable.join("\n").into());
+        }
+        match omissions.deleted.first() {
             Some(path) => Err(changed_error(path)),
             None => Ok(ephemerals),
         }

@@ -79,12 +79,23 @@ impl DataFiles {
             .map_err(|error| match error.downcast_ref() {
                 Some(DirectoryError::NoLogs(dir)) => format!(
                     "{} contains snapshots but no transaction logs, which may be in a separate \
-                 dataLogDir; pass the server's zoo.cfg instead",
+                 dataLogDir; pass the server's zoo.cfg instead. For a quarantine entry, make it \
+                 the first target, and pass the entry of the same name in dataLogDir with \
+                 --data-log-dir",
                     dir.display()
                 )
                 .into(),
                 _ => error,
             })?;
+        self.warn_about_missing_logs(&mut state)?;
+        Ok(state)
+    }
+
+    /// Adds a warning to `state` if the server's current logs may be in another directory.
+    pub(crate) fn warn_about_missing_logs(
+        &self,
+        state: &mut RebuiltState,
+    ) -> Result<(), CallerError> {
         if self.data.is_dir()
             && let Some(why) = describe_missing_logs(&self.list()?, self.log_path())?
         {
@@ -94,6 +105,6 @@ impl DataFiles {
                 state.tree.last_zxid()
             ));
         }
-        Ok(state)
+        Ok(())
     }
 }

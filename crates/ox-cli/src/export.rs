@@ -4,6 +4,9 @@ use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_client::Client;
+use ox_proto::path;
+use ox_toolkit::compare::count_reserved_znodes;
 use ox_toolkit::export::{EXPORT_HEADER_PREFIX, ExportWriter};
 use ox_toolkit::new_file::AtomicFileWriter;
 use ox_toolkit::operation::is_within_subtree;
@@ -19,7 +22,10 @@ use crate::backup::streams::is_standard_stream;
 use crate::data_files::DataFiles;
 use crate::output::print_warnings;
 use crate::progress::ProgressIndicator;
-use crate::remote_tree::{RemoteTreeWalker, reject_masked_acl, reject_reserved_path, with_session};
+use crate::remote_tree::{
+    RemoteTreeWalker, count_znodes, prefixed_path, reject_masked_acl, reject_reserved_path,
+    take_chroot, with_session,
+};
 use crate::restore::parse_znode_path;
 
 #[derive(clap::Args)]
@@ -52,7 +58,6 @@ impl ExportArgs {
 
 pub(crate) fn run(arguments: &ExportArgs) -> ExitCode {
     output::run(|out| {
-        reject_reserved_path(&arguments.path)?;
         let summary = match arguments.output_file() {
             None => export_subtree(arguments, out)?,
             Some(path) => {
@@ -78,9 +83,16 @@ pub(crate) fn run(arguments: &ExportArgs) -> ExitCode {
     })
 }
 
+#[derive(Default)]
 struct ExportSummary {
+    /// The absolute path of the subtree.
+    path: String,
     znodes: u64,
     ephemerals: u64,
+    /// The number of znodes in `/zookeeper`, if the subtree contains it.
+    reserved: usize,
+    /// The number of znodes that were deleted between being listed and being read.
+    deleted: usize,
     /// Whether the source is a running server, which does not reveal container and TTL types.
     is_live: bool,
     /// Descriptions of the source's missing or corrupt data.
@@ -90,10 +102,12 @@ struct ExportSummary {
 impl ExportSummary {
     fn to_json(&self, arguments: &ExportArgs) -> serde_json::Value {
         json!({
-            "path": arguments.path,
+            "path": self.path,
             "file": arguments.output_file().map(Path::to_string_lossy),
             "znodes": self.znodes,
             "skipped_ephemerals": self.ephemerals,
+            "skipped_reserved": self.reserved,
+            "skipped_deleted": self.deleted,
             "types_preserved": !self.is_live,
             "warnings": self.warnings,
         })
@@ -106,6 +120,14 @@ impl ExportSummary {
                 "skipped {}, which only the owning session can create",
                 format_count(self.ephemerals, "ephemeral znode")
             );
+        }
+        if self.reserved > 0 {
+            let znodes = format_count(self.reserved, "reserved znode");
+            eprintln!("skipped {znodes} in /zookeeper");
+        }
+        if self.deleted > 0 {
+            let znodes = format_count(self.deleted, "znode");
+            eprintln!("skipped {znodes} deleted during the export");
         }
         if self.is_live {
             eprintln!(
@@ -120,76 +142,96 @@ fn export_subtree(
     arguments: &ExportArgs,
     out: &mut dyn Write,
 ) -> Result<ExportSummary, CallerError> {
-    let (source, top) = (arguments.source.as_str(), arguments.path.as_str());
+    let source = arguments.source.as_str();
     let is_seen = arguments.output_file().is_none() && io::stdout().is_terminal();
     let progress = (!is_seen).then(|| ProgressIndicator::show("exporting"));
     let mut writer = ExportWriter::new(out);
-    let is_live = TargetKind::of(source) == TargetKind::Servers;
-    let warnings = match Path::new(source).exists() {
-        true => export_from_files(arguments, &mut writer)?,
-        false if is_live => {
-            with_session(
-                &ServerTarget::resolve(source, &arguments.client)?,
-                async |client| {
-                    let mut znodes = RemoteTreeWalker::new(client, top);
-                    while let Some(znode) = znodes.next().await? {
-                        if !is_within_subtree(&znode.path, top) {
-                            continue;
-                        }
-                        reject_masked_acl(&znode)?;
-                        // The client protocol does not reveal whether a znode is a container or has a
-                        // TTL.
-                        let kind = match znode.is_ephemeral {
-                            true => OwnerKind::Ephemeral(Default::default()),
-                            false => OwnerKind::Persistent,
-                        };
-                        writer.write(&DesiredZnode {
-                            path: znode.path,
-                            data: znode.data,
-                            acl: znode.acl,
-                            kind,
-                            sequence: znode.sequence,
-                        })?;
-                    }
-                    Ok(())
-                },
-            )?;
-            Vec::new()
-        }
-        false => {
-            return Err(format!("{source} is neither a local path nor a host:port address").into());
-        }
+    let mut summary = if Path::new(source).exists() {
+        export_from_files(arguments, &mut writer)?
+    } else if TargetKind::of(source) == TargetKind::Servers {
+        let mut server = ServerTarget::resolve(source, &arguments.client)?;
+        let top = prefixed_path(&take_chroot(&mut server.servers)?, &arguments.path);
+        reject_reserved_path(&top)?;
+        with_session(&server, async |client| {
+            export_from_server(client, top, &mut writer).await
+        })?
+    } else {
+        return Err(format!("{source} is neither a local path nor a host:port address").into());
     };
     drop(progress);
     if writer.znodes == 0 {
-        print_warnings(&warnings);
+        print_warnings(&summary.warnings);
         return Err(format!(
             "{} does not exist or is an ephemeral znode",
-            escape_for_display(top)
+            escape_for_display(&summary.path)
         )
         .into());
     }
-    let summary = ExportSummary {
-        znodes: writer.znodes,
-        ephemerals: writer.ephemerals,
-        is_live,
-        warnings,
-    };
+    (summary.znodes, summary.ephemerals) = (writer.znodes, writer.ephemerals);
     writer.finish()?;
     Ok(summary)
 }
 
-/// Exports from a data directory or a snapshot, and returns warnings about unreadable data.
+async fn export_from_server(
+    client: &Client,
+    top: String,
+    writer: &mut ExportWriter<impl Write>,
+) -> Result<ExportSummary, CallerError> {
+    let mut znodes = RemoteTreeWalker::new(client, &top);
+    while let Some(znode) = znodes.next().await? {
+        // ZooKeeper does not reveal to a client whether a znode is a container or has a TTL.
+        let kind = if znode.is_ephemeral {
+            OwnerKind::Ephemeral(Default::default())
+        } else {
+            reject_masked_acl(&znode)?;
+            OwnerKind::Persistent
+        };
+        writer.write(&DesiredZnode {
+            path: znode.path,
+            data: znode.data,
+            acl: znode.acl,
+            kind,
+            sequence: znode.sequence,
+        })?;
+    }
+    let omissions = znodes.find_omissions().await?;
+    let reserved = match top.as_str() {
+        path::ROOT_PATH => count_znodes(client, path::ZOOKEEPER_PATH).await?,
+        _ => 0,
+    };
+    Ok(ExportSummary {
+        path: top,
+        reserved,
+        deleted: omissions.deleted.len(),
+        is_live: true,
+        warnings: omissions.unreadable,
+        ..ExportSummary::default()
+    })
+}
+
+/// Exports from a data directory, a backup or a snapshot.
 fn export_from_files(
     arguments: &ExportArgs,
     writer: &mut ExportWriter<impl Write>,
-) -> Result<Vec<String>, CallerError> {
-    let logs = arguments.data_log_dir.as_deref();
-    let state = DataFiles::resolve(arguments.source.as_ref(), logs)?.load_latest()?;
-    for znode in iter_desired_znodes(&state.tree, &arguments.path) {
-        if is_within_subtree(&znode.path, &arguments.path) {
+) -> Result<ExportSummary, CallerError> {
+    let (top, logs) = (arguments.path.as_str(), arguments.data_log_dir.as_deref());
+    reject_reserved_path(top)?;
+    let files = DataFiles::resolve(arguments.source.as_ref(), logs)?;
+    let mut state = files.load_latest()?;
+    files.warn_about_missing_logs(&mut state)?;
+    for znode in iter_desired_znodes(&state.tree, top) {
+        if is_within_subtree(&znode.path, top) {
             writer.write(&znode)?;
         }
     }
-    Ok(state.warnings)
+    let reserved = match top {
+        path::ROOT_PATH => count_reserved_znodes(&state.tree),
+        _ => 0,
+    };
+    Ok(ExportSummary {
+        path: top.to_owned(),
+        reserved,
+        warnings: state.warnings,
+        ..ExportSummary::default()
+    })
 }

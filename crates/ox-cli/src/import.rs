@@ -3,20 +3,21 @@
 //! Invariant: the entire file is validated before anything is changed.
 
 use std::fs::File;
-use std::io::{self, BufReader, Seek};
+use std::io::{self, BufReader, Read, Seek, Write};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_proto::path;
 use ox_toolkit::export::ExportReader;
+use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::restore::DesiredZnode;
 use ox_txnlog::{CallerError, IoContext};
 
-use crate::access::{ClientOptions, ServerTarget};
+use crate::access::ClientOptions;
 use crate::backup::streams::is_standard_stream;
 use crate::output::{self, BufferedStdout};
-use crate::remote_tree::reconcile_subtree;
+use crate::remote_tree::{Destination, prefixed_path, reconcile_subtree};
 use crate::restore::parse_znode_path;
 
 #[derive(clap::Args)]
@@ -48,9 +49,9 @@ fn import_subtree(
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
     let name = &arguments.file;
-    let mut file = open(name)?;
+    let mut input = RereadableInput::open(name)?;
     let explain = |error| CallerError::from(format!("{}: {error}", name.display()));
-    let mut reader = ExportReader::new(BufReader::new(&file)).map_err(explain)?;
+    let mut reader = ExportReader::new(BufReader::new(&mut input)).map_err(explain)?;
     while reader.next_znode().map_err(explain)?.is_some() {}
     if let Some(line) = reader.first_padded_line() {
         eprintln!(
@@ -65,9 +66,18 @@ fn import_subtree(
             name.display()
         );
     }
-    file.rewind()?;
+    let file = input.rewind()?;
     let znodes = ExportReader::new(BufReader::new(&file)).map_err(explain)?;
     let top = prefixed_path(&arguments.under, znodes.root_path());
+    let destination = Destination::resolve(&arguments.server, &arguments.client)?;
+    let chroot = &destination.chroot;
+    if !is_within_subtree(&top, chroot) {
+        return Err(format!(
+            "{top} is outside the chroot {chroot}. The paths in an export are absolute; remove \
+             the chroot from the connect string, or import below it with --under"
+        )
+        .into());
+    }
     let mut above = Vec::new();
     let mut next = path::parent_path(&top);
     while next != path::ROOT_PATH {
@@ -83,34 +93,49 @@ fn import_subtree(
     reconcile_subtree(
         wanted,
         &top,
-        &ServerTarget::resolve(&arguments.server, &arguments.client)?,
+        &destination,
         arguments.yes,
         arguments.json,
         out,
     )
 }
 
-/// Opens a file so that it can be read twice. Piped input is first copied to a temporary file.
-fn open(path: &Path) -> Result<File, CallerError> {
-    let is_stdin = is_standard_stream(path);
-    let file = match is_stdin {
-        true => io::stdin().as_fd().try_clone_to_owned().map(File::from),
-        false => File::open(path),
-    };
-    let mut file = file.io_context("read", path)?;
-    if !is_stdin && file.metadata().io_context("read", path)?.is_file() {
-        return Ok(file);
-    }
-    let mut copy = tempfile::tempfile()?;
-    io::copy(&mut file, &mut copy).io_context("read", path)?;
-    copy.rewind()?;
-    Ok(copy)
+/// An input that can be read twice. A pipe is copied to a temporary file while it is validated, so
+/// the copy ends at the first invalid line.
+struct RereadableInput {
+    file: File,
+    copy: Option<File>,
 }
 
-fn prefixed_path(prefix: &str, path: &str) -> String {
-    match (prefix, path) {
-        (path::ROOT_PATH, path) => path.to_owned(),
-        (prefix, path::ROOT_PATH) => prefix.to_owned(),
-        (prefix, path) => format!("{prefix}{path}"),
+impl RereadableInput {
+    fn open(path: &Path) -> Result<Self, CallerError> {
+        let is_stdin = is_standard_stream(path);
+        let file = if is_stdin {
+            io::stdin().as_fd().try_clone_to_owned().map(File::from)
+        } else {
+            File::open(path)
+        };
+        let file = file.io_context("read", path)?;
+        let is_stream = is_stdin || !file.metadata().io_context("read", path)?.is_file();
+        let copy = is_stream.then(tempfile::tempfile).transpose()?;
+        Ok(Self { file, copy })
+    }
+
+    fn rewind(self) -> io::Result<File> {
+        let mut file = self.copy.unwrap_or(self.file);
+        file.rewind()?;
+        Ok(file)
+    }
+}
+
+impl Read for RereadableInput {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read(buffer)?;
+        if let Some(copy) = &mut self.copy {
+            copy.write_all(&buffer[..length]).map_err(|error| {
+                io::Error::other(format!("cannot write a temporary copy: {error}"))
+            })?;
+        }
+        Ok(length)
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write};
 use std::process::ExitCode;
 
-use ox_toolkit::text::escape_message;
+use ox_toolkit::output::print_to_stderr;
 use ox_txnlog::CallerError;
 
 /// Buffered standard output.
@@ -26,7 +26,7 @@ pub(crate) fn run(
         }
         // Flush earlier output so that it precedes the error.
         let _ = out.flush();
-        eprintln!("{}", escape_message(&error.to_string()));
+        print_to_stderr(&error.to_string());
         ExitCode::FAILURE
     })
 }
@@ -43,6 +43,6 @@ pub(crate) fn ignore_broken_pipe(result: io::Result<()>) -> io::Result<()> {
 /// Prints each warning to standard error, with control characters escaped.
 pub(crate) fn print_warnings(warnings: &[String]) {
     for warning in warnings {
-        eprintln!("warning: {}", escape_message(warning));
+        print_to_stderr(&format!("warning: {warning}"));
     }
 }

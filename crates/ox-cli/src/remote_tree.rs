@@ -1,6 +1,11 @@
 //! Reads and updates a subtree of a running ensemble.
 
 mod change;
+mod chroot;
+mod counter_budget;
+mod destination;
+mod omissions;
+mod status_probe;
 mod walk;
 
 use std::io::ErrorKind;
@@ -14,6 +19,9 @@ use ox_txnlog::CallerError;
 use crate::access::{ClientSecurity, SaslOutcome, ServerTarget};
 
 pub(crate) use change::reconcile_subtree;
+pub(crate) use chroot::{ignore_chroot, prefixed_path, take_chroot};
+pub(crate) use destination::Destination;
+pub(crate) use omissions::count_znodes;
 pub(crate) use walk::{RemoteTreeWalker, read_znode};
 
 /// Opens a session on one of the target's servers and runs a task with it. The session is kept alive
@@ -111,8 +119,8 @@ async fn connect(target: &ServerTarget) -> Result<Client, CallerError> {
 pub(crate) fn operation_error(subject: &str, error: &Error) -> CallerError {
     match error {
         Error::Server(ErrorCode::NoAuth) => format!(
-            "{subject}: denied by an ACL; pass digest credentials with --digest-auth-file, a \
-             certificate with --cert, or a SASL user in CLIENT_JVMFLAGS"
+            "{subject}: denied by an ACL; the credentials (--digest-auth-file, --cert, or a SASL \
+             user in CLIENT_JVMFLAGS) are missing, are wrong, or lack the permission"
         ),
         Error::Server(ErrorCode::BadVersion | ErrorCode::NodeExists | ErrorCode::NotEmpty) => {
             format!("{subject}: the znode was modified concurrently")

@@ -19,12 +19,12 @@ use ox_toolkit::time::{format_local_time, format_utc_time};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::access::{ClientOptions, ServerTarget};
+use crate::access::ClientOptions;
 use crate::backup::streams::BackupInputs;
 use crate::data_files::DataFiles;
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
-use crate::remote_tree;
+use crate::remote_tree::{self, Destination, prefixed_path};
 
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("target").required(true)))]
@@ -146,7 +146,12 @@ fn run_restore(
     for warning in &past.warnings {
         eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
     }
-    let top = arguments.path.as_deref().unwrap_or(path::ROOT_PATH);
+    let resolve = |server| Destination::resolve(server, &arguments.client);
+    let destination = arguments.into.as_deref().map(resolve).transpose()?;
+    let chroot = destination
+        .as_ref()
+        .map_or(path::ROOT_PATH, |server| &server.chroot);
+    let top = &prefixed_path(chroot, arguments.path.as_deref().unwrap_or(path::ROOT_PATH));
     retain_only_subtree(&mut past.tree, top)?;
     let written = target.map(|target| {
         let _progress = ProgressIndicator::show("writing");
@@ -154,13 +159,12 @@ fn run_restore(
     });
     let file = written.transpose()?.map(|file| file.path);
     print_state(&past, file.as_deref(), arguments.json, out)?;
-    if let Some(server) = &arguments.into {
+    if let Some(destination) = &destination {
         let wanted = iter_desired_znodes(&past.tree, top).map(Ok);
-        let server = ServerTarget::resolve(server, &arguments.client)?;
         return remote_tree::reconcile_subtree(
             wanted,
             top,
-            &server,
+            destination,
             arguments.yes,
             arguments.json,
             out,

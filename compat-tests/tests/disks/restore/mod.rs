@@ -168,7 +168,7 @@ fn client_reconnects_to_restored_ensemble() -> Result<(), SkipReason> {
     let (from, to) = (ensemble.data_dir(leader), restored.display().to_string());
     let from = from.display().to_string();
     expect_success(&["restore", &from, "--at", &then, "--to", &to]);
-    assert!(expect_success(&["export", &to, "/"]).contains("\n/kept\n"));
+    crate::export::expect_exit(&["export", &to, "/"], 0, &["\n/kept\n"]);
     for sid in ensemble.server_ids() {
         let data = ensemble.data_dir(sid);
         fs::remove_dir_all(&data).expect("remove the directory");
@@ -401,7 +401,7 @@ fn diverged_log_is_rejected() -> Result<(), SkipReason> {
     let (_, proven) = refused.split_once("--at ").expect("another state is named");
     let proven = proven.split('.').next().expect("a zxid");
     expect_success(&["restore", &data, "--at", proven, "--to", &to]);
-    assert!(expect_success(&["export", &to, "/"]).contains("\n/one\n"));
+    crate::export::expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
     Ok(())
 }
 

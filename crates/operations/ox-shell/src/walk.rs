@@ -2,7 +2,7 @@
 //!
 //! Invariant: the walk is not recursive, and keeps only the child lists of the current branch and a
 //! window of prefetched siblings. It is not a snapshot: znodes that are deleted before they are
-//! read are left out.
+//! read are left out. `numChildren` is only a hint, because ClickHouse Keeper can serve a wrong one.
 
 use std::collections::VecDeque;
 
@@ -137,12 +137,13 @@ impl Walker {
 
     /// Adds a level for the children of the current znode, and returns its stat.
     async fn descend(&mut self, fetched: FetchResult) -> Result<Stat, Error> {
-        let (stat, names) = fetched?;
-        if stat.num_children > 0 && self.levels.len() < self.max_depth {
+        let (mut stat, names) = fetched?;
+        if self.levels.len() < self.max_depth {
             let mut names = match names {
                 Some(names) => names,
-                None => self.client.children(&self.path, false).await?.children,
+                None => list(&self.client, &self.path, &stat).await?,
             };
+            stat.num_children = i32::try_from(names.len()).unwrap_or(i32::MAX);
             names.sort_unstable();
             self.levels.push(Level {
                 parent_len: self.path.len(),
@@ -157,11 +158,20 @@ impl Walker {
 async fn fetch(client: Client, path: String, list_children: bool) -> FetchResult {
     let stat = client.exists(&path, false).await?;
     let stat = stat.ok_or(Error::Server(ErrorCode::NoNode))?;
-    let names = match list_children && (1..=MAX_PREFETCHED_CHILDREN).contains(&stat.num_children) {
-        true => Some(client.children(&path, false).await?.children),
-        false => None,
+    let names = if list_children && stat.num_children <= MAX_PREFETCHED_CHILDREN {
+        Some(list(&client, &path, &stat).await?)
+    } else {
+        None
     };
     Ok((stat, names))
+}
+
+async fn list(client: &Client, path: &str, stat: &Stat) -> Result<Vec<String>, Error> {
+    match client.children(path, false).await {
+        // Older servers reveal the stat of an unreadable leaf, which can still be counted or deleted.
+        Err(Error::Server(ErrorCode::NoAuth)) if stat.num_children == 0 => Ok(Vec::new()),
+        listing => Ok(listing?.children),
+    }
 }
 
 /// Reports the subtrees that a command had to leave out, and turns them into its exit code.

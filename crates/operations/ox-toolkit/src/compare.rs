@@ -91,16 +91,19 @@ impl fmt::Display for ZnodeDifference {
 }
 
 /// Compares two data trees and calls `visit` for every difference, visiting siblings in path order.
-/// A subtree that exists in only one tree is reported once, at its root.
+/// A subtree that exists in only one tree is reported once, at its root. Returns the number of
+/// znodes that were skipped because they are not replicated.
 pub fn compare_trees<E>(
     left: &DataTree,
     right: &DataTree,
     scope: ComparisonScope,
     mut visit: impl FnMut(ZnodeDifference) -> Result<(), E>,
-) -> Result<(), E> {
+) -> Result<usize, E> {
+    let mut skipped = 0;
     let mut pending = vec!["/".to_owned()];
     while let Some(path) = pending.pop() {
         if is_unreplicated_znode(&path) {
+            skipped += 1;
             continue;
         }
         let difference = match (left.get_node(&path), right.get_node(&path)) {
@@ -124,7 +127,13 @@ pub fn compare_trees<E>(
             visit(difference)?;
         }
     }
-    Ok(())
+    Ok(skipped)
+}
+
+/// Returns the number of znodes in the reserved `/zookeeper` subtree.
+pub fn count_reserved_znodes(tree: &DataTree) -> usize {
+    let below = tree.descendant_count(ox_proto::path::ZOOKEEPER_PATH);
+    below.map_or(0, |below| below.unsigned_abs() as usize + 1)
 }
 
 /// Returns whether this znode is written by each server locally rather than replicated.

@@ -1,8 +1,8 @@
 //! Builds a data directory from znodes that are read over the client protocol.
 //!
 //! A snapshot lists its ACLs before its znodes, so the znodes are spooled to an unnamed file.
-//! Invariant: only the distinct ACLs are held in memory, and the destination is not touched before
-//! [`ZnodeSpool::write_to`].
+//! Invariant: until [`ZnodeSpool::write_to`], only the distinct ACLs are held in memory, and the
+//! destination is not touched.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -16,11 +16,41 @@ use ox_tree::digest::node_digest;
 use ox_txnlog::{CallerError, IoContext, IoFailure, SnapshotFile};
 
 use crate::files::record_bytes_written;
-use crate::restore::{CurrentZnode, RestoreTarget, TargetError};
+use crate::restore::{CurrentZnode, RebuiltState, RestoreTarget, TargetError};
+use crate::snapshot::{self, OwnerKind, decode_owner_kind};
 use crate::text::escape_for_display;
 
 /// The number under which a snapshot refers to `world:anyone:cdrwa`.
 const OPEN_ACL_NUMBER: i64 = -1;
+
+/// An upper estimate of the memory that a loaded znode needs beyond its size in the snapshot.
+const ZNODE_OVERHEAD_BYTES: u64 = 128;
+
+/// How a copy is checked before it appears in the destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopyCheck {
+    /// Loads the tree as a server does, and compares its digest with that of the znodes read.
+    Load,
+    /// Only parses the snapshot and verifies its checksum, which needs little memory.
+    Parse,
+}
+
+impl CopyCheck {
+    fn run(self, file: &SnapshotFile, digest: i64) -> Result<(), CallerError> {
+        if self == Self::Parse {
+            snapshot::read(file, &mut |_| Ok(()))?;
+            return Ok(());
+        }
+        let mut state = RebuiltState::from_snapshot(file)?;
+        if let Some(warning) = state.warnings.pop() {
+            return Err(warning.into());
+        }
+        if state.tree.digest() != digest {
+            return Err("its digest differs from that of the source's znodes".into());
+        }
+        Ok(())
+    }
+}
 
 /// The implementation that serves the znodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +58,15 @@ pub enum SourceKind {
     /// Apache ZooKeeper or Oxkeeper.
     ZooKeeper,
     ClickHouseKeeper,
+}
+
+/// Returns whether the stat that a client received is that of an ephemeral znode.
+///
+/// ClickHouse Keeper reveals the marker of a container in `ephemeralOwner`, and a server without
+/// extended types reveals a TTL. A TTL can look like a session ID, but no ephemeral has children.
+pub fn is_ephemeral(stat: &Stat) -> bool {
+    let kind = decode_owner_kind(stat.ephemeral_owner);
+    !matches!(kind, OwnerKind::Persistent | OwnerKind::Container) && stat.num_children <= 0
 }
 
 /// A persistent znode in the form that a snapshot stores.
@@ -118,6 +157,7 @@ pub struct ZnodeSpool {
     file: BufWriter<File>,
     acls: HashMap<Vec<Acl>, i64>,
     digest: i64,
+    tree_bytes: u64,
 }
 
 impl ZnodeSpool {
@@ -132,6 +172,7 @@ impl ZnodeSpool {
             file: BufWriter::with_capacity(256 << 10, file),
             acls: HashMap::new(),
             digest: 0,
+            tree_bytes: 0,
         })
     }
 
@@ -144,8 +185,14 @@ impl ZnodeSpool {
         let digest = node_digest(&znode.path, znode.data.as_deref(), &znode.stat);
         self.digest = self.digest.wrapping_add(digest);
         let record = znode.encode(number);
+        self.tree_bytes += record.len() as u64 + ZNODE_OVERHEAD_BYTES;
         record_bytes_written(record.len());
         (self.file.write_all(&record)).io_context("write a file in", &self.dir)
+    }
+
+    /// Returns approximately how much memory [`CopyCheck::Load`] needs.
+    pub fn estimated_tree_bytes(&self) -> u64 {
+        self.tree_bytes
     }
 
     /// Returns a reader of the znodes. No more may be pushed afterwards.
@@ -162,6 +209,7 @@ impl ZnodeSpool {
         mut self,
         target: &RestoreTarget,
         zxid: Zxid,
+        check: CopyCheck,
     ) -> Result<SnapshotFile, TargetError> {
         let mut acls: Vec<_> = self.acls.iter().collect();
         acls.sort_unstable_by_key(|(_, number)| **number);
@@ -174,7 +222,8 @@ impl ZnodeSpool {
             acl.encode(&mut tables);
         }
         let SpoolReader { spool, mut input } = self.reader()?;
-        target.write_image(zxid, spool.digest, |file| {
+        let verify = |file: &SnapshotFile| check.run(file, spool.digest);
+        target.write_image(zxid, spool.digest, verify, |file| {
             file.write(&tables)?;
             while let chunk @ [_, ..] = input.fill_buf().io_context("read a file in", &spool.dir)? {
                 file.write(chunk)?;
@@ -220,7 +269,6 @@ impl SpoolReader<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::restore::RebuiltState;
 
     fn convert(path: &str, cversion: i32, acl: &[Acl]) -> Result<StoredZnode, CallerError> {
         let znode = CurrentZnode {
@@ -257,13 +305,29 @@ mod tests {
         assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 0);
 
         let (target, digest) = (RestoreTarget::validate_empty_dir(&dir), spool.digest);
-        let file = spool.write_to(&target.unwrap(), Zxid(7)).unwrap();
+        let file = spool
+            .write_to(&target.unwrap(), Zxid(7), CopyCheck::Load)
+            .unwrap();
         let state = RebuiltState::from_snapshot(&file).unwrap();
         assert_eq!((state.tree.digest(), state.warnings.len()), (digest, 0));
         let node = |path| state.tree.get_node(path).unwrap();
         assert_eq!(node("/").acl()[..], [Acl::world(Acl::ALL)]);
         assert_eq!(node("/a").acl()[..], [Acl::world(Acl::WRITE)]);
         assert_eq!(node("/a").stat_persisted().cversion, 40);
+    }
+
+    #[test]
+    fn copy_that_does_not_load_is_discarded() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut spool = ZnodeSpool::create(dir.path()).unwrap();
+        for path in ["/", "/missing/child"] {
+            spool.push(&convert(path, 0, &[]).unwrap()).unwrap();
+        }
+        let target = RestoreTarget::validate_empty_dir(dir.path()).unwrap();
+        let written = spool.write_to(&target, Zxid(7), CopyCheck::Load);
+        let error = written.unwrap_err().to_string();
+        assert!(error.contains("/missing"), "{error}");
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
     #[test]

@@ -34,10 +34,17 @@ pub fn run(tool: impl FnOnce(&mut BufferedStdout) -> Result<ToolOutcome, ToolErr
         Err(error) => {
             // Flush earlier output so that it precedes the error.
             let _ = out.flush();
-            eprintln!("{}", escape_message(&error.to_string()));
+            print_to_stderr(&error.to_string());
             ExitCode::FAILURE
         }
     }
+}
+
+/// Prints a line to standard error, with control characters escaped.
+pub fn print_to_stderr(message: &str) {
+    // Standard error is unbuffered, so formatting into it would write each character separately.
+    let escaped = escape_message(message).to_string();
+    eprintln!("{escaped}");
 }
 
 /// Buffered standard output.

@@ -113,12 +113,10 @@ pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<()
     }
     let (left, right) = (&left.state.tree, &right.state.tree);
     report.znodes = left.node_count();
-    Ok(compare_trees(
-        left,
-        right,
-        arguments.scope(),
-        |difference| report.add(&difference),
-    )?)
+    report.skipped_reserved = compare_trees(left, right, arguments.scope(), |difference| {
+        report.add(&difference)
+    })?;
+    Ok(())
 }
 
 /// Returns the header of the transaction `zxid`. For the start of an epoch, which is not a

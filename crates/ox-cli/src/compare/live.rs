@@ -10,7 +10,8 @@ use bytes::Bytes;
 use ox_client::Client;
 use ox_proto::{Acl, Stat, StatPersisted, path};
 use ox_toolkit::compare::{
-    ComparisonScope, ComparisonSide, ZnodeDifference, ZnodeView, differing_fields,
+    ComparisonScope, ComparisonSide, ZnodeDifference, ZnodeView, count_reserved_znodes,
+    differing_fields,
 };
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::restore::{
@@ -25,7 +26,8 @@ use super::files::StoredState;
 use super::report::Report;
 use crate::access::{ServerTarget, TargetKind};
 use crate::remote_tree::{
-    RemoteTreeWalker, background_runtime, open_session, read_znode, reject_masked_acl,
+    RemoteTreeWalker, background_runtime, count_znodes, open_session, read_znode,
+    reject_masked_acl, reject_reserved_path, take_chroot,
 };
 
 /// The number of differences after which the comparison stops. Each costs several round trips.
@@ -75,6 +77,11 @@ enum Outcome {
 }
 
 pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<(), CallerError> {
+    let top = select_subtree(arguments)?;
+    if top != path::ROOT_PATH {
+        let note = format!("Only the chroot {} was compared.", escape_for_display(&top));
+        report.notes.push(note);
+    }
     background_runtime()?.block_on(async {
         let mut sources = Vec::new();
         let mut server: Option<ServerTarget> = None;
@@ -95,10 +102,11 @@ pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<()
             };
             let Ok(servers) = name.parse();
             target.servers = servers;
+            target.servers.chroot.clear();
             sources.push(Source::Server(name, open_session(target).await?));
         }
         describe_members(&sources, report);
-        let compared = merge(&sources[0], &sources[1], arguments.scope(), report).await;
+        let compared = merge(&sources[0], &sources[1], &top, arguments.scope(), report).await;
         for source in &sources {
             if let Source::Server(_, client) = source {
                 // A failure to close is harmless, because the session expires anyway.
@@ -109,13 +117,36 @@ pub(super) fn compare(arguments: &CompareArgs, report: &mut Report) -> Result<()
     })
 }
 
+/// Returns the root of the subtree to compare. A chroot in either target applies to both.
+fn select_subtree(arguments: &CompareArgs) -> Result<String, CallerError> {
+    let mut chroots = Vec::new();
+    for (name, _) in arguments.targets() {
+        if TargetKind::of(name) == TargetKind::Servers {
+            let Ok(mut servers) = name.parse();
+            chroots.push(take_chroot(&mut servers)?);
+        }
+    }
+    chroots.retain(|chroot| chroot != path::ROOT_PATH);
+    if let [left, right] = &chroots[..]
+        && left != right
+    {
+        return Err(format!(
+            "the chroots {left} and {right} differ; only znodes with the same path can be compared"
+        )
+        .into());
+    }
+    let top = chroots.pop().unwrap_or_else(|| path::ROOT_PATH.to_owned());
+    reject_reserved_path(&top)?;
+    Ok(top)
+}
+
 /// Notes which members are read, because a connect string may name several.
 fn describe_members(sources: &[Source<'_>], report: &mut Report) {
     let mut addresses: Vec<Vec<SocketAddr>> = Vec::new();
     for source in sources {
         if let Source::Server(name, client) = source {
             let host = client.host();
-            if host != *name {
+            if name.split('/').next() != Some(host) {
                 report.notes.push(format!("{name} was read from {host}."));
             }
             addresses.push(host.to_socket_addrs().into_iter().flatten().collect());
@@ -133,10 +164,17 @@ fn describe_members(sources: &[Source<'_>], report: &mut Report) {
 async fn merge(
     left: &Source<'_>,
     right: &Source<'_>,
+    top: &str,
     scope: ComparisonScope,
     report: &mut Report,
 ) -> Result<(), CallerError> {
-    let mut cursors = [Cursor::open(left).await?, Cursor::open(right).await?];
+    let mut cursors = [
+        Cursor::open(left, top).await?,
+        Cursor::open(right, top).await?,
+    ];
+    if cursors.iter().all(|cursor| cursor.current.is_none()) {
+        return Err(format!("{} exists in neither target", escape_for_display(top)).into());
+    }
     let (mut unstable, mut first_unstable) = (0_usize, None);
     loop {
         let (path, order) = match [&cursors[0].current, &cursors[1].current] {
@@ -182,6 +220,9 @@ async fn merge(
         }
     }
     report.znodes = cursors[0].count;
+    for cursor in &cursors {
+        cursor.report_omissions(top, report).await?;
+    }
     if let Some(path) = first_unstable {
         report.warnings.push(format!(
             "{} changed too often to be compared, such as {}; compare data directories instead",
@@ -265,7 +306,11 @@ impl Znode {
                 version: stat.version,
                 cversion: znode.sequence,
                 aversion: stat.aversion,
-                ephemeral_owner: stat.ephemeral_owner,
+                ephemeral_owner: if znode.is_ephemeral {
+                    stat.ephemeral_owner
+                } else {
+                    0
+                },
                 pzxid: stat.pzxid,
             },
         }))
@@ -313,16 +358,18 @@ impl Source<'_> {
 }
 
 impl<'a> Cursor<'a> {
-    async fn open(source: &'a Source<'a>) -> Result<Self, CallerError> {
+    async fn open(source: &'a Source<'a>, top: &'a str) -> Result<Self, CallerError> {
         let rest = match source {
             Source::Files(stored) => Traversal::Files(
                 stored,
-                Box::new(iter_desired_znodes(&stored.state.tree, path::ROOT_PATH)),
+                Box::new(
+                    iter_desired_znodes(&stored.state.tree, top)
+                        .filter(move |znode| is_within_subtree(&znode.path, top)),
+                ),
             ),
-            Source::Server(name, client) => Traversal::Server(
-                name,
-                Box::new(RemoteTreeWalker::new(client, path::ROOT_PATH)),
-            ),
+            Source::Server(name, client) => {
+                Traversal::Server(name, Box::new(RemoteTreeWalker::new(client, top)))
+            }
         };
         let mut cursor = Self {
             source,
@@ -332,6 +379,21 @@ impl<'a> Cursor<'a> {
         };
         cursor.advance().await?;
         Ok(cursor)
+    }
+
+    async fn report_omissions(&self, top: &str, report: &mut Report) -> Result<(), CallerError> {
+        if let Traversal::Server(name, walker) = &self.rest {
+            for message in walker.find_omissions().await?.unreadable {
+                report.warnings.push(format!("{name}: {message}"));
+            }
+        }
+        let reserved = match self.source {
+            _ if top != path::ROOT_PATH => 0,
+            Source::Files(stored) => count_reserved_znodes(&stored.state.tree),
+            Source::Server(_, client) => count_znodes(client, path::ZOOKEEPER_PATH).await?,
+        };
+        report.skipped_reserved = report.skipped_reserved.max(reserved);
+        Ok(())
     }
 
     /// Returns the current znode, and moves to the next.

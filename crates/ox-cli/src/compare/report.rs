@@ -25,6 +25,8 @@ pub(super) struct Report {
     pub(super) zxid: Option<Zxid>,
     /// The number of znodes in the first target.
     pub(super) znodes: usize,
+    /// The number of znodes in `/zookeeper` that were not compared.
+    pub(super) skipped_reserved: usize,
     /// Explanations of what was compared.
     pub(super) notes: Vec<String>,
     /// The reasons why some data was not compared.
@@ -68,12 +70,18 @@ impl Report {
                 &json!({
                     "verdict": verdict,
                     "differences": self.differences,
+                    "znodes": self.znodes,
+                    "skipped_reserved": self.skipped_reserved,
                     "zxid": zxid,
                     "notes": self.notes,
                     "warnings": self.warnings,
                 }),
             ),
             false => {
+                if self.skipped_reserved > 0 {
+                    let znodes = format_count(self.skipped_reserved, "reserved znode");
+                    self.notes.push(format!("Skipped {znodes} in /zookeeper."));
+                }
                 let notes: String = self.notes.iter().map(|note| format!("{note}\n")).collect();
                 let at = zxid.map_or(String::new(), |zxid| format!(" at zxid {zxid}"));
                 writeln!(

@@ -18,8 +18,10 @@ use ox_toolkit::text::format_count;
 use ox_txnlog::CallerError;
 use serde_json::json;
 
+use super::counter_budget::CounterBudget;
+use super::destination::Destination;
+use super::status_probe::StatusProbe;
 use super::{RemoteTreeWalker, operation_error, reject_reserved_path, with_session};
-use crate::access::ServerTarget;
 use crate::output::{BufferedStdout, ignore_broken_pipe};
 use crate::progress::ProgressIndicator;
 
@@ -43,13 +45,13 @@ const LARGE_LOG_MEGABYTES: usize = 100;
 pub(crate) fn reconcile_subtree(
     mut desired_znodes: impl Iterator<Item = Result<DesiredZnode, CallerError>>,
     subtree_root: &str,
-    target: &ServerTarget,
+    destination: &Destination,
     confirmed: bool,
     json: bool,
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
     reject_reserved_path(subtree_root)?;
-    with_session(target, async |client: &Client| {
+    with_session(&destination.target, async |client: &Client| {
         let mut changes = ChangeApplier {
             client,
             confirmed,
@@ -58,10 +60,11 @@ pub(crate) fn reconcile_subtree(
             progress: Some(ProgressIndicator::show("comparing")),
             batch: ChangeBatch::new(MAX_REQUEST_BYTES),
             applied: 0,
+            deletions: 0,
             transactions: 0,
         };
         let (mut current, mut plan) = (
-            RemoteTreeWalker::new(client, subtree_root),
+            RemoteTreeWalker::with_ancestors(client, subtree_root),
             RestorePlan::new(subtree_root),
         );
         let (mut then, mut now) = (desired_znodes.next().transpose()?, current.next().await?);
@@ -77,9 +80,15 @@ pub(crate) fn reconcile_subtree(
             }
         }
         for change in plan.plan_deletions() {
+            changes.deletions += 1;
             changes.queue_change(change).await?;
         }
-        changes.apply_remaining_changes(&plan).await
+        let probe = StatusProbe {
+            server: client.host(),
+            target: &destination.target,
+            token: destination.token.clone(),
+        };
+        changes.apply_remaining_changes(plan, probe).await
     })
 }
 
@@ -90,6 +99,32 @@ fn multi_failure_cause(result: &OpResult) -> Option<Error> {
         OpResult::Error(code) => Some(Error::Server(*code)),
         _ => None,
     }
+}
+
+/// Removes the counters that exceed the budget from the plan, and returns a warning for each.
+async fn limit_counters(plan: &mut RestorePlan, budget: &mut CounterBudget<'_>) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if plan.advances.is_empty() {
+        return warnings;
+    }
+    budget.fit_to_disks().await;
+    // Starting with the cheapest preserves the most counters.
+    plan.advances
+        .sort_by_cached_key(SequenceCounterUpdate::estimated_log_bytes);
+    plan.advances.retain(|advance| {
+        let reserved = budget.reserve(advance.estimated_log_bytes());
+        reserved
+            .map_err(|why| warnings.push(advance.describe_failure(why)))
+            .is_ok()
+    });
+    if let Some(volume) = describe_log_volume(&plan.advances) {
+        plan.notes.push(volume);
+        if !budget.knows_all_disks() {
+            let note = "not every member reveals its free disk space, so it was not checked on all of them";
+            plan.notes.push(note.into());
+        }
+    }
+    warnings
 }
 
 /// Returns a note on the cost of raising the sequence counters, if there are any.
@@ -118,6 +153,7 @@ struct ChangeApplier<'a> {
     batch: ChangeBatch,
     /// The number of changes applied, or planned in a dry run.
     applied: usize,
+    deletions: usize,
     transactions: usize,
 }
 
@@ -133,38 +169,42 @@ impl ChangeApplier<'_> {
 
     async fn apply_remaining_changes(
         mut self,
-        plan: &RestorePlan,
+        mut plan: RestorePlan,
+        probe: StatusProbe<'_>,
     ) -> Result<ExitCode, CallerError> {
         self.progress = None;
+        let unreachable = plan.unreachable_counters.iter();
+        let mut lost_counters: Vec<_> = unreachable
+            .map(|counter| counter.describe_failure("it is too far behind"))
+            .collect();
+        let mut budget = CounterBudget::new(probe);
+        lost_counters.extend(limit_counters(&mut plan, &mut budget).await);
         for advance in &plan.advances {
             self.print_change(advance)?;
         }
         for acl in &plan.acls {
             self.print_change(acl)?;
         }
-        for note in plan
-            .notes
-            .iter()
-            .chain(&describe_log_volume(&plan.advances))
-        {
-            self.print_line(match self.json {
-                true => format_json(&json!({"note": note.to_string()})),
-                false => format!("# {note}"),
+        for note in &plan.notes {
+            self.print_line(if self.json {
+                format_json(&json!({"note": note}))
+            } else {
+                format!("# {note}")
             })?;
         }
         let last = self.batch.take_changes();
         if !last.is_empty() {
             self.apply_batch(last).await?;
         }
-        let unreachable = plan.unreachable_counters.iter();
-        let mut lost_counters: Vec<_> = unreachable
-            .map(|counter| counter.describe_failure("it is too far behind"))
-            .collect();
         let mut denied = Vec::new();
         for advance in &plan.advances {
-            match self.advance_sequence_counter(advance).await? {
+            match self
+                .advance_sequence_counter(advance, &mut budget)
+                .await?
+                .as_deref()
+            {
                 Some(NEEDS_PERMISSIONS) => denied.push(advance),
-                reason => lost_counters.extend(reason.map(|it| advance.describe_failure(it))),
+                reason => lost_counters.extend(reason.map(|why| advance.describe_failure(why))),
             }
         }
         for acl in &plan.acls {
@@ -172,27 +212,10 @@ impl ChangeApplier<'_> {
         }
         // The new ACLs may permit what the old ones denied.
         for advance in denied {
-            let reason = self.advance_sequence_counter(advance).await?;
-            lost_counters.extend(reason.map(|it| advance.describe_failure(it)));
+            let reason = self.advance_sequence_counter(advance, &mut budget).await?;
+            lost_counters.extend(reason.map(|why| advance.describe_failure(why)));
         }
-        let changes = format_count(self.applied, "change");
-        let transactions = format_count(self.transactions, "transaction");
-        if self.json {
-            self.print_line(format_json(&json!({
-                "applied": self.confirmed,
-                "changes": self.applied,
-                "transactions": self.transactions,
-            })))?;
-        } else if self.applied == 0 {
-            self.print_line("No changes are needed.")?;
-        } else if self.confirmed {
-            self.print_line(format_args!("Applied {changes} in {transactions}."))?;
-        } else {
-            self.print_line(format_args!(
-                "Planned {changes} in {transactions}. Nothing was \
-                 changed; add --yes to apply them."
-            ))?;
-        }
+        self.print_summary(lost_counters.len())?;
         if lost_counters.is_empty() {
             return Ok(ExitCode::SUCCESS);
         }
@@ -201,6 +224,37 @@ impl ChangeApplier<'_> {
             eprintln!("warning: {message}");
         }
         Ok(ExitCode::from(EXIT_COUNTERS_LOST))
+    }
+
+    fn print_summary(&mut self, skipped_counters: usize) -> io::Result<()> {
+        let changes = format_count(self.applied, "change");
+        let transactions = format_count(self.transactions, "transaction");
+        if self.json {
+            return self.print_line(format_json(&json!({
+                "applied": self.confirmed,
+                "changes": self.applied,
+                "deletions": self.deletions,
+                "skipped_counters": skipped_counters,
+                "transactions": self.transactions,
+            })));
+        }
+        if self.applied == 0 && skipped_counters == 0 {
+            return self.print_line("No changes are needed.");
+        }
+        let verb = if self.confirmed { "Applied" } else { "Planned" };
+        let mut sentences = vec![format!("{verb} {changes} in {transactions}.")];
+        if self.deletions > 0 {
+            let deletions = format_count(self.deletions, "deletion");
+            sentences.push(format!("This includes {deletions}."));
+        }
+        if skipped_counters > 0 {
+            let counters = format_count(skipped_counters, "sequence counter");
+            sentences.push(format!("Skipped {counters}."));
+        }
+        if !self.confirmed && self.applied > 0 {
+            sentences.push("Nothing was changed; add --yes to apply them.".into());
+        }
+        self.print_line(sentences.join(" "))
     }
 
     fn print_change(&mut self, change: impl Display) -> io::Result<()> {
@@ -245,17 +299,22 @@ impl ChangeApplier<'_> {
         Ok(())
     }
 
-    /// Returns the reason if an ACL or a quota prevents the update.
+    /// Returns the reason if an ACL, a quota or a disk alarm prevents the update.
     async fn advance_sequence_counter(
         &mut self,
         advance: &SequenceCounterUpdate,
-    ) -> Result<Option<&'static str>, CallerError> {
+        budget: &mut CounterBudget<'_>,
+    ) -> Result<Option<String>, CallerError> {
         if !self.confirmed {
             self.transactions += advance.request_count(MAX_REQUEST_BYTES);
             self.applied += 1;
             return Ok(None);
         }
+        let request_bytes = advance.estimated_log_bytes().min(MAX_REQUEST_BYTES);
         for ops in advance.build_multi_requests(MAX_REQUEST_BYTES) {
+            if let Err(reason) = budget.spend(request_bytes).await {
+                return Ok(Some(reason));
+            }
             let error = match self.client.multi(&ops).await {
                 Ok(results) => results.iter().find_map(multi_failure_cause),
                 Err(error) => Some(error),
@@ -264,9 +323,11 @@ impl ChangeApplier<'_> {
                 None => self.transactions += 1,
                 // The server deletes empty containers and expired TTL znodes at any time.
                 Some(Error::Server(ErrorCode::NoNode)) => break,
-                Some(Error::Server(ErrorCode::NoAuth)) => return Ok(Some(NEEDS_PERMISSIONS)),
+                Some(Error::Server(ErrorCode::NoAuth)) => {
+                    return Ok(Some(NEEDS_PERMISSIONS.into()));
+                }
                 Some(Error::Server(ErrorCode::QuotaExceeded)) => {
-                    return Ok(Some("its quota allows no further child"));
+                    return Ok(Some("its quota allows no further child".into()));
                 }
                 Some(error) => {
                     let error = operation_error(&advance.to_string(), &error);

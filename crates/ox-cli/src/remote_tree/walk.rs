@@ -2,9 +2,13 @@
 //!
 //! Znodes are returned sorted by [`ox_toolkit::restore::compare_paths_depth_first`] and are prefetched. Each is read
 //! separately, so the result is not a consistent snapshot.
+//!
+//! Invariant: every znode of the subtree is listed, because ClickHouse Keeper can serve a wrong
+//! `numChildren`.
 
 use ox_client::{Client, Error};
 use ox_proto::{ErrorCode, Stat, path};
+use ox_toolkit::copy::is_ephemeral;
 use ox_toolkit::files::record_bytes_read;
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::restore::CurrentZnode;
@@ -12,6 +16,7 @@ use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
 use tokio::task::JoinHandle;
 
+use super::omissions::{MissingChildren, Omissions};
 use super::operation_error;
 
 /// The number of sibling znodes to prefetch. It is kept small because each znode can hold a
@@ -22,8 +27,7 @@ const PREFETCH_COUNT: usize = 32;
 /// deleted.
 type FetchResult = Result<Option<(CurrentZnode, Stat, Vec<String>)>, CallerError>;
 
-/// An iterator over the znodes on a running server. It yields the ancestors of `top` other than
-/// `/`, followed by the subtree at `top`. `/zookeeper` is skipped.
+/// An iterator over the subtree at `top` on a running server. `/zookeeper` is skipped.
 pub(crate) struct RemoteTreeWalker {
     client: Client,
     top: String,
@@ -31,24 +35,29 @@ pub(crate) struct RemoteTreeWalker {
     paths: Vec<(String, Option<JoinHandle<FetchResult>>)>,
     /// The roots of the subtrees that are not read.
     skipped: Vec<&'static str>,
-    first_missing_child: Option<String>,
+    missing: MissingChildren,
 }
 
 impl RemoteTreeWalker {
     pub(crate) fn new(client: &Client, top: &str) -> Self {
-        let mut paths = vec![(top.to_owned(), None)];
-        let mut above = path::parent_path(top);
-        while above != path::ROOT_PATH {
-            paths.push((above.to_owned(), None));
-            above = path::parent_path(above);
-        }
         Self {
             client: client.clone(),
             top: top.to_owned(),
-            paths,
+            paths: vec![(top.to_owned(), None)],
             skipped: vec![path::ZOOKEEPER_PATH],
-            first_missing_child: None,
+            missing: MissingChildren::default(),
         }
+    }
+
+    /// Like [`Self::new`], but first yields the ancestors of `top` other than `/`.
+    pub(super) fn with_ancestors(client: &Client, top: &str) -> Self {
+        let mut walker = Self::new(client, top);
+        let mut above = path::parent_path(top);
+        while above != path::ROOT_PATH {
+            walker.paths.push((above.to_owned(), None));
+            above = path::parent_path(above);
+        }
+        walker
     }
 
     /// Leaves out a subtree below `top`.
@@ -56,9 +65,9 @@ impl RemoteTreeWalker {
         self.skipped.push(root);
     }
 
-    /// Returns the first znode that was listed by its parent, but did not exist when it was read.
-    pub(crate) fn first_missing_child(&self) -> Option<&str> {
-        self.first_missing_child.as_deref()
+    /// Returns the znodes that were listed by their parents, but did not exist when they were read.
+    pub(crate) async fn find_omissions(&self) -> Result<Omissions, CallerError> {
+        self.missing.classify(&self.client).await
     }
 
     /// Returns the next znode, or `None` at the end.
@@ -83,7 +92,7 @@ impl RemoteTreeWalker {
             };
             let Some((znode, stat, mut names)) = asked.await?? else {
                 if !is_within_subtree(&self.top, &path) {
-                    self.first_missing_child.get_or_insert(path);
+                    self.missing.insert(&path);
                 }
                 continue;
             };
@@ -107,21 +116,27 @@ pub(crate) async fn read_znode(
 }
 
 async fn fetch_znode(client: Client, path: String, list_children: bool) -> FetchResult {
-    let read = async {
-        let (data, acl) = tokio::join!(client.data(&path, false), client.acl(&path));
-        let (data, acl) = (data?, acl?);
-        let names = match list_children && data.stat.num_children > 0 {
-            true => client.children(&path, false).await?.children,
-            false => Vec::new(),
-        };
-        Ok((data, acl, names))
+    let list = async {
+        if list_children {
+            client.children(&path, false).await.map(Some)
+        } else {
+            Ok(None)
+        }
     };
-    let (data, acl, names) = match read.await {
+    let (data, acl, listing) = tokio::join!(client.data(&path, false), client.acl(&path), list);
+    let (mut data, acl, listing) = match data.and_then(|data| Ok((data, acl?, listing?))) {
         Err(Error::Server(ErrorCode::NoNode)) => return Ok(None),
         read => {
             read.map_err(|error| operation_error(&escape_for_display(&path).to_string(), &error))?
         }
     };
+    if let Some(listing) = listing.as_ref().filter(|listing| listing.stat == data.stat) {
+        data.stat.num_children = i32::try_from(listing.children.len())?;
+    }
+    let is_ephemeral = is_ephemeral(&data.stat);
+    // If an ephemeral znode was replaced between the requests, the children are its successor's.
+    let listing = listing.filter(|_| !is_ephemeral);
+    let names = listing.map_or_else(Vec::new, |listing| listing.children);
     // Clients see twice the stored counter, minus the number of children.
     let doubled = data.stat.cversion.wrapping_add(data.stat.num_children);
     let znode = CurrentZnode {
@@ -131,7 +146,7 @@ async fn fetch_znode(client: Client, path: String, list_children: bool) -> Fetch
         version: data.stat.version,
         aversion: acl.stat.aversion,
         acl: acl.acl,
-        is_ephemeral: data.stat.ephemeral_owner != 0,
+        is_ephemeral,
     };
     Ok(Some((znode, data.stat, names)))
 }

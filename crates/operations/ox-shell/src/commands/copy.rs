@@ -5,6 +5,7 @@
 
 use ox_client::{Bytes, Client, Creation, Error, Stat};
 use ox_proto::{Acl, CreateMode, ErrorCode, Id, path};
+use ox_toolkit::copy::is_ephemeral;
 use ox_toolkit::operation::is_within_subtree;
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -100,7 +101,7 @@ impl SubtreeCopy<'_> {
                 self.skipped.report(&znode.permission_error());
                 continue;
             };
-            if stat.ephemeral_owner != 0 {
+            if is_ephemeral(stat) {
                 let text = format!("{} is ephemeral and was not copied", znode.path);
                 match is_root {
                     true => return Err(CommandError::Message(text)),
@@ -252,7 +253,7 @@ impl ZnodeCopier {
         stat: &Stat,
         data: Option<Bytes>,
     ) -> Result<CopyOutcome, CommandError> {
-        if stat.ephemeral_owner != 0 {
+        if is_ephemeral(stat) {
             let text = format!("Cannot overwrite {target}: it is ephemeral");
             return Ok(CopyOutcome::Skipped(CommandError::Message(text)));
         }

@@ -1,6 +1,7 @@
 //! The `find`, `du` and `tree` commands, which zkCli does not have.
 
 use ox_proto::{Stat, path};
+use ox_toolkit::copy::is_ephemeral;
 use regex_lite::Regex;
 use serde_json::{Value, json};
 
@@ -56,8 +57,8 @@ impl FindFilter {
         let name = path::name(&znode.path);
         self.name.as_ref().is_none_or(|glob| glob.is_match(name))
             && stat.data_length.cast_unsigned() >= self.min_size
-            && stat.num_children.cast_unsigned() >= self.min_children
-            && (!self.only_ephemerals || stat.ephemeral_owner != 0)
+            && stat.num_children.max(0).cast_unsigned() >= self.min_children
+            && (!self.only_ephemerals || is_ephemeral(stat))
     }
 }
 
@@ -117,7 +118,7 @@ pub(super) async fn run_tree(shell: &mut Shell, parsed: &ParsedCommandLine) -> C
         };
         match &znode.stat {
             None => line += " (permission denied)",
-            Some(stat) if stat.ephemeral_owner != 0 => line += " (ephemeral)",
+            Some(stat) if is_ephemeral(stat) => line += " (ephemeral)",
             Some(stat) if max_depth == Some(znode.depth) => match stat.num_children {
                 0 => {}
                 1 => line += " (1 child)",

@@ -11,12 +11,23 @@ use bytes::Bytes;
 use ox_proto::{Acl, Id, TxnRecord, path};
 use ox_tree::{MAX_TTL_MS, OwnerKind};
 
-use super::{EXPORT_END_LINE, EXPORT_HEADER_LINE, VERSION_1_HEADER_LINE, mark};
+use super::{
+    EXPORT_END_LINE, EXPORT_HEADER_LINE, EXPORT_HEADER_PREFIX, VERSION_1_HEADER_LINE, mark,
+};
 use crate::operation::is_within_subtree;
 use crate::restore::{DesiredZnode, compare_paths_depth_first};
 use crate::text::escape_for_display;
 
 const COMMENT_PREFIX: char = '#';
+
+/// The maximum line length in bytes. Escaping can expand the largest transaction eightfold.
+const MAX_LINE_BYTES: u64 = 8 * TxnRecord::MAX_LEN as u64;
+
+/// The maximum length of the first line, so that other input is rejected early.
+const MAX_HEADER_BYTES: u64 = 4096;
+
+/// The number of bytes that are kept at each end of a long error message.
+const MESSAGE_END_BYTES: usize = 400;
 
 /// An error from reading an export.
 #[derive(Debug, thiserror::Error)]
@@ -58,9 +69,7 @@ impl<R: BufRead> ExportReader<R> {
                     "unsupported export format version{} (expected 1 to {version})",
                     escape_for_display(other)
                 ),
-                None => {
-                    format!("not an export file: the first line must be {EXPORT_HEADER_LINE:?}")
-                }
+                None => describe_missing_header(),
             };
             return Err(lines.error_at_current_line(why));
         }
@@ -148,6 +157,15 @@ impl<R: BufRead> Iterator for ExportReader<R> {
     fn next(&mut self) -> Option<Self::Item> {
         self.next_znode().transpose()
     }
+}
+
+fn describe_missing_header() -> String {
+    format!("not an export file: the first line must be {EXPORT_HEADER_LINE:?}")
+}
+
+fn has_cr_line_endings(first_line: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(first_line);
+    text.contains(EXPORT_HEADER_PREFIX) && text.trim_end().contains('\r')
 }
 
 /// Skips blank lines and comments, and returns the next path.
@@ -407,18 +425,29 @@ struct LineReader<R> {
 
 impl<R: BufRead> LineReader<R> {
     fn next(&mut self) -> Result<Option<&str>, ReadError> {
-        /// The maximum line length in bytes. It is eight times the maximum transaction size,
-        /// because escaping can expand text by that factor.
-        const MAX_LINE_BYTES: u64 = 8 * TxnRecord::MAX_LEN as u64;
+        let is_header = self.number == 0;
+        let limit = if is_header {
+            MAX_HEADER_BYTES
+        } else {
+            MAX_LINE_BYTES
+        };
         self.bytes.clear();
-        let mut limited = self.input.by_ref().take(MAX_LINE_BYTES);
+        let mut limited = self.input.by_ref().take(limit);
         if limited.read_until(b'\n', &mut self.bytes)? == 0 {
             return Ok(None);
         }
         self.number += 1;
         let has_end = self.bytes.pop_if(|last| *last == b'\n').is_some();
-        if !has_end && self.bytes.len() as u64 == MAX_LINE_BYTES {
-            return Err(self.error_at_current_line("the line exceeds the maximum znode size"));
+        if is_header && has_cr_line_endings(&self.bytes) {
+            let why = "the lines end in a carriage return (CR); save the file with LF or CRLF line endings";
+            return Err(self.error_at_current_line(why));
+        }
+        if !has_end && self.bytes.len() as u64 == limit {
+            return Err(self.error_at_current_line(if is_header {
+                describe_missing_header()
+            } else {
+                "the line exceeds the maximum znode size".to_owned()
+            }));
         }
         self.bytes.pop_if(|last| *last == b'\r');
         match std::str::from_utf8(&self.bytes) {
@@ -443,7 +472,13 @@ impl<R: BufRead> LineReader<R> {
     }
 
     fn error_at_current_line(&self, reason: impl Into<String>) -> ReadError {
-        let (line, reason) = (self.number.max(1), reason.into());
-        ReadError::Line { line, why: reason }
+        let (line, mut why) = (self.number.max(1), reason.into());
+        // The message may quote a line of many megabytes.
+        if why.len() > 3 * MESSAGE_END_BYTES {
+            let start = why.floor_char_boundary(MESSAGE_END_BYTES);
+            let end = why.floor_char_boundary(why.len() - MESSAGE_END_BYTES);
+            why.replace_range(start..end, &format!("[{} bytes omitted]", end - start));
+        }
+        ReadError::Line { line, why }
     }
 }

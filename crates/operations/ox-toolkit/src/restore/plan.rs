@@ -84,11 +84,18 @@ pub fn iter_desired_znodes<'a>(
                 names.sort_unstable_by(|a, b| b.cmp(a));
                 paths.extend(names.into_iter().map(|name| path::join_child(&path, name)));
             }
+            let kind = match decode_owner_kind(node.stat_persisted().ephemeral_owner) {
+                // A TTL from ZooKeeper 3.5.3 looks like a session ID.
+                OwnerKind::Ephemeral(_) if node.child_names().next().is_some() => {
+                    OwnerKind::Persistent
+                }
+                kind => kind,
+            };
             return Some(DesiredZnode {
                 path,
                 data: node.data().map(Bytes::copy_from_slice),
                 acl: node.acl().to_vec(),
-                kind: decode_owner_kind(node.stat_persisted().ephemeral_owner),
+                kind,
                 sequence: node.stat_persisted().cversion,
             });
         }

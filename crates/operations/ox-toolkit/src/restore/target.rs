@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use ox_proto::Zxid;
 use ox_txnlog::{
-    DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
+    CallerError, DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
     SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, set_mode_if_supported,
     shell_quote,
 };
@@ -80,6 +80,8 @@ pub enum TargetError {
         "{} is named version-2, which is created inside the destination; use its parent, {}", dir.display(), parent.display()
     )]
     IsVersionDir { dir: PathBuf, parent: PathBuf },
+    #[error("the new snapshot cannot be loaded, and was discarded: {0}")]
+    Unloadable(CallerError),
     #[error(transparent)]
     Io(#[from] IoFailure),
     #[error(transparent)]
@@ -141,16 +143,20 @@ impl RestoreTarget {
     /// Writes the rebuilt state to the target directory atomically and returns the new snapshot
     /// file.
     pub fn write(&self, state: &RebuiltState) -> Result<SnapshotFile, TargetError> {
-        self.write_image(state.tree.last_zxid(), state.tree.digest(), |file| {
-            Ok(state.serialize_snapshot(&mut |bytes| file.write(bytes))?)
-        })
+        self.write_image(
+            state.tree.last_zxid(),
+            state.tree.digest(),
+            |_| Ok(()),
+            |file| Ok(state.serialize_snapshot(&mut |bytes| file.write(bytes))?),
+        )
     }
 
-    /// Like [`Self::write`], for the tree image that `serialize` writes.
+    /// Like [`Self::write`], for the tree image that `serialize` writes and `verify` accepts.
     pub(crate) fn write_image(
         &self,
         zxid: Zxid,
         digest: i64,
+        verify: impl FnOnce(&SnapshotFile) -> Result<(), CallerError>,
         serialize: impl FnOnce(&mut SnapshotWriter) -> Result<(), TargetError>,
     ) -> Result<SnapshotFile, TargetError> {
         let staging = self.dir.join(STAGING_DIR);
@@ -166,6 +172,10 @@ impl RestoreTarget {
         let mut file = SnapshotWriter::create(&dirs, zxid, SnapshotCompression::None)?;
         serialize(&mut file)?;
         let snapshot = file.finish(zxid, digest, zxid)?;
+        if let Err(error) = verify(&snapshot) {
+            fs::remove_dir_all(&staging).io_context("delete", &staging)?;
+            return Err(TargetError::Unloadable(error));
+        }
         let write = |name: &str, text: &str| {
             let mut file = AtomicFileWriter::create(&dirs.snap.join(name))?;
             file.write(text.as_bytes())?;

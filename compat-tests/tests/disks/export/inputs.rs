@@ -1,0 +1,163 @@
+//! Tests connect strings with a chroot, and credential and export files in unusual forms.
+
+use std::fs;
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use compat_tests::programs::expect_failure;
+use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::wire::{Client, JuteWriter, op, set_acl_body};
+
+use super::{expect_exit, expect_success, start};
+
+pub(super) fn tests() -> Vec<TestCase> {
+    suite::test_cases(&[
+        ("chroot_selects_a_subtree", chroot_selects_a_subtree),
+        (
+            "whitespace_in_credentials_is_kept_and_named",
+            credentials_are_literal,
+        ),
+        (
+            "invalid_exports_are_rejected_early_and_briefly",
+            invalid_exports_are_rejected,
+        ),
+    ])
+}
+
+fn chroot_selects_a_subtree() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start(ServerKind::under_test(), &home.path().join("server"))?;
+    let mut client = Client::connect(server.address());
+    for path in ["/prod", "/prod/kafka", "/prod/kafka/brokers"] {
+        client.create(path, b"", 0);
+    }
+    let address = server.connect_string();
+    let [kafka, other, invalid] =
+        ["/prod/kafka", "/other", "/a//b"].map(|chroot| format!("{address}{chroot}"));
+    let [file, copy, backup, config] = ["export", "copy", "backup.tar", "server/zoo.cfg"]
+        .map(|name| home.path().join(name).display().to_string());
+    assert_eq!(
+        expect_success(&["export", &kafka, "/brokers"]),
+        expect_success(&["export", &address, "/prod/kafka/brokers"])
+    );
+    expect_success(&["export", &kafka, "/", "--to", &file]);
+    expect_success(&["backup", &config, &backup]);
+    expect_exit(
+        &["copy", &kafka, "--to", &copy],
+        0,
+        &["chroot /prod/kafka is ignored"],
+    );
+    client.create("/prod/outside", b"", 0);
+    expect_exit(
+        &["compare", &copy, &kafka],
+        0,
+        &["Only the chroot", "equal: 2 znodes"],
+    );
+    expect_exit(
+        &["compare", &copy, &address],
+        3,
+        &["Skipped 3 reserved znodes"],
+    );
+    for command in [
+        &["import", &file, &kafka, "--yes"][..],
+        &["restore", &backup, "--into", &kafka, "--yes"],
+    ] {
+        client.create("/prod/kafka/new", b"", 0);
+        expect_exit(&["compare", &copy, &kafka], 3, &["+ /prod/kafka/new"]);
+        expect_exit(command, 0, &["This includes 1 deletion."]);
+        assert!(client.get("/prod/kafka/new").is_none() && client.get("/prod/outside").is_some());
+    }
+    expect_exit(
+        &["import", &file, &other, "--yes"],
+        1,
+        &["outside the chroot /other"],
+    );
+    expect_exit(
+        &["compare", &kafka, &other],
+        1,
+        &["/prod/kafka and /other differ"],
+    );
+    expect_exit(&["compare", &copy, &other], 1, &["exists in neither"]);
+    expect_exit(&["export", &invalid, "/"], 1, &["not a valid znode path"]);
+    Ok(())
+}
+
+fn credentials_are_literal() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start(ServerKind::under_test(), home.path())?;
+    for (path, credentials) in [("/plain", "ann:secret"), ("/padded", "ann:secret ")] {
+        let mut client = Client::connect(server.address());
+        let auth = JuteWriter::new().write_int(0).write_string("digest");
+        client.call_with_xid(-4, op::AUTH, &auth.write_string(credentials));
+        client.create(path, b"", 0);
+        client.call_expecting_success(op::SET_ACL, &set_acl_body(path, &[(31, "auth", "")], -1));
+    }
+    let (address, file) = (
+        server.connect_string(),
+        home.path().join("auth").display().to_string(),
+    );
+    for (text, path, code, message) in [
+        ("\u{feff} \t\r\nann:secret\r\n  \n", "/plain", 0, "/plain"),
+        ("ann:secret \n", "/padded", 0, "/padded"),
+        ("ann:secret \n", "/plain", 1, "auth:1: the whitespace"),
+        ("ann: secret\n", "/plain", 1, "auth:1: the whitespace"),
+        ("ann:secret\r", "/plain", 1, "auth:1: a carriage return"),
+        ("ann:secret2\n", "/plain", 1, "are wrong"),
+    ] {
+        fs::write(&file, text).expect("write the file");
+        let printed = expect_exit(
+            &["export", &address, path, "--digest-auth-file", &file],
+            code,
+            &[message],
+        );
+        assert!(!printed.contains("secret"), "{printed}");
+    }
+    Ok(())
+}
+
+fn invalid_exports_are_rejected() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = start(ServerKind::under_test(), home.path())?;
+    let (address, file) = (
+        server.connect_string(),
+        home.path().join("export").display().to_string(),
+    );
+    let long = "\u{fc}".repeat(100_000);
+    for (text, message) in [
+        (
+            format!("oxkeeper export 2\r\r/a\r| {long}\r\rend\r"),
+            "carriage return",
+        ),
+        (
+            format!("oxkeeper export 2\n/{long}/\nend\n"),
+            "not a valid znode path",
+        ),
+        (
+            format!("oxkeeper export 2\n/a\nacl {long}\nend\n"),
+            "line 3: invalid ACL",
+        ),
+    ] {
+        fs::write(&file, text).expect("write the file");
+        let printed = expect_failure(&["import", &file, &address]);
+        assert!(printed.len() < 2000, "{} bytes", printed.len());
+        assert!(printed.contains(message), "{printed}");
+    }
+    let valid = format!("oxkeeper export 2\n/a\n| {long}\nend\n");
+    for (input, is_valid) in [(valid.into_bytes(), true), (vec![0; 4 << 20], false)] {
+        let mut command = Command::new(oxkeeper_binary());
+        command
+            .args(["import", "-", &address])
+            .stdin(Stdio::piped());
+        let mut child = command.spawn().expect("run oxkeeper");
+        let is_consumed = child
+            .stdin
+            .take()
+            .expect("a pipe")
+            .write_all(&input)
+            .is_ok();
+        let status = child.wait().expect("wait for oxkeeper");
+        assert_eq!((is_consumed, status.success()), (is_valid, is_valid));
+    }
+    Ok(())
+}

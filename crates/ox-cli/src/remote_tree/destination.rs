@@ -1,0 +1,36 @@
+//! The running ensemble that an import or a restore writes to.
+
+use ox_admin::cluster::AdminToken;
+use ox_config::{Config, Launch};
+use ox_txnlog::CallerError;
+
+use super::chroot::take_chroot;
+use crate::access::{ClientOptions, ServerTarget, TargetKind};
+
+pub(crate) struct Destination {
+    pub(super) target: ServerTarget,
+    /// The chroot of the connect string, or `/`.
+    pub(crate) chroot: String,
+    /// The token of the member whose `zoo.cfg` was named, which reveals the members' disk space.
+    pub(super) token: Option<AdminToken>,
+}
+
+impl Destination {
+    pub(crate) fn resolve(name: &str, options: &ClientOptions) -> Result<Self, CallerError> {
+        let mut target = ServerTarget::resolve(name, options)?;
+        Ok(Self {
+            chroot: take_chroot(&mut target.servers)?,
+            token: read_token(name, options),
+            target,
+        })
+    }
+}
+
+fn read_token(name: &str, options: &ClientOptions) -> Option<AdminToken> {
+    if TargetKind::of(name) != TargetKind::Config {
+        return None;
+    }
+    let launch = Launch::direct(options.system_properties(), vec![name.to_owned()]);
+    let config = Config::load(&launch.sources).ok()?;
+    AdminToken::read(&config.data_dir.join(AdminToken::FILE_NAME)).ok()
+}
