@@ -235,7 +235,7 @@ faults: test-programs ## run the full fault injection suite: kills, partitions, 
 .PHONY: soak
 soak: SOAK_SECONDS := 3600
 soak: BINARY ?= $(RELEASE)
-soak: $(if $(BINARY),,build) test-programs ## check that nothing keeps growing under churn and leader changes; SOAK_SECONDS=3600, BINARY=<file>
+soak: $(if $(BINARY),,build) test-programs ## check that nothing keeps growing under churn, backups and leader changes; SOAK_SECONDS=3600, BINARY=<file>
 	OXKEEPER_BIN=$(abspath $(BINARY)) OX_SOAK_SECONDS=$(SOAK_SECONDS) \
 	    $(OX_TEST) --nocapture --timeout $$(($(SOAK_SECONDS) + 600)) soak::resources_stay_level
 

@@ -22,4 +22,3 @@ debian_root() { # name, suite, more packages
 debian_root debian-12 bookworm ,rpm
 debian_root debian-11 bullseye ,rpm
 debian roots/musl "musl busybox-static bash-static" "a root with musl and BusyBox"
-debian debian-zookeeper "zookeeper zookeeperd" "Debian's packages of ZooKeeper"

@@ -64,6 +64,7 @@ mod kill9;
 mod leader_changes;
 #[path = "limits/machine.rs"]
 mod machine;
+mod manual;
 #[path = "clients/matrix/mod.rs"]
 mod matrix;
 #[path = "ensembles/members.rs"]
@@ -160,6 +161,7 @@ fn main() -> ExitCode {
         ("kill9", kill9::tests()),
         ("leader_changes", leader_changes::tests()),
         ("machine", machine::tests()),
+        ("manual", manual::tests()),
         ("matrix", matrix::tests()),
         ("members", members::tests()),
         ("memory", memory::tests()),

@@ -1,0 +1,114 @@
+//! Takes every kind of backup, and restores it in every way.
+
+use std::fs;
+
+use compat_tests::suite::SkipReason;
+
+use super::host::Host;
+use super::page::Page;
+use super::site::{Site, assert_serves};
+
+/// A substitute for `aws s3 cp` that keeps the objects in the working directory.
+const AWS: &str =
+    r#"aws() { if [ "$3" = - ]; then cat > "s3-${4##*/}"; else cat "s3-${3##*/}"; fi; }"#;
+
+pub(super) fn follow() -> Result<(), SkipReason> {
+    let mut page = Page::read("operating/backup.md");
+    let site = Site::create(3, "dataLogDir=/logs")?;
+    site.control_all("start");
+    restore_backups(&mut page, &site);
+    make_copies(&mut page, &site);
+    restore_points_in_time(&mut page, &site);
+
+    let host = &site.members[1];
+    host.run("mkdir -p /backups");
+    host.run(&page.block("--keep"));
+    host.run("oxkeeper backup verify /backups/zk*.tar");
+    page.omit("systemctl", "make compat-packages runs it under systemd");
+
+    site.write("replicated");
+    host.control("stop");
+    host.run("rm -r /data/*");
+    host.run(&page.block("/data/myid"));
+    host.control("start");
+    site.assert_serves("replicated");
+    page.assert_all_blocks_used();
+    Ok(())
+}
+
+fn restore_backups(page: &mut Page, site: &Site) {
+    let first = &site.members[0];
+    let block = page.block("--since");
+    for (command, value) in block.lines().zip(["Monday", "Tuesday", "Wednesday"]) {
+        site.write(value);
+        first.run(command);
+    }
+    first.run("tar -cf /tmp/transfer.tar *day.tar");
+    site.control_all("stop");
+    let restore = page.block("oxkeeper restore monday.tar");
+    for host in &site.members {
+        transfer(first, host);
+        host.run(&restore);
+        host.run(page.inline("mv /logs/version-2 /logs/before"));
+        host.run("rm -r /data/before /logs/before");
+    }
+    site.control_all("start");
+    site.assert_serves("Tuesday");
+}
+
+fn make_copies(page: &mut Page, site: &Site) {
+    let (first, scratch) = (&site.members[0], &site.scratch);
+    let check_copy = |script: &str, value: &str| {
+        scratch.run(script);
+        scratch.control("start");
+        assert_serves(scratch, value);
+        scratch.control("stop");
+        scratch.run("rm -r /data/*");
+    };
+    first.run(&format!("{AWS}\n{}", page.block("| aws")));
+    site.write("streamed");
+    first.run("oxkeeper backup localhost:2181 s3-tuesday.tar --since s3-monday.tar");
+    first.run("tar -cf /tmp/transfer.tar *day.tar");
+    transfer(first, scratch);
+    check_copy(&format!("{AWS}\n{}", page.block("<(aws")), "streamed");
+    check_copy(page.inline("tar -xf monday.tar -C /data"), "Monday");
+    site.write("copied");
+    check_copy(&page.block("oxkeeper copy"), "copied");
+}
+
+fn restore_points_in_time(page: &mut Page, site: &Site) {
+    let first = &site.members[0];
+    let zxid = site.write("b");
+    let time = first.run("date +%FT%T.%3N");
+    first.run("oxkeeper shell -server localhost:2181 deleteall /app");
+    // A member can apply a transaction before its own log has it.
+    let history = page.block("oxkeeper history");
+    ox_launch::wait_for("the deletion in the history", || {
+        let output = first.run(&history);
+        output.contains("deleted; previously \"b\"").then_some(())
+    });
+    first.run(page.inline("oxkeeper history --recursive zoo.cfg /app"));
+    let preview = page.block("--into");
+    let preview = preview.replace("0x200000046", &format!("{zxid:#x}"));
+    first.run(&preview);
+    first.run(&format!("{preview} {}", page.inline("--yes")));
+    site.assert_serves("b");
+
+    site.write("too late");
+    let restore = page.block("--to /restored");
+    first.run(&restore.replace("2026-11-22T11:20", time.trim()));
+    first.run("tar -cf /tmp/transfer.tar -C /restored version-2");
+    site.control_all("stop");
+    for host in &site.members {
+        transfer(first, host);
+        host.run("rm -r /data/version-2 /logs/version-2; mv version-2 /data");
+    }
+    site.control_all("start");
+    site.assert_serves("b");
+}
+
+/// Unpacks `/tmp/transfer.tar` of one host in the working directory of another.
+fn transfer(from: &Host, to: &Host) {
+    fs::copy(from.path("/tmp/transfer.tar"), to.path("/tmp/received.tar")).expect("copy the file");
+    to.run("tar -xf /tmp/received.tar");
+}

@@ -1,0 +1,102 @@
+//! Migrates and rolls back an ensemble in which each member has another launcher.
+
+use compat_tests::ensemble::wait_for;
+use compat_tests::suite::SkipReason;
+
+use super::host::Host;
+use super::page::Page;
+use super::site::Site;
+
+struct Launcher {
+    name: &'static str,
+    start: &'static str,
+    /// The first command of the launcher's block.
+    stop: &'static str,
+}
+
+const LAUNCHERS: [Launcher; 5] = [
+    Launcher {
+        name: "tarball",
+        start: "bin/zkServer.sh start",
+        stop: "bin/zkServer.sh stop",
+    },
+    Launcher {
+        name: "debian",
+        start: "service zookeeper start",
+        stop: "service zookeeper stop",
+    },
+    Launcher {
+        name: "kafka",
+        start: "bin/zookeeper-server-start.sh -daemon config/zookeeper.properties",
+        stop: "bin/zookeeper-server-stop.sh",
+    },
+    Launcher {
+        name: "bigtop",
+        start: "service zookeeper-server start",
+        stop: "service zookeeper-server stop",
+    },
+    Launcher {
+        name: "hbase",
+        start: "bin/hbase-daemon.sh start zookeeper",
+        stop: "bin/hbase-daemon.sh stop zookeeper",
+    },
+];
+
+pub(super) fn follow() -> Result<(), SkipReason> {
+    let mut page = Page::read("getting-started/migration.md");
+    let site = Site::create(5, "dataLogDir=/logs")?;
+    let mut members: Vec<_> = site.members.iter().zip(&LAUNCHERS).collect();
+    for (host, launcher) in &members {
+        host.install_apache(launcher.name)?;
+        launch(host, launcher.start);
+    }
+    site.write("Apache");
+
+    let create_stand_in = page.block("java-stand-in").replace(
+        "/usr/lib/jvm/java-17-openjdk-amd64",
+        "$(dirname $(dirname $(readlink -f /usr/bin/java)))",
+    );
+    for host in &site.members {
+        host.run(&create_stand_in);
+        host.run(page.inline("oxkeeper trial check --stand-in zoo.cfg"));
+    }
+    site.members[0].run(page.inline("oxkeeper backup zoo.cfg before.tar"));
+
+    let srvr = page.block("four-letter-word");
+    members.sort_by_cached_key(|(host, _)| host.wait_until_serving().contains("Mode: leader"));
+    for (host, launcher) in &members {
+        site.wait_until_serving();
+        host.run(page.inline("oxkeeper cluster status zoo.cfg"));
+        let block = page.block(launcher.stop);
+        let switch = block.strip_suffix(&srvr).expect("the block ends with srvr");
+        launch(host, switch);
+        wait_for("srvr to name Oxkeeper and a mode", || {
+            let (_, output) = host.try_run(&srvr);
+            (output.contains("-oxkeeper-") && output.contains("Mode: ")).then_some(())
+        });
+    }
+    site.assert_serves("Apache");
+    site.write("Oxkeeper");
+
+    members.sort_by_cached_key(|(host, _)| host.wait_until_serving().contains("Mode: leader"));
+    for (host, launcher) in &members {
+        let stop = match launcher.name {
+            "hbase" => page.inline("/opt/oxkeeper/bin/zkServer.sh --config DIR stop"),
+            _ => launcher.stop,
+        };
+        launch(host, stop);
+        host.run(page.inline("oxkeeper rollback-check zoo.cfg"));
+        host.run("rm -f java.env /etc/default/zookeeper");
+        launch(host, launcher.start);
+        assert!(!host.wait_until_serving().contains("oxkeeper"));
+    }
+    site.assert_serves("Oxkeeper");
+    page.assert_all_blocks_used();
+    Ok(())
+}
+
+#[track_caller]
+fn launch(host: &Host, script: &str) {
+    let script = script.replace("DIR", "/etc/zookeeper/conf");
+    host.run(&format!("cd /srv/zookeeper\n{script}"));
+}

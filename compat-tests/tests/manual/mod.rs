@@ -1,0 +1,24 @@
+//! Runs the commands of the manual as they are printed, on hosts that have the names, ports and
+//! paths of its examples. A test fails if its page has a command block that it does not account
+//! for.
+
+mod backup;
+mod evaluating;
+mod host;
+mod migration;
+mod page;
+mod recovery;
+mod site;
+
+use compat_tests::faults::namespaces::reexec_in_namespaces;
+use compat_tests::suite::{self, TestCase};
+
+pub(crate) fn tests() -> Vec<TestCase> {
+    let tests = suite::test_cases(&[
+        ("evaluation_page_can_be_followed", evaluating::follow),
+        ("migration_page_can_be_followed", migration::follow),
+        ("backup_page_can_be_followed", backup::follow),
+        ("recovery_page_can_be_followed", recovery::follow),
+    ]);
+    suite::with_setup(reexec_in_namespaces, tests)
+}

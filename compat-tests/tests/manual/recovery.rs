@@ -1,0 +1,79 @@
+//! Repairs a member, recovers a quorum, and reunites a member's logs.
+
+use compat_tests::suite::SkipReason;
+
+use super::page::Page;
+use super::site::{Site, assert_serves};
+
+const REPAIR: &str = "oxkeeper repair-from-peers zoo.cfg";
+
+pub(super) fn follow() -> Result<(), SkipReason> {
+    let mut page = Page::read("operating/recovery.md");
+    let site = Site::create(3, "dataLogDir=/logs")?;
+    site.control_all("start");
+    repair_one_member(&mut page, &site);
+    recover_the_quorum(&page, &site);
+    move_misplaced_logs(&mut page, &site);
+    page.omit("kubectl debug", "it needs a Kubernetes cluster");
+    page.assert_all_blocks_used();
+    Ok(())
+}
+
+fn repair_one_member(page: &mut Page, site: &Site) {
+    let host = &site.members[0];
+    site.write("repaired");
+    // A write as a standalone server forks the member's history.
+    host.control("stop");
+    host.run("mv zoo.cfg member.cfg; grep -v ^server member.cfg > zoo.cfg");
+    host.control("start");
+    host.wait_until_serving();
+    host.run("oxkeeper shell -server localhost:2181 create /unreplicated; mv member.cfg zoo.cfg");
+    // The comparison ends at the leader's zxid, so the ensemble must get ahead.
+    for _ in 0..2 {
+        assert_serves(&site.members[1], "repaired");
+    }
+
+    host.run(page.inline(REPAIR));
+    let restart = page.inline("zkServer.sh restart");
+    host.run(&format!("ZOOCFGDIR=$PWD {restart}"));
+    site.assert_serves("repaired");
+
+    let snapshot = host.run("cd /data/version-2; ls -t snapshot.* | head -1");
+    let logs = page.inline("--data-log-dir /logs/version-2/oxkeeper.quarantine/1-snap");
+    let compare = format!("{} {logs}", page.block("oxkeeper compare")).replace("-snap", "-repair");
+    let (code, output) = host.try_run(&compare.replace("snapshot.30000000c", snapshot.trim()));
+    assert!(output.contains("- /unreplicated"), "{code:?}: {output}");
+}
+
+fn recover_the_quorum(page: &Page, site: &Site) {
+    let (kept, lost) = (&site.members[0], &site.members[1..]);
+    site.write("recovered");
+    site.control_all("stop");
+    for host in lost {
+        host.run("rm -r /data/*");
+    }
+    let (code, preview) = kept.try_run(page.inline("oxkeeper recover zoo.cfg"));
+    assert!(code == Some(3) && preview.contains("zxid"), "{preview}");
+    kept.run(page.inline("oxkeeper recover zoo.cfg --yes"));
+    kept.control("start");
+    for (id, host) in (2..).zip(lost) {
+        host.run(&format!("echo {id} > /data/myid"));
+        host.run(page.inline(REPAIR));
+        host.control("start");
+        host.wait_until_serving();
+        host.run(page.inline("oxkeeper status zoo.cfg"));
+    }
+    site.assert_serves("recovered");
+}
+
+fn move_misplaced_logs(page: &mut Page, site: &Site) {
+    let host = &site.members[0];
+    host.run("sed -i 's/^dataLogDir/#&/' zoo.cfg");
+    host.control("restart");
+    site.write("moved");
+    host.control("stop");
+    host.run("sed -i 's/^#dataLogDir/dataLogDir/' zoo.cfg");
+    host.run(&page.block("mv /logs/version-2"));
+    host.control("start");
+    site.assert_serves("moved");
+}
