@@ -7,6 +7,7 @@ mod differing_trees;
 mod old_leaders;
 mod old_versions;
 mod replay;
+mod run;
 mod shadow;
 
 use std::path::Path;
@@ -19,7 +20,7 @@ use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::wire::{Client, JuteWriter, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
+    let mut tests = suite::test_cases(&[
         (
             "zoo_cfg_and_the_default_target_serve_every_command",
             command_line::targets_are_shared,
@@ -189,7 +190,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "differing_trees_are_not_reported_for_a_busy_ensemble",
             differing_trees::busy_ensemble_raises_no_alarm,
         ),
-    ])
+    ]);
+    tests.extend(run::tests());
+    tests.extend(replay::completeness::tests());
+    tests.extend(shadow::leader_cost::tests());
+    tests
 }
 
 /// The digest identity of `ann:secret`.

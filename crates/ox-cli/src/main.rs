@@ -124,7 +124,8 @@ enum Command {
     Compare(compare::CompareArgs),
     /// List the logged changes to a znode, with the previous values
     ///
-    /// Exits with 3 if records are missing from the logs.
+    /// Exits with 0 if the history is complete since the oldest log, 3 if changes may be missing, and
+    /// 1 if the files cannot be read.
     History(history::HistoryArgs),
     /// Export a subtree as text
     ///

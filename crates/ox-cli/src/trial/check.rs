@@ -11,7 +11,7 @@ mod report;
 mod source;
 mod trees;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
@@ -25,7 +25,10 @@ use crate::memory_budget::run_within_memory_budget;
 use crate::output::{self, ignore_broken_pipe};
 use crate::progress::ProgressIndicator;
 use jvm::RunningJvm;
-use report::Report;
+
+pub(super) use report::{Finding, Report};
+pub(super) use source::{list_changes, parse_version};
+pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};
 
 #[derive(clap::Args)]
 pub(crate) struct CheckArgs {
@@ -55,7 +58,25 @@ pub(super) fn run(arguments: CheckArgs) -> ExitCode {
 }
 
 fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
-    let path = std::path::absolute(&arguments.config)?;
+    let parse = |text: &String| SystemProperty::parse(text, SettingOrigin::Arguments);
+    let flags = arguments.properties.iter().map(parse).collect();
+    let (mut report, config) = check_member(&arguments.config, flags, arguments.stand_in)?;
+    if let Some(TreeAgreement::Different(finding) | TreeAgreement::Unknown(finding)) =
+        config.and_then(|config| compare_members(&config, report.is_serving))
+    {
+        report.add_warning(finding.what, finding.remedy);
+    }
+    Ok(report)
+}
+
+/// Checks one server, and also returns its configuration if that is valid. This process adopts the
+/// working directory of the server's JVM.
+pub(super) fn check_member(
+    path: &Path,
+    flags: Vec<SystemProperty>,
+    stand_in: bool,
+) -> Result<(Report, Option<Config>), CallerError> {
+    let path = std::path::absolute(path)?;
     let name = path.to_string_lossy().into_owned();
     let found = path.metadata();
     if !found.map_err(|error| format!("{name}: {error}"))?.is_file() {
@@ -68,12 +89,9 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
         let dir = process.resolve(".".as_ref());
         std::env::set_current_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     }
-    let parse = |text: &String| SystemProperty::parse(text, SettingOrigin::Arguments);
-    let flags = arguments.properties.iter().map(parse).collect();
-
     let mut report = Report::default();
     let jvm = RunningJvm::inspect(process.as_ref(), &mut report);
-    let mut launch = if arguments.stand_in {
+    let mut launch = if stand_in {
         jvm.to_stand_in(flags, name, &mut report)
     } else {
         report_inherited_variables(&mut report);
@@ -84,7 +102,7 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
         .as_ref()
         .is_some_and(|it| is_running_with(it, &path))
         && jvm.has_same_auth_providers(&launch.sources.flags);
-    if let Some(process) = process.as_ref().filter(|_| !arguments.stand_in) {
+    if let Some(process) = process.as_ref().filter(|_| !stand_in) {
         properties::check(process, jvm.properties(), &path, &mut launch, &mut report);
         launch.env_files.unresolved.clear();
     }
@@ -94,24 +112,22 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
         .chain(launch.env_files.applied.clone())
         .collect();
     for problem in &launch.env_files.unresolved {
-        let remedy = "run this check while the server is running, so that its flags can be read";
-        report.add_blocker(problem, remedy);
+        let remedy = "run this check while the server is running, so that its flags can be read. \
+                      That works only for a member that runs Apache ZooKeeper";
+        report.add_setting_blocker(problem, remedy);
     }
     match launch.load() {
         Ok(config) => {
             add_config_warnings(&config.warnings, &mut report);
-            check_relative_dirs(
-                &config,
-                process.is_some() && !arguments.stand_in,
-                &mut report,
-            )?;
+            check_relative_dirs(&config, process.is_some() && !stand_in, &mut report)?;
             check_certificates(&config, &mut report);
             let server = source::check(&config, process.as_ref(), &mut report);
             host::check_ports(&config, server.as_ref(), &mut report);
             host::check_permissions(&config, &mut report);
             let progress = server.and_then(|server| server.progress);
             data::check(&config, progress, has_same_providers, &mut report)?;
-            trees::check(&config, progress.is_some(), &mut report);
+            report.is_serving = progress.is_some();
+            Ok((report, Some(config)))
         }
         Err(errors) => {
             add_config_warnings(&errors.warnings, &mut report);
@@ -122,19 +138,28 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
                     }
                     false => "correct or remove the setting, and run this check again",
                 };
-                report.add_blocker(problem, remedy);
+                report.add_setting_blocker(problem, remedy);
             }
+            Ok((report, None))
         }
     }
-    Ok(report)
 }
 
 fn add_config_warnings(warnings: &[ConfigWarning], report: &mut Report) {
     for warning in warnings.iter().filter(|it| !jvm::is_jvm_warning(it)) {
-        report.add_warning(
-            warning,
-            "correct or remove the setting, unless this is intended",
-        );
+        if warning.text.starts_with("set the same value") {
+            report.add_warning(
+                warning,
+                "keep the setting, and compare it with the other members and the clients",
+            );
+        } else {
+            let remedy = "correct or remove the setting, unless this is intended";
+            report.add_setting_warning(
+                &warning.origin,
+                &warning.key,
+                Finding::new(warning, remedy),
+            );
+        }
     }
 }
 

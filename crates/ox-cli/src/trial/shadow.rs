@@ -12,19 +12,22 @@ mod store;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use ox_config::Config;
+use ox_config::{Config, ConnectionPurpose};
+use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
+use tokio_util::sync::CancellationToken;
 
 use super::stop::stop_on_signal;
-use crate::access::{ClientOptions, ServerTarget, TargetKind};
+use crate::access::{ClientOptions, ServerTarget, TargetKind, locate_servers};
 use crate::doctor::load_server_config;
-use crate::four_letter_word::select_server;
+use crate::four_letter_word::{query, select_server};
 use crate::memory_budget::run_within_memory_budget;
 use crate::observer::{VotingMembers, read_membership};
 use crate::output::{self, ignore_broken_pipe};
-use crate::remote_tree::background_runtime;
+use crate::remote_tree::{background_runtime, ignore_chroot};
 use follow::Shadow;
-use report::Report;
+
+pub(super) use report::Report;
 
 #[derive(clap::Args)]
 pub(crate) struct ShadowArgs {
@@ -42,11 +45,14 @@ pub(crate) struct ShadowArgs {
 }
 
 pub(super) fn run(arguments: ShadowArgs) -> ExitCode {
+    if let Some(code) = crate::observer::supervise_if_init() {
+        return code;
+    }
     output::run(|out| {
         let json = arguments.json;
         let (report, ended) = run_within_memory_budget(move || shadow(&arguments))?;
         if report.has_synchronized() {
-            ignore_broken_pipe(report.print(json, out))?;
+            ignore_broken_pipe(report.print(json, ended.is_err(), out))?;
         }
         ended?;
         match (report.has_synchronized(), report.mismatches) {
@@ -65,10 +71,32 @@ fn shadow(arguments: &ShadowArgs) -> Result<(Report, Result<(), CallerError>), C
         .transpose()?;
     store::prepare_dir(&arguments.data_dir, config.as_deref())?;
     let voters = find_voters(name, config.as_deref(), options)?;
+    let server_version = query_version(name, options);
     background_runtime()?.block_on(async {
-        let shadow = Shadow::new(voters, &arguments.data_dir, stop_on_signal()?);
-        Ok(shadow.run().await)
+        let shadow = Shadow::new(voters, Some(&arguments.data_dir), stop_on_signal()?);
+        let (mut report, ended) = shadow.run().await;
+        report.server_version = server_version;
+        Ok((report, ended.map(drop)))
     })
+}
+
+/// Follows the ensemble until `stop` without writing files. Also returns the final state, if the
+/// shadow was synchronized.
+pub(super) async fn follow_in_memory(
+    voters: VotingMembers,
+    stop: CancellationToken,
+) -> (Report, Result<Option<RebuiltState>, CallerError>) {
+    Shadow::new(voters, None, stop).run().await
+}
+
+pub(super) fn query_version(target: &str, options: &ClientOptions) -> Option<String> {
+    let (servers, sources) = locate_servers(target, options).ok()?;
+    let tls = options
+        .load(&sources, ConnectionPurpose::FourLetterWord)
+        .ok()?
+        .tls;
+    let server = select_server(&servers, tls.as_ref()).ok()?;
+    super::check::parse_version(&query(&server, "srvr", tls.as_ref()).ok()?)
 }
 
 fn find_voters(
@@ -86,7 +114,8 @@ fn find_voters(
         let ensemble = config.ensemble.as_ref().ok_or_else(standalone)?;
         return VotingMembers::from_config(config, &ensemble.members);
     }
-    let target = ServerTarget::resolve(name, options)?;
+    let mut target = ServerTarget::resolve(name, options)?;
+    ignore_chroot(&mut target);
     let server = select_server(&target.servers, target.words.tls.as_ref())?;
     let membership = read_membership(&server, &target)?.ok_or_else(standalone)?;
     VotingMembers::from_server(&membership, &server)

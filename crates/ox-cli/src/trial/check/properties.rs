@@ -10,7 +10,7 @@ use ox_platform::JavaProcess;
 use ox_proto::properties;
 use ox_txnlog::shell_quote;
 
-use super::report::Report;
+use super::report::{Finding, Report};
 
 /// The prefixes of the properties that affect how a server serves its clients.
 const SERVER_PREFIXES: [&str; 11] = [
@@ -156,7 +156,7 @@ pub(super) fn check(
     }
 
     for problem in &env_files.unresolved {
-        report.add_warning(
+        let finding = Finding::new(
             format!("{problem}. This check uses the running JVM's flags instead"),
             format!(
                 "start Oxkeeper with zkServer.sh --config {} start {}, which runs a shell",
@@ -164,6 +164,7 @@ pub(super) fn check(
                 shell_quote(Path::new(config.file_name().unwrap_or_default()))
             ),
         );
+        report.add_setting_warning(&problem.origin, &problem.key, finding);
     }
     // The scripts that load the files also set this property.
     if needs_shell

@@ -5,51 +5,130 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
+use ox_config::{ConfigProblem, SettingOrigin};
 use ox_proto::Zxid;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::text::{escape_message, format_count};
 use serde_json::json;
 
 #[derive(Default)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// The process whose JVM flags were read.
-    pub(super) pid: Option<u32>,
+    pub(crate) pid: Option<u32>,
     /// The version of the running server.
-    pub(super) version: Option<String>,
+    pub(crate) version: Option<String>,
     /// The files that the settings come from.
     pub(super) files: Vec<PathBuf>,
     /// The data, if it was loaded.
-    pub(super) data: Option<DataSummary>,
-    blockers: Vec<Finding>,
-    warnings: Vec<Finding>,
+    pub(crate) data: Option<DataSummary>,
+    /// Whether the running server has answered `srvr` with its state.
+    pub(super) is_serving: bool,
+    blockers: Vec<(Finding, Topic)>,
+    warnings: Vec<(Finding, Topic)>,
 }
 
-pub(super) struct DataSummary {
-    pub(super) znodes: usize,
+pub(crate) struct DataSummary {
+    pub(crate) znodes: usize,
     pub(super) zxid: Zxid,
-    pub(super) tree_bytes: u64,
+    pub(crate) tree_bytes: u64,
     /// The memory to provision for the server.
-    pub(super) recommended_bytes: u64,
+    pub(crate) recommended_bytes: u64,
 }
 
-struct Finding {
-    what: String,
-    remedy: String,
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Finding {
+    pub(crate) what: String,
+    pub(crate) remedy: String,
+}
+
+impl Finding {
+    pub(crate) fn new(what: impl Display, remedy: impl Display) -> Self {
+        let (what, remedy) = (what.to_string(), remedy.to_string());
+        Self { what, remedy }
+    }
+
+    pub(crate) fn to_json(&self) -> serde_json::Value {
+        json!({"what": self.what, "remedy": self.remedy})
+    }
+}
+
+enum Topic {
+    General,
+    /// Behaviour that differs from the running release.
+    Change,
+    /// A message of the configuration parser, with the setting's location. It may quote a value,
+    /// and a mistake in the file can put a password into any value or key.
+    Setting(String),
+}
+
+impl Topic {
+    fn setting(origin: &SettingOrigin, key: &str) -> Self {
+        let name = key.trim_start_matches("-D");
+        let names = [name, name.trim_start_matches("zookeeper.")];
+        Self::Setting(if names.into_iter().any(ox_config::keys::is_known) {
+            format!("{key} ({origin})")
+        } else {
+            format!("a setting ({origin})")
+        })
+    }
 }
 
 impl Report {
     /// Adds a reason why the server would not start, or would not serve its clients.
     pub(super) fn add_blocker(&mut self, what: impl Display, remedy: impl Display) {
-        let (what, remedy) = (what.to_string(), remedy.to_string());
-        self.blockers.push(Finding { what, remedy });
+        self.blockers
+            .push((Finding::new(what, remedy), Topic::General));
     }
 
     pub(super) fn add_warning(&mut self, what: impl Display, remedy: impl Display) {
-        let (what, remedy) = (what.to_string(), remedy.to_string());
-        self.warnings.push(Finding { what, remedy });
+        self.warnings
+            .push((Finding::new(what, remedy), Topic::General));
     }
 
-    pub(super) fn is_ready(&self) -> bool {
+    pub(super) fn add_change(&mut self, change: Finding) {
+        self.warnings.push((change, Topic::Change));
+    }
+
+    pub(super) fn add_setting_blocker(&mut self, problem: &ConfigProblem, remedy: &str) {
+        let topic = Topic::setting(&problem.origin, &problem.key);
+        self.blockers.push((Finding::new(problem, remedy), topic));
+    }
+
+    pub(super) fn add_setting_warning(
+        &mut self,
+        origin: &SettingOrigin,
+        key: &str,
+        finding: Finding,
+    ) {
+        self.warnings.push((finding, Topic::setting(origin, key)));
+    }
+
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &Finding> {
+        let warnings = self.warnings.iter();
+        warnings.filter_map(|(finding, topic)| matches!(topic, Topic::Change).then_some(finding))
+    }
+
+    /// Returns the blockers, without text that is quoted from the configuration.
+    pub(crate) fn shareable_blockers(&self) -> Vec<Finding> {
+        to_shareable(&self.blockers, "cannot start because of")
+    }
+
+    /// Like [`Self::shareable_blockers`], for the warnings other than [`Self::changes`].
+    pub(crate) fn shareable_warnings(&self) -> Vec<Finding> {
+        to_shareable(&self.warnings, "warns about")
+    }
+
+    pub(crate) fn print_blockers(&self, out: &mut impl Write) -> io::Result<()> {
+        self.blockers.iter().try_for_each(|(finding, _)| {
+            writeln!(
+                out,
+                "the check found a blocker: {}",
+                escape_message(&finding.what)
+            )
+        })
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
         self.blockers.is_empty()
     }
 
@@ -79,7 +158,7 @@ impl Report {
             None => "Data:     not checked\n".to_owned(),
         };
         for (label, findings) in [("warning", &self.warnings), ("blocker", &self.blockers)] {
-            for Finding { what, remedy } in findings {
+            for (Finding { what, remedy }, _) in findings {
                 text += &format!("\n{label}: {what}\n remedy: {remedy}\n");
             }
         }
@@ -93,9 +172,8 @@ impl Report {
     }
 
     fn to_json(&self, verdict: &str, files: &[String]) -> serde_json::Value {
-        let list = |findings: &[Finding]| -> Vec<_> {
-            let to_json = |it: &Finding| json!({"what": it.what, "remedy": it.remedy});
-            findings.iter().map(to_json).collect()
+        let list = |findings: &[(Finding, Topic)]| {
+            Vec::from_iter(findings.iter().map(|(finding, _)| finding.to_json()))
         };
         let data = self.data.as_ref().map(|data| {
             json!({
@@ -115,4 +193,19 @@ impl Report {
             "warnings": list(&self.warnings),
         })
     }
+}
+
+fn to_shareable(findings: &[(Finding, Topic)], verb: &str) -> Vec<Finding> {
+    let shareable = findings.iter().filter_map(|(finding, topic)| match topic {
+        Topic::General => Some(finding.clone()),
+        Topic::Change => None,
+        Topic::Setting(setting) => Some(Finding::new(
+            format!(
+                "Oxkeeper {verb} {setting}. 'oxkeeper trial check' prints the reason, which is \
+                 omitted here because it may quote a secret"
+            ),
+            &finding.remedy,
+        )),
+    });
+    shareable.collect()
 }

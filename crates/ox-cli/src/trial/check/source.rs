@@ -11,7 +11,7 @@ use ox_toolkit::apache_process::find_config_file;
 use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 
 use self::changes::Release;
-use super::report::Report;
+use super::report::{Finding, Report};
 use crate::four_letter_word::query;
 
 /// The server that Oxkeeper would replace.
@@ -104,6 +104,11 @@ pub(super) fn check(
     is_running.then_some(server)
 }
 
+/// Returns the changes for a migration from `version`. What is unknown excludes no change.
+pub(crate) fn list_changes(config: Option<&Config>, version: Option<&str>) -> Vec<Finding> {
+    changes::find_changes(config, version.and_then(parse_release)).collect()
+}
+
 /// Returns the PID of the Oxkeeper server that has locked `dataDir`.
 fn find_lock_holder(config: &Config) -> Option<u32> {
     let is_lock = |file: &Path| file.ends_with(LOCK_FILE_NAME);
@@ -137,7 +142,7 @@ fn query_srvr(
         .find_map(|endpoint| query(&endpoint, "srvr", None).ok())
 }
 
-fn parse_version(srvr: &str) -> Option<String> {
+pub(crate) fn parse_version(srvr: &str) -> Option<String> {
     let line = srvr.lines().next()?.strip_prefix("Zookeeper version: ")?;
     line.split(',').next().map(str::to_owned)
 }

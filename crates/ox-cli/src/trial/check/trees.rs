@@ -9,7 +9,7 @@ use std::time::Duration;
 use ox_config::Config;
 use ox_proto::{ClientAddress, Endpoint, EnsembleMember, ServerId, Zxid};
 
-use super::report::Report;
+use super::report::Finding;
 use crate::four_letter_word::query;
 
 /// How often a difference in the number of znodes must be seen again. `srvr` may show a transaction
@@ -35,14 +35,20 @@ enum Verdict {
     Different(String, [Endpoint; 2]),
 }
 
-/// Compares the members' trees. `is_running` says whether the checked server responds to `srvr`.
-pub(super) fn check(config: &Config, is_running: bool, report: &mut Report) {
-    let Some(ensemble) = config.ensemble.as_ref() else {
-        return;
-    };
-    let listed = &ensemble.members.members;
+/// Whether all members serve the same tree.
+#[derive(Clone)]
+pub(crate) enum TreeAgreement {
+    Equal,
+    Different(Finding),
+    Unknown(Finding),
+}
+
+/// Compares the members' trees, if there are several. `is_running` says whether the checked server
+/// responds to `srvr`.
+pub(crate) fn compare_members(config: &Config, is_running: bool) -> Option<TreeAgreement> {
+    let listed = &config.ensemble.as_ref()?.members.members;
     if listed.len() < 2 {
-        return;
+        return None;
     }
     let own_port = config.client.as_ref().map(|listen| listen.port);
     let locate = |(&id, member)| Some((id, client_endpoint(member, own_port)?));
@@ -54,38 +60,40 @@ pub(super) fn check(config: &Config, is_running: bool, report: &mut Report) {
         (true, false) => Err("the configuration does not give their client ports".to_owned()),
         (true, true) => compare(&members),
     };
-    match verdict {
-        Ok(Verdict::Equal) => {}
-        Ok(Verdict::Different(evidence, [first, second])) => report.add_warning(
-            format!(
-                "the members serve different trees: {evidence}. Oxkeeper will keep one tree, and \
+    Some(match verdict {
+        Ok(Verdict::Equal) => TreeAgreement::Equal,
+        Ok(Verdict::Different(evidence, [first, second])) => {
+            TreeAgreement::Different(Finding::new(
+                format!(
+                    "the members serve different trees: {evidence}. Oxkeeper will keep one tree, and \
                  quarantine the others"
-            ),
-            format!(
-                "list the differences with 'oxkeeper compare {first} {second}'. To choose the \
+                ),
+                format!(
+                    "list the differences with 'oxkeeper compare {first} {second}'. To choose the \
                  tree, make a member that has it the leader, and restart each of the others with \
                  an empty version-2 directory"
-            ),
-        ),
+                ),
+            ))
+        }
         Err(reason) => {
             let pair = match &members[..] {
                 [(_, first), (_, second), ..] if is_located => format!("{first} {second}"),
                 _ => "HOST1:PORT HOST2:PORT".to_owned(),
             };
-            report.add_warning(
+            TreeAgreement::Unknown(Finding::new(
                 format!("could not check whether the members serve the same tree: {reason}"),
                 format!(
                     "compare one member with each of the others, as in 'oxkeeper compare {pair}'. \
                      From ZooKeeper 3.6 on, this check compares digests if \
                      4lw.commands.whitelist includes hash on every member"
                 ),
-            );
+            ))
         }
-    }
+    })
 }
 
 /// Returns a member's client address. Without one in its line, it is assumed to use `own_port`.
-fn client_endpoint(member: &EnsembleMember, own_port: Option<u16>) -> Option<Endpoint> {
+pub(crate) fn client_endpoint(member: &EnsembleMember, own_port: Option<u16>) -> Option<Endpoint> {
     let host = &member.addresses.first()?.host;
     Some(match &member.client {
         Some(client) if [ClientAddress::ANY_HOST, "::"].contains(&client.host.as_str()) => {
@@ -116,10 +124,16 @@ fn compare(members: &[Member]) -> Result<Verdict, String> {
             unknown.get_or_insert(format!("{} is unreachable or not serving", name(member)));
             continue;
         };
-        let mut digests = parse_digests(&query(&member.1, "hash", None).unwrap_or_default());
+        let response = query(&member.1, "hash", None).unwrap_or_default();
+        let mut digests = parse_digests(&response);
         // A change of leader can alter a tree without a transaction.
         digests.retain(|zxid, _| zxid.epoch() == summary.zxid.epoch());
-        if digests.is_empty() {
+        if response.contains("not in the whitelist") {
+            unknown.get_or_insert(format!(
+                "{} reports no digest, because hash is not in its whitelist",
+                name(member)
+            ));
+        } else if digests.is_empty() {
             unknown.get_or_insert(format!(
                 "{} reports no digest from the current epoch; one is recorded every 128 transactions",
                 name(member)

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::lag::LagTracker;
 use super::replica::Replica;
 use super::report::Report;
-use crate::observer::{LeaderConnection, LeaderEvent, VotingMembers};
+use crate::observer::{LeaderConnection, LeaderEvent, SHADOW_ID, VotingMembers};
 use crate::progress::ProgressIndicator;
 
 /// The time allowed for a synchronization, during which the leader queues all new transactions.
@@ -34,7 +34,8 @@ const MAX_BATCH_EVENTS: usize = 1000;
 
 pub(super) struct Shadow<'a> {
     voters: VotingMembers,
-    dir: &'a Path,
+    /// Where the data is stored. Without a directory, it is kept only in memory.
+    dir: Option<&'a Path>,
     stop: CancellationToken,
     progress: ProgressIndicator,
     replica: Option<Replica>,
@@ -56,7 +57,11 @@ enum Failure {
 }
 
 impl<'a> Shadow<'a> {
-    pub(super) fn new(voters: VotingMembers, dir: &'a Path, stop: CancellationToken) -> Self {
+    pub(super) fn new(
+        voters: VotingMembers,
+        dir: Option<&'a Path>,
+        stop: CancellationToken,
+    ) -> Self {
         Self {
             voters,
             dir,
@@ -69,12 +74,15 @@ impl<'a> Shadow<'a> {
         }
     }
 
-    /// Follows the ensemble until it is stopped or fails.
-    pub(super) async fn run(mut self) -> (Report, Result<(), CallerError>) {
+    /// Follows the ensemble until it is stopped or fails. Also returns the state, if it is consistent.
+    pub(super) async fn run(mut self) -> (Report, Result<Option<RebuiltState>, CallerError>) {
+        for limit in self.voters.unenforced_limits() {
+            self.progress.print_line(&format!("note: {limit}"));
+        }
         let started = Instant::now();
         let ended = self.follow_leaders().await;
         self.report.finish(started.elapsed());
-        let closed = self.replica.map_or(Ok(()), Replica::close);
+        let closed = self.replica.map(Replica::close).transpose();
         (self.report, ended.and(closed))
     }
 
@@ -82,7 +90,7 @@ impl<'a> Shadow<'a> {
         let (stop, mut costly_failures) = (self.stop.clone(), 0);
         loop {
             let after = self.replica.as_ref().map_or(Zxid::ZERO, Replica::zxid);
-            let opening = LeaderConnection::open(&self.voters, after);
+            let opening = LeaderConnection::open(&self.voters, SHADOW_ID, after);
             let followed = match stop.run_until_cancelled(opening).await {
                 None => return Ok(()),
                 Some(Err(error)) => Err(Failure::Lost(error)),

@@ -12,13 +12,18 @@ use super::store::Store;
 
 pub(super) struct Replica {
     state: RebuiltState,
-    /// The files, once the state is consistent.
+    is_consistent: bool,
+    /// The files, once the state is consistent, unless it is kept only in memory.
     store: Option<Store>,
 }
 
 impl Replica {
     pub(super) fn new(state: RebuiltState) -> Self {
-        Self { state, store: None }
+        Self {
+            state,
+            is_consistent: false,
+            store: None,
+        }
     }
 
     pub(super) fn zxid(&self) -> Zxid {
@@ -26,7 +31,7 @@ impl Replica {
     }
 
     pub(super) fn is_consistent(&self) -> bool {
-        self.store.is_some()
+        self.is_consistent
     }
 
     pub(super) fn is_verification_suspended(&self) -> bool {
@@ -41,11 +46,14 @@ impl Replica {
     /// it replaces the files there.
     pub(super) fn mark_consistent(
         &mut self,
-        dir: &Path,
+        dir: Option<&Path>,
         is_first: bool,
     ) -> Result<(), CallerError> {
         self.state.verify_digest_after_leader_sync(None);
-        self.store = Some(Store::create(dir, !is_first, &self.state)?);
+        if let Some(dir) = dir {
+            self.store = Some(Store::create(dir, !is_first, &self.state)?);
+        }
+        self.is_consistent = true;
         Ok(())
     }
 
@@ -63,7 +71,10 @@ impl Replica {
             .map_or(Ok(()), |store| store.flush(&self.state))
     }
 
-    pub(super) fn close(self) -> Result<(), CallerError> {
-        self.store.map_or(Ok(()), |store| store.close(&self.state))
+    pub(super) fn close(self) -> Result<RebuiltState, CallerError> {
+        if let Some(store) = self.store {
+            store.close(&self.state)?;
+        }
+        Ok(self.state)
     }
 }

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use ox_config::Config;
 
-use crate::trial::check::report::Report;
+use crate::trial::check::report::{Finding, Report};
 
 /// A major, minor and patch version.
 pub(super) type Release = (u32, u32, u32);
@@ -27,6 +27,19 @@ const OLDEST: Release = (0, 0, 0);
 const BEFORE_READ_CHECKS: &[Range<Release>] = &[OLDEST..(3, 8, 4), (3, 9, 0)..(3, 9, 2)];
 
 const CHANGES: &[Change] = &[
+    Change {
+        releases: &[OLDEST..(4, 0, 0)],
+        applies: |config| {
+            let ensemble = config.ensemble.as_ref();
+            ensemble.is_some_and(|ensemble| ensemble.settings.session_leases)
+        },
+        what: "Apache ZooKeeper keeps serving for syncLimit on a member that is cut off, but \
+               Oxkeeper's session leases disconnect a client before its session can expire. A pause \
+               between members can stall reads after 20% of the session timeout, and disconnect \
+               clients after 30%",
+        remedy: "use session timeouts well above three times the longest pause that you expect, or \
+                 set sessionLeases=false",
+    },
     Change {
         releases: BEFORE_READ_CHECKS,
         applies: checks_acls,
@@ -127,11 +140,15 @@ fn is_unset(config: &Config, key: &str) -> bool {
 }
 
 /// Returns the changes for a migration from `release`, or from any release if it is unknown.
-fn find_changes(config: &Config, release: Option<Release>) -> impl Iterator<Item = &Change> {
-    CHANGES.iter().filter(move |change| {
+pub(super) fn find_changes(
+    config: Option<&Config>,
+    release: Option<Release>,
+) -> impl Iterator<Item = Finding> {
+    let changes = CHANGES.iter().filter(move |change| {
         let differs = |release| change.releases.iter().any(|range| range.contains(&release));
-        release.is_none_or(differs) && (change.applies)(config)
-    })
+        release.is_none_or(differs) && config.is_none_or(change.applies)
+    });
+    changes.map(|change| Finding::new(change.what, change.remedy))
 }
 
 pub(super) fn report_changes(config: &Config, release: Option<Release>, report: &mut Report) {
@@ -141,8 +158,8 @@ pub(super) fn report_changes(config: &Config, release: Option<Release>, report: 
             "run this check while the server is running, or ignore those for other versions",
         );
     }
-    for change in find_changes(config, release) {
-        report.add_warning(change.what, change.remedy);
+    for change in find_changes(Some(config), release) {
+        report.add_change(change);
     }
 }
 
@@ -167,7 +184,8 @@ mod tests {
         ] {
             let text = format!("dataDir=/nonexistent\nclientPort=2181\n{setting}");
             let config = Config::from_text(&text).unwrap();
-            let is_listed = find_changes(&config, Some(release)).any(|it| it.what.contains(topic));
+            let is_listed = find_changes(Some(&config), Some(release))
+                .any(|change| change.what.contains(topic));
             assert_eq!(is_listed, expected, "{release:?} {setting} {topic}");
         }
     }

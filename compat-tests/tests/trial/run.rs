@@ -1,0 +1,318 @@
+//! Tests `oxkeeper trial run`.
+
+use std::fs;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::mpsc::{self, TryRecvError};
+
+use compat_tests::apache::ApacheVersion;
+use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, EnsembleBuilder};
+use compat_tests::server::ServerKind;
+use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::txnlog;
+use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
+use ox_launch::Process;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::{ANN_DIGEST, Run, command, create_with_acl, run, temporary_dir, write_file};
+
+const SEQUENTIAL: i32 = 2;
+const AUTH_XID: i32 = -4;
+
+pub(super) fn tests() -> Vec<TestCase> {
+    suite::test_cases(&[
+        (
+            "old_3.8_ensemble_is_judged_by_one_run",
+            apache_ensemble_is_judged,
+        ),
+        (
+            "run_reports_the_traffic_of_a_canary",
+            canary_traffic_is_reported,
+        ),
+        (
+            "run_reports_failures_and_leaves_only_its_report",
+            failures_are_reported,
+        ),
+        (
+            "run_quotes_no_secret_from_the_settings",
+            secrets_are_omitted,
+        ),
+    ])
+}
+
+/// Starts `oxkeeper trial` in `dir`, which is also its temporary directory, and waits until it follows the leader.
+fn start(dir: &Path, arguments: &str, log: &Path) -> Process {
+    let mut command = command(dir, &format!("trial {arguments}"));
+    let mut process = Process::spawn(command.env("TMPDIR", dir), log).expect("start oxkeeper");
+    process.wait_while_running("the shadow", |log| log.find("following server."));
+    process
+}
+
+fn stop(process: Process, signal: Signal) -> Run {
+    process.send_signal(signal);
+    let (status, text) = process.wait_for_exit(ENSEMBLE_TIMEOUT);
+    let code = status.expect(&text).code();
+    Run { code, text }
+}
+
+#[track_caller]
+fn expect_report(path: &Path, present: &[&str], absent: &[&str]) {
+    let text = fs::read_to_string(path).expect("read the report");
+    for fragment in present {
+        assert!(text.contains(fragment), "{fragment:?} is missing: {text}");
+    }
+    for fragment in absent {
+        assert!(!text.contains(fragment), "{fragment:?} is present: {text}");
+    }
+}
+
+fn read_json(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).expect("read the report")).expect("valid JSON")
+}
+
+/// Makes several times as many writes as a verdict needs.
+fn write_many(client: &mut Client) {
+    for _ in 0..400 {
+        client.create("/n", b"payload", SEQUENTIAL);
+    }
+}
+
+fn apache_ensemble_is_judged() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let plan = EnsembleBuilder::with_voters(&[ServerKind::Apache(ApacheVersion::V3_8_7); 2])
+        .with_config("preAllocSize", "64")
+        .with_quorum_tls_and_sasl(dir)?;
+    let mut ensemble = plan.write_configs(dir);
+    ensemble.start_all()?;
+    let follower = ensemble.learner_ids()[0];
+    let config = ensemble.home_dir(follower).join("zoo.cfg");
+    let begin = |options: &str, report: &str| {
+        let arguments = format!("run {} {options} --output {report}", config.display());
+        start(dir, &arguments, &dir.join(report).with_extension("log"))
+    };
+    let mut client = Client::connect(ensemble.client_address(follower));
+    create_with_acl(&mut client, "/<img src=x>&", "digest", ANN_DIGEST);
+    let private = ["tricted", "payload", ANN_DIGEST, "<img"];
+
+    stop(begin("--stand-in", "idle.html"), Signal::INT)
+        .expect(4, &["verified 0 writes", "\ninconclusive: "]);
+
+    let mut writer = Client::connect(ensemble.client_address(follower));
+    std::thread::scope(|scope| {
+        let (_running, ended) = mpsc::channel::<()>();
+        scope.spawn(move || {
+            while ended.try_recv() == Err(TryRecvError::Empty) {
+                writer.create("/busy", b"payload", SEQUENTIAL);
+            }
+        });
+        let trial = begin(&plan.property_flags(), "busy.html");
+        write_many(&mut client);
+        stop(trial, Signal::INT).expect(0, &["\nready: "]);
+    });
+    let expected = [
+        "<strong>ready<",
+        "Apache ZooKeeper 3.8.7",
+        "<dt>Interrupted<",
+        "the same data, ACLs and stats",
+        "session leases",
+        "logins, ACL enforcement, reads and watches",
+    ];
+    expect_report(&dir.join("busy.html"), &expected, &private);
+
+    // Oxkeeper would start without the JVM's JAAS file.
+    stop(begin("--json", "flags.json"), Signal::TERM).expect(3, &[r#""verdict":"blocked""#]);
+    let report = read_json(&dir.join("flags.json"));
+    for key in ["apacheBytes", "shadowBytes"] {
+        assert!(report["memory"][key].as_u64() > Some(1 << 20), "{report}");
+    }
+
+    let log = &txnlog::files_by_zxid(&ensemble.data_dir(follower), "log.")[0].1;
+    let bytes = fs::read(log).expect("read the log");
+    let offset = bytes.windows(10).position(|window| window == b"restricted");
+    let file = fs::File::options()
+        .write(true)
+        .open(log)
+        .expect("open the log");
+    // Adding 1, -2 and 1 to consecutive bytes preserves the Adler-32 checksum.
+    file.write_all_at(b"sct", offset.expect("the logged data") as u64)
+        .expect("write the log");
+    stop(begin("--stand-in", "altered.html"), Signal::INT).expect(3, &["\ndifferent: "]);
+    let expected = [
+        "<strong>different<",
+        "/&lt;img src=x&gt;&amp; differs in data",
+    ];
+    expect_report(&dir.join("altered.html"), &expected, &private);
+    Ok(())
+}
+
+fn canary_traffic_is_reported() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble =
+        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper, ServerKind::reference()])
+            .write_configs(dir);
+    ensemble.start_all()?;
+    let mut writer = Client::connect(ensemble.client_address(2));
+    writer.create("/watched", b"", 0);
+    let config = ensemble.home_dir(1).join("zoo.cfg");
+    let arguments = |report: &str| format!("run {} --output {report}", config.display());
+
+    let trial = start(dir, &arguments("unused.html"), &dir.join("unused.log"));
+    write_many(&mut writer);
+    stop(trial, Signal::INT).expect(4, &["served no reads", "restart another follower"]);
+    let expected = [
+        "Connected clients: 0.",
+        "Logins on server.1, which reports none",
+        "session leases",
+    ];
+    expect_report(&dir.join("unused.html"), &expected, &[]);
+
+    let mut client = Client::connect(ensemble.client_address(1));
+    client.get("/");
+    let trial = start(dir, &arguments("used.json"), &dir.join("used.log"));
+    let login = JuteWriter::new()
+        .write_int(0)
+        .write_string("digest")
+        .write_string("ann:secret");
+    client.call_with_xid(AUTH_XID, op::AUTH, &login);
+    for path in ["/watched", "/zookeeper"] {
+        client.call_expecting_success(
+            op::GET_DATA,
+            &JuteWriter::new().write_string(path).write_bool(true),
+        );
+    }
+    writer.call_expecting_success(op::SET_DATA, &set_data_body("/watched", b"new", -1));
+    client.receive_event();
+    write_many(&mut client);
+    stop(trial, Signal::INT).expect(0, &["served 2 reads", "\nready: "]);
+    let member = &read_json(&dir.join("used.json"))["members"][0];
+    assert_eq!([&member["clients"], &member["canary"]["watches"]], [1, 1]);
+    for (name, during, total) in [("reads", 2, 3), ("logins", 1, 1), ("watchEvents", 1, 1)] {
+        assert_eq!(
+            member["canary"][name],
+            json!({"duringTrial": during, "total": total}),
+            "{name}"
+        );
+    }
+    Ok(())
+}
+
+fn failures_are_reported() -> Result<(), SkipReason> {
+    let (home, reports) = (temporary_dir(), temporary_dir());
+    let (dir, log) = (reports.path(), |name: &str| home.path().join(name));
+    let mut ensemble =
+        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(home.path());
+    ensemble.start_all()?;
+    let (leader, followers) = (ensemble.wait_for_leader(), ensemble.learner_ids());
+    let config = ensemble
+        .home_dir(leader)
+        .join("zoo.cfg")
+        .display()
+        .to_string();
+    let address = ensemble.client_address(leader);
+    let trial = |target: &str, report: &str| {
+        run(
+            dir,
+            &format!("trial run {target} --duration 1s --output {report}"),
+        )
+    };
+
+    for output in ["missing/report.html", &config, "."] {
+        let text = trial(&config, output).expect(1, &["cannot create", output]);
+        assert!(!text.contains("shadowing"), "{text}");
+    }
+    trial("./missing.cfg", "none.html").expect(1, &["missing.cfg: No such file"]);
+    run(dir, &format!("trial run {config} --duration 10")).expect(2, &["with a unit"]);
+
+    // Sessions are not writes, so a health probe does not make an idle ensemble look busy.
+    let shadow = start(
+        home.path(),
+        &format!("shadow {config} --data-dir shadow"),
+        &log("shadow.log"),
+    );
+    for _ in 0..100 {
+        Client::connect(address).close();
+    }
+    let expected = [
+        "Finished:    2",
+        ", server 3.10.0",
+        "\ninconclusive: the shadow verified 0 writes",
+    ];
+    stop(shadow, Signal::INT).expect(0, &expected);
+
+    stop(
+        start(
+            dir,
+            &format!("run {config} --output killed.html"),
+            &log("killed.log"),
+        ),
+        Signal::KILL,
+    );
+    let expected = [
+        "<strong>inconclusive<",
+        "was killed",
+        "Nothing was verified",
+    ];
+    expect_report(&dir.join("killed.html"), &expected, &[]);
+
+    trial(&format!("{address}/kafka"), "remote.html").expect(4, &["shadowing", "pass its zoo.cfg"]);
+    ensemble.kill(followers[0]);
+    trial(&config, "degraded.html").expect(
+        3,
+        &[&format!("blocker: server.{} is not serving", followers[0])],
+    );
+    ensemble.kill(followers[1]);
+    ensemble.kill(leader);
+    trial(&config, "down.html").expect(3, &["\nblocked: "]);
+    expect_report(
+        &dir.join("down.html"),
+        &["Whether Oxkeeper can follow the leader"],
+        &["matched"],
+    );
+
+    let entries = fs::read_dir(dir).expect("list the directory").flatten();
+    let mut names = Vec::from_iter(entries.map(|entry| entry.file_name()));
+    names.sort();
+    assert_eq!(
+        names,
+        ["degraded.html", "down.html", "killed.html", "remote.html"]
+    );
+    Ok(())
+}
+
+fn secrets_are_omitted() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(dir);
+    let lines = [1, 2, 3].map(|sid| format!("server.{sid}={}\n", ensemble.server_line(sid)));
+    let valid = format!(
+        "dataDir={}\ninitLimit=5\nsyncLimit=2\n{}",
+        dir.display(),
+        lines.concat()
+    );
+    write_file(dir.join("zoo.cfg"), &valid);
+    write_file(dir.join("myid"), "1");
+    write_file(dir.join("java.env"), "JVMFLAGS=-Djute.maxbuffer=4194304\n");
+    run(dir, "trial check zoo.cfg").expect(0, &["of the ensemble\n remedy: keep the setting"]);
+
+    let mistakes = "maxClientCnxns=60\\\nssl.keyStore.password=hunter1\nhunter2\n\
+         ssl.pasword=\"hunter3\"\nssl.trustStore.password-hunter6=x\n";
+    write_file(dir.join("zoo.cfg"), &format!("{valid}\n{mistakes}"));
+    write_file(
+        dir.join("java.env"),
+        "JVMFLAGS='-Dzookeeper.snapCount=hunter4 -javaagent:a.jar=hunter5'\n",
+    );
+    run(dir, "trial check zoo.cfg").expect(3, &["hunter"]);
+    for report in ["report.html", "report.json"] {
+        run(dir, &format!("trial run zoo.cfg --output {report}")).expect(3, &["\nblocked: "]);
+        let expected = [
+            "because of maxClientCnxns (",
+            "snapCount (JVMFLAGS)",
+            "zoo.cfg:",
+        ];
+        expect_report(&dir.join(report), &expected, &["hunter"]);
+    }
+    Ok(())
+}
