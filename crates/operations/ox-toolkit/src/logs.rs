@@ -2,8 +2,9 @@
 //!
 //! Invariant: every readable record is returned once, in file order, and every corrupt region is
 //! reported. Detecting gaps, and deciding whether a server would accept the logs, is left to the
-//! caller. Memory use is one record.
+//! caller. Memory use is one record and the names of the logs.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use ox_jute::{DecodeError, Jute};
@@ -24,6 +25,8 @@ pub struct LogFilesCursor {
     log: Option<LogFile>,
     /// The directory to search for later logs, or `None` when reading a single file.
     dir: Option<PathBuf>,
+    /// The logs that followed the current one when the directory was last listed, newest first.
+    later: Vec<PathBuf>,
     /// If the file header is corrupt, the offset of the first record after it. Cleared once the
     /// corruption has been reported.
     after_header: Option<u64>,
@@ -162,6 +165,7 @@ impl LogFilesCursor {
             path,
             log,
             dir,
+            later: Vec::new(),
             after_header,
             at_end: false,
         })
@@ -210,7 +214,7 @@ impl LogFilesCursor {
                     return Ok(Some(LogItem::NotALog(FileKind::detect(&self.path)?)));
                 }
                 match next_log {
-                    Some(path) => *self = Self::open_file(path, self.dir.take())?,
+                    Some(path) => self.advance_to(path)?,
                     None => return Ok(None),
                 }
                 continue;
@@ -224,22 +228,40 @@ impl LogFilesCursor {
                     return Ok(Some(found));
                 }
                 Err(_) => match next_log {
-                    Some(path) => *self = Self::open_file(path, self.dir.take())?,
+                    Some(path) => self.advance_to(path)?,
                     None => return Ok(None),
                 },
             }
         }
     }
 
-    /// Returns the log that follows the current one.
-    fn next_log(&self) -> Result<Option<PathBuf>, IoFailure> {
+    fn advance_to(&mut self, path: PathBuf) -> Result<(), IoFailure> {
+        self.later.pop();
+        *self = Self {
+            later: std::mem::take(&mut self.later),
+            ..Self::open_file(path, self.dir.take())?
+        };
+        Ok(())
+    }
+
+    /// Returns the log that follows the current one. The directory is listed again only after the
+    /// last known log.
+    fn next_log(&mut self) -> Result<Option<PathBuf>, IoFailure> {
         let Some(dir) = &self.dir else {
             return Ok(None);
         };
-        let present = self.path.file_name().and_then(parse_log_name);
-        let found = list_log_files(&ArchiveAwareFs, dir).io_context("list", dir)?;
-        let next_log = found.into_iter().find(|&(_, zxid)| Some(zxid) > present);
-        Ok(next_log.map(|(path, _)| path))
+        let is_purged = |path: &mut PathBuf| {
+            let length = ArchiveAwareFs.length(path);
+            length.is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        };
+        while self.later.pop_if(is_purged).is_some() {}
+        if self.later.is_empty() {
+            let present = self.path.file_name().and_then(parse_log_name);
+            let found = list_log_files(&ArchiveAwareFs, dir).io_context("list", dir)?;
+            let later = found.into_iter().filter(|&(_, zxid)| Some(zxid) > present);
+            self.later = later.map(|(path, _)| path).rev().collect();
+        }
+        Ok(self.later.last().cloned())
     }
 }
 

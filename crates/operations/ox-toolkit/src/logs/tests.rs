@@ -126,3 +126,18 @@ fn non_consecutive_zxid_is_a_gap() {
     assert!(!gap(1, 2) && !gap(2, 2) && !gap(2, 0x1_0000_0001));
     assert!(!is_gap(None, Zxid(7)));
 }
+
+#[test]
+fn log_that_is_purged_while_reading_is_skipped() {
+    let root = tempfile::tempdir().unwrap();
+    let path = |zxid: i64| root.path().join(format!("log.{zxid}"));
+    for zxid in 1..=4 {
+        fs::write(path(zxid), encode_log_file([zxid])).unwrap();
+    }
+    let mut logs = LogFilesCursor::open(root.path()).unwrap();
+    while logs.path() != path(2) {
+        logs.next_item().unwrap().unwrap();
+    }
+    fs::remove_file(path(3)).unwrap();
+    assert_eq!(describe_log_items(&mut logs), ". 4 .");
+}
