@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use ox_proto::OpCode;
+use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::history::{
-    HistoryPrinter, HistoryScope, SessionAddresses, SubtreeDeletion, find_last_deletion,
-    read_znode_history,
+    HistoryPrinter, HistoryScope, SessionAddresses, SubtreeDeletion, find_enclosing_deletion,
+    find_last_deletion, read_znode_history,
 };
 use ox_toolkit::text::{escape_for_display, escape_message, format_count};
 use ox_toolkit::{operation, time};
@@ -74,8 +75,8 @@ fn print_history(
         is_complete: true,
     };
     read_znode_history(&directory, &scope, &mut printer)?;
+    let first = directory.logs.first().map_or(0, |(_, zxid)| zxid.0);
     if printer.events == 0 && !arguments.json {
-        let first = directory.logs.first().map_or(0, |(_, zxid)| zxid.0);
         let path = escape_for_display(&arguments.path);
         let is_filtered = arguments.since.is_some() || !arguments.op.is_empty();
         let changes = if is_filtered {
@@ -87,31 +88,62 @@ fn print_history(
             printer.out,
             "# no {changes} to {path} in the logs, which start at {first:#x}"
         )?;
-    } else if !arguments.json
-        && let Some(deletion) = find_last_deletion(&directory, &arguments.path)?
-    {
+    } else if !arguments.json {
         printer.out.flush()?;
-        eprintln!("{}", escape_message(&describe_undo(arguments, &deletion)));
+        if !directory.starts_at_first_txn() {
+            eprintln!("The logs start at {first:#x}, so any earlier changes are not listed.");
+        }
+        print_undo_commands(arguments, &directory)?;
     }
-    Ok(match printer.is_complete {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::from(3),
-    })
+    Ok(ExitCode::from(if printer.is_complete { 0 } else { 3 }))
 }
 
-fn describe_undo(arguments: &HistoryArgs, deletion: &SubtreeDeletion) -> String {
+fn print_undo_commands(
+    arguments: &HistoryArgs,
+    directory: &DataDirListing,
+) -> Result<(), CallerError> {
+    let path = &arguments.path;
+    let Some(deletion) = find_last_deletion(directory, path)? else {
+        return Ok(());
+    };
+    let size = |deletion: &SubtreeDeletion| {
+        let znodes = format_count(deletion.znodes, "znode");
+        format!(
+            "{znodes} in {}",
+            format_count(deletion.transactions, "transaction")
+        )
+    };
+    let command = format_restore_command(arguments, path, &deletion);
+    let text = match find_enclosing_deletion(directory, path)? {
+        Some((ancestor, whole)) => format!(
+            "{path} was last deleted as part of {ancestor}, whose deletion removed {}. To preview \
+             undoing all of it, run:\n  {}\nTo preview restoring only {path}, run:\n  {command}",
+            size(&whole),
+            format_restore_command(arguments, &ancestor, &whole),
+        ),
+        None => format!(
+            "The last deletion of {path} removed {}, counting only that subtree. To preview \
+             undoing it, run:\n  {command}",
+            size(&deletion)
+        ),
+    };
+    eprintln!("{}", escape_message(&text));
+    Ok(())
+}
+
+fn format_restore_command(
+    arguments: &HistoryArgs,
+    path: &str,
+    deletion: &SubtreeDeletion,
+) -> String {
     let logs = arguments.data_log_dir.iter();
     let logs: String = logs
         .map(|dir| format!(" --data-log-dir {}", shell_quote(dir)))
         .collect();
     format!(
-        "The last deletion of {} removed {} in {}. To preview undoing it, run:\n  \
-         oxkeeper restore {}{logs} --at {} --path {} --into HOST:PORT",
-        arguments.path,
-        format_count(deletion.znodes, "znode"),
-        format_count(deletion.transactions, "transaction"),
+        "oxkeeper restore {}{logs} --at {} --path {} --into HOST:PORT",
         shell_quote(&arguments.data_dir),
         deletion.before,
-        shell_quote(arguments.path.as_ref()),
+        shell_quote(path.as_ref()),
     )
 }

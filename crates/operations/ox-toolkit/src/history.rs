@@ -8,11 +8,13 @@
 
 mod addresses;
 mod deletion;
+mod ephemerals;
+mod initial_state;
 mod known_state;
 mod print;
 mod stored_acls;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
 use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, Zxid};
@@ -20,13 +22,18 @@ use ox_txnlog::CallerError;
 
 use crate::directory::DataDirListing;
 use crate::operation::is_within_subtree;
-use crate::records::{LogContinuity, RecordCursor, RecordEntry};
-use crate::snapshot::{self, SnapshotItem};
+use crate::records::{LogContinuity, RecordEntry, StrictCursor};
+use crate::text::{escape_for_display, format_count};
+use ephemerals::Ephemerals;
+use initial_state::InitialState;
 
 pub use addresses::SessionAddresses;
-pub use deletion::{SubtreeDeletion, find_last_deletion};
+pub use deletion::{SubtreeDeletion, find_enclosing_deletion, find_last_deletion};
 pub use known_state::{KnownState, VersionedData};
 pub use print::HistoryPrinter;
+
+/// How often one snapshot is read. Without a limit, every gap in a corrupt log would cost a read.
+const MAX_SNAPSHOT_READS: usize = 3;
 
 /// The znodes whose history is requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +104,7 @@ pub trait HistorySink {
         known: &KnownState,
     ) -> Result<(), CallerError>;
     fn on_change(&mut self, event: &ZnodeChangeEvent<'_>) -> Result<(), CallerError>;
-    /// Called with a warning when log records are missing before the next event.
+    /// Called with a warning when changes may be missing from the history.
     fn on_gap_warning(&mut self, text: &str) -> Result<(), CallerError>;
 }
 
@@ -111,12 +118,18 @@ pub fn read_znode_history(
     let mut history = HistoryTracker {
         scope,
         znodes: BTreeMap::new(),
+        ephemerals: Ephemerals::default(),
+        unresolved_closes: None,
+        snapshot_reads: HashMap::new(),
         reader: sink,
     };
     let first = directory.logs.first().map_or(Zxid::ZERO, |&(_, zxid)| zxid);
     history.load_snapshot(directory, first)?;
+    if directory.starts_at_first_txn() {
+        history.ephemerals.mark_all_known();
+    }
     history.report_initial_state(first)?;
-    let mut records = RecordCursor::starting_after(directory, None);
+    let mut records = StrictCursor::starting_after(directory, None)?;
     while let Some(RecordEntry { record, before }) = records.next_entry()? {
         match before {
             LogContinuity::Contiguous => {}
@@ -129,6 +142,16 @@ pub fn read_znode_history(
         }
         history.apply_transaction(&record.header, &record.txn)?;
     }
+    if let Some(why) = records.describe_missing_tail()? {
+        history.reader.on_gap_warning(&why)?;
+    }
+    if let Some((count, last)) = history.unresolved_closes {
+        history.reader.on_gap_warning(&format!(
+            "deletions of ephemeral znodes up to {last} may be missing: no log or snapshot lists \
+             the znodes of {} that closed by then",
+            format_count(count, "older session")
+        ))?;
+    }
     Ok(())
 }
 
@@ -140,6 +163,10 @@ struct HistoryTracker<'a> {
     scope: &'a HistoryScope,
     /// The known state of each znode whose history is requested, by path.
     znodes: BTreeMap<String, KnownState>,
+    ephemerals: Ephemerals,
+    /// The number of closed sessions whose znodes are unknown, and the zxid of the last close.
+    unresolved_closes: Option<(u64, Zxid)>,
+    snapshot_reads: HashMap<Zxid, usize>,
     reader: &'a mut dyn HistorySink,
 }
 
@@ -153,32 +180,39 @@ impl HistoryTracker<'_> {
         directory: &DataDirListing,
         next_zxid: Zxid,
     ) -> Result<(), CallerError> {
+        self.ephemerals = Ephemerals::new(Zxid(i64::MAX));
         let later = directory
             .snapshots
             .partition_point(|file| next_zxid <= file.zxid);
         let (later, earlier) = directory.snapshots.split_at(later);
         let last = earlier.first().filter(|file| next_zxid.follows(file.zxid));
         for file in last.into_iter().chain(later.iter().rev()) {
-            let mut znodes = BTreeMap::new();
-            let read = snapshot::read(file, &mut |part| {
-                if let SnapshotItem::Znode(znode) = part
-                    && self.scope.contains_path(&znode.path)
-                {
-                    znodes.insert(
-                        znode.path.to_string(),
-                        KnownState::from_snapshot_znode(&znode),
-                    );
-                }
-                Ok(())
-            });
-            match read {
-                Ok(_) => {
+            let reads = self.snapshot_reads.entry(file.zxid).or_default();
+            *reads += 1;
+            if *reads > MAX_SNAPSHOT_READS {
+                break;
+            }
+            match InitialState::read(file, self.scope, next_zxid) {
+                Ok(InitialState {
+                    mut znodes,
+                    last_deletion,
+                }) => {
                     stored_acls::invalidate_acls_changed_since(
                         directory,
                         file.zxid,
                         next_zxid,
                         &mut znodes,
                     )?;
+                    self.ephemerals = Ephemerals::new(last_deletion);
+                    for (path, known) in &znodes {
+                        if known
+                            .stored
+                            .as_ref()
+                            .is_some_and(|stat| stat.czxid < next_zxid.0)
+                        {
+                            self.ephemerals.on_owner_changed(path, None, known.owner);
+                        }
+                    }
                     self.znodes = znodes;
                     return Ok(());
                 }
@@ -210,6 +244,10 @@ impl HistoryTracker<'_> {
                 .txns
                 .iter()
                 .try_for_each(|txn| self.apply_operation(header, txn)),
+            Txn::CreateSession(_) => {
+                self.ephemerals.on_create_session(header);
+                Ok(())
+            }
             _ => self.apply_operation(header, txn),
         }
     }
@@ -235,7 +273,20 @@ impl HistoryTracker<'_> {
             Txn::SetAcl(txn) => Some(txn.version),
             _ => None,
         };
-        let before = self.known_state_before(header.zxid, path, aversion);
+        let mut before = self.known_state_before(header.zxid, path, aversion);
+        // The loss of an epoch's last records leaves no gap in the zxids.
+        if let (Txn::SetData(txn), Some(old)) = (txn, &before.value)
+            && old.version >= 0
+            && txn.version > old.version.saturating_add(1)
+        {
+            self.reader.on_gap_warning(&format!(
+                "the changes to {} between versions {} and {} are missing",
+                escape_for_display(path),
+                old.version,
+                txn.version
+            ))?;
+            (before.value, before.acl) = (None, None);
+        }
         let (kind, after) = match txn {
             Txn::Create(txn) | Txn::Create2(txn) => made(&txn.data, &txn.acl, txn.ephemeral),
             Txn::CreateContainer(txn) => made(&txn.data, &txn.acl, false),
@@ -269,25 +320,28 @@ impl HistoryTracker<'_> {
         })
     }
 
-    /// Reports the deletion of a closed session's ephemeral znodes. Logs written before ZooKeeper
-    /// 3.6 do not list these znodes in the `closeSession` transaction.
+    /// Reports the deletion of a closed session's ephemeral znodes.
     fn on_close_session(
         &mut self,
         header: &TxnHeader,
         ephemeral_paths: Option<&[String]>,
     ) -> Result<(), CallerError> {
-        let session = Some(header.client_id);
-        let paths: Vec<String> = match ephemeral_paths {
-            Some(ephemeral_paths) => ephemeral_paths.to_vec(),
-            None => {
-                let owned = self
-                    .znodes
-                    .iter()
-                    .filter(|(_, known)| known.owner == session);
-                owned.map(|(path, _)| path.clone()).collect()
+        let (mut owned, is_complete) = self.ephemerals.on_close_session(header);
+        match ephemeral_paths {
+            None if !is_complete => {
+                let count = self.unresolved_closes.map_or(0, |(count, _)| count);
+                self.unresolved_closes = Some((count + 1, header.zxid));
             }
-        };
-        for path in paths.iter().filter(|path| self.scope.contains_path(path)) {
+            // With `emulate353TTLNodes`, the ephemerals of a negative session ID are TTL nodes.
+            Some([]) if header.client_id.0 < 0 => owned.clear(),
+            _ => {}
+        }
+        let listed = ephemeral_paths.unwrap_or_default();
+        for path in listed {
+            owned.remove(path);
+        }
+        let selected = listed.iter().filter(|path| self.scope.contains_path(path));
+        for path in selected.chain(&owned) {
             let before = self.known_state_before(header.zxid, path, None);
             let kind = ChangeKind::DeletedWithSession;
             self.emit_change_event(header, path, kind, &before, KnownState::default())?;
@@ -312,6 +366,8 @@ impl HistoryTracker<'_> {
             before,
             after: &after,
         })?;
+        self.ephemerals
+            .on_owner_changed(path, before.owner, after.owner);
         match kind {
             ChangeKind::Deleted | ChangeKind::DeletedWithSession => self.znodes.remove(path),
             ChangeKind::Created | ChangeKind::DataSet | ChangeKind::AclSet => {

@@ -5,17 +5,21 @@
 //! epoch cannot be ruled out when the previous log has a corrupt end. Memory use is one record and
 //! the most recent headers.
 
+mod strict;
+
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use ox_proto::{TxnHeader, TxnRecord, Zxid};
-use ox_txnlog::IoFailure;
+use ox_txnlog::{EntryDefect, IoFailure};
 
 use crate::directory::DataDirListing;
 use crate::file_type::{FileKind, PathError};
 use crate::logs::{
     CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, format_location, is_gap,
 };
+
+pub use strict::StrictCursor;
 
 /// The maximum number of recent transaction headers to keep. They are used to detect records that
 /// an Apache ZooKeeper learner logged twice.
@@ -34,6 +38,8 @@ pub struct RecordCursor<'a> {
     started: bool,
     /// A description of the corruption found since the last valid record, if any.
     damage: Option<String>,
+    /// Like `damage`, but only if an interrupted write cannot explain it.
+    corruption: Option<String>,
     /// The path of the last log file that was read to its end, and the offset just past its last
     /// record.
     end: Option<(PathBuf, u64)>,
@@ -70,6 +76,7 @@ impl<'a> RecordCursor<'a> {
             start: after,
             started: after.is_none(),
             damage: None,
+            corruption: None,
             end: None,
             recent: VecDeque::new(),
         }
@@ -92,7 +99,7 @@ impl<'a> RecordCursor<'a> {
                 match LogFilesCursor::open(path) {
                     Ok(log) => self.log = Some(log),
                     Err(PathError::Io(error)) => return Err(error),
-                    Err(error) => self.damage = Some(error.to_string()),
+                    Err(error) => self.record_damage(error.to_string(), false),
                 }
                 continue;
             };
@@ -114,7 +121,8 @@ impl<'a> RecordCursor<'a> {
                 Some(LogItem::NotALog(kind)) => {
                     // The server was killed before it wrote anything to this log.
                     if !matches!(kind, FileKind::Empty | FileKind::Zeros) {
-                        self.damage = Some(format!("{} is {kind}", log.path().display()));
+                        let why = format!("{} is {kind}", log.path().display());
+                        self.record_damage(why, false);
                     }
                     self.log = None;
                     continue;
@@ -142,12 +150,25 @@ impl<'a> RecordCursor<'a> {
             .log
             .as_ref()
             .map_or(Path::new(""), LogFilesCursor::path);
-        self.damage = Some(format!(
-            "{}: {}",
-            format_location(path, region.offset),
-            region.why
-        ));
+        let why = format!("{}: {}", format_location(path, region.offset), region.why);
+        let may_be_torn = matches!(
+            region.why,
+            CorruptionKind::Damage(
+                EntryDefect::Truncated
+                    | EntryDefect::EndByte(0)
+                    | EntryDefect::NoLength
+                    | EntryDefect::Zeros
+            )
+        );
+        self.record_damage(why, may_be_torn);
         None
+    }
+
+    fn record_damage(&mut self, why: String, may_be_torn: bool) {
+        if !may_be_torn {
+            self.corruption = Some(why.clone());
+        }
+        self.damage = Some(why);
     }
 
     /// Returns whether this record was already returned or precedes the starting point.
@@ -163,6 +184,7 @@ impl<'a> RecordCursor<'a> {
     /// record or one before the starting point.
     fn accept_record(&mut self, record: TxnRecord) -> Option<RecordEntry> {
         let zxid = record.header.zxid;
+        self.corruption = None;
         let is_old = match self.started {
             true => self.last == Some(zxid) || self.is_duplicate(&record.header),
             false => self.last >= Some(zxid),

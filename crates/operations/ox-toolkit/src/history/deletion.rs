@@ -5,13 +5,14 @@
 
 use std::collections::HashMap;
 
+use ox_proto::path::ROOT_PATH;
 use ox_proto::{SessionId, Txn, Zxid};
 use ox_txnlog::IoFailure;
 
 use super::is_error_txn;
 use crate::directory::DataDirListing;
 use crate::operation::{flatten_operations, is_within_subtree};
-use crate::records::{LogContinuity, RecordCursor};
+use crate::records::{LogContinuity, StrictCursor};
 
 /// The longest pause between two transactions of one deletion. It allows for a reconnection.
 const MAX_PAUSE_MS: i64 = 60_000;
@@ -35,9 +36,54 @@ pub fn find_last_deletion(
     directory: &DataDirListing,
     root: &str,
 ) -> Result<Option<SubtreeDeletion>, IoFailure> {
-    let mut records = RecordCursor::starting_after(directory, None);
+    let mut found = None;
+    scan_deletions(directory, root, |_, deleted, deletion| {
+        if deleted.contains(&root) {
+            found = deletion;
+        }
+    })?;
+    Ok(found)
+}
+
+/// Returns the highest ancestor that was deleted together with `path` in its last deletion, and
+/// the deletion of that ancestor.
+pub fn find_enclosing_deletion(
+    directory: &DataDirListing,
+    path: &str,
+) -> Result<Option<(String, SubtreeDeletion)>, IoFailure> {
+    let (mut series, mut highest) = (None, None);
+    scan_deletions(directory, ROOT_PATH, |zxid, deleted, deletion| {
+        let start = deletion.map(|deletion| deletion.before);
+        for &other in deleted {
+            if other == path {
+                (series, highest) = (start, None);
+            } else if series.is_some() && series == start && is_within_subtree(path, other) {
+                highest = Some((other.to_owned(), zxid));
+            }
+        }
+    })?;
+    let Some((ancestor, end)) = highest else {
+        return Ok(None);
+    };
+    let mut found = None;
+    scan_deletions(directory, &ancestor, |zxid, _, deletion| {
+        if zxid == end {
+            found = deletion;
+        }
+    })?;
+    Ok(found.map(|deletion| (ancestor, deletion)))
+}
+
+/// Calls `visit` for each transaction that deletes znodes within `root`, with its zxid, their paths,
+/// and the deletion so far if its start is known.
+fn scan_deletions(
+    directory: &DataDirListing,
+    root: &str,
+    mut visit: impl FnMut(Zxid, &[&str], Option<SubtreeDeletion>),
+) -> Result<(), IoFailure> {
+    let mut records = StrictCursor::starting_after(directory, None)?;
     let mut in_progress: HashMap<SessionId, SubtreeDeletion> = HashMap::new();
-    let (mut of_closed_session, mut found, mut previous) = (None, None, None);
+    let (mut of_closed_session, mut previous) = (None, None);
     while let Some(entry) = records.next_entry()? {
         let (header, txn) = (entry.record.header, &entry.record.txn);
         if matches!(entry.before, LogContinuity::Missing(_)) {
@@ -75,12 +121,12 @@ pub fn find_last_deletion(
             transactions: transactions + 1,
             time: header.time,
         });
-        match deleted.contains(&root) {
-            true => found = deletion,
-            false => in_progress.extend(deletion.map(|it| (header.client_id, it))),
+        visit(header.zxid, &deleted, deletion);
+        if !deleted.contains(&root) {
+            in_progress.extend(deletion.map(|deletion| (header.client_id, deletion)));
         }
     }
-    Ok(found)
+    Ok(())
 }
 
 #[cfg(test)]

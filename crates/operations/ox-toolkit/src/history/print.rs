@@ -110,7 +110,7 @@ impl<W: Write> HistorySink for HistoryPrinter<'_, W> {
         self.is_complete = false;
         match self.json {
             true => write_json_line(self.out, &JsonNote { note: text })?,
-            false => writeln!(self.out, "# {text}")?,
+            false => writeln!(self.out, "# {}", escape_for_display(text))?,
         }
         Ok(())
     }
