@@ -1,5 +1,7 @@
 //! Tests `oxkeeper trial replay`.
 
+pub(super) mod completeness;
+
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -66,6 +68,7 @@ pub(super) fn tree_is_reproduced() -> Result<(), SkipReason> {
             "303 writes",
             "; 0 failed",
             "p99",
+            "Server:     3.",
             "no reads",
         ];
         run(dir, &replay).expect(0, &expected);
@@ -97,11 +100,14 @@ pub(super) fn pace_and_restrictions_are_kept() -> Result<(), SkipReason> {
     write_file(dir.join("auth"), "bob:other\n");
     let replay = "trial replay zoo.cfg --into b/zoo.cfg --digest-auth-file auth --json";
     let report = run(dir, replay).expect(0, &[]);
-    let report: serde_json::Value = serde_json::from_str(&report).expect("parse the report");
+    let (report, notice) = report.split_once('\n').expect("a line");
+    assert!(notice.contains("at their original pace"), "{notice}");
+    let report: serde_json::Value = serde_json::from_str(report).expect("parse the report");
     assert!(
         report["seconds"].as_f64() >= Some(LOGGED.as_secs_f64()),
         "{report}"
     );
+    assert_eq!(report["rewrittenAcls"], 1);
     run(dir, "export b/zoo.cfg /secret").expect(0, &["digest:bob:"]);
     run(dir, "shell -q -server b/zoo.cfg get /secret").expect(1, &["Insufficient permission"]);
     run(dir, "trial replay data --into b/zoo.cfg").expect(1, &["--data-log-dir"]);

@@ -3,18 +3,21 @@
 //! Invariants: nothing is written to a server that has, or ever had, a znode outside `/zookeeper`.
 //! Transactions that the source logs after the start are not replayed, so the replay always ends.
 
+mod adjustments;
 mod pipeline;
 mod report;
 mod requests;
+mod server;
+mod source;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use ox_client::Client;
-use ox_proto::{Zxid, path};
+use ox_proto::{Endpoint, Zxid, path};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::records::{LogContinuity, RecordCursor};
+use ox_toolkit::records::{LogContinuity, RecordEntry, StrictCursor};
 use ox_toolkit::restore::RebuiltState;
 use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
@@ -31,6 +34,8 @@ use crate::remote_tree::with_session;
 use pipeline::Pipeline;
 use report::Report;
 use requests::Request;
+use server::Usage;
+use source::{LogEnd, Plan, load_seed, time_between};
 
 #[derive(clap::Args)]
 pub(crate) struct ReplayArgs {
@@ -45,11 +50,19 @@ pub(crate) struct ReplayArgs {
     /// Send the writes as fast as possible, instead of at their original times
     #[arg(long)]
     max_speed: bool,
+    /// The scratch server's Prometheus port, from which to read its CPU time and memory
+    #[arg(long, value_name = "HOST:PORT", value_parser = parse_endpoint)]
+    metrics: Option<Endpoint>,
     /// Print the report as one JSON object
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     client: ClientOptions,
+}
+
+fn parse_endpoint(text: &str) -> Result<Endpoint, &'static str> {
+    let endpoint = Endpoint::parse(text).filter(|_| !text.contains('/'));
+    endpoint.ok_or("expected HOST:PORT, such as scratch:7000")
 }
 
 pub(super) fn run(arguments: ReplayArgs) -> ExitCode {
@@ -65,7 +78,9 @@ fn replay(arguments: &ReplayArgs) -> Result<Report, CallerError> {
     let files = DataFiles::resolve(&arguments.source, arguments.data_log_dir.as_deref())?;
     let directory = files.list()?;
     directory.require_logs()?;
-    let end = find_last_zxid(&directory)?;
+    let progress = ProgressIndicator::show("reading the logs");
+    let end = LogEnd::find(&directory)?;
+    drop(progress);
     let mut target = ServerTarget::resolve(&arguments.into, &arguments.client)?;
     if target.digests.is_empty() {
         // Restricted znodes need an owner.
@@ -74,39 +89,37 @@ fn replay(arguments: &ReplayArgs) -> Result<Report, CallerError> {
     }
     with_session(&target, async |client| {
         let progress = ProgressIndicator::show("loading the snapshot");
-        let mut state = RebuiltState::load_oldest(&directory)?;
+        let mut state = load_seed(&directory)?;
+        let plan = Plan::read(&directory, &state, &end)?;
         output::print_warnings(&state.warnings);
         require_unused(client, &arguments.into).await?;
+        // A wrong port must be reported while the scratch server is still empty.
+        let metrics = arguments.metrics.as_ref();
+        Usage::read(metrics).await?;
+        progress.print_line(&plan.describe(arguments.max_speed));
         progress.set_message("seeding the server".into());
         let mut report = Report::new(state.tree.last_zxid());
+        (report.before_seed, report.remaining) = (plan.before_seed, plan.after_seed);
+        report.server_version = server::read_version(client, &target);
         report.seeded = seed(client, &state).await?;
+        report.adjustments.count_seed(&state.tree);
+        let initial_usage = Usage::read(metrics).await;
         let run = Replay {
             pipeline: Pipeline::new(client),
-            end,
+            end: end.zxid,
+            is_verified: false,
             max_speed: arguments.max_speed,
             progress,
             stop: stop_on_signal()?,
         };
         run.send_log(&directory, &mut state, &mut report).await?;
+        report.missing.extend(end.missing);
+        match (initial_usage, Usage::read(metrics).await) {
+            (Ok(initial), Ok(usage)) => report.usage = usage.since(initial),
+            (Err(why), _) | (_, Err(why)) => output::print_warnings(&[why]),
+        }
         Ok(report)
     })
-}
-
-/// Returns the zxid of the last logged transaction.
-fn find_last_zxid(directory: &DataDirListing) -> Result<Option<Zxid>, CallerError> {
-    // The newest log may be empty.
-    for (_, first) in directory.logs.iter().rev() {
-        let before = Zxid(first.0.saturating_sub(1));
-        let mut records = RecordCursor::starting_after(directory, Some(before));
-        let mut last = None;
-        while let Some(entry) = records.next_entry()? {
-            last = last.max(Some(entry.record.header.zxid));
-        }
-        if last.is_some() {
-            return Ok(last);
-        }
-    }
-    Ok(None)
 }
 
 async fn require_unused(client: &Client, name: &str) -> Result<(), CallerError> {
@@ -151,6 +164,8 @@ struct Replay<'a> {
     pipeline: Pipeline<'a>,
     /// The last transaction in the logs when the command started.
     end: Option<Zxid>,
+    /// Whether the tree matched the last digest in the log.
+    is_verified: bool,
     max_speed: bool,
     progress: ProgressIndicator,
     stop: CancellationToken,
@@ -164,7 +179,7 @@ impl Replay<'_> {
         state: &mut RebuiltState,
         report: &mut Report,
     ) -> Result<(), CallerError> {
-        let mut records = RecordCursor::starting_after(directory, Some(state.tree.last_zxid()));
+        let mut records = StrictCursor::starting_after(directory, Some(state.tree.last_zxid()))?;
         let (mut first, mut shown) = (None, None);
         while let Some(entry) = records.next_entry()? {
             if Some(entry.record.header.zxid) > self.end {
@@ -175,19 +190,19 @@ impl Replay<'_> {
                 break;
             }
             let header = entry.record.header;
-            let request = Request::from_record(&entry.record, &state.tree);
-            state.apply_record(&entry.record);
-            let Some(request) = request else {
-                report.skipped += 1;
+            let requests = Request::from_record(&entry.record, &state.tree);
+            report.missing.extend(self.apply_entry(&entry, state));
+            if requests.is_empty() {
+                report.record_txn(&entry.record.txn, 0);
                 continue;
-            };
+            }
             let (started, first_ms) = *first.get_or_insert((Instant::now(), header.time));
-            let offset = u64::try_from(header.time.saturating_sub(first_ms)).unwrap_or(0);
-            let offset = Duration::from_millis(offset);
+            let offset = time_between(first_ms, header.time);
             let due = started.checked_add(offset).filter(|_| !self.max_speed);
             if shown.replace(started.elapsed().as_secs()) != Some(started.elapsed().as_secs()) {
+                let (zxid, remaining) = (header.zxid, report.remaining);
                 self.progress
-                    .set_message(format!("replaying zxid {}", header.zxid));
+                    .set_message(format!("replaying zxid {zxid}, {remaining} left"));
             }
             let waiting = self.pipeline.wait_for_turn(due, report);
             let Some(waited) = self.stop.run_until_cancelled(waiting).await else {
@@ -200,10 +215,30 @@ impl Replay<'_> {
             }
             report.logged_duration = report.logged_duration.max(offset);
             report.last_zxid = header.zxid;
-            self.pipeline.send(request, report).await?;
+            report.record_txn(&entry.record.txn, requests.len());
+            for request in requests {
+                self.pipeline.wait_for_turn(None, report).await?;
+                self.pipeline.send(request, report).await?;
+            }
         }
         self.pipeline.drain(report).await?;
         report.duration = first.map_or(Duration::ZERO, |(started, _)| started.elapsed());
         Ok(())
+    }
+
+    /// Applies a record to `state`. If the previous epoch's last records may be missing, which zxids
+    /// cannot show, returns the evidence.
+    fn apply_entry(&mut self, entry: &RecordEntry, state: &mut RebuiltState) -> Option<String> {
+        let (last, next) = (state.tree.last_zxid(), entry.record.header.zxid);
+        let matches_digest = state.apply_and_verify_record(&entry.record);
+        let was_verified = self.is_verified;
+        self.is_verified = matches_digest.unwrap_or(was_verified);
+        match (&entry.before, matches_digest) {
+            (LogContinuity::PossiblyMissing(why), None | Some(false)) => Some(why.clone()),
+            (_, Some(false)) if was_verified && next.epoch() > last.epoch() => Some(format!(
+                "records between {last} and {next} may be missing (digest mismatch)"
+            )),
+            _ => None,
+        }
     }
 }

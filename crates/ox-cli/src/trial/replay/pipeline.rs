@@ -43,10 +43,14 @@ impl<'a> Pipeline<'a> {
         });
         loop {
             let has_room = self.in_flight.len() < MAX_IN_FLIGHT;
+            let waiting_since = Instant::now();
             tokio::select! {
                 biased;
                 received = self.receive(report), if !self.in_flight.is_empty() => received?,
                 () = &mut timer, if has_room => return Ok(()),
+            }
+            if !has_room {
+                report.blocked += waiting_since.elapsed();
             }
         }
     }
@@ -67,9 +71,11 @@ impl<'a> Pipeline<'a> {
     }
 
     pub(super) async fn drain(&mut self, report: &mut Report) -> Result<(), CallerError> {
+        let waiting_since = Instant::now();
         while !self.in_flight.is_empty() {
             self.receive(report).await?;
         }
+        report.blocked += waiting_since.elapsed();
         Ok(())
     }
 

@@ -20,8 +20,12 @@ pub(super) const MAX_IN_FLIGHT: usize = 64;
 
 const ANY_VERSION: i32 = -1;
 
-/// The size of a batch of znodes to seed. It is far below the default `jute.maxbuffer`.
-const SEED_BATCH_BYTES: usize = 128 << 10;
+/// The size of a batch of operations. It is far below the default `jute.maxbuffer`.
+const BATCH_BYTES: usize = 32 << 10;
+
+/// The size above which a multi is split. Sequence numbers and rewritten ACLs can make it larger
+/// than the original request, and than the default `jute.maxbuffer`.
+const MAX_MULTI_BYTES: usize = 1_000_000;
 
 /// The description of the server's error, if it rejected a request. `Err` if the session is lost.
 pub(super) type Outcome = Result<Option<String>, CallerError>;
@@ -33,24 +37,31 @@ pub(super) enum Request {
 }
 
 impl Request {
-    /// Returns the request with the effect of `record` on `tree`, or `None` if it has no effect
-    /// outside `/zookeeper`.
-    pub(super) fn from_record(record: &TxnRecord, tree: &DataTree) -> Option<Self> {
+    /// Returns the requests with the effect of `record` on `tree`. There are none if it has no
+    /// effect outside `/zookeeper`.
+    pub(super) fn from_record(record: &TxnRecord, tree: &DataTree) -> Vec<Self> {
         let txns = flatten_operations(&record.txn);
         let mut ops: Vec<MultiOp> = match &record.txn {
             Txn::SetAcl(txn) => {
-                return is_replayed(&txn.path).then(|| set_acl(&txn.path, &txn.acl));
+                return Vec::from_iter(
+                    is_replayed(&txn.path).then(|| set_acl(&txn.path, &txn.acl)),
+                );
             }
             // Before 3.6, the transaction does not list the ephemeral znodes.
             Txn::CloseSession(_) => tree
                 .ephemeral_paths(record.header.client_id)
                 .map(delete)
                 .collect(),
-            _ if txns.iter().any(|txn| matches!(txn, Txn::Error(_))) => return None,
+            _ if txns.iter().any(|txn| matches!(txn, Txn::Error(_))) => return Vec::new(),
             _ => txns.iter().filter_map(to_operation).collect(),
         };
         ops.retain(|op| is_replayed(op.path()));
-        (!ops.is_empty()).then_some(Self::Write(ops))
+        let is_atomic = !matches!(record.txn, Txn::CloseSession(_))
+            && ops.iter().map(encoded_size).sum::<usize>() <= MAX_MULTI_BYTES;
+        if is_atomic && !ops.is_empty() {
+            return vec![Self::Write(ops)];
+        }
+        into_batches(ops.into_iter()).collect()
     }
 
     pub(super) fn created_znodes(&self) -> usize {
@@ -80,8 +91,9 @@ impl Request {
             Ok(()) => Ok(None),
             Err(error @ (Error::Server(_) | Error::UnknownCode(_))) => Ok(Some(describe(&error))),
             Err(error) => Err(format!(
-                "{}. Check that the scratch server is running, and that its jute.maxbuffer is as \
-                 high as the source's",
+                "{}. Check that the scratch server is running. If its log reports an oversized \
+                 request, raise its jute.maxbuffer above the source's, and start again with an \
+                 empty data directory",
                 describe(&error)
             )
             .into()),
@@ -122,28 +134,48 @@ async fn send_operations(client: &Client, ops: &[MultiOp]) -> (usize, Result<(),
 
 /// Returns the requests that copy `tree` to an empty server.
 pub(super) fn seed_requests(tree: &DataTree) -> impl Iterator<Item = Request> {
-    /// An upper bound of the size of a create without its path and data.
-    const OVERHEAD_BYTES: usize = 128;
-    let mut znodes = iter_desired_znodes(tree, path::ROOT_PATH).peekable();
+    let mut znodes = iter_desired_znodes(tree, path::ROOT_PATH);
     let root = znodes.next().into_iter().flat_map(|root| {
         [
             set_acl(&root.path, &root.acl),
             Request::Write(vec![set_data(&root.path, &root.data)]),
         ]
     });
-    root.chain(std::iter::from_fn(move || {
-        let (mut ops, mut bytes) = (Vec::new(), 0);
-        while let Some(znode) = znodes.next_if(|znode| {
-            bytes += OVERHEAD_BYTES + znode.path.len() + znode.data.as_ref().map_or(0, Bytes::len);
-            ops.is_empty() || bytes <= SEED_BATCH_BYTES
-        }) {
-            ops.push(create(&znode.path, &znode.data, &znode.acl));
-        }
-        (!ops.is_empty()).then_some(Request::Write(ops))
-    }))
+    let creates = znodes.map(|znode| create(&znode.path, &znode.data, &znode.acl));
+    root.chain(into_batches(creates))
 }
 
-fn is_replayed(path: &str) -> bool {
+fn into_batches(ops: impl Iterator<Item = MultiOp>) -> impl Iterator<Item = Request> {
+    let mut ops = ops.peekable();
+    std::iter::from_fn(move || {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while let Some(op) = ops.next_if(|op| {
+            bytes += encoded_size(op);
+            batch.is_empty() || bytes <= BATCH_BYTES
+        }) {
+            batch.push(op);
+        }
+        (!batch.is_empty()).then_some(Request::Write(batch))
+    })
+}
+
+/// Returns an upper bound of the size of an operation in a multi.
+fn encoded_size(op: &MultiOp) -> usize {
+    const FIXED_BYTES: usize = 25;
+    /// The size of `world:anyone`, which is the longest entry that a replay sends.
+    const ACL_ENTRY_BYTES: usize = 23;
+    let (data, acl_entries) = match op {
+        MultiOp::Create(create) => (&create.data, create.acl.as_ref().map_or(0, Vec::len)),
+        MultiOp::SetData(request) => (&request.data, 0),
+        _ => (&None, 0),
+    };
+    FIXED_BYTES
+        + op.path().len()
+        + data.as_ref().map_or(0, Bytes::len)
+        + acl_entries * ACL_ENTRY_BYTES
+}
+
+pub(super) fn is_replayed(path: &str) -> bool {
     !is_within_subtree(path, path::ZOOKEEPER_PATH)
 }
 
