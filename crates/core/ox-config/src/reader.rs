@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use ox_proto::{ClientAddress, ServerId};
 
-use super::keys::{Key, KeySource, ValueType};
+use super::keys::{self, Key, KeySource, ValueType};
 use super::problem::{ConfigProblem, ConfigWarning, SettingOrigin};
 use super::value;
 
@@ -241,7 +241,16 @@ impl ConfigReader {
                 self.report_error(origin, key, reason, "true, false");
                 return default;
             }
-            let text = format!("\"{value}\" is not a boolean; treating it as false");
+            let mut text = format!("\"{value}\" is not a boolean; treating it as false");
+            if [
+                keys::SESSION_REQUIRE_CLIENT_SASL_AUTH,
+                keys::ENFORCE_AUTH_ENABLED,
+            ]
+            .contains(&key)
+            {
+                text +=
+                    ", as Apache ZooKeeper does; set it to true to reject unauthenticated clients";
+            }
             self.report_warning(origin, key, text);
             false
         })

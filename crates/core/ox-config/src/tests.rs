@@ -785,6 +785,26 @@ fn unknown_keys_get_suggestions() {
 }
 
 #[test]
+fn suggestions_are_limited_but_every_unknown_flag_is_reported() {
+    let flags = Vec::from_iter((0..300).map(|n| format!("zookeeper.autopurge.snapRetainCount{n}")));
+    let flags = Vec::from_iter(flags.iter().map(String::as_str));
+    let warnings = minimal_fixture("").with_flags(&flags).load_warnings();
+    let suggestions = warnings.iter().filter(|text| text.contains("did you mean"));
+    assert_eq!((warnings.len(), suggestions.count()), (300, 200));
+}
+
+#[test]
+fn empty_authentication_requirement_states_its_effect() {
+    for line in ["sessionRequireClientSASLAuth=", "enforce.auth.enabled="] {
+        let warnings = minimal_fixture(line).load_warnings();
+        assert!(
+            warnings[0].ends_with("to reject unauthenticated clients"),
+            "{warnings:?}"
+        );
+    }
+}
+
+#[test]
 fn unknown_flags_get_suggestions() {
     for (flag, hint) in [
         ("zookeeper.tickTime=5", "set it in zoo.cfg: tickTime=5"),

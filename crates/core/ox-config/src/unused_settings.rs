@@ -13,6 +13,9 @@ use crate::{lint, providers};
 
 const UNKNOWN_KEY_WARNING: &str = "unknown key, no effect";
 
+/// Bounds the searches for a similar key, each of which scans the whole key table.
+const MAX_WARNINGS_WITH_SUGGESTIONS: usize = 200;
+
 const REQUIRE_SASL_HINT: &str =
     "to reject clients without SASL, set sessionRequireClientSASLAuth=true";
 
@@ -143,7 +146,7 @@ fn check_file_key(reader: &mut ConfigReader, key: &str, setting: &RawSetting) {
     let text = if is_flag {
         property_only_warning(key, value)
     } else {
-        unknown_key_warning(key)
+        unknown_key_warning(reader, key)
     };
     reader.report_warning(origin, key, text);
 }
@@ -189,7 +192,7 @@ fn check_flag(reader: &mut ConfigReader, name: &str, setting: &RawSetting) {
                 {
                     return;
                 }
-                None => unknown_key_warning(key),
+                None => unknown_key_warning(reader, key),
             }
         }
         None => match (reader.known.get(name), find_unread_key_definition(name)) {
@@ -206,7 +209,7 @@ fn check_flag(reader: &mut ConfigReader, name: &str, setting: &RawSetting) {
                 no_effect_warning(row)
             }
             (_, Some(_)) => format!("unknown property; did you mean -Dzookeeper.{name}?"),
-            (_, None) => unknown_key_warning(name),
+            (_, None) => unknown_key_warning(reader, name),
         },
     };
     reader.report_warning(origin, name, text);
@@ -298,7 +301,7 @@ fn find_ignored_property(name: &str) -> Option<Key> {
 }
 
 /// Returns the warning for an unrecognized key, with a suggestion if there is a similar key.
-fn unknown_key_warning(key: &str) -> String {
+fn unknown_key_warning(reader: &ConfigReader, key: &str) -> String {
     let bare = key.strip_prefix("zookeeper.").unwrap_or(key);
     if let Some((_, instead)) = INEFFECTIVE_SECURITY_KEYS
         .iter()
@@ -317,17 +320,22 @@ fn unknown_key_warning(key: &str) -> String {
     if let Some(bare) = key.strip_prefix("zookeeper.") {
         return format!("keys in zoo.cfg do not take the zookeeper. prefix; did you mean {bare}?");
     }
+    if reader.warnings.len() >= MAX_WARNINGS_WITH_SUGGESTIONS {
+        return UNKNOWN_KEY_WARNING.to_owned();
+    }
     let lowercase = key.to_lowercase();
+    let length = lowercase.chars().count();
+    let max_distance = |name: &str| 1 + name.len() / 8;
     let nearest = keys::server_keys()
         .filter(|known| !known.is_wildcard_pattern())
         .map(|known| known.to_string())
         // The edit distance is at least the difference in length, and slow to compute for a huge key.
-        .filter(|name| key.len() <= 4 * name.len())
+        .filter(|name| length.abs_diff(name.len()) <= max_distance(name))
         .map(|name| (strsim::levenshtein(&lowercase, &name.to_lowercase()), name))
         .min();
     match nearest {
         Some((_, name)) if name == key => "no effect in this configuration".to_owned(),
-        Some((distance, name)) if distance <= 1 + name.len() / 8 => {
+        Some((distance, name)) if distance <= max_distance(&name) => {
             format!("unknown key, no effect; did you mean {name}?")
         }
         _ => UNKNOWN_KEY_WARNING.to_owned(),

@@ -44,3 +44,8 @@ pub fn reload_policy(name: &str) -> Reload {
     let key = server_keys().find(|key| key.matches_name(name));
     key.map_or(Reload::Restart, |key| key.reload)
 }
+
+/// Returns whether `name` is a key of a server or a client, or matches a family of keys.
+pub fn is_known(name: &str) -> bool {
+    all_keys().any(|key| key.matches_name(name))
+}
