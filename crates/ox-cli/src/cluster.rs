@@ -2,7 +2,7 @@
 
 mod survey;
 mod tables;
-mod target;
+pub(crate) mod target;
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -4,6 +4,7 @@
 //! for itself is then contacted on its client port, with four-letter words if necessary.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use ox_admin::cluster::{
@@ -20,6 +21,9 @@ use crate::config_znode::is_own_membership;
 
 /// The time limit for reading `/zookeeper/config`.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The time limit for connecting to an election port.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The maximum number of members that are contacted directly.
 const MAX_PROBES: usize = 256;
@@ -54,15 +58,16 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
                 status.members.push(*member.clone());
                 status.assess();
                 let is_denied = failure.as_ref().is_some_and(|it| it.is_denial);
-                if is_denied && status.health == Health::Unavailable {
-                    // The members that it did not reveal may have a quorum.
-                    status.health = Health::Unknown;
+                if member.role == Some(Role::Looking) {
+                    if !is_denied {
+                        let text = "this server has no leader, and does not list the other \
+                                    members: pass its zoo.cfg, or another member's address";
+                        warnings.push(text.to_owned());
+                    }
                 } else if !is_standalone {
-                    warnings.push(
-                        "cannot list the members: pass a zoo.cfg, or add conf to \
-                         4lw.commands.whitelist"
-                            .to_owned(),
-                    );
+                    let text = "cannot list the members: pass a zoo.cfg, or add conf to \
+                                4lw.commands.whitelist";
+                    warnings.push(text.to_owned());
                 }
                 return Ok((status, warnings));
             };
@@ -115,7 +120,40 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
         compare_digests_by_word(&target, &mut status).await;
     }
     status.assess();
+    if status.failures_tolerated.is_none() {
+        check_silent_members(&mut status).await;
+        status.assess();
+    }
     Ok((status, warnings))
+}
+
+/// Counts a silent member as down only if its election ports refuse connections. After a timeout,
+/// this host may be the one that is cut off, while the silent members have a quorum.
+async fn check_silent_members(status: &mut ClusterStatus) {
+    let config = status.parsed_config().unwrap_or_default();
+    let mut tasks = JoinSet::new();
+    for (index, member) in status.members.iter().enumerate().take(MAX_PROBES) {
+        let line = member.id.and_then(|id| config.members.get(&ServerId(id)));
+        let Some(line) = line
+            .filter(|_| member.voter && member.role.is_none())
+            .cloned()
+        else {
+            continue;
+        };
+        tasks.spawn(async move {
+            for address in &line.addresses {
+                let port = address.election_endpoint().to_string();
+                match timeout(CONNECT_TIMEOUT, ox_net::connect(&port)).await {
+                    Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}
+                    _ => return (index, Health::Unknown),
+                }
+            }
+            (index, Health::Unavailable)
+        });
+    }
+    for (index, health) in tasks.join_all().await {
+        status.members[index].health = health;
+    }
 }
 
 /// Compares the digests of the members that allow the four-letter word `hash`, which is the only

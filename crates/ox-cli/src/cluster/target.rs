@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use ox_admin::cluster::{AdminToken, CallError, Command, Credentials, Response, send_command};
 use ox_config::{ClientConfig, Config, Launch, SaslIdentity};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
@@ -41,7 +42,7 @@ pub(crate) struct TargetArgs {
 }
 
 #[derive(Clone)]
-pub(super) struct Target {
+pub(crate) struct Target {
     pub(super) endpoint: Endpoint,
     pub(super) client: ClientConfig,
     /// The member's ID and ensemble according to its `zoo.cfg`.
@@ -105,22 +106,36 @@ impl Target {
             (false, false) => WRONG_DIGEST_ADVICE.to_owned(),
             (false, true) => format!("{WRONG_DIGEST_ADVICE}. {advice}"),
         };
+        Ok(Self {
+            membership,
+            advice,
+            is_port_explicit: !is_config_file,
+            ..Self::new(endpoint, client, digests, token)
+        })
+    }
+
+    pub(crate) fn new(
+        endpoint: Endpoint,
+        client: ClientConfig,
+        digests: Vec<Bytes>,
+        token: Option<AdminToken>,
+    ) -> Self {
         let sasl = match &client.sasl {
             SaslIdentity::Known(credentials) if token.is_none() => Some(credentials.clone()),
             SaslIdentity::Known(_) | SaslIdentity::None | SaslIdentity::Missing => None,
         };
-        Ok(Self {
+        Self {
             endpoint,
             client,
-            membership,
+            membership: None,
             credentials: Credentials {
                 token,
                 digests,
                 sasl,
             },
-            advice,
-            is_port_explicit: !is_config_file,
-        })
+            advice: String::new(),
+            is_port_explicit: false,
+        }
     }
 
     /// Returns the target for another member of the same ensemble.
@@ -153,7 +168,7 @@ impl Target {
     }
 
     /// Executes a command. The error message names the member.
-    pub(super) async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
+    pub(crate) async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
         self.call(command).await.map_err(|failure| failure.message)
     }
 

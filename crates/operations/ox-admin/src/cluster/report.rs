@@ -16,6 +16,7 @@ use super::digests::{DigestSamples, compare_digests};
 use super::disclosure::HiddenFields;
 use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
+use super::status::NO_QUORUM;
 use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
 use crate::address::{console_url, is_wildcard, reachable_address};
 
@@ -140,6 +141,12 @@ impl ClusterService {
             ..ClusterStatus::default()
         };
         status.assess();
+        if results.iter().any(|(_, result)| result.is_err()) {
+            // This member cannot tell a failure of the others from its own isolation.
+            status.summary = status
+                .summary
+                .replace(NO_QUORUM, "this member can reach no quorum");
+        }
         status
     }
 
@@ -156,6 +163,10 @@ impl ClusterService {
                 ..MemberStatus::default()
             },
         };
+        if status.host.is_empty() {
+            // A removed member has no `server.N` line. The caller replaces the wildcard.
+            status.host = std::net::Ipv4Addr::UNSPECIFIED.to_string();
+        }
         status.source = Source::Member;
         status.role = Some(role_of(&server));
         status.version = REPORTED_VERSION.split(',').next().map(str::to_owned);
@@ -168,7 +179,7 @@ impl ClusterService {
         self.report_resources(&mut status);
         let (state, reason) = (server.data.state, server.data.reason);
         if matches!(state, "recovering" | "fenced") {
-            status.problems.push(format!("data is {state} ({reason})"));
+            status.add_data_fault(state, reason);
         }
         self.report_certificates(&mut status).await;
 

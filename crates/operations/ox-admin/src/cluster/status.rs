@@ -11,6 +11,8 @@ use crate::address::{is_wildcard, reachable_address};
 /// The lag, in transactions, above which a member is degraded.
 const MAX_HEALTHY_LAG: i64 = 10_000;
 
+pub(super) const NO_QUORUM: &str = "there is no quorum";
+
 /// The health of a member or of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -145,7 +147,22 @@ impl MemberStatus {
         host.clone_into(&mut self.host);
     }
 
-    fn is_serving(&self) -> bool {
+    pub(super) fn add_data_fault(&mut self, state: &str, reason: &str) {
+        self.problems.push(format!("data is {state} ({reason})"));
+    }
+
+    /// Returns the data state and its reason, if the member reports being fenced or recovering.
+    pub fn data_fault(&self) -> Option<(&str, &str)> {
+        self.problems.iter().find_map(|problem| {
+            problem
+                .strip_prefix("data is ")?
+                .strip_suffix(')')?
+                .split_once(" (")
+        })
+    }
+
+    /// Returns whether the member was assessed as healthy or degraded.
+    pub fn is_serving(&self) -> bool {
         matches!(self.health, Health::Healthy | Health::Degraded)
     }
 
@@ -188,6 +205,10 @@ impl MemberStatus {
 }
 
 impl ClusterStatus {
+    pub fn parsed_config(&self) -> Option<EnsembleConfig> {
+        EnsembleConfig::parse(self.config.as_deref()?).ok()
+    }
+
     /// Derives the health of each member and of the ensemble from the members' roles and problems.
     pub fn assess(&mut self) {
         let leaders = self.members.iter();
@@ -196,14 +217,28 @@ impl ClusterStatus {
         let leader = leaders.max_by_key(|member| member.parsed_zxid());
         let leader_zxid = leader.and_then(MemberStatus::parsed_zxid);
         self.leader = leader.and_then(|member| member.id);
+        let config = self.parsed_config();
+        // An observer may be missing from the configuration that it received from the others.
+        let is_removed = |member: &MemberStatus| {
+            member.role != Some(Role::Observer)
+                && member
+                    .id
+                    .zip(config.as_ref())
+                    .is_some_and(|(id, config)| !config.members.contains_key(&ServerId(id)))
+        };
         for member in &mut self.members {
+            if is_removed(member) {
+                member.add_problem(
+                    "is not in the ensemble's configuration; add it with reconfig, or stop it if \
+                     it was removed",
+                );
+            }
             member.assess(leader_zxid);
         }
-        let count = |health| self.members.iter().filter(|it| it.health == health).count();
+        let listed = || self.members.iter().filter(|member| !is_removed(member));
+        let count = |health| listed().filter(|member| member.health == health).count();
         let (healthy, unknown) = (count(Health::Healthy), count(Health::Unknown));
         let serving = healthy + count(Health::Degraded);
-        let config = self.config.as_deref().map(EnsembleConfig::parse);
-        let config = config.and_then(Result::ok);
         let tolerance = |is_up: fn(&MemberStatus) -> bool| {
             let up = self.members.iter().filter(|member| is_up(member));
             let up = up.filter_map(|member| member.id.map(ServerId));
@@ -217,24 +252,27 @@ impl ClusterStatus {
         };
         self.health = match self.failures_tolerated {
             Some(_) if healthy == self.members.len() => Health::Healthy,
-            _ if serving > 0 && config.is_none() && !is_standalone => Health::Unknown,
+            _ if config.is_none() && !is_standalone => Health::Unknown,
             _ if serving > 0 && (may_have_quorum || is_standalone) => Health::Degraded,
             _ if unknown > 0 && may_have_quorum => Health::Unknown,
             // A follower stays connected to its leader while new connections fail, as without DNS.
             _ if serving > 0 && leader_zxid.is_none() => Health::Unknown,
             _ => Health::Unavailable,
         };
-        let total = self.members.len();
+        let total = listed().count();
         let outlook = match self.failures_tolerated {
             Some(0) => "the quorum is lost if one more voter fails".to_owned(),
             Some(1) => "the ensemble tolerates 1 more failure".to_owned(),
             Some(count) => format!("the ensemble tolerates {count} more failures"),
-            None if self.health == Health::Unavailable => "there is no quorum".to_owned(),
+            None if self.health == Health::Unavailable => NO_QUORUM.to_owned(),
             None => "the fault tolerance is unknown".to_owned(),
         };
         self.summary = match (is_standalone, &config) {
             (true, _) => "The standalone server is serving".to_owned(),
             (false, None) => "The other members are unknown".to_owned(),
+            (false, Some(_)) if unknown > 0 => {
+                format!("Members serving: {serving} of {total}, and {unknown} unknown; {outlook}")
+            }
             (false, Some(_)) => format!("Members serving: {serving} of {total}; {outlook}"),
         };
     }
