@@ -1,6 +1,7 @@
 //! `oxkeeper doctor`: diagnoses, explains and repairs faults.
 
 mod network;
+mod online;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -12,14 +13,13 @@ use ox_doctor::explanation::FaultExplanation;
 use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::{CheckTarget, ServerDirs};
-use ox_doctor::{Id, check, ensemble};
+use ox_doctor::{Id, check};
 use ox_toolkit::output::write_json_line;
 use ox_txnlog::CallerError;
 
 use crate::access::{ClientOptions, format_config_errors};
 use crate::output::{self, ignore_broken_pipe};
 use crate::status;
-use network::TcpNetwork;
 
 #[derive(clap::Args)]
 pub(crate) struct DoctorArgs {
@@ -31,7 +31,8 @@ pub(crate) struct DoctorArgs {
 enum DoctorCommand {
     /// Check data directories, configurations, running servers and server logs for faults
     ///
-    /// Changes nothing, and prints nothing if no fault is found. Exits with 0 if there are no
+    /// Changes nothing. For an address or a zoo.cfg, also asks the other members. Prints the findings
+    /// on standard output, and the skipped checks on standard error. Exits with 0 if there are no
     /// findings, 1 if a target cannot be checked, 3 if there are problems, and 4 if there are only
     /// warnings.
     Check {
@@ -109,28 +110,8 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
                 }
             }
             let now = Timestamp::now().as_millisecond();
-            let mut report = check::check_offline_targets(&found, *digests, now);
-            let servers = found.iter().filter_map(|target| match target {
-                CheckTarget::Servers(servers) => Some(servers.clone()),
-                _ => None,
-            });
-            let servers = servers.collect::<Vec<_>>().concat();
-            if !servers.is_empty() {
-                let network = TcpNetwork::new(client)?;
-                let lines = found.iter().find_map(|target| match target {
-                    CheckTarget::Config(_, config) => Some(&config.ensemble.as_ref()?.members),
-                    _ => None,
-                });
-                let mut online = DiagnosticReport::default();
-                ensemble::check_ensemble(&servers, lines, &network, now, &mut online);
-                match network.describe_missing_tls(&servers, &online) {
-                    Some(why) => report.unchecked.push(why),
-                    None => {
-                        report.findings.append(&mut online.findings);
-                        report.unchecked.append(&mut online.unchecked);
-                    }
-                }
-            }
+            let report = online::check_servers(&found, client, now)?;
+            let mut report = check::check_files(&found, *digests, now, report);
             report.unchecked.splice(..0, unknown);
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))
@@ -300,6 +281,9 @@ fn print_report(
     ignore_broken_pipe(printed.and_then(|()| out.flush()))?;
     for why in &report.unchecked {
         eprintln!("{}", ox_toolkit::text::escape_for_display(why));
+    }
+    for note in &report.notes {
+        eprintln!("note: {}", ox_toolkit::text::escape_for_display(note));
     }
     Ok(())
 }

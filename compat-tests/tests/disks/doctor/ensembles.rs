@@ -18,12 +18,23 @@ use serde_json::Value;
 
 use super::run_doctor;
 
+mod verdicts;
+
 pub(super) const TESTS: &[(&str, TestFn)] = &[
     (
         "healthy_ensemble_has_no_findings",
         healthy_ensemble_has_no_findings,
     ),
     ("missing_members_are_reported", missing_members_are_reported),
+    ("verdicts::fenced_member", verdicts::fenced_member),
+    ("verdicts::removed_member", verdicts::removed_member),
+    ("verdicts::silent_majority", verdicts::silent_majority),
+    ("verdicts::isolated_apache_member", || {
+        verdicts::isolated_member(ServerKind::reference())
+    }),
+    ("verdicts::isolated_oxkeeper_member", || {
+        verdicts::isolated_member(ServerKind::Oxkeeper)
+    }),
     ("config_drift_is_reported", detects_config_mismatch),
     ("client_overload_is_detected_on_apache", || {
         detects_client_overload(ServerKind::reference())
@@ -104,6 +115,8 @@ fn missing_members_are_reported() -> Result<(), SkipReason> {
     let mut ensemble = configure_mixed_ensemble(home.path());
     ensemble.start_all()?;
     let first = ensemble.client_address(1).to_string();
+    // Without a transaction, a member that loses its leader hides the membership.
+    Client::connect(ensemble.client_address(1)).close();
     ensemble.kill(3);
     // If it was the leader, the others elect one first.
     let seen = wait_for("the others to serve", || {
@@ -127,7 +140,7 @@ fn missing_members_are_reported() -> Result<(), SkipReason> {
         ensemble.query_role(1).is_none().then_some(())
     });
     let seen = findings_by_id(&[&first]);
-    assert!(seen["QUORUM-1"][0].contains("not serving"), "{seen:?}");
+    assert!(seen["QUORUM-1"][0].contains("1 of 3 voters"), "{seen:?}");
     let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
     let seen = findings_by_id(&[&first, &config]);
     let named = |what: &String| what.ends_with("Missing: server.2, server.3");
@@ -343,12 +356,21 @@ fn detects_config_errors() -> Result<(), SkipReason> {
     let other = home.path().join("other");
     fs::create_dir_all(other.join("version-2")).expect("create the directory");
     fs::write(other.join("myid"), "2\n").expect("write the file");
+    let ports = [(); 8].map(|()| ReservedPort::reserve());
+    let [client, spare, peers @ ..] = ports.each_ref().map(ReservedPort::number);
+    let line =
+        |id: usize, election| format!("server.{id}=127.0.0.1:{}:{election}\n", peers[id - 1]);
+    let lines = [1, 2, 3].map(|id| line(id, peers[id + 2])).concat();
+    fs::write(
+        home.path().join("java.env"),
+        "JVMFLAGS=-Djute.maxbuffer=3000000\n",
+    )
+    .expect("write the file");
     let write = |name: &str, data: &Path, more: &str| {
         let path = home.path().join(name);
         let text = format!(
-            "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort=2181\n\
-             clientPortAddress=127.0.0.1\nserver.1=127.0.0.1:1:2\nserver.2=127.0.0.1:3:4\n\
-             server.3=127.0.0.1:5:6\n{more}",
+            "tickTime=2000\ninitLimit=10\nsyncLimit=5\ndataDir={}\nclientPort={client}\n\
+             clientPortAddress=127.0.0.1\n{lines}{more}",
             data.display()
         );
         fs::write(&path, text).expect("write the file");
@@ -359,7 +381,10 @@ fn detects_config_errors() -> Result<(), SkipReason> {
     let bad = write(
         "bad.cfg",
         &other,
-        "4lw.commands.whitelist=*\nautopurge.purgeIntervall=24\nserver.3=127.0.0.1:5:7\n",
+        &format!(
+            "4lw.commands.whitelist=*\nautopurge.purgeIntervall=24\n{}",
+            line(3, spare)
+        ),
     );
     let seen = findings_by_id(&[&good, &bad]);
     let ids: Vec<&str> = seen.keys().map(String::as_str).collect();

@@ -15,25 +15,42 @@ mod quorum;
 mod state;
 mod transport;
 
-use ox_proto::{Endpoint, EnsembleConfig};
+use ox_proto::EnsembleConfig;
 
 use crate::report::DiagnosticReport;
 use discovery::DiscoveredEnsemble;
+pub use discovery::NamedServer;
 pub use member::ReportedState;
-pub use transport::{LargeZnode, Network};
+pub use transport::{EnsembleView, LargeZnode, MemberView, Network};
 
-/// Checks the ensemble that `servers` belong to. The membership is read from any server that is
-/// serving, falling back to `configured_members`, the `server.N` entries of a `zoo.cfg`. `now_ms` is Unix time in
+/// Checks the ensemble that `servers` belong to. The membership is read from any server that
+/// reveals it, falling back to `configured_members`, the `server.N` entries of a `zoo.cfg`. `now_ms` is Unix time in
 /// milliseconds.
 pub fn check_ensemble(
-    servers: &[Endpoint],
+    servers: &[NamedServer],
     configured_members: Option<&EnsembleConfig>,
     network: &dyn Network,
     now_ms: i64,
     report: &mut DiagnosticReport,
 ) {
     let ensemble = DiscoveredEnsemble::discover(servers, configured_members, network);
-    quorum::check_quorum(&ensemble, report);
+    // The files of a stopped ensemble can be in order. A hung server still accepts connections.
+    let is_stopped =
+        |server: &NamedServer| server.is_from_config && network.connect(&server.at).is_err();
+    if !ensemble
+        .members
+        .iter()
+        .any(member::QueriedMember::is_running)
+        && servers.iter().all(is_stopped)
+    {
+        let tried = Vec::from_iter(ensemble.members.iter().map(|member| member.at.to_string()));
+        report.notes.push(format!(
+            "only the files were checked, because no server responded at {}",
+            tried.join(", ")
+        ));
+        return;
+    }
+    quorum::check_quorum(&ensemble, network, report);
     state::check_recovery_states(&ensemble.members, ensemble.leader(), report);
     consistency::check_member_consistency(&ensemble, report);
     network::check_network(&ensemble, network, now_ms, report);

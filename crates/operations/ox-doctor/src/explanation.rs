@@ -5,6 +5,7 @@
 
 use std::fmt;
 
+use crate::finding::Severity;
 use crate::id::Id;
 
 /// The page is the manifest's `readme`, whose path differs between a checkout and a packaged crate.
@@ -38,6 +39,19 @@ impl FaultExplanation {
             .find(|(name, _, _)| *name == id.name())
             .and_then(|(_, title, text)| Self::parse(id, title, text));
         text.expect("every fault ID has a section in faults.md")
+    }
+
+    /// Like [`Self::for_fault`], but does not advise recovering a quorum that still exists.
+    pub(crate) fn for_finding(id: Id, severity: Severity) -> Self {
+        let mut fault = Self::for_fault(id);
+        if (id, severity) == (Id::Quorum1, Severity::Warning) {
+            fault.title = "quorum at risk".into();
+            fault.impact = "The ensemble is serving, but tolerates no further failure.".into();
+            fault.resolution = "1. Leave the serving members running.\n\
+                                2. Start the other members, or resolve their findings."
+                .into();
+        }
+        fault
     }
 
     fn parse(id: Id, title: &str, text: &str) -> Option<Self> {

@@ -20,6 +20,10 @@ pub struct DiagnosticReport {
     pub findings: Vec<Finding>,
     /// A message for each check that had to be skipped.
     pub unchecked: Vec<String>,
+    /// Like `unchecked`, for checks that the targets do not require. They leave the exit code as it is.
+    pub notes: Vec<String>,
+    /// Whether a running member was seen to have a leader.
+    pub has_leader: bool,
 }
 
 impl DiagnosticReport {
@@ -55,7 +59,7 @@ impl DiagnosticReport {
             if at > 0 {
                 writeln!(out)?;
             }
-            let explained = FaultExplanation::for_fault(id);
+            let explained = FaultExplanation::for_finding(id, severity);
             let label = match severity {
                 Severity::Problem => "problem",
                 Severity::Warning => "warning",
@@ -139,7 +143,7 @@ mod tests {
                 finding.with_last_healthy_time(Some(0)),
                 Finding::new_warning(Id::Purge1, "old"),
             ],
-            unchecked: Vec::new(),
+            ..DiagnosticReport::default()
         };
         let mut out = Vec::new();
         report.print_json(&mut out).unwrap();

@@ -100,6 +100,9 @@ const LOG_MESSAGE_PATTERNS: &[(&str, Id, Severity, u64)] = &[
 /// request.
 const PACKET_LENGTH_LOG_PREFIX: &str = "advertised length of ";
 
+/// How Apache ZooKeeper reads `oxk1`, with which the doctor and `cluster status` ask for a status.
+const CONTROL_REQUEST_LENGTH: &str = "1870162737";
+
 /// Returns whether the file looks like a server log: it has a line with a timestamp and a log
 /// level.
 pub(crate) fn is_server_log(path: &Path) -> bool {
@@ -107,13 +110,30 @@ pub(crate) fn is_server_log(path: &Path) -> bool {
     let read = File::open(path).and_then(|file| file.take(MAX_LINE_LEN).read_to_end(&mut start));
     let text = String::from_utf8_lossy(&start);
     let is_line = |line: &str| {
-        let begins = line
+        let is_time = |text: &[u8]| {
+            matches!(
+                text,
+                [
+                    b'0'..=b'9',
+                    b':',
+                    b'0'..=b'5',
+                    b'0'..=b'9',
+                    b':',
+                    b'0'..=b'6'
+                ]
+            )
+        };
+        let has_year = line
             .get(..4)
             .is_some_and(|year| year.bytes().all(|byte| byte.is_ascii_digit()));
-        let levels = [" INFO ", " WARN ", " ERROR ", " DEBUG "];
-        begins && levels.iter().any(|level| line.contains(level))
+        let mut words = line.split(|c: char| !c.is_ascii_alphabetic());
+        !line
+            .trim_start_matches(['\u{feff}', ' ', '\t'])
+            .starts_with(['#', '!'])
+            && (has_year || line.as_bytes().windows(6).any(is_time))
+            && words.any(|word| ["INFO", "WARN", "ERROR", "DEBUG"].contains(&word))
     };
-    read.is_ok() && text.lines().any(is_line)
+    read.is_ok() && text.split(['\n', '\r']).any(is_line)
 }
 
 /// Scans a server log and reports each fault found, with the number of matching lines and the last
@@ -149,7 +169,9 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
             text.clone_into(last);
             continue;
         }
-        if let Some((_, length)) = text.split_once(PACKET_LENGTH_LOG_PREFIX) {
+        if let Some((_, length)) = text.split_once(PACKET_LENGTH_LOG_PREFIX)
+            && !length.starts_with(CONTROL_REQUEST_LENGTH)
+        {
             match detect_protocol(length) {
                 Some(protocol) => {
                     wrong_protocol = (wrong_protocol.0 + 1, format!("{protocol}: {text}"))
@@ -192,8 +214,11 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
 ///
 /// The ID appears as `(oxkeeper doctor explain ID-1)`, `[ID-1]` or `[ID-1; ...]`.
 fn parse_fault_id(line: &str) -> Option<(Id, Severity)> {
-    let (_, level) = line.split_once(" - ")?;
-    let severity = match level.split(' ').next()? {
+    let json_level = line
+        .split_once(r#""level":""#)
+        .filter(|_| line.starts_with('{'));
+    let (_, level) = json_level.or_else(|| line.split_once(" - "))?;
+    let severity = match level.split([' ', '"']).next()? {
         "ERROR" => Severity::Problem,
         "WARN" => Severity::Warning,
         _ => return None,
@@ -236,6 +261,26 @@ mod tests {
         check_server_log(&path, &mut report).unwrap();
         let found = report.findings.into_iter();
         found.map(|found| (found.id, found.what)).collect()
+    }
+
+    #[test]
+    fn other_log_layouts_are_recognized() {
+        for line in [
+            "[2026-03-01 07:15:00,004] WARN Too many connections (a.B)\n",
+            "\u{feff}2026-03-01 07:15:00,004 WARN Too many connections\r\n",
+            "07:15:00.004 [main] WARN a.B -- Too many connections\n",
+            "Mar 01 07:15:00 zk1 java[7]: [WARN] Too many connections\n",
+            r#"{"timestamp":"2026-03-01T07:15:00.004Z","level":"WARN","message":"a - b [CONN-1]"}"#,
+        ] {
+            assert_eq!(findings_for_log(line)[0].0, Id::Conn1, "{line}");
+        }
+        let config = tempfile::NamedTempFile::new().unwrap();
+        fs::write(
+            &config,
+            "# 07:15:00 was DEBUG\nlogLevel=INFO\nserver.1=10.0.0.1:28:38\n",
+        )
+        .unwrap();
+        assert!(!is_server_log(config.path()));
     }
 
     #[test]

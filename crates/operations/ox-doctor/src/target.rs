@@ -10,7 +10,7 @@ use ox_config::{
     Config, ConfigErrors, ConfigSources, EnvironmentVariables, Launch, SystemProperty,
 };
 use ox_proto::Endpoint;
-use ox_toolkit::file_type::{FileKind, PathError};
+use ox_toolkit::file_type::{FileKind, PathError, is_config_file};
 use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_txnlog::{DataDirs, IoContext, IoFailure, parse_log_name, parse_snapshot_name, shell_quote};
 
@@ -132,6 +132,12 @@ impl CheckTarget {
         let path = path.to_path_buf();
         Ok(match config {
             Ok(config) => Self::Config(path, Box::new(config)),
+            Err(errors) if is_unrelated_text(&path, &errors) => {
+                return Err(format!(
+                    "{shown} is not a zoo.cfg or a server log: it has no dataDir or clientPort, \
+                     and no line with a time and a log level"
+                ));
+            }
             Err(errors) => Self::InvalidConfig(path, errors),
         })
     }
@@ -206,6 +212,14 @@ impl fmt::Display for ServerDirs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.data_dir.display())
     }
+}
+
+/// Returns whether a file that failed to load was probably never meant to be a configuration.
+fn is_unrelated_text(path: &Path, errors: &ConfigErrors) -> bool {
+    const MAX_PLAUSIBLE_WARNINGS: usize = 10;
+    errors.warnings.len() > MAX_PLAUSIBLE_WARNINGS
+        && path.extension().is_none_or(|extension| extension != "cfg")
+        && !is_config_file(path)
 }
 
 /// Resolves `path` to the data directory, which is the directory that contains `version-2`.
@@ -300,6 +314,8 @@ mod tests {
         let file = root.path().join("server1");
         fs::write(&file, "ZKLG\0\0\0\x02").unwrap();
         assert!(refused(&file).contains("oxkeeper log dump"));
+        fs::write(&file, "\tat a.B.run(B.java:1)\n".repeat(20)).unwrap();
+        assert!(refused(&file).contains("is not a zoo.cfg or a server log"));
         let mut tar = vec![0; 1024];
         tar[257..262].copy_from_slice(b"ustar");
         fs::write(&file, tar).unwrap();

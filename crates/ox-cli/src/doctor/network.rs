@@ -1,27 +1,29 @@
-//! Network access for `oxkeeper doctor check HOST:PORT`.
+//! Network access for `oxkeeper doctor check`.
 //!
 //! Invariant: every call has a timeout of a few seconds, and responses are bounded in size.
 
 mod large_znodes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ox_admin::cluster::{AdminToken, ClusterStatus, Command, MemberStatus};
 use ox_client::{Client, ConnectOptions, Servers};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
-use ox_doctor::ensemble::{LargeZnode, Network};
+use ox_doctor::ensemble::{EnsembleView, LargeZnode, MemberView, Network};
 use ox_doctor::report::DiagnosticReport;
 use ox_net::AddressFamilies;
-use ox_proto::Endpoint;
+use ox_proto::{Endpoint, ServerId};
 use ox_tls::CertificateInfo;
 use tokio::runtime;
 use tokio::time::timeout;
 
-use crate::access::{ClientOptions, ClientSecurity};
+use crate::access::{ClientOptions, ClientSecurity, ServerTarget};
+use crate::cluster::target::Target;
 use crate::config_znode::is_own_membership;
 use crate::four_letter_word::{TLS_REQUIRED, connect, send_on_stream};
 
@@ -34,10 +36,14 @@ const MAX_RESPONSE_BYTES: usize = 4 << 20;
 /// A TCP client that uses TLS and SASL if the options or the environment enable them.
 pub(super) struct TcpNetwork {
     words: ClientConfig,
-    access: ClientSecurity,
+    session: ClientConfig,
+    /// The tokens of the servers that were named by their `zoo.cfg`.
+    pub(super) tokens: BTreeMap<Endpoint, AdminToken>,
     digests: Vec<Bytes>,
     /// Caches name resolution results.
     addresses: Mutex<BTreeMap<String, Result<Vec<IpAddr>, String>>>,
+    /// The ports to which a connection has timed out, so that no check waits for them again.
+    silent_ports: Mutex<BTreeSet<Endpoint>>,
 }
 
 impl TcpNetwork {
@@ -45,10 +51,23 @@ impl TcpNetwork {
         let sources = ClientSources::from_process(Vec::new());
         Ok(Self {
             words: options.load(&sources, ConnectionPurpose::FourLetterWord)?,
-            access: options.load(&sources, ConnectionPurpose::Session)?.into(),
+            session: options.load(&sources, ConnectionPurpose::Session)?,
             digests: options.read_digests()?,
+            tokens: BTreeMap::new(),
             addresses: Mutex::default(),
+            silent_ports: Mutex::default(),
         })
+    }
+
+    pub(super) fn for_target(target: ServerTarget) -> Self {
+        Self {
+            words: target.words,
+            session: target.session,
+            digests: target.digests,
+            tokens: BTreeMap::new(),
+            addresses: Mutex::default(),
+            silent_ports: Mutex::default(),
+        }
     }
 
     /// Returns a message if `report` lists all `servers` as unreachable only because they require
@@ -70,8 +89,7 @@ impl TcpNetwork {
 
     async fn open_session(&self, server: &Endpoint) -> io::Result<Client> {
         let Ok(servers) = server.to_string().parse::<Servers>();
-        let session = self
-            .access
+        let session = ClientSecurity::from(self.session.clone())
             .connect(&servers, &ConnectOptions::default())
             .await;
         let (client, _, _) = session.map_err(io::Error::other)?;
@@ -149,6 +167,45 @@ impl Network for TcpNetwork {
         })
     }
 
+    fn fetch_view(&self, server: &Endpoint) -> io::Result<EnsembleView> {
+        let token = self.tokens.get(server).cloned();
+        let target = Target::new(
+            server.clone(),
+            self.session.clone(),
+            self.digests.clone(),
+            token,
+        );
+        // The member waits for its peers before it responds.
+        let status: ClusterStatus = run_with_timeout(3 * REQUEST_TIMEOUT, async {
+            target
+                .execute(&Command::Status)
+                .await
+                .map_err(io::Error::other)
+        })?;
+        let to_view = |member: &MemberStatus| {
+            // A member reports its plaintext port if it has one.
+            let address = member
+                .address
+                .as_deref()
+                .filter(|_| self.words.tls.is_none());
+            let view = MemberView {
+                client_address: address.and_then(Endpoint::parse),
+                has_leader: member.is_serving(),
+                data_fault: member
+                    .data_fault()
+                    .map(|(state, reason)| (state.to_owned(), reason.to_owned())),
+            };
+            member.role.and(member.id).map(|id| (ServerId(id), view))
+        };
+        let membership = status.reported_by.zip(status.parsed_config());
+        let (id, config) = membership.ok_or(ErrorKind::NotFound)?;
+        Ok(EnsembleView {
+            reported_by: ServerId(id),
+            config,
+            members: status.members.iter().filter_map(to_view).collect(),
+        })
+    }
+
     fn find_large_znodes(&self, server: &Endpoint) -> io::Result<Vec<LargeZnode>> {
         run_with_timeout(REQUEST_TIMEOUT + large_znodes::TIME_LIMIT, async {
             let client = self.open_session(server).await?;
@@ -159,7 +216,19 @@ impl Network for TcpNetwork {
     }
 
     fn connect(&self, to: &Endpoint) -> io::Result<()> {
-        run(async { ox_net::connect(&to.to_string()).await.map(drop) })
+        let silent = || {
+            self.silent_ports
+                .lock()
+                .expect("the lock is never poisoned")
+        };
+        if silent().contains(to) {
+            return Err(ErrorKind::TimedOut.into());
+        }
+        run(async { ox_net::connect(&to.to_string()).await.map(drop) }).inspect_err(|error| {
+            if error.kind() == ErrorKind::TimedOut {
+                silent().insert(to.clone());
+            }
+        })
     }
 
     fn fetch_certificate(&self, at: &Endpoint) -> io::Result<CertificateInfo> {

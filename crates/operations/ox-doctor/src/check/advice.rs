@@ -7,6 +7,16 @@ use ox_proto::{DataState, FenceReason, RecoveryCommand, Zxid};
 
 use super::summary::{DirectorySummary, LogComparison};
 
+/// Whether a majority of the voters has intact data that agrees.
+#[derive(Clone, Copy)]
+pub(super) enum Majority {
+    Serving,
+    Intact,
+    /// It depends on directories that were not checked.
+    Unknown,
+    Lost,
+}
+
 /// Returns the data directory to recover the ensemble from, or `None` if no directory has any
 /// transactions.
 ///
@@ -30,11 +40,10 @@ pub(super) fn select_authoritative_directory(
 }
 
 /// Returns operator instructions for recovering the ensemble from the directory `best`.
-/// `has_quorum` is true if a majority of the directories are intact and agree.
 pub(super) fn recovery_instructions(
     best: &DirectorySummary,
     others: &[(&DirectorySummary, LogComparison)],
-    has_quorum: bool,
+    majority: Majority,
 ) -> String {
     let last = best.last.map_or(Zxid::ZERO, |(zxid, _)| zxid);
     let mut text = format!("Keep {}, which reaches zxid {last}", best.place);
@@ -66,14 +75,24 @@ pub(super) fn recovery_instructions(
                  the minority holds your data; compare the znode counts that 'oxkeeper recover' \
                  prints without --yes";
     }
-    if has_quorum {
-        text += ". A majority is intact: start it, then run 'oxkeeper repair-from-peers zoo.cfg' \
-                 on the other members and start them. Only if no leader is elected";
-    } else {
-        let _ = write!(text, ". To keep {}", best.place);
-    }
+    let condition = match majority {
+        Majority::Serving => {
+            "The ensemble has a leader: leave the serving members running, run \
+             'oxkeeper repair-from-peers zoo.cfg' on the others and restart them. Only if the \
+             leader has the wrong data"
+        }
+        Majority::Intact => {
+            "A majority is intact: start it, then run 'oxkeeper repair-from-peers zoo.cfg' \
+             on the other members and start them. Only if no leader is elected"
+        }
+        Majority::Unknown => {
+            "A member that was not checked may have newer data, or complete a majority: start \
+             all intact members first. Only if no leader is elected"
+        }
+        Majority::Lost => &format!("To keep {}", best.place),
+    };
     format!(
-        "{text}, stop all members and run: {} ; then run 'oxkeeper repair-from-peers zoo.cfg' on \
+        "{text}. {condition}, stop all members and run: {} ; then run 'oxkeeper repair-from-peers zoo.cfg' on \
          the others, and start that member first{alternatives}",
         best.recover
     )

@@ -13,14 +13,19 @@ use ox_toolkit::records::RecordCursor;
 use ox_toolkit::time::format_local_time;
 use ox_txnlog::IoFailure;
 
-use super::advice;
+use super::advice::{self, Majority};
 use super::summary::{DirectorySummary, ExtraTransactions, LogComparison, report_io_error};
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 use crate::target::ServerDirs;
 
-pub(super) fn compare_directories(summaries: &[DirectorySummary], report: &mut DiagnosticReport) {
+/// Compares the directories. `voters` is the size of the ensemble, if a `zoo.cfg` states it.
+pub(super) fn compare_directories(
+    summaries: &[DirectorySummary],
+    voters: Option<usize>,
+    report: &mut DiagnosticReport,
+) {
     let [_, _, ..] = summaries else { return };
     check_duplicate_server_ids(summaries, report);
     let Some((best, (last, time))) =
@@ -30,7 +35,10 @@ pub(super) fn compare_directories(summaries: &[DirectorySummary], report: &mut D
     };
     let before = report.findings.len();
     let intact = summaries.iter().filter(|one| one.is_intact).count();
-    if intact * 2 <= summaries.len() {
+    // An ensemble normally has an odd number of voters.
+    let total = voters.unwrap_or(summaries.len() | 1).max(summaries.len());
+    let unseen = total - summaries.len();
+    if !report.has_leader && (intact + unseen) * 2 <= total {
         let time = time.map_or_else(String::new, |time| {
             format!(" ({})", format_local_time(time))
         });
@@ -61,7 +69,16 @@ pub(super) fn compare_directories(summaries: &[DirectorySummary], report: &mut D
     let problems = found.filter(|found| found.severity == Severity::Problem);
     let data_loss = summaries.iter().filter_map(|one| one.data_loss);
     if let Some(id) = problems.map(|found| found.id).chain(data_loss).next() {
-        let what = advice::recovery_instructions(best, &others, agreeing * 2 > summaries.len());
+        let majority = if report.has_leader {
+            Majority::Serving
+        } else if agreeing * 2 > total {
+            Majority::Intact
+        } else if (agreeing + unseen) * 2 > total {
+            Majority::Unknown
+        } else {
+            Majority::Lost
+        };
+        let what = advice::recovery_instructions(best, &others, majority);
         let found = Finding::new_problem(id, what).with_path(&best.place.data_dir);
         report.findings.push(found.with_zxid(last));
     }

@@ -24,7 +24,11 @@ pub(super) fn check_config(
 ) {
     let mut add = |found: Finding| report.findings.push(found.with_path(path));
     let here = |text: &str| format!("{}: {text}", path.display());
-    for warning in &config.warnings {
+    for warning in config
+        .warnings
+        .iter()
+        .filter(|warning| !is_reminder(warning))
+    {
         add(Finding::new_warning(
             warning_fault_id(warning),
             warning.to_string(),
@@ -98,10 +102,29 @@ pub(super) fn report_invalid_config(
         );
         report.findings.push(found.with_path(path));
     }
-    for warning in &errors.warnings {
+    for warning in errors
+        .warnings
+        .iter()
+        .filter(|warning| !is_reminder(warning))
+    {
         let found = Finding::new_warning(warning_fault_id(warning), warning.to_string());
         report.findings.push(found.with_path(path));
     }
+}
+
+/// Returns whether the server of `config` could be running here, as opposed to the file being a copy
+/// from another host.
+pub fn is_for_this_host(config: &Config) -> bool {
+    config.data_dir.exists()
+        && config
+            .warnings
+            .iter()
+            .all(|warning| warning_fault_id(warning) != Id::Port1)
+}
+
+/// Returns whether a warning only says that a valid setting must match on other servers.
+fn is_reminder(warning: &ConfigWarning) -> bool {
+    warning.text.starts_with("set the same value")
 }
 
 fn warning_fault_id(warning: &ConfigWarning) -> Id {

@@ -30,17 +30,17 @@ use crate::report::DiagnosticReport;
 use crate::server_log;
 use crate::target::{CheckTarget, ServerDirs};
 
-pub use config::check_certificates;
+pub use config::{check_certificates, is_for_this_host};
 
 /// Runs the offline checks on every target that is not a running server. If `with_digests` is set,
 /// also verifies the tree digests, which loads the tree into memory. `now_ms` is Unix time in
-/// milliseconds.
-pub fn check_offline_targets(
+/// milliseconds. `report` holds the results of any online checks, on which the advice depends.
+pub fn check_files(
     targets: &[CheckTarget],
     with_digests: bool,
     now_ms: i64,
+    mut report: DiagnosticReport,
 ) -> DiagnosticReport {
-    let mut report = DiagnosticReport::default();
     let mut summary = Vec::new();
     let configs = targets.iter().filter_map(|target| match target {
         CheckTarget::Config(path, _) | CheckTarget::InvalidConfig(path, _) => Some(path.as_path()),
@@ -88,6 +88,19 @@ pub fn check_offline_targets(
                 .for_each(drop);
         }
     }
-    compare::compare_directories(&summary, &mut report);
+    let voters = targets.iter().filter_map(|target| match target {
+        CheckTarget::Config(_, config) => Some(config.ensemble.as_ref()?.members.voters().count()),
+        _ => None,
+    });
+    compare::compare_directories(&summary, voters.max(), &mut report);
     report
+}
+
+#[cfg(test)]
+pub(crate) fn check_offline_targets(
+    targets: &[CheckTarget],
+    with_digests: bool,
+    now_ms: i64,
+) -> DiagnosticReport {
+    check_files(targets, with_digests, now_ms, DiagnosticReport::default())
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ox_proto::Zxid;
+use ox_proto::{EnsembleMember, Zxid};
 
 use super::discovery::DiscoveredEnsemble;
 use super::member::QueriedMember;
@@ -42,6 +42,18 @@ fn check_configurations(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticRe
     }
     if let Some(config) = &ensemble.config {
         for member in &ensemble.members {
+            if member
+                .id
+                .is_some_and(|id| !config.members.contains_key(&id))
+                && member.mode() != Some("observer")
+            {
+                let text = "the server is not in the ensemble's configuration, so it has no vote; \
+                            add it with reconfig, or stop it if it was removed";
+                let found = Finding::new_warning(Id::Cfg1, text);
+                report
+                    .findings
+                    .push(found.with_server(member.at.to_string()));
+            }
             // A lagging member may not have the latest version yet.
             let other = member.config.as_ref();
             let Some(other) = other.filter(|other| other.version == config.version) else {
@@ -50,11 +62,8 @@ fn check_configurations(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticRe
             let ids = config.members.keys().chain(other.members.keys());
             let mut differing: Vec<String> = ids
                 .filter(|id| {
-                    let view = |config: &ox_proto::EnsembleConfig| {
-                        let member = config.members.get(id)?;
-                        Some((member.role, member.addresses.clone()))
-                    };
-                    view(config) != view(other)
+                    let lines = config.members.get(id).zip(other.members.get(id));
+                    !lines.is_some_and(|(left, right)| is_same_member(left, right))
                 })
                 .map(|id| format!("server.{}", id.0))
                 .collect();
@@ -84,6 +93,21 @@ fn check_configurations(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticRe
             report.findings.push(Finding::new_warning(Id::Cfg1, text));
         }
     }
+}
+
+/// Compares two `server.N` lines. A member may list itself with a wildcard host.
+fn is_same_member(left: &EnsembleMember, right: &EnsembleMember) -> bool {
+    left.role == right.role
+        && left.addresses.len() == right.addresses.len()
+        && left
+            .addresses
+            .iter()
+            .zip(&right.addresses)
+            .all(|(left, right)| {
+                let (ours, theirs) = (left.quorum_endpoint(), right.quorum_endpoint());
+                (ours.port, left.election_port) == (theirs.port, right.election_port)
+                    && (ours.host == theirs.host || ours.is_wildcard() || theirs.is_wildcard())
+            })
 }
 
 fn check_digests(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {

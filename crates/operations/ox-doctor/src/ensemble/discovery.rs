@@ -5,8 +5,27 @@ use std::thread;
 
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 
-use super::member::QueriedMember;
-use super::transport::Network;
+use super::member::{QueriedMember, ReportedState};
+use super::transport::{MemberView, Network};
+
+/// A server that the user has named by its address or its `zoo.cfg`.
+#[derive(Clone, Debug)]
+pub struct NamedServer {
+    pub at: Endpoint,
+    /// The ID in its `myid` file.
+    pub id: Option<ServerId>,
+    pub is_from_config: bool,
+}
+
+impl From<Endpoint> for NamedServer {
+    fn from(at: Endpoint) -> Self {
+        Self {
+            at,
+            id: None,
+            is_from_config: false,
+        }
+    }
+}
 
 /// The queried members and their membership configuration.
 #[derive(Debug)]
@@ -15,57 +34,131 @@ pub(super) struct DiscoveredEnsemble {
     /// The newest membership configuration that any member reports, falling back to the one in the
     /// configuration file. `None` for standalone servers.
     pub(super) config: Option<EnsembleConfig>,
+    /// What an Oxkeeper member has learned over the election ports.
+    pub(super) views: BTreeMap<ServerId, MemberView>,
 }
 
 impl DiscoveredEnsemble {
     /// Queries `servers`, and then the other members in their configuration, in parallel.
     pub(super) fn discover(
-        servers: &[Endpoint],
+        servers: &[NamedServer],
         configured_members: Option<&EnsembleConfig>,
         network: &dyn Network,
     ) -> Self {
-        let mut members = query_members(servers.to_vec(), network);
-        let known = members.iter().filter_map(|member| member.config.clone());
-        let config = known
-            .max_by_key(|config| config.version)
-            .or_else(|| configured_members.cloned());
-        if let Some(config) = &config {
-            let mut others = config.members.keys().copied().collect::<Vec<_>>();
-            for member in &mut members {
-                // If a member does not report its ID, identify it by its address.
-                let line = |id: &ServerId| {
-                    let (at, _) = resolve_client_endpoint(config, *id, &member.at);
-                    is_same_endpoint(&at, &member.at, network)
-                };
-                member.id = member.id.or_else(|| others.iter().copied().find(line));
-                others.retain(|id| Some(*id) != member.id);
-            }
-            let near = members.iter().find(|member| member.config.is_some());
-            let near = near.map_or_else(|| servers[0].clone(), |member| member.at.clone());
-            let places: BTreeMap<Endpoint, (ServerId, bool)> = others
-                .into_iter()
-                .map(|id| {
-                    let (at, is_guess) = resolve_client_endpoint(config, id, &near);
-                    (at, (id, is_guess))
-                })
-                // If members share a host, a guessed port may belong to one that has been queried
-                // already.
-                .filter(|(at, (_, is_guess))| {
-                    !is_guess
-                        || !members
-                            .iter()
-                            .any(|member| is_same_endpoint(at, &member.at, network))
-                })
-                .collect();
-            for mut member in query_members(places.keys().cloned().collect(), network) {
-                let (id, is_guess) = places[&member.at];
-                member.is_guess = is_guess;
-                member.id = member.id.or(Some(id));
-                members.push(member);
+        let addresses = servers.iter().map(|server| server.at.clone());
+        let mut members = query_members(addresses.collect(), network);
+        let mut views = BTreeMap::new();
+        for (member, server) in members.iter_mut().zip(servers) {
+            member.is_from_config = server.is_from_config;
+            member.id = member.id.or(server.id);
+            if member.may_be_oxkeeper
+                && member.mode() != Some("standalone")
+                && member.id.is_none_or(|id| !views.contains_key(&id))
+                && let Ok(view) = network.fetch_view(&member.at)
+            {
+                member.id = Some(view.reported_by);
+                member.config.get_or_insert(view.config);
+                views.extend(view.members);
             }
         }
-        members.sort_by_key(|member| member.id);
-        Self { members, config }
+        let mut ensemble = Self {
+            members,
+            config: configured_members.cloned(),
+            views,
+        };
+        // The second round follows a newer configuration that the first one has found.
+        for _ in 0..2 {
+            let known = ensemble
+                .members
+                .iter()
+                .rev()
+                .filter_map(|member| member.config.as_ref());
+            if let Some(newest) = known.max_by_key(|config| config.version) {
+                ensemble.config = Some(newest.clone());
+            }
+            ensemble.identify_members(network);
+            ensemble.query_other_members(network);
+        }
+        for member in ensemble
+            .members
+            .iter_mut()
+            .filter(|member| member.data.is_none())
+        {
+            let fault = member
+                .id
+                .and_then(|id| ensemble.views.get(&id)?.data_fault.clone());
+            member.data = fault.map(|(state, reason)| ReportedState {
+                state,
+                reason,
+                cluster: "unknown".to_owned(),
+            });
+        }
+        ensemble.members.sort_by_key(|member| member.id);
+        ensemble
+    }
+
+    /// Identifies by address the members that do not report their ID, and drops the second entry of
+    /// a server that was named by both its address and its `zoo.cfg`.
+    fn identify_members(&mut self, network: &dyn Network) {
+        for mut member in std::mem::take(&mut self.members) {
+            if let Some(config) = self.config.as_ref().filter(|_| member.id.is_none()) {
+                let mut lines = config.members.keys().copied().filter(|id| {
+                    let (at, _) = resolve_client_endpoint(config, *id, &member.at);
+                    is_same_endpoint(&at, &member.at, network)
+                });
+                member.id = lines.next().filter(|_| lines.next().is_none());
+            }
+            let same = self.members.iter_mut().find(|known| {
+                is_same_endpoint(&known.at, &member.at, network)
+                    || member.is_from_config
+                        && member.id.is_some()
+                        && known.id == member.id
+                        && known.at.port == member.at.port
+            });
+            match same {
+                Some(known) => known.id = known.id.or(member.id),
+                None => self.members.push(member),
+            }
+        }
+    }
+
+    fn query_other_members(&mut self, network: &dyn Network) {
+        let Some(config) = &self.config else { return };
+        let near = self.members.iter().find(|member| member.config.is_some());
+        let Some(near) = near.or(self.members.first()) else {
+            return;
+        };
+        let mut places = BTreeMap::new();
+        for id in config
+            .members
+            .keys()
+            .filter(|id| self.member(**id).is_none())
+        {
+            let (at, is_guess) = resolve_client_endpoint(config, *id, &near.at);
+            let reported = self
+                .views
+                .get(id)
+                .and_then(|view| view.client_address.clone());
+            let at = reported.filter(|_| is_guess).unwrap_or(at);
+            // Members may share a host, or each have the same loopback address.
+            if !self
+                .members
+                .iter()
+                .any(|member| is_same_endpoint(&at, &member.at, network))
+            {
+                places.entry(at).or_insert((*id, is_guess));
+            }
+        }
+        for mut member in query_members(places.keys().cloned().collect(), network) {
+            let (id, is_guess) = places[&member.at];
+            member.is_guess = is_guess;
+            member.id = member.id.or(Some(id));
+            self.members.push(member);
+        }
+    }
+
+    pub(super) fn member(&self, id: ServerId) -> Option<&QueriedMember> {
+        self.members.iter().find(|member| member.id == Some(id))
     }
 
     /// Returns the current leader.
@@ -99,7 +192,7 @@ fn query_members(servers: Vec<Endpoint>, network: &dyn Network) -> Vec<QueriedMe
 
 /// Returns a member's client address, and whether it is a guess. If its `server.N` line has no
 /// client port, the port of `known_endpoint` is assumed.
-pub(super) fn resolve_client_endpoint(
+fn resolve_client_endpoint(
     config: &EnsembleConfig,
     id: ServerId,
     known_endpoint: &Endpoint,

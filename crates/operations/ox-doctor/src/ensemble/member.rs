@@ -65,6 +65,8 @@ pub(super) struct QueriedMember {
     pub(super) id: Option<ServerId>,
     /// Whether the port was guessed, because the member's `server.N` line has no client port.
     pub(super) is_guess: bool,
+    /// Whether the address comes from its `zoo.cfg`, and so may not be the one that clients use.
+    pub(super) is_from_config: bool,
     pub(super) srvr: CommandResponse,
     pub(super) conf: CommandResponse,
     pub(super) mntr: CommandResponse,
@@ -76,6 +78,8 @@ pub(super) struct QueriedMember {
     /// The recovery state of the server's data, which an Oxkeeper server reports in `mntr` even
     /// while it is not serving.
     pub(super) data: Option<ReportedState>,
+    /// A server that is not serving reveals its implementation only if `mntr` is whitelisted.
+    pub(super) may_be_oxkeeper: bool,
     /// The membership that this server reports.
     pub(super) config: Option<EnsembleConfig>,
 }
@@ -125,7 +129,17 @@ impl QueriedMember {
             Err(QueryError::NotServing) => network.send_four_letter_word(&endpoint, "mntr").ok(),
             _ => mntr.clone().ok(),
         };
+        let is_mntr_blocked =
+            data.clone().map(classify_response) == Some(Err(QueryError::NotWhitelisted));
+        let mntr = if is_mntr_blocked {
+            Err(QueryError::NotWhitelisted)
+        } else {
+            mntr
+        };
         let data = data.and_then(|text| ReportedState::parse(&text));
+        let may_be_oxkeeper = is_mntr_blocked
+            || data.is_some()
+            || srvr.as_ref().is_ok_and(|text| text.contains("oxkeeper"));
         let connections = parse_metric(&mntr, "num_alive_connections");
         let cons = match connections.is_some_and(|count: f64| count > MAX_CONNECTIONS_TO_LIST) {
             true => Err(QueryError::Skipped),
@@ -134,6 +148,7 @@ impl QueriedMember {
         let (hash, gtmk) = (more("hash"), more("gtmk"));
         let config = match (&srvr, &conf) {
             (Err(_), _) => None,
+            (Ok(text), _) if text.contains("Mode: standalone") => None,
             (_, Ok(text)) => parse_membership(text),
             (_, Err(_)) => network
                 .fetch_config(&endpoint)
@@ -145,6 +160,8 @@ impl QueriedMember {
             at: endpoint,
             id: id.map(ServerId).filter(|_| config.is_some()),
             is_guess: false,
+            is_from_config: false,
+            may_be_oxkeeper,
             srvr,
             conf,
             mntr,
@@ -159,6 +176,22 @@ impl QueriedMember {
     /// Returns the mode, such as `leader`, or `None` if the server is not serving.
     pub(super) fn mode(&self) -> Option<&str> {
         self.srvr_field("Mode: ")
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        matches!(
+            self.srvr,
+            Ok(_) | Err(QueryError::NotServing | QueryError::NotWhitelisted)
+        )
+    }
+
+    pub(super) fn has_leader(&self) -> bool {
+        matches!(self.mode(), Some("leader" | "follower" | "observer"))
+    }
+
+    /// Returns whether the server itself reports that it has no leader.
+    pub(super) fn is_leaderless(&self) -> bool {
+        self.srvr == Err(QueryError::NotServing) || self.mode() == Some("read-only")
     }
 
     /// Returns the last applied zxid.

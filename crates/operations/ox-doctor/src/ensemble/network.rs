@@ -1,6 +1,7 @@
 //! Checks name resolution, port reachability and certificates from this host.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 
 use ox_proto::{Endpoint, EnsembleMember as MemberEntry, MemberRole, ServerId};
@@ -117,7 +118,12 @@ fn check_server_ports(
     network: &dyn Network,
 ) -> Vec<Finding> {
     let mut closed = Vec::new();
-    for address in &entry.addresses {
+    // A wildcard is how a member lists itself, and would lead to this host.
+    for address in entry
+        .addresses
+        .iter()
+        .filter(|address| !address.quorum_endpoint().is_wildcard())
+    {
         if let Err(error) = network.resolve_host(&address.host) {
             let host = &address.host;
             let text = format!("server.{}: cannot resolve {host}: {error}", id.0);
@@ -187,7 +193,7 @@ fn check_server_id(
     };
     let mut lines = config.members.iter();
     if let Some((wanted, _)) = lines.find(|(_, line)| client(line).as_ref() == Some(&member.at))
-        && *wanted != id
+        && config.members.get(&id).and_then(client).as_ref() != Some(&member.at)
     {
         let text = format!(
             "the address of server.{} belongs to a server whose myid is {}",
@@ -210,7 +216,8 @@ fn check_certificate(
     let port = port
         .and_then(|port| u16::try_from(port).ok())
         .filter(|port| *port > 0);
-    let Some(port) = port else {
+    // The key store of a `zoo.cfg` is checked offline.
+    let Some(port) = port.filter(|_| !member.is_from_config) else {
         return;
     };
     let at = Endpoint::new(member.at.host.clone(), port);
@@ -228,6 +235,11 @@ fn check_certificate(
                 .into_iter()
                 .map(|found| found.with_server(at.to_string()));
             report.findings.extend(found);
+        }
+        Err(error) if error.kind() == ErrorKind::TimedOut => {
+            report
+                .unchecked
+                .push(format!("{at}: cannot read the certificate: {error}"));
         }
         Err(error) => {
             let text = format!("TLS handshake failed on secureClientPort: {error}");

@@ -1,96 +1,175 @@
 //! Checks that there is a leader, and that the ensemble can tolerate another failure.
+//!
+//! Invariant: the quorum is reported as lost only if the voters whose state is unknown could not
+//! form one. A timeout proves nothing, because this host may be the one that is cut off.
 
-use ox_proto::ServerId;
+use std::io::ErrorKind;
+
+use ox_proto::{EnsembleConfig, ServerId};
 
 use super::discovery::DiscoveredEnsemble;
-use super::member::{QueriedMember, QueryError};
+use super::member::{QueriedMember, QueryError, ReportedState};
+use super::transport::Network;
 use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 
-pub(super) fn check_quorum(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
-    for member in &ensemble.members {
-        report_blocked_commands(member, report);
-    }
-    let Some(config) = &ensemble.config else {
-        for member in &ensemble.members {
-            if member.srvr == Err(QueryError::NotServing) {
-                let text = "the server is running but not serving; it is still loading its data or has \
-                 no leader";
-                let found = Finding::new_problem(Id::Quorum1, text);
-                report
-                    .findings
-                    .push(found.with_server(member.at.to_string()));
-            }
-        }
-        return;
-    };
-    let voters: Vec<ServerId> = config.voters().collect();
-    let state = |wanted: fn(&QueriedMember) -> bool| {
-        let members = ensemble.members.iter().filter(|member| wanted(member));
-        let ids = members.filter_map(|member| member.id);
-        ids.filter(|id| voters.contains(id)).collect::<Vec<_>>()
-    };
-    let serving = state(|member| member.mode().is_some()).len();
-    let serving = serving.max(ensemble.voters_in_sync());
-    let running = state(|member| matches!(member.srvr, Ok(_) | Err(QueryError::NotServing)));
-    let missing: Vec<String> = voters
-        .iter()
-        .filter(|id| !running.contains(id))
-        .map(|id| format!("server.{}", id.0))
-        .collect();
-    let missing = missing.join(", ");
-    // This does not hold for hierarchical quorums, for which only the presence of a leader is
-    // checked.
-    let needed = voters.len() / 2 + 1;
-    let follows = |member: &QueriedMember| matches!(member.mode(), Some("follower" | "observer"));
-    if ensemble.leader().is_none() && ensemble.members.iter().any(follows) {
-        report.unchecked.push(format!(
-            "there are followers, but the leader cannot be queried from this host: its \
-             server.N line has no client port, or it is unreachable. Not queried: {missing}"
-        ));
-    } else if ensemble.leader().is_none() {
-        let text = match missing.as_str() {
-            "" => format!(
-                "no leader, although all {} voters are running; they cannot reach each \
-                 other or are still starting",
-                voters.len()
-            ),
-            missing => format!(
-                "no leader: {} of {} voters are running, but {needed} are needed. Missing: \
-                 {missing}",
-                running.len(),
-                voters.len()
-            ),
+/// The voters, by what is known about them.
+#[derive(Default)]
+struct Voters {
+    serving: Vec<ServerId>,
+    leaderless: Vec<ServerId>,
+    /// Their election ports refuse connections.
+    stopped: Vec<ServerId>,
+    unknown: Vec<ServerId>,
+}
+
+impl Voters {
+    fn classify(
+        ensemble: &DiscoveredEnsemble,
+        config: &EnsembleConfig,
+        network: &dyn Network,
+    ) -> Self {
+        let is_stopped = |id| {
+            config.members[&id].addresses.iter().all(|address| {
+                let connected = network.connect(&address.election_endpoint());
+                connected.is_err_and(|error| error.kind() == ErrorKind::ConnectionRefused)
+            })
         };
-        report
-            .findings
-            .push(Finding::new_problem(Id::Quorum1, text));
-    } else if config.groups.is_empty() && serving <= needed && serving < voters.len() {
-        let text = format!(
-            "{} of {} voters are serving; one more failure will lose the quorum",
-            serving,
-            voters.len()
-        );
-        report
-            .findings
-            .push(Finding::new_warning(Id::Quorum1, text));
-    } else {
-        report_idle_members(ensemble, report);
+        let mut voters = Self::default();
+        for id in config.voters() {
+            let group = match (ensemble.member(id), ensemble.views.get(&id)) {
+                (Some(member), _) if member.has_leader() => &mut voters.serving,
+                (Some(member), _) if member.is_leaderless() => &mut voters.leaderless,
+                (_, Some(view)) if view.has_leader => &mut voters.serving,
+                (_, Some(_)) => &mut voters.leaderless,
+                _ if is_stopped(id) => &mut voters.stopped,
+                _ => &mut voters.unknown,
+            };
+            group.push(id);
+        }
+        voters
     }
 }
 
-/// Reports the members that are not serving and do not reveal whether they are fenced.
-fn report_idle_members(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
+pub(super) fn check_quorum(
+    ensemble: &DiscoveredEnsemble,
+    network: &dyn Network,
+    report: &mut DiagnosticReport,
+) {
     for member in &ensemble.members {
-        if member.srvr == Err(QueryError::NotServing) && member.data.is_none() {
-            let text = "the server is not serving, although the ensemble has a leader; it does \
-                        not report its data state, so check its log";
-            let found = Finding::new_warning(Id::Quorum1, text);
+        report_blocked_commands(member, report);
+    }
+    report.has_leader = ensemble.members.iter().any(QueriedMember::has_leader);
+    let Some(config) = &ensemble.config else {
+        if report.has_leader || ensemble.members.iter().any(QueriedMember::is_leaderless) {
+            let text = "cannot list the members, so only the named servers were asked; pass a member's zoo.cfg too";
+            report.unchecked.push(text.to_owned());
+        }
+        return report_leaderless_members(ensemble, report);
+    };
+    let voters = Voters::classify(ensemble, config, network);
+    report.has_leader |= !voters.serving.is_empty();
+    let unasked = voters
+        .unknown
+        .iter()
+        .chain(&voters.serving)
+        .chain(&voters.leaderless);
+    let unasked = list(unasked.filter(|id| ensemble.member(**id).is_none()));
+    if !unasked.is_empty() {
+        report.unchecked.push(format!(
+            "not queried, because their client addresses are unknown: {unasked}. Pass each one's HOST:PORT too"
+        ));
+    }
+    let total = config.voters().count();
+    let needed = total / 2 + 1;
+    // A hierarchical quorum can be smaller than a majority.
+    let is_majority = config.groups.is_empty();
+    if report.has_leader {
+        let in_sync = ensemble.voters_in_sync();
+        let serving = voters.serving.len().max(in_sync);
+        if in_sync == 0 && !voters.unknown.is_empty() {
+            report.unchecked.push(format!(
+                "the ensemble has a leader, but the state of these voters is unknown: {}",
+                list(&voters.unknown)
+            ));
+        } else if is_majority && serving <= needed && serving < total {
+            let text = format!(
+                "{serving} of {total} voters are serving; one more failure will lose the quorum"
+            );
             report
                 .findings
-                .push(found.with_server(member.at.to_string()));
+                .push(Finding::new_warning(Id::Quorum1, text));
         }
+    } else if voters.unknown.len() >= if is_majority { needed } else { 1 } {
+        report.unchecked.push(format!(
+            "cannot tell whether the ensemble has a quorum, because the state of these voters is \
+             unknown: {}. Run this check on one of their hosts",
+            list(&voters.unknown)
+        ));
+    } else {
+        let text = describe_lost_quorum(&voters, total);
+        return report
+            .findings
+            .push(Finding::new_problem(Id::Quorum1, text));
+    }
+    report_leaderless_members(ensemble, report);
+}
+
+fn describe_lost_quorum(voters: &Voters, total: usize) -> String {
+    let (running, needed) = (voters.leaderless.len(), total / 2 + 1);
+    let mut text = if running < needed {
+        format!("no leader: {running} of {total} voters are running, but {needed} are needed")
+    } else {
+        format!(
+            "no leader, although {running} of {total} voters are running; they cannot reach each \
+             other, are fenced, or are still starting"
+        )
+    };
+    for (label, ids) in [
+        ("Missing", &voters.stopped),
+        ("State unknown", &voters.unknown),
+    ] {
+        if !ids.is_empty() {
+            text += &format!(". {label}: {}", list(ids));
+        }
+    }
+    text
+}
+
+fn list<'a>(ids: impl IntoIterator<Item = &'a ServerId>) -> String {
+    Vec::from_iter(ids.into_iter().map(|id| format!("server.{}", id.0))).join(", ")
+}
+
+/// Reports the members that have no leader, unless their data state is the reason.
+fn report_leaderless_members(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticReport) {
+    let others = if report.has_leader {
+        "although the ensemble has a leader"
+    } else {
+        "and it is unknown whether the others have a leader"
+    };
+    for member in ensemble
+        .members
+        .iter()
+        .filter(|member| member.is_leaderless())
+    {
+        let causes = match member.data.as_ref().map(ReportedState::fault_id) {
+            Some(Some(_)) => continue,
+            None if member.may_be_oxkeeper => "starting, fenced or cut off",
+            _ => "starting or cut off",
+        };
+        let state = if member.srvr.is_ok() {
+            "read-only"
+        } else {
+            "not serving"
+        };
+        let text = format!(
+            "the server is running but {state}, {others}. It may be {causes}; check its log"
+        );
+        let found = Finding::new_problem(Id::Net1, text);
+        report
+            .findings
+            .push(found.with_server(member.at.to_string()));
     }
 }
 
@@ -98,6 +177,7 @@ fn report_idle_members(ensemble: &DiscoveredEnsemble, report: &mut DiagnosticRep
 /// are reported by a separate check.
 fn report_blocked_commands(member: &QueriedMember, report: &mut DiagnosticReport) {
     let words = [
+        ("srvr", &member.srvr),
         ("conf", &member.conf),
         ("mntr", &member.mntr),
         ("cons", &member.cons),

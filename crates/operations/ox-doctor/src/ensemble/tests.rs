@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
 
+use ox_proto::Endpoint;
 use ox_tls::CertificateInfo;
 
 use super::*;
@@ -91,7 +92,7 @@ impl FakeNetwork {
     ) -> DiagnosticReport {
         let mut report = DiagnosticReport::default();
         let server = Endpoint::new("127.0.0.1", 11);
-        check_ensemble(&[server], configured_members, self, 0, &mut report);
+        check_ensemble(&[server.into()], configured_members, self, 0, &mut report);
         report
     }
 
@@ -119,6 +120,10 @@ impl Network for FakeNetwork {
         Ok(SERVER_LINES.into())
     }
 
+    fn fetch_view(&self, _: &Endpoint) -> io::Result<EnsembleView> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     fn find_large_znodes(&self, _: &Endpoint) -> io::Result<Vec<LargeZnode>> {
         let znode = |path: &str, data_bytes, children, child_list_bytes| LargeZnode {
             path: path.into(),
@@ -139,7 +144,10 @@ impl Network for FakeNetwork {
         }
     }
 
-    fn fetch_certificate(&self, _: &Endpoint) -> io::Result<CertificateInfo> {
+    fn fetch_certificate(&self, at: &Endpoint) -> io::Result<CertificateInfo> {
+        if self.closed.contains(&at.port) {
+            return Err(ErrorKind::TimedOut.into());
+        }
         Err(ErrorKind::InvalidData.into())
     }
 
@@ -153,7 +161,8 @@ fn healthy_ensemble_is_discovered_without_findings() {
     let network = FakeNetwork::with_healthy_ensemble();
     let report = network.run_checks();
     assert_eq!((report.findings, report.unchecked), (vec![], vec![]));
-    let ensemble = DiscoveredEnsemble::discover(&[Endpoint::new("127.0.0.1", 13)], None, &network);
+    let ensemble =
+        DiscoveredEnsemble::discover(&[Endpoint::new("127.0.0.1", 13).into()], None, &network);
     let ids: Vec<_> = ensemble
         .members
         .iter()
@@ -204,7 +213,7 @@ fn lost_quorum_lists_missing_members() {
         .with_member_down(3);
     network.responses.insert((11, "srvr"), silent.into());
     let report = network.run_checks();
-    assert_eq!(report.findings[0].id, Id::Quorum1);
+    assert_eq!(report.findings[0].id, Id::Net1);
     assert!(
         report.findings[0].what.contains("not serving"),
         "{report:?}"
@@ -266,7 +275,7 @@ fn idle_member_without_a_data_state_is_reported() {
     let found = network.expect_single_finding();
     assert_eq!(
         (found.id, found.server.as_deref()),
-        (Id::Quorum1, Some("127.0.0.1:14"))
+        (Id::Net1, Some("127.0.0.1:14"))
     );
 }
 
@@ -370,4 +379,47 @@ fn non_zookeeper_service_on_client_port_is_identified() {
             "{report:?}"
         );
     }
+}
+
+#[test]
+fn quorum_is_lost_only_if_unknown_voters_cannot_form_one() {
+    let lines = EnsembleConfig::parse(SERVER_LINES).unwrap();
+    for srvr in [
+        "This ZooKeeper instance is not currently serving requests\n",
+        "Zookeeper version: 3.10.0\nMode: read-only\n",
+    ] {
+        for (closed, id) in [(vec![], Id::Net1), (vec![32], Id::Quorum1)] {
+            let responses = [((11, "srvr"), srvr.to_owned())].into();
+            let report = FakeNetwork { responses, closed }.run_checks_with_config(Some(&lines));
+            assert_eq!(report.findings[0].id, id, "{report:?}");
+            let is_unknown = report
+                .unchecked
+                .concat()
+                .contains("unknown: server.2, server.3");
+            assert_eq!(is_unknown, id == Id::Net1, "{report:?}");
+        }
+    }
+}
+
+#[test]
+fn members_may_list_themselves_with_a_wildcard() {
+    let mut network = FakeNetwork::with_healthy_ensemble();
+    for id in 1..=3 {
+        let [from, to] = ["127.0.0.1", "0.0.0.0"].map(|host| format!("server.{id}={host}"));
+        network = network.replace_in_response(10 + id, "conf", &from, &to);
+    }
+    assert_eq!(network.run_checks().findings, []);
+}
+
+#[test]
+fn handshake_timeout_is_not_an_invalid_certificate() {
+    let mut network = FakeNetwork::with_healthy_ensemble().replace_in_response(
+        11,
+        "conf",
+        "clientPort",
+        "secureClientPort=14\nclientPort",
+    );
+    network.closed.push(14);
+    let report = network.run_checks();
+    assert_eq!((report.findings, report.unchecked.len()), (vec![], 1));
 }

@@ -1,9 +1,10 @@
 //! The interface through which the checks reach the servers.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
-use ox_proto::Endpoint;
+use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use ox_tls::CertificateInfo;
 
 /// The network operations that the checks use. Each call opens at most one connection and times out
@@ -20,6 +21,12 @@ pub trait Network: Sync {
     /// # Errors
     /// Fails if no session can be established, or if the znode may list another ensemble.
     fn fetch_config(&self, server: &Endpoint) -> io::Result<String>;
+
+    /// Asks an Oxkeeper member about its ensemble, which works without a leader.
+    ///
+    /// # Errors
+    /// Fails if the server is not an Oxkeeper member, or denies access.
+    fn fetch_view(&self, server: &Endpoint) -> io::Result<EnsembleView>;
 
     /// Opens a session and searches a bounded part of the tree for znodes with large data or many
     /// children.
@@ -55,4 +62,21 @@ pub struct LargeZnode {
     pub children: usize,
     /// The serialized size of the child list, or `None` if it has too many entries to be read.
     pub child_list_bytes: Option<usize>,
+}
+
+/// An ensemble according to one Oxkeeper member.
+#[derive(Clone, Debug)]
+pub struct EnsembleView {
+    pub reported_by: ServerId,
+    pub config: EnsembleConfig,
+    /// The members whose role it knows, including itself.
+    pub members: BTreeMap<ServerId, MemberView>,
+}
+
+#[derive(Clone, Debug)]
+pub struct MemberView {
+    pub client_address: Option<Endpoint>,
+    pub has_leader: bool,
+    /// The data state and its reason, if the member is known to be fenced or recovering.
+    pub data_fault: Option<(String, String)>,
 }

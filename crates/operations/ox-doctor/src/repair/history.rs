@@ -133,9 +133,9 @@ pub(super) fn plan_log_repair(
             }
             Some(error) => {
                 return Err(RepairError::Manual(format!(
-                    "{error}. It is unknown which records are correct, so nothing was changed. Restore a \
-                     backup, resynchronize this member at its next start with: {} ; or keep the \
-                     records before this one with: {}",
+                    "{error}. It is unknown which records are correct, so nothing was changed. If the \
+                     other members have a leader, resynchronize this member at its next start with: {} ; \
+                     otherwise restore a backup, or keep the records before this one with: {}",
                     ox_store::repair_command(dirs),
                     recover_command(dirs)
                 )));

@@ -1,0 +1,91 @@
+//! Runs the online checks on the servers that addresses and `zoo.cfg` files name.
+//!
+//! Invariant: the files of a `zoo.cfg` can be checked without access to its server, so an online
+//! check that is skipped affects the exit code only if an address was given.
+
+use std::path::Path;
+
+use ox_admin::cluster::AdminToken;
+use ox_config::Config;
+use ox_doctor::check::is_for_this_host;
+use ox_doctor::ensemble::{NamedServer, check_ensemble};
+use ox_doctor::report::DiagnosticReport;
+use ox_doctor::target::CheckTarget;
+use ox_proto::Endpoint;
+
+use super::network::TcpNetwork;
+use crate::access::{ClientOptions, ServerTarget, locate_client_port};
+
+pub(super) fn check_servers(
+    targets: &[CheckTarget],
+    options: &ClientOptions,
+    now_ms: i64,
+) -> Result<DiagnosticReport, String> {
+    let mut report = DiagnosticReport::default();
+    let (mut addresses, mut configs, mut lines) = (Vec::new(), Vec::new(), None);
+    for target in targets {
+        match target {
+            CheckTarget::Servers(servers) => addresses.extend_from_slice(servers),
+            CheckTarget::Config(path, config) => {
+                lines = lines.or(config.ensemble.as_ref().map(|ensemble| &ensemble.members));
+                match locate_server(path, config, options) {
+                    Ok(at) => configs.push((path, config, at)),
+                    Err(why) => report.notes.push(describe_skipped(path, &why)),
+                }
+            }
+            _ => {}
+        }
+    }
+    let mut network = match (&addresses[..], &configs[..]) {
+        ([], []) => return Ok(report),
+        ([], [(path, ..), ..]) => match ServerTarget::from_config(&path.to_string_lossy(), options)
+        {
+            Ok(target) => TcpNetwork::for_target(target),
+            Err(why) => {
+                report.notes.push(describe_skipped(path, &why));
+                return Ok(report);
+            }
+        },
+        _ => TcpNetwork::new(options)?,
+    };
+    let mut servers = Vec::from_iter(addresses.iter().cloned().map(NamedServer::from));
+    for (_, config, at) in &configs {
+        if let Ok(token) = AdminToken::read(&config.data_dir.join(AdminToken::FILE_NAME)) {
+            network.tokens.insert(at.clone(), token);
+        }
+        // The files of several hosts all lead to the same local port.
+        let is_unique = configs.iter().filter(|(.., other)| other == at).count() == 1;
+        let id = config.ensemble.as_ref().map(|ensemble| ensemble.id);
+        servers.push(NamedServer {
+            at: at.clone(),
+            id: id.filter(|_| is_unique),
+            is_from_config: true,
+        });
+    }
+    check_ensemble(&servers, lines, &network, now_ms, &mut report);
+    if let Some(why) = network.describe_missing_tls(&addresses, &report) {
+        (report.findings, report.unchecked) = (Vec::new(), vec![why]);
+    }
+    if addresses.is_empty() {
+        report.notes.append(&mut report.unchecked);
+    }
+    Ok(report)
+}
+
+fn locate_server(
+    path: &Path,
+    config: &Config,
+    options: &ClientOptions,
+) -> Result<Endpoint, String> {
+    if !is_for_this_host(config) {
+        return Err("its dataDir or its address is not on this host".to_owned());
+    }
+    if !path.is_file() {
+        return Err("the configuration is not a regular file".to_owned());
+    }
+    Ok(locate_client_port(&path.to_string_lossy(), options)?.0)
+}
+
+fn describe_skipped(path: &Path, why: &str) -> String {
+    format!("the server of {} was not queried: {why}", path.display())
+}
