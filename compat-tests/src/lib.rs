@@ -3,6 +3,7 @@
 //! It uses std sockets and a separate minimal codec instead of the crates under test, so that a
 //! codec bug cannot cancel out on both sides of a connection.
 
+pub mod advice;
 pub mod apache;
 pub mod bulk;
 pub mod cache;

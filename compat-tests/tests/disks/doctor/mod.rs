@@ -1,10 +1,11 @@
 //! Tests that `oxkeeper doctor` detects and explains injected faults, and repairs them where
 //! possible. Oxkeeper and Apache ZooKeeper must then start from the result.
 //!
-//! `files` uses the corrupt directories in `fixtures/datadirs`, and `planted` injects the other
-//! on-disk faults. `ensembles` covers running servers, configurations and server logs; `running`
-//! injects faults into running servers.
+//! `files` uses the corrupt directories in `fixtures/datadirs`, and `offline_faults` injects the
+//! other on-disk faults. `ensembles` covers running servers, configurations and server logs, and
+//! `online_faults` injects faults into running servers. `advice` follows the printed remedies.
 
+mod advice;
 mod ensembles;
 mod files;
 mod offline_faults;
@@ -24,7 +25,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
         online_faults::TESTS,
     ]
     .concat();
-    suite::test_cases(&tests)
+    let mut tests = suite::test_cases(&tests);
+    tests.extend(advice::tests());
+    tests
 }
 
 /// Runs `oxkeeper doctor` with these arguments.

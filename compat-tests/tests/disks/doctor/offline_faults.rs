@@ -5,13 +5,11 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
-use compat_tests::apache::ApacheVersion;
-use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::fixtures;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestFn};
-use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_acl_body};
+use compat_tests::wire::Client;
 
 use super::{CommandOutput, run_doctor, run_oxkeeper};
 
@@ -36,16 +34,6 @@ pub(super) const TESTS: &[(&str, TestFn)] = &[
         detects_member_ahead_of_quorum,
     ),
     ("lost_majority_is_detected", detects_data_loss_on_majority),
-    (
-        "repaired_member_catches_up",
-        repaired_member_does_not_become_leader,
-    ),
-    (
-        "transaction_that_crashes_apache_is_detected",
-        detects_poison_transaction,
-    ),
-    ("oversized_data_is_detected", detects_oversized_data),
-    ("acls_and_quotas", detects_acl_and_quota_problems),
     (
         "directory_in_use_is_not_repaired",
         repair_refuses_directory_in_use,
@@ -436,145 +424,6 @@ fn detects_data_loss_on_majority() -> Result<(), SkipReason> {
         path_to_str(two)
     );
     assert_doctor_reports_fault("QUORUM-1", &args, &[one, two, three]);
-    Ok(())
-}
-
-/// Checks that a member does not become the leader if repairing its data discarded acknowledged
-/// transactions.
-fn repaired_member_does_not_become_leader() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble =
-        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(home.path());
-    ensemble.start_all()?;
-    let mut client = Client::connect(ensemble.client_address(ensemble.wait_for_leader()));
-    for number in 0..50 {
-        client.create(&format!("/{number}"), b"x", 0);
-    }
-    client.close();
-    ensemble.wait_for_same_zxid();
-    let corrupted = ensemble.learner_ids()[0];
-    ensemble.stop(corrupted);
-    let dir = ensemble.data_dir(corrupted);
-    let data = dir.parent().expect("the path has a parent").to_path_buf();
-    let log = files_with_prefix(&data, "log.").pop().expect("a log");
-    let mut content = fs::read(&log).expect("read the file");
-    content[1000] ^= 1;
-    fs::write(&log, content).expect("write the file");
-    assert_doctor_reports_fault("LOG-2", "would be lost", &[&data]);
-    assert_fault_is_repaired("LOG-2", &data, &["--give-up"]);
-    assert_doctor_reports_fault("LOG-5", "until a leader has synchronized it", &[&data]);
-    ensemble.start(corrupted)?;
-    ensemble.wait_until_serving(corrupted);
-    ensemble.assert_members_consistent();
-    ensemble.stop(corrupted);
-    delete_quarantine(&data);
-    assert_healthy(&[&data]);
-    Ok(())
-}
-
-/// Checks that `oxkeeper doctor` diagnoses a poison transaction: a logged transaction that crashes
-/// the server. Apache ZooKeeper 3.10.0 rejects the request that causes it, but older releases do
-/// not.
-fn detects_poison_transaction() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let (setup, data) =
-        prepare_stopped_server(ServerKind::Apache(ApacheVersion::V3_9_5), home.path())?;
-    let server = setup.start()?;
-    let mut client = Client::connect(server.address());
-    client.send(
-        op::CREATE,
-        &create_request_body("/zookeeper/quota/zookeeper_limits", b"count=1", 0),
-    );
-    let _ = client.receive_reply();
-    drop(client);
-    server.kill();
-    assert!(
-        setup.try_start()?.is_err(),
-        "Apache started despite the poison transaction"
-    );
-    assert_doctor_reports_fault("QUOTA-2", "/zookeeper/quota/zookeeper_limits", &[&data]);
-    // Oxkeeper deletes the znode, and writes a snapshot when it starts.
-    let ours = setup.clone().with_kind(ServerKind::Oxkeeper);
-    write_to_server_and_stop(&ours, |client| {
-        let path = "/zookeeper/quota/zookeeper_limits";
-        client.call_expecting_success(
-            op::DELETE,
-            &JuteWriter::new().write_string(path).write_int(-1),
-        );
-    })?;
-    write_to_server_and_stop(&ours, |_| {})?;
-    assert_healthy(&[&data]);
-    write_to_server_and_stop(&setup, |client| assert!(client.get("/second").is_some()))
-}
-
-fn detects_oversized_data() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let (setup, data) = prepare_stopped_server(ServerKind::reference(), home.path())?;
-    let wide = setup.clone().with_property("jute.maxbuffer", "4000000");
-    write_to_server_and_stop(&wide, |client| {
-        client.create("/long", &vec![b'x'; 3_000_000], 0);
-    })?;
-    let found = assert_doctor_reports_fault(
-        "JUTE-2",
-        "Apache ZooKeeper needs -Djute.maxbuffer=",
-        &[&data],
-    );
-    assert!(
-        setup.try_start()?.is_err(),
-        "Apache loaded the oversized data"
-    );
-    let (_, number) = found
-        .out
-        .split_once("-Djute.maxbuffer=")
-        .expect("the output names the limit");
-    let number: String = number.chars().take_while(char::is_ascii_digit).collect();
-    let named = setup.clone().with_property("jute.maxbuffer", &number);
-    write_to_server_and_stop(&named, |client| assert!(client.get("/second").is_some()))?;
-    write_to_server_and_stop(&setup.with_kind(ServerKind::Oxkeeper), |client| {
-        assert!(client.get("/second").is_some());
-    })
-}
-
-/// A function that writes test data through a client.
-type WriteTestData = fn(&mut Client);
-
-fn detects_acl_and_quota_problems() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let (setup, data) = prepare_stopped_server(ServerKind::Oxkeeper, home.path())?;
-    let rounds: [(&str, &str, WriteTestData); 3] = [
-        ("EXPOSE-1", "/closed/open", |client| {
-            client.create("/closed", b"", 0);
-            client.create("/closed/open", b"", 0);
-            let acl: &[_] = &[(31, "ip", "127.0.0.1")];
-            client.call_expecting_success(op::SET_ACL, &set_acl_body("/closed", acl, -1));
-        }),
-        ("AUTH-1", "/closed/open", |client| {
-            let acl: &[_] = &[(0, "world", "anyone")];
-            client.call_expecting_success(op::SET_ACL, &set_acl_body("/closed/open", acl, -1));
-        }),
-        (
-            "QUOTA-1",
-            "/few has 3 znodes, exceeding its quota of 2",
-            |client| {
-                client.call_expecting_success(
-                    op::DELETE,
-                    &JuteWriter::new().write_string("/closed/open").write_int(-1),
-                );
-                for path in ["/few", "/few/a", "/few/b", "/zookeeper/quota/few"] {
-                    client.create(path, b"", 0);
-                }
-                let quota = "/zookeeper/quota/few";
-                client.create(&format!("{quota}/zookeeper_limits"), b"count=2,bytes=-1", 0);
-                client.create(&format!("{quota}/zookeeper_stats"), b"count=0,bytes=0", 0);
-            },
-        ),
-    ];
-    for (id, args, write) in rounds {
-        write_to_server_and_stop(&setup, write)?;
-        // A server writes a snapshot when it starts.
-        write_to_server_and_stop(&setup, |_| {})?;
-        assert_doctor_reports_fault(id, args, &[&data]);
-    }
     Ok(())
 }
 

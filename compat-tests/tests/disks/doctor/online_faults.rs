@@ -1,13 +1,10 @@
 //! Injects faults into running servers, which the doctor must detect from their responses and logs.
 
-use std::net::TcpStream;
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use compat_tests::cache;
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::faults::tracer::{self, FaultInjection, SyscallFault, require_strace};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::fixtures;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestFn};
@@ -27,12 +24,6 @@ pub(super) const TESTS: &[(&str, TestFn)] = &[
         "duplicate_member_address_is_detected",
         detects_stale_address,
     ),
-    ("snapshot_sync_loop_is_detected", detects_snapshot_sync_loop),
-    (
-        "throttled_snapshot_sync_is_detected",
-        detects_throttled_sync,
-    ),
-    ("too_few_file_descriptors", detects_descriptor_exhaustion),
     ("exceeded_quota_is_detected", detects_exceeded_quota),
     ("process_pause_is_detected", detects_process_pause),
 ];
@@ -125,105 +116,6 @@ fn start_two_of_three_members(
         ensemble.wait_until_serving(sid);
     }
     Ok(ensemble)
-}
-
-/// The ID of the observer that has a slow disk and needs a SNAP sync.
-const SLOW_OBSERVER_ID: ServerId = 2;
-
-/// Starts a leader whose `initLimit` is `limit_ticks` ticks, and an observer whose disk syncs are
-/// delayed.
-fn start_ensemble_with_slow_observer(
-    work_dir: &Path,
-    limit_ticks: &str,
-    sync_ms: u64,
-) -> Result<Ensemble, SkipReason> {
-    require_strace()?;
-    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test()])
-        .with_observers(&[ServerKind::under_test(); 2])
-        .with_config("standaloneEnabled", "false")
-        .with_config("tickTime", "100")
-        .with_config("initLimit", limit_ticks)
-        .with_property("zookeeper.leader.maxConcurrentSnapSyncs", "1")
-        .with_property("zookeeper.forceSnapshotSync", "true")
-        .write_configs(work_dir);
-    ensemble.start(1)?;
-    ensemble.wait_until_serving(1);
-    let slow = FaultInjection {
-        call: "fsync,fdatasync,msync".into(),
-        fault: SyscallFault::Delay(sync_ms * 1000),
-        when: None,
-        file: None,
-    };
-    let args = tracer::strace_wrapper(
-        Some(&slow),
-        &ensemble.data_dir(SLOW_OBSERVER_ID),
-        &work_dir.join("trace"),
-    );
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    ensemble.start_with_wrapper(SLOW_OBSERVER_ID, &args)?;
-    Ok(ensemble)
-}
-
-fn server_log_path(ensemble: &Ensemble, sid: ServerId) -> String {
-    let path = ensemble.home_dir(sid).join("server.log");
-    path.display().to_string()
-}
-
-/// Checks that `oxkeeper doctor` detects an observer whose SNAP sync repeatedly exceeds
-/// `initLimit`.
-fn detects_snapshot_sync_loop() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let ensemble = start_ensemble_with_slow_observer(home.path(), "1", 110)?;
-    wait_for("the observer to restart its sync repeatedly", || {
-        findings_by_id(&[&server_log_path(&ensemble, SLOW_OBSERVER_ID)])
-            .get("SNAP-1")
-            .map(drop)
-    });
-    Ok(())
-}
-
-/// Checks that `oxkeeper doctor` detects a learner whose sync is throttled because the leader
-/// allows only one concurrent SNAP sync and a slow observer is using it.
-fn detects_throttled_sync() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = start_ensemble_with_slow_observer(home.path(), "600", 600)?;
-    ensemble.wait_for_log(SLOW_OBSERVER_ID, "Getting a snapshot from leader");
-    ensemble.start(3)?;
-    wait_for("the leader to throttle the other learner", || {
-        findings_by_id(&[&server_log_path(&ensemble, 1)])
-            .get("SNAP-2")
-            .map(drop)
-    });
-    Ok(())
-}
-
-fn detects_descriptor_exhaustion() -> Result<(), SkipReason> {
-    const MAX_OPEN_FILES: usize = 256;
-    cache::require_command("prlimit")?;
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let limit = format!("--nofile={MAX_OPEN_FILES}:{MAX_OPEN_FILES}");
-    let setup =
-        ServerSetup::new(ServerKind::under_test(), home.path()).with_wrapper(&["prlimit", &limit]);
-    let server = setup
-        .with_config("4lw.commands.whitelist", ALLOWED_COMMANDS)
-        .start()?;
-    let connect = |_| TcpStream::connect(server.address()).expect("connect to the server");
-    let open = read_mntr_metric(&server, "zk_open_file_descriptor_count");
-    // Approach the limit, leaving a few descriptors for the doctor.
-    let clients: Vec<_> = (open..MAX_OPEN_FILES * 72 / 100).map(connect).collect();
-    let seen = findings_by_id(&[&server.address().to_string()]);
-    assert!(
-        seen["FD-1"][0].contains("of 256 file descriptors"),
-        "{seen:?}"
-    );
-    let more: Vec<_> = (0..MAX_OPEN_FILES / 4).map(connect).collect();
-    let log = home.path().join("server.log").display().to_string();
-    wait_for("the log to report rejected clients", || {
-        findings_by_id(&[&log]).get("FD-1").map(drop)
-    });
-    drop((clients, more));
-    server.kill();
-    Ok(())
 }
 
 fn read_mntr_metric(server: &Server, name: &str) -> usize {

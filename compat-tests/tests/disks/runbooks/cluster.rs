@@ -3,14 +3,14 @@
 //! Data is written in batches, each named by a letter.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{Duration, Instant};
 
+use compat_tests::advice::{Advice, find_command};
 use compat_tests::ensemble::{ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, ServerId};
-use compat_tests::programs::assert_succeeds;
-use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
 use rustix::process::Signal;
@@ -380,6 +380,7 @@ impl RunbookCluster {
 
     /// Runs the standard recovery procedure: stops all members, runs `oxkeeper recover` on member
     /// `source_member`, starts it, and starts the others after `oxkeeper repair-from-peers`.
+    /// The commands come from that member's log or from the doctor, and from their own output.
     #[track_caller]
     pub(crate) fn recover_from_member(
         &mut self,
@@ -389,16 +390,19 @@ impl RunbookCluster {
         self.stop(members);
         let mut others = members.to_vec();
         others.retain(|&sid| sid != source_member);
-        let setup = self.ensemble.member_setup(source_member);
-        let mut command = Command::new(oxkeeper_binary());
-        command.arg("recover").args(setup.config_value("dataDir"));
-        if let Some(logs) = setup.config_value("dataLogDir") {
-            command.args(["--data-log-dir", logs]);
-        }
-        assert_succeeds(command.arg("--yes"));
+        let home = self.ensemble.home_dir(source_member);
+        let log = fs::read_to_string(home.join("server.log")).expect("read the log");
+        let advice = Advice::new(&log, home);
+        let output = if let Some(command) = find_command(&log, "oxkeeper recover /") {
+            advice.execute(command, &[0])
+        } else {
+            let explanation = advice.execute("oxkeeper doctor explain QUORUM-1", &[0]);
+            explanation.run_and_confirm(RECOVER_COMMAND)
+        };
         self.start(&[source_member])?;
         for &sid in &others {
-            self.ensemble.request_repair(sid);
+            Advice::new(output.text(), self.ensemble.home_dir(sid))
+                .run("oxkeeper repair-from-peers");
         }
         self.start(&others)?;
         self.wait_until_serving();

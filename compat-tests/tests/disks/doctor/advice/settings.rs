@@ -1,0 +1,156 @@
+//! Faults of the configuration and the host.
+
+use std::fs;
+use std::net::TcpStream;
+
+use compat_tests::cache;
+use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
+use compat_tests::wire::{create_request_body, op};
+
+use super::Scenario;
+use super::incident::{Incident, Outcome};
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    ("CFG-1", "use_the_same_members", align_server_lines),
+    ("CFG-2", "correct_the_line", correct_invalid_setting),
+    ("CFG-3", "enable_ttl_nodes", enable_ttl_nodes),
+    ("TLS-1", "renew_without_restart", renew_certificate),
+    ("ENV-1", "raise_the_limit", raise_memory_limit),
+    ("FD-1", "raise_the_limit", raise_descriptor_limit),
+];
+
+fn align_server_lines(incident: &mut Incident) -> Outcome {
+    incident.start()?;
+    incident.stop_member();
+    let line = incident.ensemble.server_line(3).to_owned();
+    let as_observer = line.replace("participant", "observer");
+    incident
+        .ensemble
+        .set_config_value(1, "server.3", &as_observer);
+    incident.ensemble.start(1)?;
+    incident.ensemble.wait_for_log(1, "LOOKING");
+    let advice = incident.diagnose("zoo.cfg ../server-2/zoo.cfg");
+    advice.assert_contains("in server.3");
+    incident.set_config("server.3", &line);
+    incident.restart_member()
+}
+
+fn correct_invalid_setting(incident: &mut Incident) -> Outcome {
+    incident.start()?;
+    incident.stop_member();
+    incident.set_config("tickTime", "500ms");
+    let advice = incident.fail_to_start()?;
+    let check = advice.command("oxkeeper serve --check-config");
+    advice.execute(&check, &[2]).assert_contains("tickTime");
+    incident.set_config("tickTime", "500");
+    incident.ensemble.start(1)?;
+    advice.execute(&check, &[0]);
+    Ok(())
+}
+
+/// Only a standalone server refuses to start, so the fault occurs on a copy of a member's data.
+fn enable_ttl_nodes(incident: &mut Incident) -> Outcome {
+    const PROPERTY: &str = "zookeeper.extendedTypesEnabled";
+    incident.set_property(PROPERTY, "true");
+    incident.start()?;
+    incident.shell("oxkeeper shell -server zoo.cfg create -t 3600000 /ttl");
+    incident.wait_until_logged();
+    incident.stop_member();
+    incident.shell("mkdir copy && cp -R data logs copy");
+    let setup = incident
+        .standalone_setup()
+        .with_config("dataDir", &incident.path("copy/data").to_string_lossy())
+        .with_config("dataLogDir", &incident.path("copy/logs").to_string_lossy())
+        .with_property(PROPERTY, "false");
+    assert!(setup.try_start()?.is_err());
+    let flag = incident.logged_advice(1).command("-D");
+    let (name, value) = flag["-D".len()..].split_once('=').expect(&flag);
+    let server = setup.with_property(name, value).start()?;
+    let mut client = incident.connect();
+    assert!(client.get("/ttl").is_some() && client.get("/kept-9").is_some());
+    client.close();
+    server.terminate();
+    incident.ensemble.start(1)
+}
+
+fn renew_certificate(incident: &mut Incident) -> Outcome {
+    let authority = CertificateAuthority::new(&incident.path("pki"))?;
+    authority.issue("expired", "CN=Member", CertificateValidity::Past);
+    authority.issue("valid", "CN=Member", CertificateValidity::Now);
+    incident.set_config("sslQuorum", "true");
+    for (sid, name) in [(1, "expired"), (2, "valid"), (3, "valid")] {
+        for (key, value) in authority.config_entries("ssl.quorum", name, StoreFormat::Pkcs12) {
+            incident.ensemble.set_config_value(sid, &key, &value);
+        }
+    }
+    incident.start_other_members()?;
+    incident.ensemble.start(1)?;
+    incident.ensemble.wait_for_log(1, "LOOKING");
+    incident
+        .diagnose("zoo.cfg")
+        .assert_contains("replace the key store");
+    assert_eq!(incident.ensemble.query_role(1), None);
+    let store = |name| authority.store_path(name, StoreFormat::Pkcs12);
+    fs::copy(store("valid"), store("expired")).expect("replace the key store");
+    Ok(())
+}
+
+fn raise_memory_limit(incident: &mut Incident) -> Outcome {
+    const BAD_ARGUMENTS: i32 = -8;
+    incident.set_config("memoryLimitInMb", "1");
+    incident.start()?;
+    let mut client = incident.connect();
+    for path in ["/a", "/b"] {
+        client.create(path, &vec![b'x'; 600_000], 0);
+    }
+    let request = create_request_body("/c", b"", 0);
+    assert_eq!(client.call(op::CREATE, &request).error, BAD_ARGUMENTS);
+    let leader = incident.ensemble.wait_for_leader();
+    let advice = incident.logged_advice(leader);
+    advice.assert_contains("raise `memoryLimitInMb` and send SIGHUP");
+    incident.reload("memoryLimitInMb", "64");
+    incident
+        .ensemble
+        .wait_for_log(leader, "memory alarm cleared");
+    client.call_expecting_success(op::CREATE, &request);
+    client.close();
+    Ok(())
+}
+
+fn raise_descriptor_limit(incident: &mut Incident) -> Outcome {
+    const LIMIT: usize = 256;
+    cache::require_command("prlimit")?;
+    let limit = format!("--nofile={LIMIT}:{LIMIT}");
+    incident
+        .ensemble
+        .start_with_wrapper(1, &["prlimit", &limit])?;
+    incident.start()?;
+    let address = incident.ensemble.client_address(1);
+    let connect = |_| TcpStream::connect(address).expect("connect to the server");
+    let metrics = incident.shell("oxkeeper four-letter-word zoo.cfg mntr");
+    let open = metrics.word_after("zk_open_file_descriptor_count\t");
+    let open: usize = open.parse().expect("a number");
+    // Approach the limit, leaving a few descriptors for the doctor.
+    let mut clients = Vec::from_iter((open..LIMIT * 72 / 100).map(connect));
+    let advice = incident.diagnose(&incident.address());
+    advice.assert_contains("of 256 file descriptors");
+    clients.extend((0..LIMIT / 4).map(connect));
+    incident.diagnose("server.log");
+    drop(clients);
+
+    incident.stop_member();
+    let raise = advice.command("ulimit");
+    // Raising a hard limit needs a privilege, so the command's effect is checked on the soft one.
+    let raised = incident.shell(&format!(
+        "ulimit -Sn {LIMIT}; {raise} >/dev/null; ulimit -Sn"
+    ));
+    assert!(LIMIT < raised.text().trim().parse().expect(raised.text()));
+    let script = format!("{raise} && exec \"$@\"");
+    incident
+        .ensemble
+        .start_with_wrapper(1, &["sh", "-c", &script, "sh"])?;
+    incident.ensemble.wait_until_all_serving();
+    let _clients = Vec::from_iter((0..LIMIT).map(connect));
+    incident.connect().close();
+    Ok(())
+}
