@@ -6,6 +6,7 @@ mod clickhouse;
 mod cluster;
 mod hung_disk;
 mod kept_connections;
+mod logging;
 mod mixed;
 mod partitions;
 mod relay;
@@ -17,6 +18,10 @@ use compat_tests::suite::{self, SkipReason, TestCase, TestFn};
 
 const TESTS: &[(&str, TestFn)] = &[
     ("mixed_ensemble_with_apache", mixed::run),
+    (
+        "transfer_is_not_logged_as_a_lost_connection",
+        logging::only_a_failure_warns,
+    ),
     (
         "sync_on_deposed_leader_returns_no_stale_data",
         partitions::sync_on_deposed_leader,

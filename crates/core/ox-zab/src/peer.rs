@@ -521,10 +521,14 @@ impl Peer {
             return;
         };
         let (leader, master) = (learner.leader(), learner.upstream_server());
-        tracing::warn!(
-            sid = master.0,
-            "disconnecting from the leader or observer master: {reason}"
-        );
+        if *reason == DisconnectReason::Lost && learner.expects_handover() {
+            tracing::info!(sid = master.0, "the leader has handed over its leadership");
+        } else {
+            tracing::warn!(
+                sid = master.0,
+                "disconnecting from the leader or observer master: {reason}"
+            );
+        }
         if let DisconnectReason::Reconfigured { designated } = *reason {
             self.propagate_configs();
             if let Some((designated, zxid)) = designated {

@@ -32,6 +32,9 @@ pub(crate) enum Signal {
     Beacon { is_enabled: bool },
     /// Announces the cluster ID in the packet's data, which the leader's status may follow.
     ClusterId,
+    /// Announces that the leader is about to step down after a transfer. Older releases read it as
+    /// round 0, which is never used, and echo it.
+    Handover,
 }
 
 impl Signal {
@@ -42,6 +45,7 @@ impl Signal {
         let bits = zxid.0.cast_unsigned();
         let number = bits & Self::NUMBER_MASK;
         match bits >> Self::NUMBER_BITS {
+            0x81 if number == 0 => Some(Self::Handover),
             0x81 => Some(Self::Round(number)),
             0x82 => Some(Self::SessionMoved(number)),
             0x83 => Some(Self::Beacon {
@@ -55,6 +59,7 @@ impl Signal {
     /// Returns the PING that carries this signal.
     pub(crate) fn to_packet(self) -> QuorumPacket {
         let (kind, number): (u64, u64) = match self {
+            Self::Handover => (0x81, 0),
             Self::Round(number) => (0x81, number),
             Self::SessionMoved(number) => (0x82, number),
             Self::Beacon { is_enabled } => (0x83, is_enabled.into()),
@@ -161,6 +166,7 @@ mod tests {
     #[test]
     fn signals_round_trip_and_differ_from_real_zxids() {
         for signal in [
+            Signal::Handover,
             Signal::Round(7),
             Signal::SessionMoved(1 << 40),
             Signal::Beacon { is_enabled: true },

@@ -197,7 +197,8 @@ impl Leader {
             Signal::Round(_)
             | Signal::SessionMoved(_)
             | Signal::Beacon { .. }
-            | Signal::ClusterId => {}
+            | Signal::ClusterId
+            | Signal::Handover => {}
         }
     }
 

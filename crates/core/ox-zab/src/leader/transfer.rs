@@ -14,7 +14,7 @@ use super::{Leader, StepDownReason};
 use crate::context::RoleContext;
 use crate::event::LinkId;
 use crate::learner_handler::{HandlerState, LearnerHandler};
-use crate::signal::no_op_txn;
+use crate::signal::{Signal, no_op_txn};
 
 /// How long the leader waits for a follower to catch up before it abandons the transfer.
 const CATCH_UP_TIMEOUT_MS: i64 = 1000;
@@ -175,6 +175,9 @@ impl Leader {
         zxid: Zxid,
     ) {
         tracing::info!("transferring leadership");
+        for learner in self.handlers.links_matching(|_| true) {
+            self.send_signal(cx, learner, Signal::Handover.to_packet());
+        }
         let mut payload = Vec::new();
         no_op_txn(SessionId::NONE, zxid, cx.wall_ms).encode(&mut payload);
         let proposal = QuorumPacket::with_data(PacketType::Proposal, zxid, payload);

@@ -98,6 +98,10 @@ impl Learner {
             }
             // The peer, which owns the metadata, has already handled it.
             Signal::ClusterId => return,
+            Signal::Handover => {
+                self.expects_handover = true;
+                return;
+            }
             Signal::Round(_) => {}
         }
         let echo = QuorumPacket::with_data(PacketType::Ping, packet.zxid, Bytes::new());

@@ -129,6 +129,8 @@ pub(crate) struct Learner {
     has_3_4_leader: bool,
     /// Whether the leader sends beacons, and therefore also tracks session moves.
     receives_beacons: bool,
+    /// Whether the leader has announced that it is about to close the connection.
+    expects_handover: bool,
     /// Present while the leader sends beacons, if a failure timeout is set.
     monitor: Option<LeaderMonitor>,
     /// The data of UPTODATE, if it had any.
@@ -187,6 +189,7 @@ impl Learner {
             observers: None,
             has_3_4_leader: false,
             receives_beacons: false,
+            expects_handover: false,
             monitor: None,
             summary: None,
             resumes: false,
@@ -194,6 +197,10 @@ impl Learner {
         };
         learner.dial_if_due(cx);
         learner
+    }
+
+    pub(crate) fn expects_handover(&self) -> bool {
+        self.expects_handover
     }
 
     /// Handles one input event.

@@ -1,0 +1,35 @@
+//! Tests that the log tells a planned leader change from a failure.
+
+use std::process::Command;
+
+use compat_tests::ensemble::EnsembleBuilder;
+use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::suite::SkipReason;
+
+pub(super) fn only_a_failure_warns() -> Result<(), SkipReason> {
+    const WARNING: &str = "observer master: connection lost";
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        .with_observers(&[ServerKind::Oxkeeper])
+        .write_configs(home.path());
+    ensemble.start_all()?;
+    let (leader, learners) = (ensemble.wait_for_leader(), ensemble.learner_ids());
+    let output = Command::new(oxkeeper_binary())
+        .args([
+            "cluster",
+            "transfer-leader",
+            "--to",
+            &learners[0].to_string(),
+        ])
+        .arg(ensemble.home_dir(leader).join("zoo.cfg"))
+        .output()
+        .expect("run oxkeeper");
+    assert!(output.status.success(), "{output:?}");
+    for sid in &learners {
+        ensemble.wait_for_log(*sid, "the leader has handed over its leadership");
+    }
+    ensemble.wait_until_all_serving();
+    ensemble.kill(learners[0]);
+    ensemble.wait_for_log(learners[1], WARNING);
+    Ok(())
+}
