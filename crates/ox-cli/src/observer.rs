@@ -40,6 +40,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// expects TLS never responds to a plaintext handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The same with TLS, whose first handshake is slow in a busy JVM.
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The server ID that all backups share.
 pub(crate) const BACKUP_ID: ServerId = ServerId(-999_998);
 
@@ -141,7 +144,13 @@ impl LeaderConnection {
             (link.id(), (link, name.clone()))
         });
         let mut links: BTreeMap<_, _> = links.collect();
-        let (mut refusals, deadline) = (Vec::new(), Instant::now() + HANDSHAKE_TIMEOUT);
+        let has_tls = voters.credentials.tls.is_some();
+        let timeout = if has_tls {
+            TLS_HANDSHAKE_TIMEOUT
+        } else {
+            HANDSHAKE_TIMEOUT
+        };
+        let (mut refusals, deadline) = (Vec::new(), Instant::now() + timeout);
         while !links.is_empty()
             && let Ok(Some(event)) = timeout_at(deadline, incoming.recv()).await
         {
@@ -183,7 +192,7 @@ impl LeaderConnection {
                             proposed: VecDeque::new(),
                             is_up_to_date: false,
                             is_oxkeeper: data.get(4..6) == Some(b"OX"),
-                            has_tls: voters.credentials.tls.is_some(),
+                            has_tls,
                             watchdog: None,
                         });
                     }

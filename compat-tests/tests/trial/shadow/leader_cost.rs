@@ -56,15 +56,16 @@ pub(crate) fn tests() -> Vec<TestCase> {
 fn freeze_with_tls_is_bounded() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
-    let plan = EnsembleBuilder::with_voters(&[ServerKind::reference(); 2])
+    let plan = EnsembleBuilder::with_voters(&[ServerKind::reference()])
+        .with_config("standaloneEnabled", "false")
         .with_quorum_tls_and_sasl(dir)?;
     let mut ensemble = plan.write_configs(dir);
     ensemble.start_all()?;
     let leader = ensemble.wait_for_leader();
     let target = format!("{} {}", config_path(&ensemble, 1), plan.property_flags());
-    let mut client = Client::connect(ensemble.client_address(leader));
+    let connect = || Client::connect(ensemble.client_address(leader));
     let data = vec![b'x'; 512 << 10];
-    client.create("/large", &data, 0);
+    connect().create("/large", &data, 0);
 
     // Neither a backup whose consumer is slow nor a shadow that was briefly paused may be killed.
     let backup = command(dir, &format!("backup {target} -"))
@@ -77,6 +78,7 @@ fn freeze_with_tls_is_bounded() -> Result<(), SkipReason> {
     let [paused, mut frozen] = ["paused", "frozen"].map(|name| Shadow::start(dir, name, &target));
     paused.process.send_signal(Signal::STOP);
     wait_for("the pause", || paused.process.is_stopped().then_some(()));
+    let mut client = connect();
     client.create("/during-the-pause", b"", 0);
     paused.process.send_signal(Signal::CONT);
 
@@ -93,9 +95,9 @@ fn freeze_with_tls_is_bounded() -> Result<(), SkipReason> {
     wait_for("the leader to drop the frozen shadow", || {
         ensemble
             .send_four_letter_word(leader, "mntr")
-            .find("zk_learners\t2\n")
+            .find("zk_learners\t1\n")
     });
-    paused.wait_for_write(&mut Client::connect(ensemble.client_address(leader)));
+    paused.wait_for_write(&mut connect());
     paused.stop().expect(0, &[" 0 mismatched"]);
     Run::from(backup.wait_with_output().expect("wait for the backup")).expect(0, &[]);
     Ok(())
@@ -231,8 +233,9 @@ fn run_concurrently(dir: &Path, ensemble: &Ensemble, round: &str) {
 
 fn apache_metrics_stay_level() -> Result<(), SkipReason> {
     let home = temporary_dir();
-    let mut ensemble =
-        EnsembleBuilder::with_voters(&[ServerKind::reference(); 2]).write_configs(home.path());
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::reference()])
+        .with_config("standaloneEnabled", "false")
+        .write_configs(home.path());
     ensemble.start_all()?;
     let [first, second] = ["first", "second"].map(|round| {
         run_concurrently(home.path(), &ensemble, round);
