@@ -50,7 +50,11 @@ fn compare_replaced_tree(incident: &mut Incident) -> Outcome {
 fn repair_diverged_member(incident: &mut Incident) -> Outcome {
     // Without digests in its log, the member cannot detect the edit until it follows a leader.
     incident.set_property("zookeeper.digest.enabled", "false");
-    write_and_stop(incident)?;
+    incident.start()?;
+    incident.wait_until_logged();
+    // The others move ahead, because digests at the same zxid are compared during the election.
+    incident.stop_member();
+    incident.stop_all();
     incident.set_property("zookeeper.digest.enabled", "true");
     incident.edit_record(1, VALUE, |record| record[0] ^= 1);
     incident.start_other_members()?;
