@@ -1,5 +1,7 @@
 //! Tests `oxkeeper trial run`.
 
+mod launchers;
+
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -7,6 +9,7 @@ use std::sync::mpsc::{self, TryRecvError};
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, EnsembleBuilder};
+use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
 use compat_tests::txnlog;
@@ -37,6 +40,22 @@ pub(super) fn tests() -> Vec<TestCase> {
         (
             "run_quotes_no_secret_from_the_settings",
             secrets_are_omitted,
+        ),
+        (
+            "run_uses_the_flags_of_a_canary",
+            launchers::canary_flags_are_used,
+        ),
+        (
+            "run_is_inconclusive_if_flags_are_unknown",
+            launchers::unknown_flags_are_not_a_fault,
+        ),
+        (
+            "run_is_blocked_by_rejected_quorum_credentials",
+            rejected_credentials_block,
+        ),
+        (
+            "run_reports_a_wrong_digest_and_a_lost_leader",
+            past_and_late_faults_are_reported,
         ),
     ])
 }
@@ -76,6 +95,20 @@ fn write_many(client: &mut Client) {
     for _ in 0..400 {
         client.create("/n", b"payload", SEQUENTIAL);
     }
+}
+
+/// Changes the logged value `restricted`.
+fn alter_log(data_dir: &Path) {
+    let log = &txnlog::files_by_zxid(data_dir, "log.")[0].1;
+    let bytes = fs::read(log).expect("read the log");
+    let offset = bytes.windows(10).position(|window| window == b"restricted");
+    let file = fs::File::options()
+        .write(true)
+        .open(log)
+        .expect("open the log");
+    // Adding 1, -2 and 1 to consecutive bytes preserves the Adler-32 checksum.
+    file.write_all_at(b"sct", offset.expect("the logged data") as u64)
+        .expect("write the log");
 }
 
 fn apache_ensemble_is_judged() -> Result<(), SkipReason> {
@@ -128,16 +161,7 @@ fn apache_ensemble_is_judged() -> Result<(), SkipReason> {
         assert!(report["memory"][key].as_u64() > Some(1 << 20), "{report}");
     }
 
-    let log = &txnlog::files_by_zxid(&ensemble.data_dir(follower), "log.")[0].1;
-    let bytes = fs::read(log).expect("read the log");
-    let offset = bytes.windows(10).position(|window| window == b"restricted");
-    let file = fs::File::options()
-        .write(true)
-        .open(log)
-        .expect("open the log");
-    // Adding 1, -2 and 1 to consecutive bytes preserves the Adler-32 checksum.
-    file.write_all_at(b"sct", offset.expect("the logged data") as u64)
-        .expect("write the log");
+    alter_log(&ensemble.data_dir(follower));
     stop(begin("--stand-in", "altered.html"), Signal::INT).expect(3, &["\ndifferent: "]);
     let expected = [
         "<strong>different<",
@@ -223,6 +247,9 @@ fn failures_are_reported() -> Result<(), SkipReason> {
         let text = trial(&config, output).expect(1, &["cannot create", output]);
         assert!(!text.contains("shadowing"), "{text}");
     }
+    write_file(dir.join(address.to_string()), "broker.id=1\n");
+    trial(&address.to_string(), "none.html").expect(1, &["not a zoo.cfg"]);
+    fs::remove_file(dir.join(address.to_string())).expect("remove the file");
     trial("./missing.cfg", "none.html").expect(1, &["missing.cfg: No such file"]);
     run(dir, &format!("trial run {config} --duration 10")).expect(2, &["with a unit"]);
 
@@ -279,6 +306,67 @@ fn failures_are_reported() -> Result<(), SkipReason> {
         names,
         ["degraded.html", "down.html", "killed.html", "remote.html"]
     );
+    Ok(())
+}
+
+fn rejected_credentials_block() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let plan =
+        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2]).with_quorum_tls_and_sasl(dir)?;
+    let mut ensemble = plan.write_configs(dir);
+    ensemble.start_all()?;
+    let valid = fs::read_to_string(ensemble.home_dir(1).join("zoo.cfg")).expect("read zoo.cfg");
+    let expect_blocked = |name: &str, lines: &str| {
+        write_file(dir.join("copy.cfg"), &format!("{valid}\n{lines}"));
+        let flags = plan.property_flags();
+        run(
+            dir,
+            &format!("trial run copy.cfg {flags} --duration 1m --output {name}.html"),
+        )
+        .expect(3, &["blocker: Oxkeeper cannot join the quorum"]);
+    };
+    let other = CertificateAuthority::new(&dir.join("other"))?;
+    other.issue("member", "CN=Member", CertificateValidity::Now);
+    for store in ["trustStore", "keyStore"] {
+        let entries = other.config_entries("ssl.quorum", "member", StoreFormat::Pkcs12);
+        let entries = entries.into_iter().filter(|(key, _)| key.contains(store));
+        let lines = Vec::from_iter(entries.map(|(key, value)| format!("{key}={value}")));
+        expect_blocked(store, &lines.join("\n"));
+    }
+    let jaas = fs::read_to_string(dir.join("jaas.conf")).expect("read the JAAS file");
+    write_file(dir.join("jaas.conf"), &jaas.replace("secret", "wrong"));
+    expect_blocked("sasl", "");
+    Ok(())
+}
+
+fn past_and_late_faults_are_reported() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let dir = home.path();
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])
+        .with_config("preAllocSize", "64")
+        .write_configs(dir);
+    ensemble.start_all()?;
+    let config = ensemble.home_dir(1).join("zoo.cfg");
+    let begin = |name: &str| {
+        let arguments = format!("run {} --output {name}.html", config.display());
+        start(dir, &arguments, &dir.join(name))
+    };
+    let mut client = Client::connect(ensemble.client_address(1));
+    client.create("/a", b"restricted", 0);
+    client.call_expecting_success(op::SET_DATA, &set_data_body("/a", b"new", -1));
+    alter_log(&ensemble.data_dir(1));
+    let expected = [
+        "the same data",
+        "difference: the member's files have a digest mismatch",
+    ];
+    stop(begin("overwritten"), Signal::INT).expect(3, &expected);
+
+    let mut trial = begin("lost");
+    ensemble.kill(1);
+    ensemble.kill(2);
+    trial.wait_while_running("the disconnect", |log| log.find("lost the connection"));
+    stop(trial, Signal::INT).expect(3, &["missing evidence: the trial ended while"]);
     Ok(())
 }
 

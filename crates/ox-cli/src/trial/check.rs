@@ -3,6 +3,7 @@
 //! Invariants: the server's files are neither written nor locked. The verdict is "ready" only if
 //! the server's own startup code has accepted the settings and the data.
 
+mod canary;
 mod data;
 mod host;
 mod jvm;
@@ -24,6 +25,7 @@ use ox_txnlog::CallerError;
 use crate::memory_budget::run_within_memory_budget;
 use crate::output::{self, ignore_broken_pipe};
 use crate::progress::ProgressIndicator;
+use canary::Canary;
 use jvm::RunningJvm;
 
 pub(super) use report::{Finding, Report};
@@ -70,7 +72,7 @@ fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
 }
 
 /// Checks one server, and also returns its configuration if that is valid. This process adopts the
-/// working directory of the server's JVM.
+/// working directory of the running server.
 pub(super) fn check_member(
     path: &Path,
     flags: Vec<SystemProperty>,
@@ -84,24 +86,33 @@ pub(super) fn check_member(
     }
     reject_data_file(&path)?;
     let process = find_apache_process(&path);
-    if let Some(process) = &process {
+    let canary = process.is_none().then(|| Canary::find(&path)).flatten();
+    let jvm_dir = process.as_ref().map(|jvm| jvm.resolve(".".as_ref()));
+    if let Some(dir) = jvm_dir.or_else(|| canary.as_ref().map(Canary::working_dir)) {
         // Relative paths in the settings start at the server's working directory.
-        let dir = process.resolve(".".as_ref());
         std::env::set_current_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     }
     let mut report = Report::default();
     let jvm = RunningJvm::inspect(process.as_ref(), &mut report);
-    let mut launch = if stand_in {
+    let overrides_providers = flags.iter().any(jvm::is_provider);
+    if !stand_in {
+        report_inherited_variables(&mut report);
+    }
+    let mut launch = if let Some(canary) = &canary {
+        canary.to_launch(flags, name, stand_in, &mut report)
+    } else if stand_in {
         jvm.to_stand_in(flags, name, &mut report)
     } else {
-        report_inherited_variables(&mut report);
         Launch::direct(flags, vec![name])
     };
     jvm.check_monitoring(&launch, &mut report);
-    let has_same_providers = process
-        .as_ref()
-        .is_some_and(|it| is_running_with(it, &path))
-        && jvm.has_same_auth_providers(&launch.sources.flags);
+    let has_same_providers = match (&process, &canary) {
+        (Some(process), _) => {
+            is_running_with(process, &path) && jvm.has_same_auth_providers(&launch.sources.flags)
+        }
+        (None, Some(canary)) => !overrides_providers && canary.is_running_with(&path, &launch),
+        (None, None) => false,
+    };
     if let Some(process) = process.as_ref().filter(|_| !stand_in) {
         properties::check(process, jvm.properties(), &path, &mut launch, &mut report);
         launch.env_files.unresolved.clear();
@@ -112,16 +123,15 @@ pub(super) fn check_member(
         .chain(launch.env_files.applied.clone())
         .collect();
     for problem in &launch.env_files.unresolved {
-        let remedy = "run this check while the server is running, so that its flags can be read. \
-                      That works only for a member that runs Apache ZooKeeper";
-        report.add_setting_blocker(problem, remedy);
+        let remedy = "run this check while the server is running, so that its flags can be read";
+        report.add_unknown_setting(problem, remedy);
     }
     match launch.load() {
         Ok(config) => {
             add_config_warnings(&config.warnings, &mut report);
             check_relative_dirs(&config, process.is_some() && !stand_in, &mut report)?;
             check_certificates(&config, &mut report);
-            let server = source::check(&config, process.as_ref(), &mut report);
+            let server = source::check(&config, process.as_ref(), canary.is_some(), &mut report);
             host::check_ports(&config, server.as_ref(), &mut report);
             host::check_permissions(&config, &mut report);
             let progress = server.and_then(|server| server.progress);

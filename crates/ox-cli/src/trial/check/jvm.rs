@@ -3,11 +3,11 @@
 //! Invariant: no value of a property or agent option is printed, because it may be a password. The
 //! exception is the address of a metrics exporter.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ox_config::{ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_platform::JavaProcess;
-use ox_platform::java::{JavaCommand, JvmOption};
+use ox_platform::java::{JavaCommand, JvmOption, OptionError};
 
 use super::report::Report;
 
@@ -22,9 +22,15 @@ pub(super) struct RunningJvm(Option<JavaCommand>);
 
 impl RunningJvm {
     pub(super) fn inspect(process: Option<&JavaProcess>, report: &mut Report) -> Self {
-        let command = process.map(JavaProcess::command).transpose();
+        Self::from_command(process.map(JavaProcess::command).transpose(), report)
+    }
+
+    pub(super) fn from_command(
+        command: Result<Option<JavaCommand>, OptionError>,
+        report: &mut Report,
+    ) -> Self {
         Self(command.unwrap_or_else(|error| {
-            report.add_blocker(
+            report.add_unknown(
                 format!(
                     "the options of the running JVM are unknown: {}",
                     Launch::describe_error(error)
@@ -43,19 +49,17 @@ impl RunningJvm {
         report: &mut Report,
     ) -> Launch {
         let Some(command) = self.0.clone().filter(JavaCommand::is_server) else {
-            let (what, remedy) = match &self.0 {
-                Some(_) => (
+            if self.0.is_some() {
+                report.add_blocker(
                     "the stand-in would not replace this server, because another program runs it",
                     "run this check without --stand-in, and start Oxkeeper with zkServer.sh",
-                ),
-                None => (
+                );
+            } else {
+                report.add_unknown(
                     "the settings that the launcher passes to the stand-in are unknown",
-                    "run this check on the server's host, as its user or root, while Apache \
-                     ZooKeeper is running. If the member already runs Oxkeeper, use 'oxkeeper doctor \
-                     check' instead",
-                ),
-            };
-            report.add_blocker(what, remedy);
+                    "run this check on the server's host, as its user or root, while it is running",
+                );
+            }
             return Launch::direct(flags, vec![config]);
         };
         let mut launch = Launch::from_java(JavaCommand {
@@ -103,15 +107,19 @@ impl RunningJvm {
 
     /// Returns whether the running JVM has every provider property in `flags`, with its value.
     pub(super) fn has_same_auth_providers(&self, flags: &[SystemProperty]) -> bool {
-        flags.iter().all(|flag| {
-            let is_same = |own: SystemProperty| own.name == flag.name && own.value == flag.value;
-            !flag.name.contains("Provider") || self.properties().any(is_same)
-        })
+        let own = BTreeSet::from_iter(self.properties().map(|own| (own.name, own.value)));
+        let mut providers = flags.iter().filter(|flag| is_provider(flag));
+        providers.all(|flag| own.contains(&(flag.name.clone(), flag.value.clone())))
     }
 
     fn options(&self) -> &[JvmOption] {
         self.0.as_ref().map_or(&[], |command| &command.options)
     }
+}
+
+/// Returns whether a property may affect the authentication providers.
+pub(super) fn is_provider(flag: &SystemProperty) -> bool {
+    flag.name.contains("Provider")
 }
 
 /// Returns the settings for the Prometheus endpoint. It takes over the address from the argument of

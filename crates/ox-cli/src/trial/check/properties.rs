@@ -81,15 +81,21 @@ pub(super) fn check(
     launch: &mut Launch,
     report: &mut Report,
 ) {
+    if launch.problem().is_some() {
+        // The flags are incomplete, which is reported when the configuration is loaded.
+        return;
+    }
     let (sources, env_files) = (&mut launch.sources, &launch.env_files);
     let mut running: BTreeMap<_, _> = running.map(|it| (it.name.clone(), it)).collect();
     // An unreadable file is reported when the configuration is loaded.
     let entries = properties::parse(&std::fs::read(config).unwrap_or_default()).entries;
+    let keys = BTreeSet::from_iter(entries.iter().map(|entry| entry.key.as_str()));
+    let flags = BTreeMap::from_iter(sources.flags.iter().map(|flag| (&flag.name, &flag.value)));
     let is_relevant = |name: &str| {
         let key = name.strip_prefix("zookeeper.");
         has_prefix(name, &SERVER_PREFIXES)
             && !has_prefix(name, &SCRIPT_PREFIXES)
-            && !entries.iter().any(|entry| Some(entry.key.as_str()) == key)
+            && !key.is_some_and(|key| keys.contains(key))
     };
     let none = PropertyDefinitions::new();
     let needs_shell = !env_files.unresolved.is_empty();
@@ -101,9 +107,9 @@ pub(super) fn check(
 
     let (mut jvm_only, mut different) = (Vec::new(), Vec::new());
     for (name, property) in running.iter().filter(|(name, _)| is_relevant(name)) {
-        let configured = sources
-            .system_property(name)
-            .map(|it| BTreeSet::from([Some(it)]));
+        let configured = flags
+            .get(name)
+            .map(|&value| BTreeSet::from([Some(value.clone())]));
         let may_match = |value: &Option<String>| {
             value
                 .as_ref()
@@ -133,10 +139,10 @@ pub(super) fn check(
             false => report.add_blocker(what, JVM_ONLY_REMEDY),
         }
     }
-    let is_confirmed = |name: &str| {
-        let mut flags = sources.flags.iter();
-        flags.any(|flag| flag.name == name && flag.origin == SettingOrigin::Arguments)
-    };
+    let is_argument = |flag: &&SystemProperty| flag.origin == SettingOrigin::Arguments;
+    let confirmed = sources.flags.iter().filter(is_argument);
+    let confirmed = BTreeSet::from_iter(confirmed.map(|flag| flag.name.as_str()));
+    let is_confirmed = |name: &str| confirmed.contains(name);
     let (harmless, essential) = partition(different, |name| is_tuning(name) || is_confirmed(name));
     let describe =
         |names| format!("Oxkeeper would use other values than the running JVM for: {names}");
@@ -173,7 +179,7 @@ pub(super) fn check(
         let unknown = scripted.iter().filter(|(name, values)| {
             is_relevant(name)
                 && !is_tuning(name)
-                && sources.system_property(name).is_none()
+                && !flags.contains_key(name)
                 && (values.contains(&None) || !running.contains_key(*name))
         });
         let unknown = unknown.map(|(name, _)| name.clone());
@@ -187,10 +193,10 @@ pub(super) fn check(
                  these are unknown: {}",
                 unknown.join(", ")
             );
-            report.add_blocker(what, UNKNOWN_REMEDY);
+            report.add_unknown(what, UNKNOWN_REMEDY);
         }
     }
-    running.retain(|name, _| sources.system_property(name).is_none());
+    running.retain(|name, _| !flags.contains_key(name));
     sources.flags.extend(running.into_values());
 }
 

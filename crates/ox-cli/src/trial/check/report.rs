@@ -59,6 +59,8 @@ enum Topic {
     /// A message of the configuration parser, with the setting's location. It may quote a value,
     /// and a mistake in the file can put a password into any value or key.
     Setting(String),
+    /// Something that could not be inspected, described without text from the configuration.
+    Unknown(String),
 }
 
 impl Topic {
@@ -78,6 +80,17 @@ impl Report {
     pub(super) fn add_blocker(&mut self, what: impl Display, remedy: impl Display) {
         self.blockers
             .push((Finding::new(what, remedy), Topic::General));
+    }
+
+    /// Adds a blocker that is not a fault of the server, but something that could not be inspected.
+    pub(super) fn add_unknown(&mut self, what: impl Display, remedy: impl Display) {
+        let topic = Topic::Unknown(what.to_string());
+        self.blockers.push((Finding::new(what, remedy), topic));
+    }
+
+    pub(super) fn add_unknown_setting(&mut self, problem: &ConfigProblem, remedy: &str) {
+        let topic = Topic::Unknown(format!("the flags in {} are unknown", problem.origin));
+        self.blockers.push((Finding::new(problem, remedy), topic));
     }
 
     pub(super) fn add_warning(&mut self, what: impl Display, remedy: impl Display) {
@@ -108,7 +121,17 @@ impl Report {
         warnings.filter_map(|(finding, topic)| matches!(topic, Topic::Change).then_some(finding))
     }
 
-    /// Returns the blockers, without text that is quoted from the configuration.
+    /// Returns what could not be inspected.
+    pub(crate) fn unknowns(&self) -> impl Iterator<Item = Finding> {
+        self.blockers
+            .iter()
+            .filter_map(|(finding, topic)| match topic {
+                Topic::Unknown(what) => Some(Finding::new(what, &finding.remedy)),
+                _ => None,
+            })
+    }
+
+    /// Returns the other blockers, without text that is quoted from the configuration.
     pub(crate) fn shareable_blockers(&self) -> Vec<Finding> {
         to_shareable(&self.blockers, "cannot start because of")
     }
@@ -119,12 +142,12 @@ impl Report {
     }
 
     pub(crate) fn print_blockers(&self, out: &mut impl Write) -> io::Result<()> {
-        self.blockers.iter().try_for_each(|(finding, _)| {
-            writeln!(
-                out,
-                "the check found a blocker: {}",
-                escape_message(&finding.what)
-            )
+        self.blockers.iter().try_for_each(|(finding, topic)| {
+            let result = match topic {
+                Topic::Unknown(_) => "is incomplete",
+                _ => "found a blocker",
+            };
+            writeln!(out, "the check {result}: {}", escape_message(&finding.what))
         })
     }
 
@@ -198,7 +221,7 @@ impl Report {
 fn to_shareable(findings: &[(Finding, Topic)], verb: &str) -> Vec<Finding> {
     let shareable = findings.iter().filter_map(|(finding, topic)| match topic {
         Topic::General => Some(finding.clone()),
-        Topic::Change => None,
+        Topic::Change | Topic::Unknown(_) => None,
         Topic::Setting(setting) => Some(Finding::new(
             format!(
                 "Oxkeeper {verb} {setting}. 'oxkeeper trial check' prints the reason, which is \

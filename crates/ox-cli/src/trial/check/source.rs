@@ -58,6 +58,7 @@ impl Progress {
 pub(super) fn check(
     config: &Config,
     process: Option<&JavaProcess>,
+    runs_oxkeeper: bool,
     report: &mut Report,
 ) -> Option<RunningServer> {
     let pid = process
@@ -77,14 +78,19 @@ pub(super) fn check(
             .iter()
             .find_map(|it| find_jar_version(it))
     });
-    if version.as_ref().is_some_and(|it| it.contains("oxkeeper")) {
+    // `srvr` gives no version without a quorum or a plaintext port.
+    if runs_oxkeeper
+        || version
+            .as_ref()
+            .is_some_and(|text| text.contains("oxkeeper"))
+    {
         report.version = version;
         return Some(server);
     }
     let remedy = "run this check on the server's host, as its user or root, while it is running";
     match (process, is_running) {
         (Some(_), _) => {}
-        (None, true) => report.add_blocker(
+        (None, true) => report.add_unknown(
             "a server is running on the client port, but no JVM that uses this configuration can be inspected",
             format!("{remedy}, or stop the server first"),
         ),

@@ -73,6 +73,7 @@ pub(super) struct Assessment {
 impl Assessment {
     pub(super) fn of(evidence: &Evidence) -> Self {
         let mut this = Self {
+            blockers: Vec::from_iter(evidence.rejection.clone()),
             missing_evidence: evidence.failures.clone(),
             ..Self::default()
         };
@@ -143,6 +144,7 @@ impl Assessment {
 
     fn assess_check(&mut self, check: &check::Report) {
         self.blockers.extend(check.shareable_blockers());
+        self.missing_evidence.extend(check.unknowns());
         self.warnings.extend(check.shareable_warnings());
         if let Some(data) = check.data.as_ref().filter(|_| check.is_ready()) {
             let flags = if check.pid.is_some() {
@@ -213,6 +215,13 @@ impl Assessment {
                     comparison.examples.join("\n")
                 ),
                 "compare the members with 'oxkeeper compare HOST1:PORT HOST2:PORT', which shows the values",
+            ));
+        }
+        if let Some(mismatch) = &comparison.mismatch {
+            self.differences.push(Finding::new(
+                format!("the member's files have a {mismatch}"),
+                "compare that transaction on each member with 'oxkeeper log dump'. If no znode \
+                 differs, run the trial again after the member's next snapshot",
             ));
         }
         let remedy = "check the member's files with 'oxkeeper doctor check'. A snapshot that was still being written is harmless";

@@ -25,7 +25,9 @@ pub(super) struct Comparison {
     pub(super) znodes: usize,
     pub(super) differences: usize,
     pub(super) examples: Vec<String>,
-    /// The anomalies in the member's files, such as a snapshot that had to be skipped.
+    /// The first digest in the member's files that their own contents contradict.
+    pub(super) mismatch: Option<String>,
+    /// The other anomalies in the member's files, such as a snapshot that had to be skipped.
     pub(super) warnings: Vec<String>,
 }
 
@@ -36,7 +38,7 @@ pub(super) fn compare(
     is_serving: bool,
 ) -> Result<Comparison, CallerError> {
     let zxid = shadow.tree.last_zxid();
-    let stored = load(member, zxid, is_serving).map_err(|error| match error {
+    let mut stored = load(member, zxid, is_serving).map_err(|error| match error {
         RestoreError::Directory(DirectoryError::NoLogs(_)) => {
             format!(
                 "{} contains no transaction logs",
@@ -58,11 +60,16 @@ pub(super) fn compare(
             Ok::<_, CallerError>(())
         },
     )?;
+    let mismatch = stored.verify_digests().err().map(|error| error.to_string());
+    stored
+        .warnings
+        .retain(|warning| Some(warning) != mismatch.as_ref());
     Ok(Comparison {
         zxid,
         znodes: shadow.tree.node_count(),
         differences,
         examples,
+        mismatch,
         warnings: stored.warnings,
     })
 }

@@ -27,6 +27,8 @@ pub(super) struct Evidence {
     pub(super) changes: Vec<Finding>,
     /// The resident memory of the checked member's JVM, in bytes.
     pub(super) apache_memory: Option<u64>,
+    /// Why the quorum's TLS or SASL authentication failed with the member's settings.
+    pub(super) rejection: Option<Finding>,
     /// The steps that failed or could not run.
     pub(super) failures: Vec<Finding>,
 }

@@ -3,6 +3,7 @@
 //! Invariant: a step that is interrupted or exceeds the memory budget is abandoned, so no other
 //! step may follow it.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use ox_config::Config;
@@ -27,6 +28,18 @@ use crate::trial::stop::stop_on_signal;
 
 const RUN_AGAIN: &str = "remove the cause, and run the trial again";
 
+/// The parts of a connection error that show invalid credentials. A closed connection or a generic
+/// handshake failure does not, because a timeout causes those too.
+const REJECTIONS: [&str; 7] = [
+    "invalid peer certificate",
+    "fatal alert: BadCertificate",
+    "fatal alert: Certificate",
+    "fatal alert: UnknownCA",
+    "fatal alert: UnsupportedCertificate",
+    "the peer rejected this server's",
+    "mutual authentication of the peer failed",
+];
+
 pub(super) struct Trial {
     target: String,
     is_config: bool,
@@ -47,6 +60,11 @@ impl Trial {
         options: ClientOptions,
     ) -> Result<Self, CallerError> {
         let is_config = TargetKind::of(&target) == TargetKind::Config;
+        if !is_config && Path::new(&target).is_file() {
+            return Err(
+                format!("{target}: not a zoo.cfg; expected a zoo.cfg file or HOST:PORT").into(),
+            );
+        }
         let client = match ServerTarget::resolve(&target, &options) {
             Ok(mut client) => {
                 ignore_chroot(&mut client);
@@ -209,15 +227,25 @@ impl Trial {
         let (report, ended) = run_with_limit(self.memory_limit, move || {
             Ok(background_runtime()?.block_on(shadow::follow_in_memory(voters, stop)))
         })?;
+        let was_following = report.was_following;
         evidence.shadow = Some(report).filter(shadow::Report::has_synchronized);
         evidence.was_interrupted = self.stop.is_cancelled();
         self.stop = self.runtime.block_on(async { stop_on_signal() })?;
         let failure = match ended {
-            Ok(Some(state)) => return Ok(Some(state)),
-            Ok(None) => Finding::new(
+            Ok(Some(state)) if was_following => return Ok(Some(state)),
+            Ok(_) => Finding::new(
                 "the trial ended while the shadow was not synchronized with a leader",
-                "run the trial for longer",
+                "run the trial for longer, and check its output for connection errors",
             ),
+            Err(error) if self.is_config && is_rejection(&error) => {
+                evidence.rejection = Some(Finding::new(
+                    format!(
+                        "Oxkeeper cannot join the quorum with the member's credentials: {error}"
+                    ),
+                    "correct the member's ssl.quorum key store and trust store, or its JAAS file",
+                ));
+                return Ok(None);
+            }
             Err(error) => describe_failure("the shadow", &error),
         };
         evidence.failures.push(failure);
@@ -262,6 +290,11 @@ impl Trial {
             "test its writes with 'oxkeeper trial replay'",
         )
     }
+}
+
+fn is_rejection(error: &CallerError) -> bool {
+    let message = error.to_string();
+    REJECTIONS.iter().any(|part| message.contains(part))
 }
 
 fn describe_failure(step: &str, error: &CallerError) -> Finding {

@@ -81,6 +81,7 @@ impl<'a> Shadow<'a> {
         }
         let started = Instant::now();
         let ended = self.follow_leaders().await;
+        self.report.was_following = self.lag.is_some();
         self.report.finish(started.elapsed());
         let closed = self.replica.map(Replica::close).transpose();
         (self.report, ended.and(closed))

@@ -30,6 +30,8 @@ pub(crate) struct Report {
     pub(crate) first_mismatch: Option<Zxid>,
     pub(crate) leader_changes: u64,
     pub(crate) disconnects: u64,
+    /// Whether the shadow was following a leader when it ended.
+    pub(crate) was_following: bool,
     pub(super) snapshots: u64,
     lag: Lag,
     lag_ms: Histogram,
