@@ -18,7 +18,7 @@ use ox_launch::Process;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::{ANN_DIGEST, Run, command, create_with_acl, run, temporary_dir, write_file};
+use super::{ANN_DIGEST, Run, command, create_with_acl, run, setup, temporary_dir, write_file};
 
 const SEQUENTIAL: i32 = 2;
 const AUTH_XID: i32 = -4;
@@ -57,6 +57,7 @@ pub(super) fn tests() -> Vec<TestCase> {
             "run_reports_a_wrong_digest_and_a_lost_leader",
             past_and_late_faults_are_reported,
         ),
+        ("check_accepts_a_growing_log", growing_log_is_not_corrupt),
     ])
 }
 
@@ -367,6 +368,28 @@ fn past_and_late_faults_are_reported() -> Result<(), SkipReason> {
     ensemble.kill(2);
     trial.wait_while_running("the disconnect", |log| log.find("lost the connection"));
     stop(trial, Signal::INT).expect(3, &["missing evidence: the trial ended while"]);
+    Ok(())
+}
+
+fn growing_log_is_not_corrupt() -> Result<(), SkipReason> {
+    for kind in [ServerKind::reference(), ServerKind::Oxkeeper] {
+        let home = temporary_dir();
+        let server = setup(kind, home.path())
+            .with_config("preAllocSize", "64")
+            .start()?;
+        let mut writer = Client::connect(server.address());
+        let body = set_data_body("/", &vec![b'x'; 20_000], -1);
+        std::thread::scope(|scope| {
+            let writing = scope.spawn(|| {
+                for _ in 0..1000 {
+                    writer.call_expecting_success(op::SET_DATA, &body);
+                }
+            });
+            while !writing.is_finished() {
+                run(home.path(), "trial check zoo.cfg").expect(0, &["\nready"]);
+            }
+        });
+    }
     Ok(())
 }
 

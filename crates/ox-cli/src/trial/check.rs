@@ -5,6 +5,7 @@
 
 mod canary;
 mod data;
+mod frozen_logs;
 mod host;
 mod jvm;
 mod properties;
