@@ -42,6 +42,18 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "logs_are_checked_against_sync_markers_and_digests",
             markers_and_digests_reveal_losses,
         ),
+        (
+            "logs_that_lack_an_epoch_start_are_not_restored",
+            lost_epoch_start_is_named,
+        ),
+        (
+            "logs_that_a_snapshot_replaced_need_a_full_backup",
+            snapshot_sync_is_detected,
+        ),
+        (
+            "logs_with_shortened_close_lists_need_a_snapshot",
+            shortened_lists_are_named,
+        ),
         ("logs_are_read_in_linear_time", time_is_linear),
         (
             "history_names_the_enclosing_deletion",
@@ -287,6 +299,104 @@ fn unlisted_ephemerals_are_named() -> Result<(), SkipReason> {
         ] {
             run(dir, &format!("history at{zxid} {scope}")).expect(code, &[text]);
         }
+    }
+    Ok(())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
+fn shortened_lists_are_named() -> Result<(), SkipReason> {
+    // The session has `owned` znodes, and its list names `listed` of them.
+    for (owned, listed, code) in [(1100, 1, 3), (1100, 1100, 0), (1, 1, 0)] {
+        let home = temporary_dir();
+        let dir = home.path();
+        fs::create_dir(dir.join("old")).expect("create the directory");
+        let path = |index: i64| format!("/app/{index}");
+        let close = Txn::CloseSession(CloseSessionTxn {
+            paths_to_delete: Some((0..listed).map(path).collect()),
+        });
+        let mut txns = vec![create("/other", false), create("/app", false)];
+        txns.extend((0..owned).map(|index| create(&path(index), true)));
+        txns.push(close.clone());
+        write_log(&dir.join("old"), 1, 1, 0, txns);
+        let zxid = owned + 3;
+        run(dir, &format!("restore old --at {zxid:#x} --to new")).expect(0, &[]);
+        write_log(&dir.join("new/version-2"), zxid, 1, 0, vec![close]);
+        for (scope, code) in [
+            ("/ -r", code),
+            ("/app/7", code),
+            ("/app/0", 0),
+            ("/other -r", 0),
+        ] {
+            let text = run(dir, &format!("history new {scope}")).expect(code, &[]);
+            assert_eq!(text.contains("very large session"), code == 3, "{text}");
+        }
+    }
+    Ok(())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
+fn lost_epoch_start_is_named() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let (dir, data) = (home.path(), home.path().join("data"));
+    fs::create_dir(&data).expect("create the directory");
+    write_two_creates(&data, 1);
+    run(dir, "backup data full.tar").expect(0, &[]);
+    write_two_creates(&data, EPOCH + 7);
+    for (arguments, code) in [
+        ("restore data --at 0x100000008 --to new", 1),
+        ("restore data --at 0x100000003 --to new", 1),
+        ("export data /", 3),
+        ("backup data new.tar", 1),
+        ("backup data new.tar --since full.tar", 1),
+        ("compare data full.tar", 4),
+        ("log dump data", 0),
+    ] {
+        run(dir, arguments).expect(code, &["between 0x2 and 0x100000007 are missing"]);
+    }
+    run(dir, "restore data --at 0x2 --to new").expect(0, &[]);
+    Ok(())
+}
+
+/// A member's log ends at 0x2. It then receives the state at `state` in a snapshot named `name`.
+#[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
+fn snapshot_sync_is_detected() -> Result<(), SkipReason> {
+    for (state, name, next) in [
+        (2, EPOCH, EPOCH + 1),
+        (4, EPOCH, EPOCH + 1),
+        (4, 4, EPOCH + 1),
+        (EPOCH + 2, EPOCH + 2, EPOCH + 3),
+    ] {
+        let home = temporary_dir();
+        let dir = home.path();
+        let [leader, member] = ["leader", "member"].map(|name| dir.join(name));
+        for (data, logs) in [(&leader, &[1, 3, EPOCH + 1][..]), (&member, &[1])] {
+            fs::create_dir(data).expect("create the directory");
+            for &zxid in logs {
+                write_two_creates(data, zxid);
+            }
+        }
+        run(dir, "backup member full.tar").expect(0, &[]);
+        run(dir, &format!("restore leader --at {state:#x} --to sent")).expect(0, &[]);
+        let sent = dir.join(format!("sent/version-2/snapshot.{state:x}"));
+        fs::rename(sent, member.join(format!("snapshot.{name:x}"))).expect("move the snapshot");
+        let has_gap = state > 2;
+        let check = |file: &str| {
+            let text = run(
+                dir,
+                &format!("backup member {file} --since full.tar --data-log-dir member"),
+            )
+            .expect(0, &[]);
+            assert_eq!(text.contains("are missing"), has_gap, "{text}");
+            run(dir, "history member / -r").expect(if has_gap { 3 } else { 0 }, &[]);
+        };
+        run(dir, "restore member --at 2020-01-01T00:00Z --to new")
+            .expect(i32::from(has_gap), &["0x2"]);
+        write_two_creates(&member, next);
+        check("continued.tar");
+        let text = run(dir, "export member /").expect(0, &[]);
+        assert_eq!(text.contains("/b3"), has_gap, "{text}");
+        fs::remove_file(member.join(format!("log.{next:x}"))).expect("remove the log");
+        check("idle.tar");
     }
     Ok(())
 }

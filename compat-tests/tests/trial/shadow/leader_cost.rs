@@ -20,12 +20,16 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::super::{Run, command, run, temporary_dir};
 use super::mock_leader::{
     DIFF, MockLeader, NEW_LEADER, PING, SNAP, UP_TO_DATE, encode_packet, send_packet,
-    start_synchronization,
+    send_transaction, start_synchronization,
 };
 use super::{Shadow, config_path};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     suite::test_cases(&[
+        (
+            "backup_refuses_a_diff_without_the_epoch_start",
+            incomplete_diff_is_refused,
+        ),
         (
             "shadow_frozen_with_quorum_tls_is_dropped",
             freeze_with_tls_is_bounded,
@@ -209,6 +213,40 @@ fn missing_watchdog_is_announced() -> Result<(), SkipReason> {
                 "{log}"
             );
         }
+    }
+    Ok(())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
+fn incomplete_diff_is_refused() -> Result<(), SkipReason> {
+    let home = temporary_dir();
+    let leader = MockLeader::listen(home.path());
+    for (arguments, zxids, code, text) in [
+        ("full.tar", &[1, 2][..], 0, "0x2"),
+        (
+            "a.tar --since full.tar",
+            &[2, 0x1_0000_0001],
+            0,
+            "0x100000001",
+        ),
+        (
+            "b.tar --since full.tar",
+            &[2, 0x1_0000_0002],
+            1,
+            "0x100000002 are missing",
+        ),
+    ] {
+        std::thread::scope(|scope| {
+            let backup = scope.spawn(|| run(home.path(), &format!("backup zoo.cfg {arguments}")));
+            let mut stream = leader.accept();
+            start_synchronization(&mut stream, DIFF);
+            for zxid in zxids {
+                send_transaction(&mut stream, *zxid);
+            }
+            // The backup may have disconnected already.
+            let _ = stream.write_all(&[NEW_LEADER, UP_TO_DATE, PING].map(encode_packet).concat());
+            backup.join().expect("run the backup").expect(code, &[text]);
+        });
     }
     Ok(())
 }

@@ -12,11 +12,14 @@ use compat_tests::wire::JuteWriter;
 use super::super::write_file;
 
 pub(super) const PING: i32 = 5;
+const INFORM: i32 = 8;
 pub(super) const NEW_LEADER: i32 = 10;
 pub(super) const UP_TO_DATE: i32 = 12;
 pub(super) const DIFF: i32 = 13;
 pub(super) const SNAP: i32 = 15;
 const LEADER_INFO: i32 = 17;
+
+const CREATE_SESSION: i32 = -10;
 
 pub(super) struct MockLeader {
     listener: TcpListener,
@@ -76,6 +79,19 @@ pub(super) fn send_packet(learner: &mut TcpStream, packet_type: i32) {
     learner
         .write_all(&encode_packet(packet_type))
         .expect("send the packet");
+}
+
+/// Sends a committed createSession transaction.
+pub(super) fn send_transaction(learner: &mut TcpStream, zxid: i64) {
+    let header = JuteWriter::new()
+        .write_long(zxid)
+        .write_int(0)
+        .write_long(zxid)
+        .write_long(0);
+    let record = header.write_int(CREATE_SESSION).write_int(30_000);
+    let packet = JuteWriter::new().write_int(INFORM).write_long(zxid);
+    let packet = packet.write_buffer(Some(&record.0)).write_int(-1);
+    learner.write_all(&packet.0).expect("send the packet");
 }
 
 /// Reads a quorum packet without authentication data.

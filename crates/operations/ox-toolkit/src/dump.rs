@@ -6,7 +6,9 @@ use std::path::Path;
 use ox_proto::{TxnRecord, Zxid};
 
 use crate::filter::TxnFilter;
-use crate::logs::{CorruptRegion, LogFilesCursor, LogItem, format_location, is_gap};
+use crate::logs::{
+    CorruptRegion, LogFilesCursor, LogItem, format_location, is_gap, lacks_epoch_start,
+};
 use crate::output::{ToolError, ToolOutcome, write_json_line};
 use crate::{describe, json};
 
@@ -96,10 +98,14 @@ impl<'a, W: Write> LogDumper<'a, W> {
 
     fn report_gap(&mut self, path: &Path, offset: u64, next_zxid: Zxid) -> io::Result<()> {
         let last = self.last.replace(next_zxid);
-        let Some(before) = last.filter(|_| is_gap(last, next_zxid)) else {
+        let Some(before) = last else {
             return Ok(());
         };
-        self.verdict = ToolOutcome::Bad;
+        if is_gap(last, next_zxid) {
+            self.verdict = ToolOutcome::Bad;
+        } else if !lacks_epoch_start(before, next_zxid) {
+            return Ok(());
+        }
         let text = match before < next_zxid {
             true => format!("the records between {before} and {next_zxid} are missing"),
             false => format!("zxid {next_zxid} is out of order after {before}"),

@@ -12,6 +12,7 @@ mod ephemerals;
 mod initial_state;
 mod known_state;
 mod print;
+mod shortened_lists;
 mod stored_acls;
 
 use std::collections::{BTreeMap, HashMap};
@@ -21,11 +22,14 @@ use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, Zxid};
 use ox_txnlog::CallerError;
 
 use crate::directory::DataDirListing;
+use crate::logs::lacks_epoch_start;
 use crate::operation::is_within_subtree;
-use crate::records::{LogContinuity, RecordEntry, StrictCursor};
+use crate::records::{LogContinuity, RecordCursor, RecordEntry};
+use crate::sync_markers::DurableLogPositions;
 use crate::text::{escape_for_display, format_count};
 use ephemerals::Ephemerals;
 use initial_state::InitialState;
+use shortened_lists::SuspectedLists;
 
 pub use addresses::SessionAddresses;
 pub use deletion::{SubtreeDeletion, find_enclosing_deletion, find_last_deletion};
@@ -120,6 +124,7 @@ pub fn read_znode_history(
         znodes: BTreeMap::new(),
         ephemerals: Ephemerals::default(),
         unresolved_closes: None,
+        suspected_lists: SuspectedLists::default(),
         snapshot_reads: HashMap::new(),
         reader: sink,
     };
@@ -129,7 +134,8 @@ pub fn read_znode_history(
         history.ephemerals.mark_all_known();
     }
     history.report_initial_state(first)?;
-    let mut records = StrictCursor::starting_after(directory, None)?;
+    let durable = DurableLogPositions::read(directory)?;
+    let mut records = RecordCursor::starting_after(directory, None);
     while let Some(RecordEntry { record, before }) = records.next_entry()? {
         match before {
             LogContinuity::Contiguous => {}
@@ -142,7 +148,10 @@ pub fn read_znode_history(
         }
         history.apply_transaction(&record.header, &record.txn)?;
     }
-    if let Some(why) = records.describe_missing_tail()? {
+    if let Some(why) = records.describe_missing_tail(&durable)? {
+        history.reader.on_gap_warning(&why)?;
+    }
+    if let Some(why) = history.suspected_lists.describe(directory) {
         history.reader.on_gap_warning(&why)?;
     }
     if let Some((count, last)) = history.unresolved_closes {
@@ -166,6 +175,7 @@ struct HistoryTracker<'a> {
     ephemerals: Ephemerals,
     /// The number of closed sessions whose znodes are unknown, and the zxid of the last close.
     unresolved_closes: Option<(u64, Zxid)>,
+    suspected_lists: SuspectedLists,
     snapshot_reads: HashMap<Zxid, usize>,
     reader: &'a mut dyn HistorySink,
 }
@@ -185,7 +195,9 @@ impl HistoryTracker<'_> {
             .snapshots
             .partition_point(|file| next_zxid <= file.zxid);
         let (later, earlier) = directory.snapshots.split_at(later);
-        let last = earlier.first().filter(|file| next_zxid.follows(file.zxid));
+        let last = earlier.first().filter(|file| {
+            next_zxid.follows(file.zxid) && !lacks_epoch_start(file.zxid, next_zxid)
+        });
         for file in last.into_iter().chain(later.iter().rev()) {
             let reads = self.snapshot_reads.entry(file.zxid).or_default();
             *reads += 1;
@@ -334,6 +346,7 @@ impl HistoryTracker<'_> {
             }
             // With `emulate353TTLNodes`, the ephemerals of a negative session ID are TTL nodes.
             Some([]) if header.client_id.0 < 0 => owned.clear(),
+            Some(paths) if !is_complete => self.suspected_lists.add(header.zxid, paths, self.scope),
             _ => {}
         }
         let listed = ephemeral_paths.unwrap_or_default();

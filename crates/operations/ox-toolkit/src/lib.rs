@@ -32,7 +32,7 @@ pub mod recover;
 pub mod restore;
 pub mod snapshot;
 pub mod summary;
-mod sync_markers;
+pub mod sync_markers;
 #[cfg(test)]
 mod testing;
 pub mod text;

@@ -326,6 +326,12 @@ pub fn is_gap(previous_zxid: Option<Zxid>, next_zxid: Zxid) -> bool {
     })
 }
 
+/// Returns whether `next` enters a new epoch after its first transaction, whose counter is 1. Unlike
+/// [`is_gap`], this does not stop a server from loading a log that Apache ZooKeeper wrote.
+pub fn lacks_epoch_start(previous: Zxid, next: Zxid) -> bool {
+    next.epoch() > previous.epoch() && next.counter() > 1
+}
+
 /// Appends the header with which a transaction log starts.
 pub(crate) fn push_log_header(out: &mut Vec<u8>) {
     let header = FileHeader {

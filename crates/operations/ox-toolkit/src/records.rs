@@ -5,7 +5,7 @@
 //! epoch cannot be ruled out when the previous log has a corrupt end. Memory use is one record and
 //! the most recent headers.
 
-mod strict;
+mod gaps;
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ use crate::logs::{
     CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, format_location, is_gap,
 };
 
-pub use strict::StrictCursor;
-
 /// The maximum number of recent transaction headers to keep. They are used to detect records that
 /// an Apache ZooKeeper learner logged twice.
 const MAX_RECENT_HEADERS: usize = 1 << 14;
 
 /// A cursor over the transaction history.
 pub struct RecordCursor<'a> {
+    directory: &'a DataDirListing,
+    /// The logs that have not been opened yet.
     files: &'a [(PathBuf, Zxid)],
     log: Option<LogFilesCursor>,
     /// The zxid of the last record returned, or the starting zxid if no record has been returned
@@ -70,6 +70,7 @@ impl<'a> RecordCursor<'a> {
         let logs = &directory.logs;
         let earlier = logs.partition_point(|&(_, zxid)| after.is_some_and(|after| zxid <= after));
         Self {
+            directory,
             files: &logs[earlier.saturating_sub(1)..],
             log: None,
             last: after,
@@ -200,15 +201,16 @@ impl<'a> RecordCursor<'a> {
         self.recent.push_back(record.header);
         let last = self.last.replace(zxid);
         let damage = self.damage.take();
-        let before = match (last, damage) {
-            (Some(last), damage) if is_gap(Some(last), zxid) => {
+        let before = match (last, damage, self.describe_hidden_gap(last, zxid)) {
+            (Some(last), damage, _) if is_gap(Some(last), zxid) => {
                 let why = damage.map_or_else(String::new, |damage| format!(" ({damage})"));
                 LogContinuity::Missing(match last < zxid {
                     true => format!("the records between {last} and {zxid} are missing{why}"),
                     false => format!("zxid {zxid} is out of order after {last}{why}"),
                 })
             }
-            (Some(last), Some(damage)) if last.epoch() != zxid.epoch() => {
+            (_, _, Some(why)) => LogContinuity::Missing(why),
+            (Some(last), Some(damage), None) if last.epoch() != zxid.epoch() => {
                 LogContinuity::PossiblyMissing(format!(
                     "records between {last} and {zxid} may be missing ({damage})"
                 ))

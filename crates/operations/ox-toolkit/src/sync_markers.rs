@@ -16,13 +16,13 @@ use crate::logs::format_location;
 
 /// The positions up to which the transaction logs in a data directory are known to have been synced
 /// to disk.
-pub(crate) struct DurableLogPositions(Vec<DurableLogPosition>);
+pub struct DurableLogPositions(Vec<DurableLogPosition>);
 
 impl DurableLogPositions {
     /// Reads the `oxkeeper.synced` files, which record how much of the transaction log has been
     /// synced to disk. Call this before reading the logs, because a running server could otherwise
     /// advance the recorded position past the records that were read.
-    pub(crate) fn read(directory: &DataDirListing) -> Result<Self, IoFailure> {
+    pub fn read(directory: &DataDirListing) -> Result<Self, IoFailure> {
         let mut found = Vec::new();
         for dir in &directory.version_dirs {
             let recorded = read_durable_log_position(&ArchiveAwareFs, dir);

@@ -8,6 +8,7 @@ use ox_toolkit::backup::{
     BackupArchiveWriter, BackupDestination, BackupError, BackupManifest, BackupOutcome,
     IncrementalBackupWriter,
 };
+use ox_toolkit::logs::lacks_epoch_start;
 use ox_txnlog::{CallerError, shell_quote};
 
 use super::observer::{SourceLeader, SyncOutcome, sync_from_leader};
@@ -150,7 +151,7 @@ async fn fetch_incremental_transactions(
                 false => Err(BackupError::DifferentHistory(known).into()),
             };
         }
-        if !last.is_some_and(|last| zxid.follows(last)) {
+        if !last.is_some_and(|last| zxid.follows(last) && !lacks_epoch_start(last, zxid)) {
             return Err(format!(
                 "incomplete history from the leader: the transactions before zxid {zxid} are \
              missing"

@@ -17,7 +17,7 @@ use std::time::Duration;
 use ox_client::Client;
 use ox_proto::{Endpoint, Zxid, path};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::records::{LogContinuity, RecordEntry, StrictCursor};
+use ox_toolkit::records::{LogContinuity, RecordCursor, RecordEntry};
 use ox_toolkit::restore::RebuiltState;
 use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
@@ -179,7 +179,7 @@ impl Replay<'_> {
         state: &mut RebuiltState,
         report: &mut Report,
     ) -> Result<(), CallerError> {
-        let mut records = StrictCursor::starting_after(directory, Some(state.tree.last_zxid()))?;
+        let mut records = RecordCursor::starting_after(directory, Some(state.tree.last_zxid()));
         let (mut first, mut shown) = (None, None);
         while let Some(entry) = records.next_entry()? {
             if Some(entry.record.header.zxid) > self.end {

@@ -6,8 +6,9 @@
 
 use ox_proto::TxnDigest;
 use ox_toolkit::directory::DataDirListing;
+use ox_toolkit::logs::is_gap;
 use ox_toolkit::output::ToolError;
-use ox_toolkit::records::{LogContinuity, RecordCursor};
+use ox_toolkit::records::RecordCursor;
 use ox_toolkit::restore::RebuiltState;
 
 use super::snapshots::ReplayBase;
@@ -28,8 +29,8 @@ pub(super) fn verify_tree_digests(
     let directory = DataDirListing::open(&server_dirs.data_dir, Some(&server_dirs.data_log_dir))?;
     let mut records = RecordCursor::starting_after(&directory, Some(newest.zxid));
     while let Some(entry) = records.next_entry()? {
-        // The gap has been reported already.
-        if matches!(entry.before, LogContinuity::Missing(_)) {
+        // Such a gap has been reported already, unlike a loss between two epochs.
+        if is_gap(Some(tree.last_zxid()), entry.record.header.zxid) {
             break;
         }
         let record = entry.record;

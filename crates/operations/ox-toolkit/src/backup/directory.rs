@@ -178,6 +178,9 @@ impl BackupSource {
         if let Some(why) = recorded.describe_missing_data(&directory, end.as_ref()) {
             return Err(RestoreError::MissingTail { why }.into());
         }
+        if let Some(why) = records.describe_missing_tail(&recorded)? {
+            return Err(BackupError::Gap(why));
+        }
         Ok(log.finish()?)
     }
 }

@@ -12,7 +12,7 @@ use ox_txnlog::IoFailure;
 use super::is_error_txn;
 use crate::directory::DataDirListing;
 use crate::operation::{flatten_operations, is_within_subtree};
-use crate::records::{LogContinuity, StrictCursor};
+use crate::records::{LogContinuity, RecordCursor};
 
 /// The longest pause between two transactions of one deletion. It allows for a reconnection.
 const MAX_PAUSE_MS: i64 = 60_000;
@@ -81,7 +81,7 @@ fn scan_deletions(
     root: &str,
     mut visit: impl FnMut(Zxid, &[&str], Option<SubtreeDeletion>),
 ) -> Result<(), IoFailure> {
-    let mut records = StrictCursor::starting_after(directory, None)?;
+    let mut records = RecordCursor::starting_after(directory, None);
     let mut in_progress: HashMap<SessionId, SubtreeDeletion> = HashMap::new();
     let (mut of_closed_session, mut previous) = (None, None);
     while let Some(entry) = records.next_entry()? {

@@ -8,6 +8,8 @@ use ox_txnlog::IoFailure;
 use crate::directory::{DataDirListing, DirectoryError};
 use crate::filter::parse_zxid;
 use crate::logs::{LogFilesCursor, LogItem};
+use crate::records::{LogContinuity, RecordCursor};
+use crate::sync_markers::DurableLogPositions;
 use crate::time::{format_local_time, parse_timestamp};
 
 /// The point to restore to, given as a zxid or a time.
@@ -41,6 +43,12 @@ pub enum ResolveError {
         format_local_time(*time), format_local_time(*begin)
     )]
     TooEarly { time: i64, first: Zxid, begin: i64 },
+    #[error(
+        "the state at {} is unknown, because {why}. Use another member's data directory, or \
+         restore the last state before the gap with --at {last}",
+        format_local_time(*time)
+    )]
+    InGap { time: i64, why: String, last: Zxid },
     #[error("the logs in {} contain no readable transactions", .0.display())]
     Nothing(std::path::PathBuf),
 }
@@ -83,7 +91,12 @@ impl RestorePoint {
         let mut oldest = None;
         for (path, _) in directory.logs.iter().rev() {
             match search_log(path, time)? {
-                LogSearchResult::Last(zxid) => return Ok(zxid),
+                LogSearchResult::Last(last) => {
+                    return match describe_gap_after(directory, last)? {
+                        Some(why) => Err(ResolveError::InGap { time, why, last }),
+                        None => Ok(last),
+                    };
+                }
                 LogSearchResult::Later(first, begin) => oldest = Some((first, begin)),
                 LogSearchResult::Nothing => {}
             }
@@ -93,6 +106,20 @@ impl RestorePoint {
             None => ResolveError::Nothing(directory.version_dirs[0].clone()),
         })
     }
+}
+
+/// Describes the transactions that are missing directly after `last`, whose times are unknown.
+fn describe_gap_after(
+    directory: &DataDirListing,
+    last: Zxid,
+) -> Result<Option<String>, ResolveError> {
+    let durable = DurableLogPositions::read(directory)?;
+    let mut records = RecordCursor::starting_after(directory, Some(last));
+    Ok(match records.next_entry()?.map(|entry| entry.before) {
+        Some(LogContinuity::Missing(why)) => Some(why),
+        Some(_) => None,
+        None => records.describe_missing_tail(&durable)?,
+    })
 }
 
 /// The result of searching one transaction log for a given timestamp.

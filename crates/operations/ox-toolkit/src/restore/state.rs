@@ -268,7 +268,10 @@ impl RebuiltState {
     ) -> Result<Option<(PathBuf, u64)>, RestoreError> {
         let mut records = RecordCursor::starting_after(directory, Some(self.tree.last_zxid()));
         while let Some(entry) = records.next_entry()? {
-            if entry.record.header.zxid > target_zxid {
+            let is_target_lost = matches!(entry.before, LogContinuity::Missing(_))
+                && self.tree.last_zxid() < target_zxid
+                && target_zxid.counter() > 0;
+            if entry.record.header.zxid > target_zxid && !is_target_lost {
                 return Ok(None);
             }
             self.apply_and_verify_entry(entry)?;

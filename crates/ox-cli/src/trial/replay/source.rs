@@ -5,8 +5,9 @@ use std::time::Duration;
 use indicatif::HumanDuration;
 use ox_proto::{Txn, Zxid};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::records::{LogContinuity, RecordCursor, StrictCursor};
+use ox_toolkit::records::RecordCursor;
 use ox_toolkit::restore::{RebuiltState, RestoreError};
+use ox_toolkit::sync_markers::DurableLogPositions;
 use ox_toolkit::text::format_count;
 use ox_txnlog::CallerError;
 
@@ -21,12 +22,13 @@ pub(super) struct LogEnd {
 
 impl LogEnd {
     pub(super) fn find(directory: &DataDirListing) -> Result<Self, CallerError> {
-        let mut records = StrictCursor::starting_after(directory, None)?;
+        let durable = DurableLogPositions::read(directory)?;
+        let mut records = RecordCursor::starting_after(directory, None);
         let mut zxid = None;
         while let Some(entry) = records.next_entry()? {
             zxid = zxid.max(Some(entry.record.header.zxid));
         }
-        let missing = records.describe_missing_tail()?;
+        let missing = records.describe_missing_tail(&durable)?;
         Ok(Self { zxid, missing })
     }
 }
@@ -41,17 +43,7 @@ pub(super) fn load_seed(directory: &DataDirListing) -> Result<RebuiltState, Rest
     {
         return RebuiltState::load(directory, file.zxid);
     }
-    let mut usable = directory.clone();
-    let mut records = StrictCursor::starting_after(
-        directory,
-        directory.snapshots.get(later).map(|file| file.zxid),
-    )?;
-    let has_gap = (records.next_entry()?)
-        .is_some_and(|entry| matches!(entry.before, LogContinuity::Missing(_)));
-    usable
-        .snapshots
-        .truncate((later + usize::from(!has_gap)).max(1));
-    RebuiltState::load_oldest(&usable)
+    RebuiltState::load_oldest(directory)
 }
 
 /// The extent of a replay.
