@@ -11,6 +11,10 @@ pub(super) fn tests() -> Vec<TestCase> {
             "wrong_child_counts_and_owners_hide_nothing",
             stats_hide_nothing,
         ),
+        (
+            "wrong_child_counts_hide_no_large_znode",
+            large_znodes_are_found,
+        ),
         ("unreadable_znodes_are_named", unreadable_znodes_are_named),
         (
             "concurrent_deletions_are_only_counted",
@@ -112,5 +116,21 @@ fn requests_grow_linearly() -> Result<(), SkipReason> {
         keeper.work()
     });
     assert!(large <= 10 * small, "{small} grew to {large}");
+    Ok(())
+}
+
+#[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
+fn large_znodes_are_found() -> Result<(), SkipReason> {
+    let keeper = MockKeeper::start(&[
+        ("/negative", Quirk::ChildCount(-3)),
+        ("/negative/queue", Quirk::ChildCount(50_000)),
+        ("/zero", Quirk::ChildCount(0)),
+        ("/zero/queue", Quirk::ChildCount(50_000)),
+    ]);
+    expect_exit(
+        &["doctor", "check", &keeper.address],
+        4,
+        &["/negative/queue", "/zero/queue"],
+    );
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! A read-only server whose stats and child lists can disagree, as ClickHouse Keeper's can.
 
 use std::collections::BTreeMap;
-use std::net::{TcpListener, TcpStream};
+use std::io::{self, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -12,6 +13,10 @@ use ox_jute::Jute;
 use ox_proto::{Stat, path};
 
 const NO_NODE: i32 = -101;
+
+/// The response to every four-letter word.
+const STATUS: &str =
+    "Zookeeper version: mock\nMode: standalone\nzk_max_client_response_size\t1000000\n";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Quirk {
@@ -59,7 +64,15 @@ impl MockKeeper {
         self.work.load(Ordering::SeqCst)
     }
 
-    fn serve(&self, stream: TcpStream) {
+    fn serve(&self, mut stream: TcpStream) {
+        let mut first = [0];
+        if stream.peek(&mut first).is_ok() && first[0].is_ascii_lowercase() {
+            // The client may disconnect at any time.
+            let _ = stream.write_all(STATUS.as_bytes());
+            let _ = stream.shutdown(Shutdown::Write);
+            let _ = io::copy(&mut stream, &mut io::sink());
+            return;
+        }
         stream.set_nodelay(true).expect("set TCP_NODELAY");
         let (mut connection, limit) = (Connection::from_stream(stream), Duration::from_secs(60));
         connection.receive_frame(limit);

@@ -42,6 +42,7 @@ pub fn check_ensemble(
         .iter()
         .any(member::QueriedMember::is_running)
         && servers.iter().all(is_stopped)
+        && !ensemble.has_unqueried_running_member(network)
     {
         let tried = Vec::from_iter(ensemble.members.iter().map(|member| member.at.to_string()));
         report.notes.push(format!(

@@ -75,8 +75,12 @@ pub(super) fn fenced_member() -> Result<(), SkipReason> {
     let mut ensemble = start(&plan, home.path())?;
     ensemble.wait_for_cluster_id();
     stop_first_member(&mut ensemble);
-    fs::write(ensemble.data_dir(1).join("oxkeeper.meta"), "corrupt").expect("write the file");
     let [address, config] = address_and_config(&ensemble, 1);
+    assert_no_outage(
+        &run_doctor(&["check", &config]),
+        &["NET-1 (problem)", "unknown: server.2, server.3"],
+    );
+    fs::write(ensemble.data_dir(1).join("oxkeeper.meta"), "corrupt").expect("write the file");
     for (whitelist, by_address) in [
         (ALLOWED_COMMANDS, "Data state: fenced"),
         ("srvr", "does not allow mntr"),

@@ -161,6 +161,15 @@ impl DiscoveredEnsemble {
         self.members.iter().find(|member| member.id == Some(id))
     }
 
+    /// Returns whether a member whose client address is unknown listens on its election port.
+    pub(super) fn has_unqueried_running_member(&self, network: &dyn Network) -> bool {
+        let lines = self.config.iter().flat_map(|config| &config.members);
+        lines
+            .filter(|(id, _)| self.member(**id).is_none())
+            .flat_map(|(_, line)| &line.addresses)
+            .any(|address| network.connect(&address.election_endpoint()).is_ok())
+    }
+
     /// Returns the current leader.
     pub(super) fn leader(&self) -> Option<&QueriedMember> {
         let mut members = self.members.iter();

@@ -1,7 +1,7 @@
 //! A breadth-first search for znodes with large data or many children.
 //!
 //! Invariant: the search is limited in time and requests, reads no data, and does not list a znode
-//! with many children.
+//! that reports many children.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -65,12 +65,17 @@ async fn inspect(client: Client, path: String) -> Option<(LargeZnode, Vec<String
     /// The size of the length prefix of each serialized name.
     const LENGTH_PREFIX_BYTES: usize = 4;
     let stat = client.exists(&path, false).await.ok()??;
-    let children = usize::try_from(stat.num_children).ok()?;
-    let names = match children {
-        0 => Some(Vec::new()),
-        1..=MAX_LISTED_CHILDREN => Some(client.children(&path, false).await.ok()?.children),
+    // ClickHouse Keeper's count can be zero or negative for a znode that has children.
+    let reported = usize::try_from(stat.num_children).unwrap_or(0);
+    let names = match reported {
+        0..=MAX_LISTED_CHILDREN => match client.children(&path, false).await {
+            Ok(listed) => Some(listed.children),
+            // Older servers reveal the data size of an unreadable znode.
+            Err(_) => Some(Vec::new()),
+        },
         _ => None,
     };
+    let children = names.as_ref().map_or(reported, Vec::len);
     let list_bytes = |names: &Vec<String>| {
         let sizes = names.iter().map(|name| LENGTH_PREFIX_BYTES + name.len());
         sizes.sum()
