@@ -177,6 +177,7 @@ fn canary_traffic_is_reported() -> Result<(), SkipReason> {
     let dir = home.path();
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper, ServerKind::reference()])
+            .with_config("preAllocSize", "64")
             .write_configs(dir);
     ensemble.start_all()?;
     let mut writer = Client::connect(ensemble.client_address(2));
