@@ -388,6 +388,8 @@ fn growing_log_is_not_corrupt() -> Result<(), SkipReason> {
             });
             while !writing.is_finished() {
                 run(home.path(), "trial check zoo.cfg").expect(0, &["\nready"]);
+                let doctor = run(home.path(), "doctor check zoo.cfg");
+                assert!(!doctor.text.contains("LOG-"), "{doctor:?}");
             }
         });
     }

@@ -208,7 +208,7 @@ impl LeaderConnection {
         Err(format!(
             "no member responded as leader on its quorum port ({}). There may be no leader, the \
              ports may be unreachable from this host, or they may require TLS or SASL; in the \
-             last case, pass a member's zoo.cfg instead of HOST:PORT",
+             last case, pass a member's zoo.cfg, and check the key stores and JAAS file that it uses",
             refusals.join("; ")
         )
         .into())
