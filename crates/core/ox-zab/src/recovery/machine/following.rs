@@ -62,6 +62,34 @@ pub(super) struct AdmittedLeader {
     is_legacy: bool,
 }
 
+/// What this member knows about the leader that has sent LEADERINFO.
+struct ElectedLeader<'a> {
+    vote: Vote,
+    /// The status in LEADERINFO, or `None` for a legacy leader.
+    reported: Option<&'a LeaderStatus>,
+    /// The status of the leader's data, or `None` for Apache ZooKeeper.
+    status: Option<DataStatus>,
+}
+
+impl ElectedLeader<'_> {
+    /// Returns the cluster ID that the leader has assigned or proposed.
+    fn cluster_id(&self) -> ClusterId {
+        let cluster = self.status.unwrap_or_default().lineage.cluster;
+        match self.reported {
+            Some(reported) if !cluster.is_assigned() => reported.proposed_cluster,
+            _ => cluster,
+        }
+    }
+
+    /// Returns the leader's current epoch and last zxid.
+    fn rank(&self) -> (i64, Zxid) {
+        match self.reported {
+            Some(reported) => (reported.current_epoch, reported.data.tip.zxid),
+            None => (self.vote.peer_epoch, self.vote.zxid),
+        }
+    }
+}
+
 impl Recovery {
     /// Returns the status that this member reports to its own learners. An observer master under
     /// Apache ZooKeeper reports none, because it relays Apache's digests.
@@ -89,37 +117,94 @@ impl Recovery {
         epoch: u32,
         reported: Option<&LeaderStatus>,
     ) -> Option<Admission> {
-        let (ours, sid) = (self.status(view.history), vote.leader.0);
-        self.leader_terms = reported.map(|it| it.terms.clone()).unwrap_or_default();
+        // The steps below use the local status from before `store_state_before_sync` changes it.
+        let ours = self.status(view.history);
+        self.leader_terms = reported
+            .map(|leader| leader.terms.clone())
+            .unwrap_or_default();
         let term_end = self.leader_term_end(ours.tip.zxid);
+        let leader = self.identify_leader(vote, reported, &ours)?;
+        self.check_leader_data(view, &leader)?;
+        let replaces_tree = self.check_leader_tree(view, &leader, &ours)?;
+
+        // A confirmation remains valid under the same leader.
+        let is_reconnecting = self.has_served && ours.tip.zxid.epoch() == epoch;
+        self.is_tree_unconfirmed |= !ours.lineage.cluster.is_assigned() && !is_reconnecting;
+        let lineage = self.store_state_before_sync(&leader, &ours);
+
+        // The state that has just been stored decides whether a DIFF is allowed.
+        let needs_snapshot = self.check_leader_data(view, &leader)? == AllowedSyncModes::Snapshot;
+        self.admitted = Some(AdmittedLeader {
+            status: leader.status,
+            lineage,
+            cluster: leader.cluster_id(),
+            by_snapshot: false,
+            is_awaiting_diff: !needs_snapshot,
+            replaces_tree,
+            is_legacy: reported.is_none(),
+        });
+        Some(self.build_admission(view, &leader, &ours, needs_snapshot, term_end))
+    }
+
+    /// Finds the status of the elected leader's data. Returns `None` if this member needs that status,
+    /// and has received neither it nor a vote from the leader.
+    fn identify_leader<'a>(
+        &self,
+        vote: Vote,
+        reported: Option<&'a LeaderStatus>,
+        ours: &DataStatus,
+    ) -> Option<ElectedLeader<'a>> {
         let has_identity = ours.lineage.cluster.is_assigned() || ours.state == DataState::Forked;
         let status = match (reported, self.peers.get(&vote.leader)) {
             (Some(reported), _) => Some(reported.data),
             // That leader was in the same quorum, and has not voted since.
             (None, record) if self.is_leader_designated => {
-                record.and_then(|it| it.status).and(Some(ours))
+                record.and_then(|record| record.status).and(Some(*ours))
             }
             (None, None) if has_identity => {
                 tracing::warn!(
-                    sid,
+                    sid = vote.leader.0,
                     "received no cluster ID from the elected leader; starting a new election"
                 );
                 return None;
             }
-            (None, record) => record.and_then(|it| it.status),
+            (None, record) => record.and_then(|record| record.status),
         };
-        let check = |this: &Self| {
-            let verdict = this.check_peer_data(view, status.as_ref(), PeerElectionStatus::Elected);
-            if let Err(refusal) = verdict {
-                tracing::warn!(
-                    sid,
-                    "cannot follow the elected leader: {refusal}; starting a new election"
-                );
-            }
-            verdict.ok()
-        };
-        check(self)?;
-        if self.keeps_tree_against(view, status.as_ref()) {
+        Some(ElectedLeader {
+            vote,
+            reported,
+            status,
+        })
+    }
+
+    /// Returns how this member may synchronize with the leader in its current state, or `None` if it
+    /// must not.
+    fn check_leader_data(
+        &self,
+        view: &MemberView<'_>,
+        leader: &ElectedLeader<'_>,
+    ) -> Option<AllowedSyncModes> {
+        let verdict =
+            self.check_peer_data(view, leader.status.as_ref(), PeerElectionStatus::Elected);
+        if let Err(refusal) = verdict {
+            tracing::warn!(
+                sid = leader.vote.leader.0,
+                "cannot follow the elected leader: {refusal}; starting a new election"
+            );
+        }
+        verdict.ok()
+    }
+
+    /// Returns whether the leader has another tree at the same zxid, which replaces the local one.
+    /// Returns `None` if the local tree must be kept instead.
+    fn check_leader_tree(
+        &self,
+        view: &MemberView<'_>,
+        leader: &ElectedLeader<'_>,
+        ours: &DataStatus,
+    ) -> Option<bool> {
+        let sid = leader.vote.leader.0;
+        if self.keeps_tree_against(view, leader.status.as_ref()) {
             tracing::warn!(
                 sid,
                 "not following the elected leader, because its tree differs and a majority may \
@@ -127,7 +212,9 @@ impl Recovery {
             );
             return None;
         }
-        let replaces_tree = status.is_some_and(|it| is_disputed_tree(&ours, &it));
+        let replaces_tree = leader
+            .status
+            .is_some_and(|theirs| is_disputed_tree(ours, &theirs));
         if replaces_tree {
             tracing::warn!(
                 sid,
@@ -136,74 +223,79 @@ impl Recovery {
                 ours.tip.zxid
             );
         }
-        let has_cluster_id = ours.lineage.cluster.is_assigned();
-        // A confirmation remains valid under the same leader.
-        let is_reconnecting = self.has_served && ours.tip.zxid.epoch() == epoch;
-        self.is_tree_unconfirmed |= !has_cluster_id && !is_reconnecting;
+        Some(replaces_tree)
+    }
+
+    /// Stores the metadata that must be durable before any of the leader's data arrives. Returns the
+    /// lineage that this member has once it has synchronized.
+    fn store_state_before_sync(
+        &mut self,
+        leader: &ElectedLeader<'_>,
+        ours: &DataStatus,
+    ) -> DataLineage {
         // All ensembles share a new tree, so its ID may be another ensemble's, and must not label
         // the data of a leader without one. A legacy leader needs the ID to avoid assigning another.
-        let unlabelled = reported.filter(|leader| {
-            !leader.data.lineage.cluster.is_assigned()
+        let unlabelled = leader.reported.filter(|reported| {
+            !reported.data.lineage.cluster.is_assigned()
                 && ours.lineage.cluster.is_assigned()
-                && ours.lineage.cluster != leader.proposed_cluster
+                && ours.lineage.cluster != reported.proposed_cluster
                 && ours.state == DataState::Healthy
                 && ours.tip.digest == LastZxidAndDigest::NEW_TREE_DIGEST
         });
-        let lineage =
-            unlabelled.map_or_else(|| lineage_after_sync(&ours, status), |it| it.data.lineage);
-        let is_log_lost = ours.state == DataState::Recovering(DataLossKind::Log);
+        let lineage = match unlabelled {
+            Some(reported) => reported.data.lineage,
+            None => lineage_after_sync(ours, leader.status),
+        };
         let is_adopted = ours.state == DataState::Forked
-            && status.is_some_and(|it| it.state == DataState::Healthy);
+            && leader
+                .status
+                .is_some_and(|theirs| theirs.state == DataState::Healthy);
         if ours.is_empty() || is_adopted || unlabelled.is_some() {
-            // Store this before any data arrives, so that after a crash the data is not mistaken
-            // for part of our fork or of an earlier cluster.
+            // After a crash, the leader's data must not be mistaken for part of our fork or of an
+            // earlier cluster.
             self.apply(RecoveryEvent::Synchronized(lineage));
-        } else if is_log_lost {
-            // Persist the state now, because the logs that the leader sends will hide the fact that
-            // one is missing.
+        } else if ours.state == DataState::Recovering(DataLossKind::Log) {
+            // The logs that the leader sends will hide the fact that one is missing.
             self.request(DiskRequest::StoreMetadata(self.startup.metadata));
         }
-        let needs_snapshot = check(self)? == AllowedSyncModes::Snapshot;
-        let cluster = status.unwrap_or_default().lineage.cluster;
-        self.admitted = Some(AdmittedLeader {
-            status,
-            lineage,
-            cluster: match reported {
-                Some(reported) if !cluster.is_assigned() => reported.proposed_cluster,
-                _ => cluster,
-            },
-            by_snapshot: false,
-            is_awaiting_diff: !needs_snapshot,
-            replaces_tree,
-            is_legacy: reported.is_none(),
-        });
-        let ours = self
-            .status_before_handover(view, status.as_ref())
-            .unwrap_or(ours);
-        let leader_rank = reported.map_or((vote.peer_epoch, vote.zxid), |it| {
-            (it.current_epoch, it.data.tip.zxid)
-        });
-        let is_leader_current = match self.rank(view, &ours) {
-            Some(rank) => rank <= leader_rank,
-            None => status.is_some_and(|it| has_pending_recovery(&ours, &it)),
+        lineage
+    }
+
+    /// Decides what ACKEPOCH reports to an admitted leader, and what synchronization must verify.
+    fn build_admission(
+        &self,
+        view: &MemberView<'_>,
+        leader: &ElectedLeader<'_>,
+        ours: &DataStatus,
+        needs_snapshot: bool,
+        term_end: Option<Zxid>,
+    ) -> Admission {
+        let status = leader.status.as_ref();
+        let compared = self.status_before_handover(view, status).unwrap_or(*ours);
+        let tip = compared.tip;
+        let is_leader_current = match self.rank(view, &compared) {
+            Some(rank) => rank <= leader.rank(),
+            None => status.is_some_and(|theirs| has_pending_recovery(&compared, theirs)),
         };
-        Some(Admission {
+        let is_log_lost = ours.state == DataState::Recovering(DataLossKind::Log);
+        Admission {
             needs_snapshot,
-            last: ours.tip.zxid,
+            last: tip.zxid,
             // Otherwise ACKEPOCH reports all history, and the leader makes the comparison.
             is_counted: is_leader_current || !(needs_snapshot || is_log_lost),
-            is_legacy_leader: reported.is_none(),
+            is_legacy_leader: leader.reported.is_none(),
             compares_trees: self.is_tree_unconfirmed
-                && status.is_some_and(|it| it.tip.digest != 0 && it.tip != ours.tip),
+                && status.is_some_and(|theirs| theirs.tip.digest != 0 && theirs.tip != tip),
             may_have_other_tree: self.is_tree_unconfirmed
-                && !has_cluster_id
-                && status.is_some_and(|it| it.tip.digest == 0 || it.tip != ours.tip),
+                && !ours.lineage.cluster.is_assigned()
+                && status.is_some_and(|theirs| theirs.tip.digest == 0 || theirs.tip != tip),
             term_end,
-            shares_last_epoch: reported.is_some_and(|it| {
-                ours.lineage
-                    .shares_epoch(&it.data.lineage, ours.tip.zxid.epoch())
+            shares_last_epoch: leader.reported.is_some_and(|reported| {
+                compared
+                    .lineage
+                    .shares_epoch(&reported.data.lineage, tip.zxid.epoch())
             }),
-        })
+        }
     }
 
     /// Handles DIFF, TRUNC or SNAP. The leader's cluster ID is stored as a proposal before any of
