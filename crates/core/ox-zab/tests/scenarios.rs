@@ -68,6 +68,7 @@ scenarios! {
     observer_runs_without_log,
     server_without_vote_receives_snapshot,
     snapshot_being_stored_counts_as_data,
+    snapshot_during_truncation_is_rejected,
     snapshot_replaces_history,
     sync_limit_starts_at_uptodate,
     tail_from_current_leader_is_kept,

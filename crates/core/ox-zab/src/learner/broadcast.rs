@@ -10,7 +10,7 @@ use ox_proto::{PacketType, QuorumPacket};
 
 use super::leader_monitor::LeaderMonitor;
 use super::transaction::{CommitNotice, ReceivedProposal};
-use super::{Learner, LearnerPhase, PendingAction};
+use super::{Beacons, Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
 use crate::disconnect_reason::DisconnectReason;
 use crate::event::packet_name;
@@ -60,7 +60,7 @@ impl Learner {
                         "the leader never proposed the last transactions in the local log",
                     ));
                 }
-                if std::mem::take(&mut self.is_fuzzy) {
+                if matches!(self.phase, LearnerPhase::CatchingUp { until: None, .. }) {
                     self.serve_after_commits(cx);
                 }
                 cx.push_output(ProcessorAction::Pinged { zxid: packet.zxid });
@@ -84,10 +84,12 @@ impl Learner {
     fn on_signal(&mut self, cx: &mut RoleContext<'_>, signal: Signal, packet: &QuorumPacket) {
         match signal {
             Signal::Beacon { is_enabled } => {
-                if std::mem::replace(&mut self.receives_beacons, is_enabled) != is_enabled {
-                    let timeout_ms = cx.settings.failure_timeout_ms.filter(|_| is_enabled);
-                    self.monitor =
-                        timeout_ms.map(|ms| LeaderMonitor::new(cx, self.vote.leader, ms));
+                if !is_enabled {
+                    self.beacons = Beacons::Off;
+                } else if !self.receives_beacons() {
+                    let timeout_ms = cx.settings.failure_timeout_ms;
+                    let monitor = timeout_ms.map(|ms| LeaderMonitor::new(cx, self.vote.leader, ms));
+                    self.beacons = Beacons::On(monitor);
                 }
                 return;
             }
@@ -155,7 +157,7 @@ impl Learner {
     /// Handles a flush of the local log.
     pub(super) fn on_flushed(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
         self.backlogged_since = None;
-        if self.phase == LearnerPhase::Serving {
+        if self.is_up_to_date() {
             self.send_pending_acks(cx);
         }
         self.apply_pending_actions(cx)
@@ -163,7 +165,7 @@ impl Learner {
 
     pub(super) fn send_pending_acks(&mut self, cx: &mut RoleContext<'_>) {
         assert!(
-            self.phase == LearnerPhase::Serving,
+            self.is_up_to_date(),
             "proposals are acknowledged only after NEWLEADER"
         );
         let flushed = cx.history.flushed_zxid();
@@ -197,13 +199,13 @@ impl Learner {
             match step {
                 PendingAction::Commit(committed) => self.perform_commit(cx, &committed)?,
                 PendingAction::Synced => {
-                    let observers = self.observers.as_mut();
+                    let observers = self.phase.observers_mut();
                     if !observers.is_some_and(|observers| observers.route_sync(cx)) {
                         cx.push_output(ProcessorAction::Synced);
                     }
                 }
                 PendingAction::Revalidated(packet) => {
-                    let observers = self.observers.as_mut();
+                    let observers = self.phase.observers_mut();
                     if !observers.is_some_and(|it| it.route_revalidation(cx, &packet)) {
                         let data = packet.data.unwrap_or_default();
                         cx.push_output(ProcessorAction::Revalidated { data });
@@ -225,12 +227,12 @@ impl Learner {
         assert!(zxid <= self.confirmed, "only the leader decides a commit");
         // The transaction may have been applied before this connection was made.
         if cx.history.committed_zxid() < zxid {
-            if let Some(observers) = &mut self.observers {
+            if let Some(observers) = self.phase.observers_mut() {
                 observers.inform_observers(cx, zxid, designated);
             }
             cx.history.commit_up_to(zxid);
             cx.push_output(ProcessorAction::Commit(zxid));
-            if let Some(observers) = &mut self.observers {
+            if let Some(observers) = self.phase.observers_mut() {
                 observers.synchronize_waiting_observers(cx);
             }
         }
@@ -245,7 +247,11 @@ impl Learner {
             PendingAction::Synced | PendingAction::Revalidated(_) => None,
         });
         let received = last.unwrap_or(cx.history.committed_zxid());
-        self.serves_from = self.rejoined_at.max(Some(received));
+        let LearnerPhase::CatchingUp { until, resumption } = &mut self.phase else {
+            unreachable!("clients are served only after UPTODATE");
+        };
+        let rejoined_at = resumption.and_then(|resumption| resumption.rejoined_at);
+        *until = rejoined_at.max(Some(received));
         self.serve_if_ready(cx);
     }
 
@@ -258,35 +264,37 @@ impl Learner {
     /// transactions after UPTODATE, followed by a ping.
     #[inline]
     fn serve_if_ready(&mut self, cx: &mut RoleContext<'_>) {
-        let committed = cx.history.committed_zxid();
-        let is_complete = self.serves_from.is_some_and(|from| from <= committed);
-        if !self.serves && is_complete && committed <= self.confirmed {
-            self.start_serving(cx);
+        if let LearnerPhase::CatchingUp {
+            until: Some(until),
+            resumption,
+        } = self.phase
+            && (until..=self.confirmed).contains(&cx.history.committed_zxid())
+        {
+            self.start_serving(cx, resumption.is_some());
         }
     }
 
     #[cold]
-    fn start_serving(&mut self, cx: &mut RoleContext<'_>) {
-        assert!(
-            self.phase == LearnerPhase::Serving,
-            "clients are served only after UPTODATE"
-        );
-        self.serves = true;
-        if let (false, Some(link), Some(limit)) =
-            (self.observes, self.link, cx.settings.observers.master_limit)
-        {
-            let summary = self.summary.filter(|it| it.logs_moves);
-            let observers =
+    fn start_serving(&mut self, cx: &mut RoleContext<'_>, resumes: bool) {
+        let limit = cx
+            .settings
+            .observers
+            .master_limit
+            .filter(|_| !self.observes);
+        let observers = self.link.zip(limit).map(|(link, limit)| {
+            let summary = self.summary.filter(|summary| summary.logs_moves);
+            let master =
                 ObserverMaster::new(cx, link, self.epoch, limit, summary, self.has_3_4_leader);
-            self.observers = Some(Box::new(observers));
-        }
+            Box::new(master)
+        });
+        self.phase.advance(LearnerPhase::Serving { observers });
         cx.push_output(ProcessorAction::Serve {
             role: match self.observes {
                 true => ServingRole::Observing,
                 false => ServingRole::Following,
             },
             epoch: self.epoch,
-            resumes: self.resumes,
+            resumes,
         });
     }
 }

@@ -15,10 +15,10 @@ use crate::output::NetworkAction;
 
 impl Learner {
     pub(super) fn dial_if_due(&mut self, cx: &mut RoleContext<'_>) {
-        if self.phase != LearnerPhase::BackingOff || cx.now < self.due_at {
+        if !matches!(self.phase, LearnerPhase::BackingOff { until } if until <= cx.now) {
             return;
         }
-        self.phase = LearnerPhase::Dialing;
+        self.phase.advance(LearnerPhase::Dialing);
         cx.push_output(match self.master {
             Some(server) => NetworkAction::DialMaster { server },
             None => NetworkAction::Dial {
@@ -35,7 +35,7 @@ impl Learner {
     ) -> Result<(), DisconnectReason> {
         let link = link.ok_or(DisconnectReason::Unreachable)?;
         self.link = Some(link);
-        self.phase = LearnerPhase::Registering;
+        self.phase.advance(LearnerPhase::Registering);
         let r#type = match self.observes {
             true => PacketType::ObserverInfo,
             false => PacketType::FollowerInfo,
@@ -78,7 +78,7 @@ impl Learner {
             // This epoch may have been acknowledged already, and must not be counted twice.
             self.ack_epoch(cx, false);
         } else {
-            self.phase = LearnerPhase::Accepting;
+            self.phase.advance(LearnerPhase::Accepting);
             cx.push_disk_request(DiskRequest::AcceptEpoch(epoch));
         }
         Ok(())
@@ -89,7 +89,7 @@ impl Learner {
             self.epoch <= cx.epochs.accepted,
             "the accepted epoch must be durable"
         );
-        self.phase = LearnerPhase::AwaitingSync;
+        self.phase.advance(LearnerPhase::AwaitingSync);
         let (needs_snapshot, last) = (self.admission.needs_snapshot, self.admission.last);
         let wants_snapshot = needs_snapshot && !self.admission.is_legacy_leader;
         let current = match cx.epochs.current {

@@ -4,8 +4,11 @@
 //! durable, and the current epoch has been stored after them (ZOOKEEPER-3911, 4643, 4646). Source:
 //! `Learner.java` (`syncWithLeader`); quorum.md 8.
 
+use std::collections::VecDeque;
+
 use ox_proto::{PacketType, QuorumPacket, Zxid};
 
+use super::phase::{Resumption, SyncBase};
 use super::transaction::{CommitNotice, ReceivedProposal};
 use super::{Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
@@ -25,7 +28,7 @@ impl Learner {
         match packet.r#type {
             PacketType::Diff => {
                 tracing::info!("Getting a diff from the leader {zxid}");
-                self.begin_sync(cx, last);
+                self.begin_log_sync(cx, last);
             }
             // This would leave a gap in the log.
             PacketType::Trunc if zxid > last => {
@@ -42,7 +45,7 @@ impl Learner {
                      leader proposed them"
                 );
                 self.kept = Some(last);
-                self.begin_sync(cx, zxid);
+                self.begin_log_sync(cx, zxid);
             }
             PacketType::Trunc => {
                 tracing::warn!("Truncating log to get in sync with the leader {zxid}");
@@ -59,13 +62,12 @@ impl Learner {
                     reload,
                     is_unacknowledged,
                 });
-                self.phase = LearnerPhase::Preparing;
+                self.phase.advance(LearnerPhase::Truncating);
             }
             PacketType::Snap => {
                 tracing::info!("Getting a snapshot from leader {zxid}");
                 cx.push_output(ProcessorAction::DiscardDatabase);
-                self.awaits_snapshot = true;
-                self.phase = LearnerPhase::Preparing;
+                self.phase.advance(LearnerPhase::ReceivingSnapshot);
             }
             _ => {
                 return Err(unexpected_packet_error(
@@ -79,11 +81,13 @@ impl Learner {
 
     /// Starts receiving the leader's transactions. The local log matches the leader's log up to
     /// `sync_zxid`.
-    pub(super) fn begin_sync(&mut self, cx: &mut RoleContext<'_>, sync_zxid: Zxid) {
+    pub(super) fn begin_log_sync(&mut self, cx: &mut RoleContext<'_>, sync_zxid: Zxid) {
         self.confirmed = sync_zxid;
-        self.phase = LearnerPhase::Syncing;
+        self.phase.advance(LearnerPhase::Syncing(SyncBase::Log {
+            is_epoch_announced: false,
+        }));
         // Without an epoch, received records could be mistaken for standalone writes.
-        if self.by_snapshot || self.has_log(cx) && cx.epochs.current <= Some(0) {
+        if self.has_log(cx) && cx.epochs.current <= Some(0) {
             self.announce_epoch(cx);
         }
     }
@@ -91,7 +95,9 @@ impl Learner {
     /// Announces the new epoch on disk, once. The disk may contain data of an epoch above
     /// `currentEpoch` only after that (quorum.md 8.2).
     fn announce_epoch(&mut self, cx: &mut RoleContext<'_>) {
-        if !std::mem::replace(&mut self.is_announced, true) {
+        if let LearnerPhase::Syncing(SyncBase::Log { is_epoch_announced }) = &mut self.phase
+            && !std::mem::replace(is_epoch_announced, true)
+        {
             cx.push_disk_request(DiskRequest::AnnounceEpoch(self.epoch));
         }
     }
@@ -114,18 +120,17 @@ impl Learner {
     pub(super) fn on_snapshot_received(
         &mut self,
         cx: &mut RoleContext<'_>,
-        last_shared_zxid: Zxid,
+        shared: Zxid,
     ) -> Result<(), DisconnectReason> {
-        if self.phase != LearnerPhase::Preparing {
+        if !self.is_receiving_snapshot() {
             return Err(DisconnectReason::Protocol(
                 "a snapshot without a SNAP packet".into(),
             ));
         }
-        (self.by_snapshot, self.awaits_snapshot) = (true, false);
-        self.shared = last_shared_zxid;
-        self.is_fuzzy = true;
-        let last = cx.history.last_zxid();
-        self.begin_sync(cx, last);
+        self.confirmed = cx.history.last_zxid();
+        self.phase
+            .advance(LearnerPhase::Syncing(SyncBase::Snapshot { shared }));
+        cx.push_disk_request(DiskRequest::AnnounceEpoch(self.epoch));
         self.drain_backlog(cx)
     }
 
@@ -133,6 +138,7 @@ impl Learner {
     pub(super) fn on_sync_packet(
         &mut self,
         cx: &mut RoleContext<'_>,
+        base: SyncBase,
         packet: QuorumPacket,
     ) -> Result<(), DisconnectReason> {
         match packet.r#type {
@@ -144,16 +150,16 @@ impl Learner {
                 let entry =
                     entry.ok_or_else(|| unexpected_packet_error(&packet, "out of order"))?;
                 let committed = CommitNotice::from_packet(&packet)?;
-                self.accept_committed_txn(cx, entry)?;
+                self.accept_committed_txn(cx, base, entry)?;
                 self.reconfigs.activate_on_commit(cx, &committed)
             }
             PacketType::Inform | PacketType::InformAndActivate => {
                 let committed = CommitNotice::from_packet(&packet)?;
                 let entry = self.parse_inform(cx, packet)?;
-                self.accept_committed_txn(cx, entry)?;
+                self.accept_committed_txn(cx, base, entry)?;
                 self.reconfigs.activate_on_commit(cx, &committed)
             }
-            PacketType::NewLeader => self.on_new_leader(cx, &packet),
+            PacketType::NewLeader => self.on_new_leader(cx, base, &packet),
             // An established leader may already be sending pings.
             _ => Ok(()),
         }
@@ -175,10 +181,11 @@ impl Learner {
     fn accept_committed_txn(
         &mut self,
         cx: &mut RoleContext<'_>,
+        base: SyncBase,
         entry: ReceivedProposal,
     ) -> Result<(), DisconnectReason> {
         self.confirmed = self.confirmed.max(entry.zxid);
-        if self.by_snapshot {
+        if matches!(base, SyncBase::Snapshot { .. }) {
             let record = entry.record;
             cx.push_output(ProcessorAction::Apply { record });
             return Ok(());
@@ -194,6 +201,7 @@ impl Learner {
     fn on_new_leader(
         &mut self,
         cx: &mut RoleContext<'_>,
+        base: SyncBase,
         packet: &QuorumPacket,
     ) -> Result<(), DisconnectReason> {
         if packet.zxid != Zxid::new(self.epoch, 0) {
@@ -204,15 +212,14 @@ impl Learner {
         for entry in std::mem::take(&mut self.reconfigs.deferred) {
             self.append_synchronized_txn(cx, entry)?;
         }
-        self.phase = LearnerPhase::Entering;
-        if self.by_snapshot {
-            cx.push_disk_request(DiskRequest::Install(
-                self.choose_quarantine_policy(cx.history.last_zxid()),
-            ));
-        }
-        if !self.by_snapshot && !self.has_log(cx) {
+        let by_snapshot = matches!(base, SyncBase::Snapshot { .. });
+        self.phase.advance(LearnerPhase::Entering { by_snapshot });
+        if let SyncBase::Snapshot { shared } = base {
+            let policy = self.choose_quarantine_policy(cx.history.last_zxid(), shared);
+            cx.push_disk_request(DiskRequest::Install(policy));
+        } else if !self.has_log(cx) {
             // Without a log the disk lacks this epoch's history, so `currentEpoch` is not updated.
-            return self.finish_sync(cx);
+            return self.finish_sync(cx, by_snapshot);
         }
         // Queued after all appends: the data must be durable before the epoch.
         cx.push_disk_request(DiskRequest::StoreCurrentEpoch(self.epoch));
@@ -225,13 +232,13 @@ impl Learner {
     }
 
     /// Decides which local transactions, up to `last_zxid`, must be preserved in the quarantine
-    /// directory because the leader's snapshot may lack them.
+    /// directory because the leader's snapshot may lack them. It includes those up to `shared`.
     ///
     /// Comparing zxids is not enough, because members that were rolled back can reuse an epoch. The
     /// zxids of this server's last epoch are comparable if the leader has one of the same
     /// transactions from that epoch, or the same term. Either proves that it had a single leader.
-    fn choose_quarantine_policy(&self, last_zxid: Zxid) -> QuarantinePolicy {
-        let is_comparable = last_zxid.epoch() > 0 && self.shared.epoch() == last_zxid.epoch();
+    fn choose_quarantine_policy(&self, last_zxid: Zxid, shared: Zxid) -> QuarantinePolicy {
+        let is_comparable = last_zxid.epoch() > 0 && shared.epoch() == last_zxid.epoch();
         let is_proven = match self.admission.term_end {
             Some(end) => last_zxid <= end,
             None => self.admission.shares_last_epoch && last_zxid.epoch() == self.epoch,
@@ -239,15 +246,13 @@ impl Learner {
         let contained = match last_zxid.epoch() {
             epoch if is_comparable && epoch == self.epoch => last_zxid,
             // This already reflects the end of the term, whereas a vote may be stale.
-            _ if self.admission.term_end.is_some() => self.shared,
+            _ if self.admission.term_end.is_some() => shared,
             epoch if is_comparable && epoch == self.vote.zxid.epoch() => self.vote.zxid,
-            _ => self.shared,
+            _ => shared,
         };
-        match contained.max(self.shared) {
+        match contained.max(shared) {
             _ if last_zxid == Zxid::ZERO => QuarantinePolicy::Nothing,
-            _ if self.shared == Zxid::ZERO || self.admission.needs_snapshot => {
-                QuarantinePolicy::All
-            }
+            _ if shared == Zxid::ZERO || self.admission.needs_snapshot => QuarantinePolicy::All,
             _ if self.admission.may_have_other_tree => QuarantinePolicy::All,
             _ if is_proven => QuarantinePolicy::UntilPurge,
             contained if last_zxid <= contained => QuarantinePolicy::Temporarily,
@@ -255,13 +260,15 @@ impl Learner {
         }
     }
 
-    pub(super) fn finish_sync(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
-        self.phase = LearnerPhase::AwaitingUpToDate;
-        let compares_trees = self.admission.compares_trees && !self.by_snapshot;
-        if self.by_snapshot {
+    pub(super) fn finish_sync(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        by_snapshot: bool,
+    ) -> Result<(), DisconnectReason> {
+        let compares_trees = self.admission.compares_trees && !by_snapshot;
+        if by_snapshot {
             self.confirmed = cx.history.last_zxid();
         }
-        self.by_snapshot = false;
         if let Some(link) = self.link {
             let after_ms = cx.settings.sync_timeout_ms();
             cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
@@ -269,14 +276,24 @@ impl Learner {
         self.apply_previously_committed_txns(cx)?;
         if compares_trees {
             // A leader whose tree no quorum shares must not be established.
-            (self.phase, self.due_at) = (LearnerPhase::Comparing, cx.now);
+            self.phase
+                .advance(LearnerPhase::Comparing { since: cx.now });
         } else {
-            self.ack_new_leader(cx);
+            self.await_up_to_date(cx, by_snapshot);
         }
         Ok(())
     }
 
-    pub(super) fn ack_new_leader(&mut self, cx: &mut RoleContext<'_>) {
+    /// Acknowledges NEWLEADER, which the leader answers with UPTODATE.
+    pub(super) fn await_up_to_date(&mut self, cx: &mut RoleContext<'_>, by_snapshot: bool) {
+        self.phase.advance(LearnerPhase::AwaitingUpToDate {
+            by_snapshot,
+            commits: VecDeque::new(),
+        });
+        self.ack_new_leader(cx);
+    }
+
+    fn ack_new_leader(&mut self, cx: &mut RoleContext<'_>) {
         let is_entered = !self.has_log(cx) || cx.epochs.current == Some(self.epoch);
         assert!(is_entered, "the current epoch must be durable");
         let zxid = Zxid::new(self.epoch, 0);
@@ -304,65 +321,77 @@ impl Learner {
         cx: &mut RoleContext<'_>,
         packet: QuorumPacket,
     ) -> Result<(), DisconnectReason> {
+        let LearnerPhase::AwaitingUpToDate {
+            by_snapshot,
+            ref mut commits,
+        } = self.phase
+        else {
+            unreachable!("the caller has checked the phase");
+        };
         match packet.r#type {
             PacketType::Proposal => self.buffer_proposal(cx, packet),
             PacketType::Commit | PacketType::CommitAndActivate => {
-                self.committed
-                    .push_back(CommitNotice::from_packet(&packet)?);
+                commits.push_back(CommitNotice::from_packet(&packet)?);
                 Ok(())
             }
             PacketType::Inform | PacketType::InformAndActivate => {
-                let committed = CommitNotice::from_packet(&packet)?;
+                commits.push_back(CommitNotice::from_packet(&packet)?);
                 let entry = self.parse_inform(cx, packet)?;
-                self.committed.push_back(committed);
                 self.proposed.push_back(entry);
                 Ok(())
             }
             PacketType::UpToDate => {
                 self.summary = EpochSummary::from_packet(&packet);
-                self.decide_resumption(cx);
-                self.on_up_to_date(cx)
+                let commits = std::mem::take(commits);
+                self.on_up_to_date(cx, by_snapshot, commits)
             }
             _ => Ok(()),
         }
     }
 
-    fn decide_resumption(&mut self, cx: &RoleContext<'_>) {
-        let (Some(held), summary) = (cx.held, self.summary) else {
-            return;
-        };
+    fn decide_resumption(&self, cx: &RoleContext<'_>) -> Option<Resumption> {
+        let (held, summary) = (cx.held?, self.summary);
         let is_same_route =
             held.leader == self.vote.leader && !held.is_relayed && self.master.is_none();
         if held.epoch != self.epoch {
             // Only an observer master that relays the summary marks stale requests.
-            self.resumes = held.precedes(self.epoch, summary.map(|it| it.previous_epoch))
+            let resumes = held.precedes(self.epoch, summary.map(|summary| summary.previous_epoch))
                 && (self.master.is_none() || summary.is_some());
-        } else if let Some(summary) = summary.filter(|_| is_same_route) {
-            self.resumes = true;
-            self.rejoined_at = Some(summary.last_proposed).filter(|zxid| zxid.counter() > 0);
+            return resumes.then_some(Resumption { rejoined_at: None });
         }
+        let summary = summary.filter(|_| is_same_route)?;
+        let rejoined_at = Some(summary.last_proposed).filter(|zxid| zxid.counter() > 0);
+        Some(Resumption { rejoined_at })
     }
 
-    fn on_up_to_date(&mut self, cx: &mut RoleContext<'_>) -> Result<(), DisconnectReason> {
+    fn on_up_to_date(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        by_snapshot: bool,
+        commits: VecDeque<CommitNotice>,
+    ) -> Result<(), DisconnectReason> {
         self.reconfigs
             .activate_new_config(cx, self.epoch, self.confirmed)?;
-        self.phase = LearnerPhase::Serving;
+        let resumption = self.decide_resumption(cx);
+        self.phase.advance(LearnerPhase::CatchingUp {
+            until: None,
+            resumption,
+        });
         self.ack_new_leader(cx);
         if self.observes {
             // Uncommitted proposals are sent again as INFORM packets.
-            let committed = &self.committed;
             self.proposed
-                .retain(|entry| committed.iter().any(|it| it.zxid == entry.zxid));
+                .retain(|entry| commits.iter().any(|commit| commit.zxid == entry.zxid));
             self.last_proposed = self.proposed.back().map(|entry| entry.zxid);
         }
         for entry in std::mem::take(&mut self.proposed) {
             self.accept_proposal(cx, entry)?;
         }
-        for committed in std::mem::take(&mut self.committed) {
+        for committed in commits {
             self.on_commit(cx, committed)?;
         }
         self.send_pending_acks(cx);
-        if !self.is_fuzzy {
+        if !by_snapshot {
             self.serve_after_commits(cx);
         }
         Ok(())
