@@ -149,7 +149,7 @@ pub enum ReadStopReason {
     Close,
     /// The member is between two leaders or is restoring a snapshot. Try again after the next
     /// [`CoreOutput::Mode`](crate::CoreOutput::Mode).
-    Paused,
+    Blocked,
     /// The next read lists many children. Serve it with [`ConnectionState::begin_listing`].
     LargeListing,
     /// The next read is any other large one. Serve it with a [`LargeRead`](crate::LargeRead), and then
@@ -550,7 +550,7 @@ impl ConnectionState {
         should_continue: &mut dyn FnMut(&ClientRequest, &[u8]) -> bool,
     ) -> ReadStopReason {
         if database.as_shared().blocks_reads() {
-            return ReadStopReason::Paused;
+            return ReadStopReason::Blocked;
         }
         if let Some(decoder) = &mut self.clickhouse {
             decoder.on_serving_reads(&database.as_shared().tree);

@@ -217,7 +217,9 @@ impl Core {
     /// A leader answers no reads or pings meanwhile, and renews no leases. The driver must keep calling
     /// [`Self::enforce_leases`].
     pub fn announce_restore(&mut self, now: CurrentTime, database: &mut Database) {
-        database.is_restoring = !self.peer.is_standalone();
+        if !self.peer.is_standalone() {
+            database.begin_restore();
+        }
         self.peer.announce_restore(now.monotonic_ms);
         self.with_event_context(now, database, ServerRole::drain_peer_outputs);
     }

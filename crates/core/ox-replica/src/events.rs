@@ -62,7 +62,7 @@ pub enum CoreOutput<'a> {
         /// The session's new connection.
         client: ClientId,
         /// Whether the pause begins or ends.
-        is_paused: bool,
+        awaits_predecessor: bool,
     },
     /// A quorum has confirmed the activity of a connection's session. From the first of these on, the
     /// driver follows [`SessionLease`](crate::SessionLease) when it sends output or records activity.
@@ -350,8 +350,11 @@ impl OutputQueue {
         }
     }
 
-    pub(crate) fn push_pause(&mut self, client: ClientId, is_paused: bool) {
-        self.push_ready(CoreOutput::Pause { client, is_paused });
+    pub(crate) fn push_pause(&mut self, client: ClientId, awaits_predecessor: bool) {
+        self.push_ready(CoreOutput::Pause {
+            client,
+            awaits_predecessor,
+        });
     }
 
     pub(crate) fn push_confirmation(&mut self, client: ClientId, at_ms: i64) {

@@ -67,7 +67,7 @@ impl ConnectionHold {
         if !context.clients.has_attached_sessions() {
             return None;
         }
-        context.database.is_paused = true;
+        context.database.begin_leader_wait();
         context.effects.begin_hold();
         let now = context.now.monotonic_ms;
         let longest = context.peer.settings().sync_timeout_ms();
@@ -139,13 +139,13 @@ impl ConnectionHold {
         );
         context.effects.discard_all_held_output();
         context.close_connections_if(|_, _| Some(reason));
-        Self::unpause(context);
+        Self::unblock_reads(context);
         *context.local = None;
     }
 
     /// Lets reads continue, and drops the requests of the connections that were closed.
-    fn unpause(context: &mut EventContext<'_>) {
-        context.database.is_paused = false;
+    fn unblock_reads(context: &mut EventContext<'_>) {
+        context.database.end_leader_wait();
         context.discard_draining_requests();
     }
 
@@ -181,7 +181,7 @@ impl ConnectionHold {
             None
         });
         context.effects.end_hold();
-        Self::unpause(context);
+        Self::unblock_reads(context);
         let max_record = context.settings.max_record;
         let resumed = context
             .clients

@@ -9,7 +9,7 @@ pub const KEY_PATH: &str = "/key";
 
 /// Returns the data of [`KEY_PATH`]. A discarded database has an empty key, which matches nothing.
 pub fn read_key(database: &Database) -> Option<Vec<u8>> {
-    if database.is_discarded {
+    if database.is_discarded() {
         return Some(Vec::new());
     }
     database.tree.get_node(KEY_PATH)?.data().map(<[u8]>::to_vec)

@@ -111,7 +111,7 @@ impl ServerRole {
                 ox_zab::PeerOutput::Network(output) => context.effects.push_network_output(output),
             }
         }
-        if !context.database.is_discarded {
+        if !context.database.is_discarded() {
             let digest = context.digest_check.tree_digest(&context.database.tree);
             context.peer.on_applied(digest);
         }
@@ -178,7 +178,7 @@ impl ServerRole {
             digests: DigestLog::default(),
         };
         self.replace_database(context, empty);
-        context.database.is_discarded = true;
+        context.database.mark_discarded();
     }
 
     fn handle_peer_output(&mut self, context: &mut EventContext<'_>, output: ProcessorAction) {
@@ -347,7 +347,7 @@ impl ServerRole {
             idle.abandon_hold(context, reason);
         }
         assert!(
-            !context.database.is_discarded,
+            !context.database.is_discarded(),
             "cannot serve without a database"
         );
         context.effects.push_mode_change(Some(mode), epoch);
@@ -560,7 +560,7 @@ impl ServerRole {
             Self::Idle(idle) if idle.hold.is_some() => {}
             Self::Idle(_) => {
                 assert!(
-                    !context.database.is_paused,
+                    !context.database.is_awaiting_leader(),
                     "reads are paused without a hold"
                 );
                 assert!(

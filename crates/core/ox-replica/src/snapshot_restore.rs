@@ -28,7 +28,6 @@ impl ServerRole {
             self.leave_role(context, false);
         }
         self.replace_database(context, state);
-        context.database.is_restoring = false;
         context
             .peer
             .on_restored(context.now.monotonic_ms, last, highest_zxid);

@@ -14,6 +14,19 @@ use crate::limits::{LimitRejections, MemoryCeiling, ResourceLimits};
 use crate::state::DatabaseState;
 use crate::traffic::NamespaceTraffic;
 
+/// Whether the state may be read. Every other variant is entered from `Available`, and returns to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Availability {
+    Available,
+    /// The state has been freed to make room for its replacement.
+    Discarded,
+    /// Reads wait, because the member is between two leaders and the tree may contain transactions
+    /// that are not committed.
+    AwaitingLeader,
+    /// Reads wait, because this leader is storing a restored snapshot.
+    Restoring,
+}
+
 /// The in-memory server state. Reads are served from it, and committed transactions are applied to
 /// it.
 pub struct Database {
@@ -28,16 +41,9 @@ pub struct Database {
     /// The number of times the state has been replaced. Code that reads the tree in chunks must
     /// restart when this value changes.
     pub generation: u64,
-    /// Whether the state has been freed to make room for its replacement. The tree is then empty,
-    /// and must not be served or stored.
-    pub is_discarded: bool,
+    availability: Availability,
     /// The ACL of `/zookeeper/config` before the state was last replaced, if it was known.
     previous_config_acl: Option<Arc<[Acl]>>,
-    /// Whether reads must wait, because the member is between two leaders and the tree may contain
-    /// transactions that are not committed.
-    pub is_paused: bool,
-    /// Whether reads must wait, because this leader is storing a restored snapshot.
-    pub is_restoring: bool,
     /// Each connection's identities, used for ACL checks on watch events.
     pub identities: HashMap<ClientId, Arc<[Id]>, FixedState>,
     /// The limits on what clients may store. They may change while the server runs.
@@ -58,10 +64,8 @@ impl Database {
             watches: WatchManager::new(hash_seed),
             digests: state.digests,
             generation: 0,
-            is_discarded: false,
+            availability: Availability::Available,
             previous_config_acl: None,
-            is_paused: false,
-            is_restoring: false,
             identities: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             limits: ResourceLimits::default(),
             memory_ceiling: None,
@@ -73,7 +77,59 @@ impl Database {
     /// Returns whether all reads and pings must wait.
     #[inline]
     pub fn blocks_reads(&self) -> bool {
-        self.is_paused || self.is_restoring
+        match self.availability {
+            Availability::AwaitingLeader | Availability::Restoring => true,
+            Availability::Available | Availability::Discarded => false,
+        }
+    }
+
+    /// Returns whether the state has been freed. The tree is then empty, and must not be served or
+    /// stored.
+    #[inline]
+    pub fn is_discarded(&self) -> bool {
+        self.availability == Availability::Discarded
+    }
+
+    /// Returns whether reads are waiting for the next leader.
+    pub fn is_awaiting_leader(&self) -> bool {
+        self.availability == Availability::AwaitingLeader
+    }
+
+    /// Blocks reads until [`Self::end_leader_wait`].
+    ///
+    /// # Panics
+    /// Panics if reads are blocked already, or the state is discarded.
+    pub fn begin_leader_wait(&mut self) {
+        self.transition(Availability::Available, Availability::AwaitingLeader);
+    }
+
+    /// Lets reads continue.
+    ///
+    /// # Panics
+    /// Panics unless they are waiting for a leader.
+    pub fn end_leader_wait(&mut self) {
+        self.transition(Availability::AwaitingLeader, Availability::Available);
+    }
+
+    /// Blocks reads until [`Self::replace_state`] installs a restored snapshot.
+    ///
+    /// # Panics
+    /// Panics if reads are blocked already, or the state is discarded.
+    pub fn begin_restore(&mut self) {
+        self.transition(Availability::Available, Availability::Restoring);
+    }
+
+    /// Marks the state as an empty placeholder, until the next [`Self::replace_state`].
+    ///
+    /// # Panics
+    /// Panics if reads are blocked, or the state is discarded already.
+    pub fn mark_discarded(&mut self) {
+        self.transition(Availability::Available, Availability::Discarded);
+    }
+
+    fn transition(&mut self, from: Availability, to: Availability) {
+        assert_eq!(self.availability, from, "the database cannot become {to:?}");
+        self.availability = to;
     }
 
     /// Returns the limits that a leader applies to writes.
@@ -85,7 +141,7 @@ impl Database {
     /// Returns the last known ACL of `/zookeeper/config`, also while the state is discarded. A tree
     /// without any transaction knows none, because it may belong to a wiped member.
     pub fn known_config_acl(&self) -> Option<&Arc<[Acl]>> {
-        if self.is_discarded {
+        if self.is_discarded() {
             return self.previous_config_acl.as_ref();
         }
         let node = self.tree.get_node(path::CONFIG_PATH)?;
@@ -101,15 +157,23 @@ impl Database {
         }
     }
 
-    /// Replaces the tree, sessions and digests, and increments the generation.
+    /// Replaces the tree, sessions and digests, and increments the generation. The new state may be
+    /// read at once.
+    ///
+    /// # Panics
+    /// Panics if reads are waiting for a leader, because their connections must be closed first.
     pub fn replace_state(&mut self, state: DatabaseState) {
+        assert!(
+            !self.is_awaiting_leader(),
+            "held connections cannot outlive their tree"
+        );
         self.previous_config_acl = self.known_config_acl().cloned();
         self.tree = state.tree;
         self.sessions = state.sessions;
         self.digests = state.digests;
         self.generation += 1;
         self.memory_ceiling = None;
-        self.is_discarded = false;
+        self.availability = Availability::Available;
     }
 
     /// Sets a connection's identities for ACL checks on watch events. The identities are stored in
@@ -137,6 +201,23 @@ mod tests {
     }
 
     #[test]
+    fn restore_blocks_reads_until_the_state_is_replaced() {
+        let mut database = Database::new(state_at(Zxid(1)), 0);
+        database.begin_restore();
+        assert!(database.blocks_reads());
+        database.replace_state(state_at(Zxid(2)));
+        assert!(!database.blocks_reads());
+    }
+
+    #[test]
+    #[should_panic(expected = "the database cannot become Available")]
+    fn discarded_state_becomes_available_only_by_replacement() {
+        let mut database = Database::new(state_at(Zxid(0)), 0);
+        database.mark_discarded();
+        database.end_leader_wait();
+    }
+
+    #[test]
     fn memory_ceiling_of_a_replaced_tree_is_dropped() {
         let mut database = Database::new(state_at(Zxid(1)), 0);
         database.memory_ceiling = Some(MemoryCeiling::new(0, 0));
@@ -153,7 +234,7 @@ mod tests {
             // An interrupted synchronization discards the state again.
             for _ in 0..2 {
                 database.replace_state(state_at(Zxid(0)));
-                database.is_discarded = true;
+                database.mark_discarded();
                 assert_eq!(database.known_config_acl().map(Arc::as_ptr), acl);
             }
             database.replace_state(state_at(Zxid(0)));

@@ -77,7 +77,7 @@ impl IncrementalSnapshot {
         database: &Database,
         max_znodes: usize,
     ) -> SnapshotProgress {
-        if database.generation != self.generation || database.is_discarded {
+        if database.generation != self.generation || database.is_discarded() {
             return SnapshotProgress::Replaced;
         }
         let more = self

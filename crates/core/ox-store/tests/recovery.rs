@@ -641,7 +641,7 @@ fn unwritable_term_history_is_not_fatal() {
 fn discarded_database_is_not_snapshotted() {
     let server = TestServer::new(true);
     let mut database = Database::new(server.start().unwrap().state, 1);
-    database.is_discarded = true;
+    database.mark_discarded();
     let dirs = server.open_data_dirs();
     let mut image =
         ox_store::IncrementalSnapshot::begin(&dirs, SnapshotCompression::None, &database);

@@ -185,7 +185,7 @@ impl ServerSupervisor {
         .await;
         if !has_failed() {
             let database = self.storage.database.read();
-            match database.is_discarded {
+            match database.is_discarded() {
                 true => tracing::info!("stopped during a snapshot transfer"),
                 false => tracing::info!("stopped at zxid {}", database.tree.last_zxid()),
             }

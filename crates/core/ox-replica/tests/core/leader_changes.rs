@@ -105,7 +105,7 @@ fn nothing_is_sent_until_the_next_leader_is_established() {
     e.set_disk_sync_enabled(2, false);
     e.resume_inbound(1);
     assert!(e.member(2).database.tree.get_node("/a").is_some());
-    assert!(e.member(2).database.is_paused);
+    assert!(e.member(2).database.is_awaiting_leader());
     e.with_member_and_deliver(2, |s| s.send(1, &[get_data_request("/a", false)]));
     e.assert_transcript(&[]);
     e.advance_time(4500);
@@ -113,7 +113,7 @@ fn nothing_is_sent_until_the_next_leader_is_established() {
     closed.sort();
     assert_eq!(closed, ["1/1: close", "2/1: close"]);
     assert_eq!(close_reasons(&mut e, 2), [CloseReason::Timeout]);
-    assert!(!e.member(2).database.is_paused);
+    assert!(!e.member(2).database.is_awaiting_leader());
     e.with_member_and_deliver(2, |s| s.disconnect_client(1));
     e.assert_transcript(&["2/1: release"]);
 }

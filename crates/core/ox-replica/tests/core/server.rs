@@ -442,8 +442,15 @@ impl TestServer {
                     self.transcript.push(format!("{name}{}: {kind}", client.0));
                     self.sessions[client_index(client.0)] = session;
                 }
-                CoreOutput::Pause { client, is_paused } => {
-                    let action = if is_paused { "pause" } else { "resume" };
+                CoreOutput::Pause {
+                    client,
+                    awaits_predecessor,
+                } => {
+                    let action = if awaits_predecessor {
+                        "pause"
+                    } else {
+                        "resume"
+                    };
                     self.transcript
                         .push(format!("{}{}: {action}", self.name, client.0));
                 }

@@ -92,7 +92,7 @@ fn leader_answers_no_pings_during_a_restore() {
     let mut e = TestEnsemble::new(3, 0);
     e.connect(3, 1);
     e.with_member_and_deliver(3, TestServer::announce_restore);
-    assert_eq!(ping(e.member(3)), Err(ReadStopReason::Paused));
+    assert_eq!(ping(e.member(3)), Err(ReadStopReason::Blocked));
     e.with_member(3, |s| restore_to_zxid(s, Zxid::new(1, 1)));
     assert_eq!(ping(e.member(3)), Ok(()));
 

@@ -125,8 +125,8 @@ struct ClientConnection {
     has_used_main_queue: bool,
     /// The place of the connect request in the queue of resumed sessions.
     resume_ticket: Option<Ticket>,
-    /// Whether the queued reads are waiting for the next leader.
-    is_paused: bool,
+    /// Whether the queued reads are waiting for the next leader, or for the end of a restore.
+    has_blocked_reads: bool,
     conversation: ConnectionState,
     authenticator: Authenticator,
     /// The send buffer, and the number of its bytes already sent.
@@ -166,7 +166,7 @@ impl ClientConnection {
             core,
             has_used_main_queue: false,
             resume_ticket: None,
-            is_paused: false,
+            has_blocked_reads: false,
             outgoing: Vec::new(),
             sent: 0,
             due: 0,
@@ -327,7 +327,7 @@ impl ClientConnection {
                 self.update_memory_usage();
                 Box::pin(client.wait_for_confirmation(context.clock)).await;
                 // The wait has consumed any wake-up that ended a pause.
-                self.is_paused = false;
+                self.has_blocked_reads = false;
             }
             let has_more = self.send()?;
             drop(turn.take());
@@ -339,7 +339,7 @@ impl ClientConnection {
             let writing = self.is_writing();
             let has_reads = self.conversation.has_queued_requests()
                 && client.outstanding_requests() == 0
-                && !self.is_paused;
+                && !self.has_blocked_reads;
             if !writing && (has_more || has_reads && !self.memory.waits_for_room) {
                 turn = Some(Box::pin(self.wait_for_turn(&context.clients.turns)).await);
                 continue;

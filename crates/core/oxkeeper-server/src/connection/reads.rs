@@ -30,7 +30,7 @@ impl ClientConnection {
     /// requests from this client. Returns the reason if the next read must be served in steps.
     pub(super) fn execute_reads(&mut self) -> Option<ReadStopReason> {
         // The wake-up that ends a pause may have arrived while output was pending.
-        self.is_paused = false;
+        self.has_blocked_reads = false;
         let reads = (self.conversation).next_read_batch(self.client.outstanding_requests())?;
         // Apply backpressure to a slow reader, regardless of the size of earlier responses.
         if self.is_writing() || HIGH_WATER_MARK_BYTES <= self.client.queued_bytes() {
@@ -58,7 +58,7 @@ impl ClientConnection {
         if pause == ReadStopReason::Close {
             self.client.close();
         }
-        self.is_paused = pause == ReadStopReason::Paused;
+        self.has_blocked_reads = pause == ReadStopReason::Blocked;
         let is_large = matches!(
             pause,
             ReadStopReason::LargeListing | ReadStopReason::LargeRead

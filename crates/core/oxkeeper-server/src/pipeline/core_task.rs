@@ -608,10 +608,10 @@ impl CoreTask {
                 }
                 CoreOutput::Pause {
                     client: id,
-                    is_paused,
+                    awaits_predecessor,
                 } => {
                     if let Some(client) = &self.clients[slot_index(id)] {
-                        client.set_awaits_predecessor(is_paused);
+                        client.set_awaits_predecessor(awaits_predecessor);
                         schedule_client_wakeup(&mut self.to_wake, id);
                     }
                 }

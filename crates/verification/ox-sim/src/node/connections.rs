@@ -31,7 +31,7 @@ struct ClientConnection {
     is_closing: bool,
     /// Whether withheld output is dropped when the connection closes.
     is_aborted: bool,
-    is_paused: bool,
+    awaits_predecessor: bool,
     /// When the server last processed a request from the client, and the longest interval between
     /// two requests, in virtual microseconds.
     last_active: i64,
@@ -108,7 +108,7 @@ impl ClientConnections {
             out: Vec::new(),
             is_closing: false,
             is_aborted: false,
-            is_paused: false,
+            awaits_predecessor: false,
             last_active: 0,
             longest_silence: 0,
             lease: SessionLease {
@@ -171,7 +171,7 @@ impl ClientConnections {
                 }
                 connection.handle_connect_request(client, inputs)
             }
-            Some(_) if connection.is_paused => Ok(()),
+            Some(_) if connection.awaits_predecessor => Ok(()),
             Some(session) => {
                 let reader = ReadContext {
                     client,
@@ -287,9 +287,9 @@ impl ClientConnections {
         }
     }
 
-    pub(crate) fn set_paused(&mut self, client: ClientId, is_paused: bool) {
+    pub(crate) fn set_awaits_predecessor(&mut self, client: ClientId, awaits_predecessor: bool) {
         if let Some(connection) = self.get(client) {
-            connection.is_paused = is_paused;
+            connection.awaits_predecessor = awaits_predecessor;
             self.woken.insert(client);
         }
     }
@@ -379,7 +379,7 @@ impl ClientConnection {
             let pause = self
                 .conversation
                 .serve_reads(reads, access, reader, &mut out, all);
-            if pause == ReadStopReason::Paused {
+            if pause == ReadStopReason::Blocked {
                 break;
             }
             has_worked = true;

@@ -284,9 +284,12 @@ impl ServerProcess {
                         env.invariants.on_session_activity(node_index, session, at);
                     }
                 }
-                CoreOutput::Pause { client, is_paused } => {
-                    self.connections.set_paused(client, is_paused)
-                }
+                CoreOutput::Pause {
+                    client,
+                    awaits_predecessor,
+                } => self
+                    .connections
+                    .set_awaits_predecessor(client, awaits_predecessor),
                 CoreOutput::Confirmed { client, at_ms } => {
                     self.connections.on_confirmed(client, at_ms)
                 }
