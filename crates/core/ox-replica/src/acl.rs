@@ -26,9 +26,10 @@ pub(crate) fn resolve_acl(
     let mut push = |acl: &mut Vec<Acl>, entry: Acl| {
         size += ENTRY_OVERHEAD_BYTES + entry.id.scheme.len() + entry.id.id.len();
         acl.push(entry);
-        match size <= max_size {
-            true => Ok(()),
-            false => Err(ErrorCode::MarshallingError),
+        if size <= max_size {
+            Ok(())
+        } else {
+            Err(ErrorCode::MarshallingError)
         }
     };
     let request_acl = request_acl.unwrap_or_default();

@@ -230,9 +230,10 @@ impl ConnectionState {
             return 0;
         };
         let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(0);
-        match self.limits.packet < length {
-            true => (self.clickhouse.as_ref()).map_or(0, |it| it.request_memory(length)),
-            false => 0,
+        if self.limits.packet < length {
+            (self.clickhouse.as_ref()).map_or(0, |it| it.request_memory(length))
+        } else {
+            0
         }
     }
 
@@ -291,9 +292,10 @@ impl ConnectionState {
     pub fn connect_request(&mut self) -> Result<Option<ConnectRequest>, ProtocolError> {
         let mut frames = FrameSplitter::new(&self.partial, self.limits.packet);
         let Some(frame) = frames.next_frame().map_err(ProtocolError::Length)? else {
-            return match MAX_CONNECT_REQUEST_BYTES < self.partial.len() {
-                true => Err(ProtocolError::ConnectTooLarge),
-                false => Ok(None),
+            return if MAX_CONNECT_REQUEST_BYTES < self.partial.len() {
+                Err(ProtocolError::ConnectTooLarge)
+            } else {
+                Ok(None)
             };
         };
         let request =
@@ -384,9 +386,10 @@ impl ConnectionState {
             }
             self.waiting.push_back(request);
         }
-        decoded.bytes = match self.is_refused {
-            true => bytes.len(),
-            false => bytes.len() - frames.remaining().len(),
+        decoded.bytes = if self.is_refused {
+            bytes.len()
+        } else {
+            bytes.len() - frames.remaining().len()
         };
         Ok(decoded)
     }

@@ -60,10 +60,7 @@ impl DigestCheck {
 
     /// Returns the digest of the tree, or 0 while comparison is suspended.
     pub(crate) fn tree_digest(&self, tree: &DataTree) -> i64 {
-        match self.is_suspended {
-            true => 0,
-            false => tree.digest(),
-        }
+        if self.is_suspended { 0 } else { tree.digest() }
     }
 
     /// Compares the tree digest with the digest stored in `record`, the transaction that was just
@@ -121,9 +118,10 @@ impl DigestCheck {
                     found,
                     // A leader cannot differ from itself.
                     is_explained: was_prepared_here
-                        || match peer.has_exact_digests(zxid.epoch()) {
-                            true => tree.is_mismatch_inherited_from_apache(record, is_session),
-                            false => tree.is_mismatch_explained_by_apache_bug(record, is_session),
+                        || if peer.has_exact_digests(zxid.epoch()) {
+                            tree.is_mismatch_inherited_from_apache(record, is_session)
+                        } else {
+                            tree.is_mismatch_explained_by_apache_bug(record, is_session)
                         },
                     uncounted: 1,
                     is_logged: false,
@@ -159,9 +157,10 @@ impl DigestCheck {
         let is_conclusive = !mismatch.is_explained && peer.has_reliable_digests(zxid.epoch());
         counters.digest_mismatches += std::mem::take(&mut mismatch.uncounted);
         if !std::mem::replace(&mut mismatch.is_logged, true) {
-            let suffix = match is_conclusive {
-                true => "",
-                false => "; still serving, because the leader may have computed a wrong digest",
+            let suffix = if is_conclusive {
+                ""
+            } else {
+                "; still serving, because the leader may have computed a wrong digest"
             };
             tracing::error!(
                 zxid = %zxid,

@@ -58,10 +58,12 @@ impl ConnectionHold {
         let may_resume = may_resume && context.peer.may_serve_reads();
         context.close_connections_if(|context, client| {
             let state = context.clients.get(client);
-            match may_resume {
-                false => Some(CloseReason::Unsupported),
-                true if !state.queue.can_be_resent() => Some(CloseReason::Reconfiguration),
-                true => state.close_on_leader_change,
+            if !may_resume {
+                Some(CloseReason::Unsupported)
+            } else if !state.queue.can_be_resent() {
+                Some(CloseReason::Reconfiguration)
+            } else {
+                state.close_on_leader_change
             }
         });
         if !context.clients.has_attached_sessions() {

@@ -278,9 +278,10 @@ impl LeaderRole {
         if !self.tracker.is_open(session) {
             return Err(ErrorCode::SessionExpired);
         }
-        match self.owners.claim(session, via_learner) {
-            true => Ok(()),
-            false => Err(ErrorCode::SessionMoved),
+        if self.owners.claim(session, via_learner) {
+            Ok(())
+        } else {
+            Err(ErrorCode::SessionMoved)
         }
     }
 
@@ -456,10 +457,11 @@ impl LeaderRole {
         }
         self.proposed.push_back((zxid, payload.len()));
         self.proposed_bytes += payload.len();
-        let shared = match context.peer.is_standalone() {
+        let shared = if context.peer.is_standalone() {
             // A standalone server has no learners.
-            true => Bytes::new(),
-            false => self.copy_to_shared_learner_buffer(payload),
+            Bytes::new()
+        } else {
+            self.copy_to_shared_learner_buffer(payload)
         };
         if let Txn::Reconfig(_) = record.txn
             && let Some(config) = config_from_txn(&record.txn)

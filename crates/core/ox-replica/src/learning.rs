@@ -287,9 +287,10 @@ impl LearnerRole {
             | WriteOperation::Reconfig(_) => request.body.as_deref().unwrap_or_default(),
         };
         let error = self.upgrade_session_if_needed(context, session, &write);
-        let intent = match context.settings.audit {
-            true => AuditContext::from_write(client, &request.ids, &write),
-            false => None,
+        let intent = if context.settings.audit {
+            AuditContext::from_write(client, &request.ids, &write)
+        } else {
+            None
         };
         let retained = retained.map(|it| it.with_error(error));
         let queue = &mut context.clients.get(client).queue;

@@ -51,9 +51,10 @@ pub(crate) fn is_acl_growth(
     new: &[Acl],
 ) -> bool {
     let has_margin = |limit: usize| tree.memory_bytes() < limit.saturating_add(limit / 10);
-    let exempt_bytes = match limits.memory_bytes.is_none_or(has_margin) {
-        true => MAX_EXEMPT_ACL_BYTES,
-        false => 0,
+    let exempt_bytes = if limits.memory_bytes.is_none_or(has_margin) {
+        MAX_EXEMPT_ACL_BYTES
+    } else {
+        0
     };
     acl_memory_bytes(new) > acl_memory_bytes(old).max(exempt_bytes)
 }

@@ -207,9 +207,10 @@ impl PendingView {
         aversion: i32,
     ) {
         let before = std::mem::replace(&mut node.stat.aversion, aversion);
-        let digest = match tree.is_in_digest(path) {
-            true => node.digest ^ aversion_delta(before, aversion),
-            false => 0,
+        let digest = if tree.is_in_digest(path) {
+            node.digest ^ aversion_delta(before, aversion)
+        } else {
+            0
         };
         let handle = node.handle;
         self.push_record(zxid, path, ChangeKind::Updated, node, digest, handle);
@@ -228,9 +229,10 @@ impl PendingView {
     ) {
         let before = (parent.stat.cversion, parent.stat.pzxid);
         (parent.stat.cversion, parent.stat.pzxid) = after;
-        let digest = match tree.is_in_digest(path) {
-            true => parent.digest ^ child_change_delta(before, after),
-            false => 0,
+        let digest = if tree.is_in_digest(path) {
+            parent.digest ^ child_change_delta(before, after)
+        } else {
+            0
         };
         self.push_record(zxid, path, ChangeKind::ChildChanged, parent, digest, None);
     }

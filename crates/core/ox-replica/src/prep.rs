@@ -187,9 +187,10 @@ impl TxnPreparer {
         let acl = self.resolve_acl(cx, &mut create.acl)?;
         let above = path::parent_path(&create.path).len();
         let mut parent = self.node_if_permitted(cx, &create.path[..above], Acl::CREATE)?;
-        let path = match mode.is_sequential() {
-            true => format!("{}{:010}", create.path, parent.sequence),
-            false => take(&mut create.path),
+        let path = if mode.is_sequential() {
+            format!("{}{:010}", create.path, parent.sequence)
+        } else {
+            take(&mut create.path)
         };
         // A sequence number can make a path valid, but never invalid.
         if !is_valid && !path::is_valid(&path) {
@@ -287,10 +288,11 @@ impl TxnPreparer {
         if mode.is_ttl() && !self.ttl_nodes {
             return Err(ErrorCode::Unimplemented);
         }
-        let ttl_fits = match mode.is_ttl() {
-            true => create.op == OpCode::CreateTtl && (1..=MAX_TTL_MS).contains(&create.ttl),
+        let ttl_fits = if mode.is_ttl() {
+            create.op == OpCode::CreateTtl && (1..=MAX_TTL_MS).contains(&create.ttl)
+        } else {
             // Apache ZooKeeper accepts a createTTL without a TTL and then crashes.
-            false => create.op != OpCode::CreateTtl && create.ttl < 0,
+            create.op != OpCode::CreateTtl && create.ttl < 0
         };
         if ttl_fits {
             Ok(mode)
@@ -443,9 +445,10 @@ impl TxnPreparer {
         let mut txns = Vec::with_capacity(ops.len());
         for op in ops {
             self.quotas.begin_operation(txns.len());
-            let outcome = match failed {
-                true => Err(ErrorCode::RuntimeInconsistency),
-                false => prepare(self, op),
+            let outcome = if failed {
+                Err(ErrorCode::RuntimeInconsistency)
+            } else {
+                prepare(self, op)
             };
             failed |= outcome.is_err();
             txns.push(outcome.unwrap_or_else(|error| Txn::Error(ErrorTxn { err: error.code() })));
@@ -464,9 +467,10 @@ impl TxnPreparer {
         let exception = Txn::Error(ErrorTxn {
             err: ErrorCode::MarshallingError.code(),
         });
-        match failed && txns.contains(&exception) {
-            true => Err(ErrorCode::MarshallingError),
-            false => Ok(Txn::Multi(MultiTxn { txns })),
+        if failed && txns.contains(&exception) {
+            Err(ErrorCode::MarshallingError)
+        } else {
+            Ok(Txn::Multi(MultiTxn { txns }))
         }
     }
 
@@ -576,9 +580,10 @@ impl TxnPreparer {
     /// Rejects a write that grows the tree if the memory limit is reached. Outstanding proposals are
     /// not counted, because backpressure bounds their size.
     fn check_memory(&mut self, cx: &PrepareContext<'_>) -> Result<(), ErrorCode> {
-        match cx.limits.is_memory_exhausted(cx.tree) {
-            true => Err(self.reject(WriteRejection::Limit(Limit::Memory))),
-            false => Ok(()),
+        if cx.limits.is_memory_exhausted(cx.tree) {
+            Err(self.reject(WriteRejection::Limit(Limit::Memory)))
+        } else {
+            Ok(())
         }
     }
 
@@ -637,17 +642,19 @@ fn check_path(path: &str) -> Result<(), ErrorCode> {
 /// Rejects quota data that cannot be parsed. Such data crashes Apache ZooKeeper versions before
 /// 3.10, both when it is written and at every later restart.
 fn check_quota_data(path: &str, data: Option<&[u8]>) -> Result<(), ErrorCode> {
-    match ox_tree::accepts_quota_data(path, data) {
-        true => Ok(()),
-        false => Err(ErrorCode::BadArguments),
+    if ox_tree::accepts_quota_data(path, data) {
+        Ok(())
+    } else {
+        Err(ErrorCode::BadArguments)
     }
 }
 
 fn check_deletable(path: &str) -> Result<(), ErrorCode> {
     let is_acceptable = path::is_valid(path) || path::contains_slash_and_no_nul(path);
-    match is_acceptable && !path::is_reserved(path) {
-        true => Ok(()),
-        false => Err(ErrorCode::BadArguments),
+    if is_acceptable && !path::is_reserved(path) {
+        Ok(())
+    } else {
+        Err(ErrorCode::BadArguments)
     }
 }
 
@@ -657,10 +664,12 @@ fn check_deletable(path: &str) -> Result<(), ErrorCode> {
 /// Because -1 is the wildcard, it is skipped as a version: -2 is followed by 0. Logs from older
 /// servers that did not skip -1 still replay unchanged, because transactions store the new version.
 fn check_version(expected: i32, current: i32) -> Result<i32, ErrorCode> {
-    match expected == -1 || expected == current {
-        true if current == -2 => Ok(0),
-        true => Ok(current.wrapping_add(1)),
-        false => Err(ErrorCode::BadVersion),
+    if expected != -1 && expected != current {
+        Err(ErrorCode::BadVersion)
+    } else if current == -2 {
+        Ok(0)
+    } else {
+        Ok(current.wrapping_add(1))
     }
 }
 

@@ -330,9 +330,10 @@ fn execute_get_acl(
     if !auth.has_permission(node.acl(), Acl::READ | Acl::ADMIN, ids) {
         return ErrorCode::NoAuth;
     }
-    match auth.has_permission(node.acl(), Acl::ADMIN, ids) {
-        true => node.acl().to_vec().encode(out),
-        false => ox_tree::acl::mask_digest_ids(node.acl()).encode(out),
+    if auth.has_permission(node.acl(), Acl::ADMIN, ids) {
+        node.acl().to_vec().encode(out)
+    } else {
+        ox_tree::acl::mask_digest_ids(node.acl()).encode(out)
     }
     node.stat().encode(out);
     ErrorCode::Ok

@@ -23,9 +23,10 @@ impl ReadOnlyRole {
         session: SessionId,
         request: ClientRequest,
     ) {
-        let request = match request.work.needs_leader() {
-            true => request.into_rejected(ErrorCode::NotReadOnly),
-            false => request,
+        let request = if request.work.needs_leader() {
+            request.into_rejected(ErrorCode::NotReadOnly)
+        } else {
+            request
         };
         context.respond_in_order(client, session, request);
     }

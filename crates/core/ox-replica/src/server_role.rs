@@ -270,9 +270,10 @@ impl ServerRole {
         epoch: u32,
         resumes: bool,
     ) {
-        let mode = match context.peer.is_standalone() {
-            true => ServerMode::Standalone,
-            false => ServerMode::from_role(role),
+        let mode = if context.peer.is_standalone() {
+            ServerMode::Standalone
+        } else {
+            ServerMode::from_role(role)
         };
         context.digest_check.resume_comparison();
         (context.digest_check).report_mismatch(context.peer, context.counters, context.now);

@@ -92,9 +92,10 @@ impl ConfigState {
     /// If a new leader announces an older configuration, the pending one is abandoned. Returns
     /// `false` if nothing changed.
     pub(crate) fn record_proposed_config(&mut self, config: EnsembleConfig) -> bool {
-        let config = match config.version > self.committed.version {
-            true => Arc::new(config),
-            false => Arc::clone(&self.committed),
+        let config = if config.version > self.committed.version {
+            Arc::new(config)
+        } else {
+            Arc::clone(&self.committed)
         };
         // The initial configuration (version 0) has no dynamic configuration file.
         let is_known = config.version == self.last_seen.version || config.version == 0;

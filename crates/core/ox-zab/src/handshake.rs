@@ -112,9 +112,10 @@ impl EpochAck {
 
     /// Returns the zxid from which the learner is synchronized.
     pub(crate) fn sync_from(self) -> Zxid {
-        match self.wants_snapshot {
-            true => SNAPSHOT_REQUEST_ZXID,
-            false => self.last,
+        if self.wants_snapshot {
+            SNAPSHOT_REQUEST_ZXID
+        } else {
+            self.last
         }
     }
 }

@@ -173,9 +173,10 @@ impl LearnerHandlers {
             return false;
         }
         let limits = &cx.settings.leader;
-        let limit = match uses_snapshot {
-            true => limits.max_concurrent_snap_syncs,
-            false => limits.max_concurrent_diff_syncs,
+        let limit = if uses_snapshot {
+            limits.max_concurrent_snap_syncs
+        } else {
+            limits.max_concurrent_diff_syncs
         };
         let synchronizing = self.values().filter(|handler| {
             handler.state == HandlerState::AwaitingNewLeaderAck
@@ -228,9 +229,10 @@ impl LearnerHandlers {
         }
         // A new leader completes a pending reconfiguration. An established one announces the active
         // configuration, because the learner activates it; a pending one follows as a proposal.
-        let config = match target.is_established {
-            true => cx.configs.committed(),
-            false => cx.configs.last_seen(),
+        let config = if target.is_established {
+            cx.configs.committed()
+        } else {
+            cx.configs.last_seen()
         };
         let config = config.to_string();
         cx.send(
@@ -263,9 +265,10 @@ fn choose_sync_plan(
         // A zxid with counter 0 marks the start of an epoch, not an entry. A zxid from an epoch in
         // which we have no entries may exist only in the learner's snapshot.
         let is_foreign = last_zxid.epoch() > newest.epoch() && last_zxid <= processed;
-        return match last_zxid.counter() == 0 || is_foreign {
-            true => SyncPlan::Snap,
-            false => SyncPlan::Trunc { to: newest },
+        return if last_zxid.counter() == 0 || is_foreign {
+            SyncPlan::Snap
+        } else {
+            SyncPlan::Trunc { to: newest }
         };
     }
     if last_zxid < base {
@@ -298,9 +301,9 @@ fn choose_sync_plan_from_adjacent_zxids(
         };
     }
     let is_in_last_epoch = |zxid: Zxid| zxid.epoch() == last_zxid.epoch() && zxid.counter() > 0;
-    match next_zxid.is_some_and(is_in_last_epoch) || may_truncate && is_in_last_epoch(previous_zxid)
-    {
-        true => SyncPlan::Trunc { to: previous_zxid },
-        false => SyncPlan::Snap,
+    if next_zxid.is_some_and(is_in_last_epoch) || may_truncate && is_in_last_epoch(previous_zxid) {
+        SyncPlan::Trunc { to: previous_zxid }
+    } else {
+        SyncPlan::Snap
     }
 }

@@ -12,9 +12,10 @@ pub(crate) fn config_with_members(voters: i64, observers: i64) -> EnsembleConfig
     let member = |id: i64| {
         let port = u16::try_from(2000 + 10 * id).unwrap();
         let member = EnsembleMember {
-            role: match id <= voters {
-                true => MemberRole::Participant,
-                false => MemberRole::Observer,
+            role: if id <= voters {
+                MemberRole::Participant
+            } else {
+                MemberRole::Observer
             },
             addresses: vec![PeerAddress {
                 host: "127.0.0.1".to_owned(),

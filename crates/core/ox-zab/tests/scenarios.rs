@@ -242,9 +242,10 @@ impl ScenarioSetup {
     fn build(&self) -> ScenarioRunner {
         let member = |server| {
             let id = ServerId(server);
-            let role = match server <= self.voters {
-                true => "participant",
-                false => "observer",
+            let role = if server <= self.voters {
+                "participant"
+            } else {
+                "observer"
             };
             (
                 id,
@@ -270,9 +271,10 @@ impl ScenarioSetup {
         };
         let membership = InitialMembership {
             proposed: None,
-            role: match self.server <= self.voters {
-                true => MemberRole::Participant,
-                false => MemberRole::Observer,
+            role: if self.server <= self.voters {
+                MemberRole::Participant
+            } else {
+                MemberRole::Observer
             },
             config: Arc::new(config),
             epochs: PersistedEpochs {
@@ -442,9 +444,10 @@ fn parse_packet(words: &[&str]) -> QuorumPacket {
         ["sid", server, ref rest @ ..] => {
             let info = LearnerInfo {
                 server: ServerId(parse_number(server)),
-                protocol_version: match rest.contains(&"old") {
-                    true => 1,
-                    false => LearnerInfo::PROTOCOL_VERSION,
+                protocol_version: if rest.contains(&"old") {
+                    1
+                } else {
+                    LearnerInfo::PROTOCOL_VERSION
                 },
                 config_version: i64::from(rest.contains(&"configured")),
             };

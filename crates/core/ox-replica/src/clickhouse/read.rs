@@ -183,9 +183,10 @@ impl ClickHouseRead {
             }
             let result = result.and_then(|()| reader.execute(op, out));
             // A final list of names may exceed the limit, because getChildren has none.
-            let result = match MAX_FRAME_BODY_BYTES < out.len() - start {
-                true => Err(Failure::TooLarge),
-                false => result,
+            let result = if MAX_FRAME_BODY_BYTES < out.len() - start {
+                Err(Failure::TooLarge)
+            } else {
+                result
             };
             let cursor = &mut *reader.cursor;
             let error = match result {
@@ -388,15 +389,17 @@ impl<'a> Reader<'a> {
             return Ok(());
         };
         if self.cursor.list.vector == ListVector::Stats {
-            match stats {
-                true => self.write_vector(node, filter, out)?,
-                false => write_length(0, out),
+            if stats {
+                self.write_vector(node, filter, out)?
+            } else {
+                write_length(0, out)
             }
             self.cursor.list.vector = ListVector::Data;
         }
-        match data {
-            true => self.write_vector(node, filter, out)?,
-            false => write_length(0, out),
+        if data {
+            self.write_vector(node, filter, out)?
+        } else {
+            write_length(0, out)
         }
         Ok(())
     }

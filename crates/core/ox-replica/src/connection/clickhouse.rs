@@ -136,9 +136,10 @@ impl ExtensionDecoder {
     #[inline]
     pub(crate) fn on_serving_reads(&mut self, tree: &DataTree) {
         if self.client == ClientKind::Detecting {
-            self.client = match has_keeper_znode(tree) {
-                true => ClientKind::Ordinary,
-                false => ClientKind::ClickHouse,
+            self.client = if has_keeper_znode(tree) {
+                ClientKind::Ordinary
+            } else {
+                ClientKind::ClickHouse
             };
         }
     }

@@ -110,9 +110,10 @@ impl QuorumLease {
             Some(last) => last.sent_at + (self.interval_ms / 4).max(MIN_INTERVAL_MS),
             None => (self.contact_at + MIN_INTERVAL_MS).max(0),
         };
-        match is_urgent {
-            true => self.next_probe.min(earliest),
-            false => self.next_probe,
+        if is_urgent {
+            self.next_probe.min(earliest)
+        } else {
+            self.next_probe
         }
     }
 

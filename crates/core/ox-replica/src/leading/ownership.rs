@@ -151,11 +151,13 @@ impl LeaderRole {
                     link,
                     notice,
                     deadline,
-                } => match context.peer.is_move_acknowledged(link, notice) {
-                    true => false,
-                    false if deadline <= now => true,
-                    false => return,
-                },
+                } => {
+                    let is_silent = !context.peer.is_move_acknowledged(link, notice);
+                    if is_silent && now < deadline {
+                        return;
+                    }
+                    is_silent
+                }
             };
             self.owners.moves.pop_front();
             let is_open = self.tracker.is_open(session);

@@ -143,9 +143,10 @@ impl TxnPreparer {
         let mut fields = stat_fields(&request.stat)
             .into_iter()
             .zip(self.pending_stat(&node));
-        match fields.all(|(expected, actual)| expected == -1 || expected == actual) {
-            true => Ok(no_change(request.path)),
-            false => Err(ErrorCode::BadVersion),
+        if fields.all(|(expected, actual)| expected == -1 || expected == actual) {
+            Ok(no_change(request.path))
+        } else {
+            Err(ErrorCode::BadVersion)
         }
     }
 
@@ -161,9 +162,10 @@ impl TxnPreparer {
             version: stored.version,
             cversion: stored.cversion.wrapping_mul(2).wrapping_sub(num_children),
             aversion: stored.aversion,
-            ephemeral_owner: match self.is_ephemeral(stored) {
-                true => stored.ephemeral_owner,
-                false => 0,
+            ephemeral_owner: if self.is_ephemeral(stored) {
+                stored.ephemeral_owner
+            } else {
+                0
             },
             data_length: i32::try_from(node.length).unwrap_or(i32::MAX),
             num_children,

@@ -143,9 +143,10 @@ impl Harness {
             auth: &self.settings.auth,
             max_response_size: self.max_response_size,
         };
-        let database = match reads.change_watches {
-            true => DatabaseAccess::Exclusive(&mut self.server.database),
-            false => DatabaseAccess::Shared(&self.server.database),
+        let database = if reads.change_watches {
+            DatabaseAccess::Exclusive(&mut self.server.database)
+        } else {
+            DatabaseAccess::Shared(&self.server.database)
         };
         let reason = (self.connection).serve_reads(reads, database, reader, out, &mut |_, _| true);
         if reason == ReadStopReason::LargeRead {
@@ -173,9 +174,10 @@ impl Harness {
         let read = LargeRead::begin(&self.server.database, reader, request, out);
         let (mut read, mut steps) = (read.expect("a large read"), 0);
         loop {
-            let access = match read.needs_exclusive_access() {
-                true => DatabaseAccess::Exclusive(&mut self.server.database),
-                false => DatabaseAccess::Shared(&self.server.database),
+            let access = if read.needs_exclusive_access() {
+                DatabaseAccess::Exclusive(&mut self.server.database)
+            } else {
+                DatabaseAccess::Shared(&self.server.database)
             };
             steps += 1;
             match read.step(access, out) {

@@ -134,9 +134,12 @@ impl TestEnsemble {
         configure: fn(&mut ZabSettings),
     ) -> Self {
         let count = voters + observers;
-        let role = |sid| match sid <= voters {
-            true => MemberRole::Participant,
-            false => MemberRole::Observer,
+        let role = |sid| {
+            if sid <= voters {
+                MemberRole::Participant
+            } else {
+                MemberRole::Observer
+            }
         };
         let ids = || (1..=count).zip((1..).map(ServerId));
         let config = Arc::new(EnsembleConfig {
@@ -397,9 +400,10 @@ impl TestEnsemble {
     }
 
     fn next_deadline(&self, sid: MemberId) -> i64 {
-        match self.frozen == Some(sid) {
-            true => i64::MAX,
-            false => self.member(sid).core.poll_timeout(),
+        if self.frozen == Some(sid) {
+            i64::MAX
+        } else {
+            self.member(sid).core.poll_timeout()
         }
     }
 

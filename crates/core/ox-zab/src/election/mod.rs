@@ -260,9 +260,10 @@ impl Election {
 
     /// Returns whether this server is not allowed to vote for `candidate`.
     fn is_candidate_refused(&self, candidate: ServerId) -> bool {
-        match candidate == self.server {
-            true => !self.constraints.is_electable,
-            false => self.constraints.refused_candidates.contains(&candidate),
+        if candidate == self.server {
+            !self.constraints.is_electable
+        } else {
+            self.constraints.refused_candidates.contains(&candidate)
         }
     }
 
@@ -420,12 +421,11 @@ impl Election {
             .interval_ms
             .saturating_mul(2)
             .min(self.timing.max_notification_interval_ms);
-        match votes_delivered {
-            true => self.broadcast_proposal(now_ms),
-            false => {
-                round.resend_at = now_ms.saturating_add(round.interval_ms);
-                self.outputs.push_back(ElectionOutput::DialAll);
-            }
+        if votes_delivered {
+            self.broadcast_proposal(now_ms)
+        } else {
+            round.resend_at = now_ms.saturating_add(round.interval_ms);
+            self.outputs.push_back(ElectionOutput::DialAll);
         }
     }
 

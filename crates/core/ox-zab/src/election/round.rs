@@ -76,11 +76,12 @@ impl ElectionRound {
         server: ServerId,
         logical_clock: i64,
     ) -> bool {
-        match vote.leader == server {
-            true => vote.election_epoch == logical_clock,
-            false => ballots
+        if vote.leader == server {
+            vote.election_epoch == logical_clock
+        } else {
+            ballots
                 .get(&vote.leader)
-                .is_some_and(|ballot| ballot.state == PeerState::Leading),
+                .is_some_and(|ballot| ballot.state == PeerState::Leading)
         }
     }
 }

@@ -103,9 +103,12 @@ impl Election {
             return;
         }
         let electorate = &self.electorate;
-        let agree = |ballots: &_| match vote.leader == self.server {
-            true => electorate.has_quorum(ballots, &ballot),
-            false => electorate.has_committed_quorum(ballots, &ballot),
+        let agree = |ballots: &_| {
+            if vote.leader == self.server {
+                electorate.has_quorum(ballots, &ballot)
+            } else {
+                electorate.has_committed_quorum(ballots, &ballot)
+            }
         };
         if vote.election_epoch == self.logical_clock {
             // Apache ZooKeeper stores these votes without their version, so for a modern sender
@@ -177,14 +180,13 @@ impl Election {
             .electorate
             .electable_voters()
             .all(|server| round.has_vote_of(server) || gone(server) && server != proposal.leader);
-        match settled {
-            true => self.finish_round(proposal),
-            false => {
-                let wait_ms = self.timing.finalize_wait_ms;
-                round
-                    .finalize_at
-                    .get_or_insert(now_ms.saturating_add(wait_ms));
-            }
+        if settled {
+            self.finish_round(proposal)
+        } else {
+            let wait_ms = self.timing.finalize_wait_ms;
+            round
+                .finalize_at
+                .get_or_insert(now_ms.saturating_add(wait_ms));
         }
     }
 

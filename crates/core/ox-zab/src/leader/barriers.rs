@@ -217,9 +217,10 @@ impl Leader {
             epoch: self.epoch,
             is_established: self.is_serving(),
             has_3_4_leader: false,
-            last_processed: match self.is_serving() {
-                true => committed.max(Zxid::new(self.epoch, 0)),
-                false => committed,
+            last_processed: if self.is_serving() {
+                committed.max(Zxid::new(self.epoch, 0))
+            } else {
+                committed
             },
         }
     }

@@ -100,18 +100,20 @@ impl Leader {
                 potential_followers.add(handler.server);
             }
         }
-        match potential_followers.has_all_quorums() {
-            true => Ok(()),
-            false => Err(StepDownReason::QuorumImpossible),
+        if potential_followers.has_all_quorums() {
+            Ok(())
+        } else {
+            Err(StepDownReason::QuorumImpossible)
         }
     }
 
     /// Returns an error once the followers have disconnected to follow the new leader that a
     /// reconfiguration designated. The error makes this leader step down.
     fn check_handover(&self) -> Result<(), StepDownReason> {
-        match self.successor.is_none() || self.has_live_quorum(i64::MIN) {
-            true => Ok(()),
-            false => Err(StepDownReason::HandedOver),
+        if self.successor.is_none() || self.has_live_quorum(i64::MIN) {
+            Ok(())
+        } else {
+            Err(StepDownReason::HandedOver)
         }
     }
 

@@ -106,9 +106,10 @@ impl Leader {
         let now = config.addresses_of_voter(self.own);
         let before = cx.configs.committed().addresses_of_voter(self.own);
         let stays = now.is_some() && now == before;
-        let successor = match stays {
-            true => None,
-            false => self.broadcast.choose_successor(acks, &config),
+        let successor = if stays {
+            None
+        } else {
+            self.broadcast.choose_successor(acks, &config)
         };
         cx.activate_config(&config);
         self.quorums = cx.configs.required_quorums();

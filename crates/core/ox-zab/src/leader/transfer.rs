@@ -157,9 +157,10 @@ impl Leader {
             }
             TransferPhase::Finishing { link, zxid } => {
                 let is_done = self.handlers.get(link).is_none_or(|it| it.has_acked(zxid));
-                match is_done || deadline <= cx.now {
-                    true => Err(StepDownReason::Transferred),
-                    false => Ok(()),
+                if is_done || deadline <= cx.now {
+                    Err(StepDownReason::Transferred)
+                } else {
+                    Ok(())
                 }
             }
         }

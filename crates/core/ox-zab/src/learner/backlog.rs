@@ -23,11 +23,12 @@ impl PacketBacklog {
     pub(super) fn push(&mut self, packet: QuorumPacket) -> Result<(), DisconnectReason> {
         self.bytes += packet.data.as_ref().map_or(0, Bytes::len);
         self.packets.push_back(packet);
-        match self.bytes <= MAX_BACKLOG_BYTES {
-            true => Ok(()),
-            false => Err(DisconnectReason::Protocol(
+        if self.bytes <= MAX_BACKLOG_BYTES {
+            Ok(())
+        } else {
+            Err(DisconnectReason::Protocol(
                 "too much data while a disk write was pending".into(),
-            )),
+            ))
         }
     }
 

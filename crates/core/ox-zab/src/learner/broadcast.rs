@@ -289,9 +289,10 @@ impl Learner {
         });
         self.phase.advance(LearnerPhase::Serving { observers });
         cx.push_output(ProcessorAction::Serve {
-            role: match self.observes {
-                true => ServingRole::Observing,
-                false => ServingRole::Following,
+            role: if self.observes {
+                ServingRole::Observing
+            } else {
+                ServingRole::Following
             },
             epoch: self.epoch,
             resumes,

@@ -36,15 +36,17 @@ impl Learner {
         let link = link.ok_or(DisconnectReason::Unreachable)?;
         self.link = Some(link);
         self.phase.advance(LearnerPhase::Registering);
-        let r#type = match self.observes {
-            true => PacketType::ObserverInfo,
-            false => PacketType::FollowerInfo,
+        let r#type = if self.observes {
+            PacketType::ObserverInfo
+        } else {
+            PacketType::FollowerInfo
         };
         // A leader rejects a learner with a later version. Without `reconfigEnabled` it can never
         // adopt that version, so it would be elected and lose its quorum indefinitely.
-        let config_version = match cx.election.has_unversioned_config(self.vote.leader) {
-            true => 0,
-            false => cx.configs.committed().version,
+        let config_version = if cx.election.has_unversioned_config(self.vote.leader) {
+            0
+        } else {
+            cx.configs.committed().version
         };
         let info = LearnerInfo {
             server: cx.settings.own,

@@ -97,9 +97,10 @@ impl LeaderMonitor {
         for (&voter, _) in self.suspecting.iter().filter(|(_, at)| since <= **at) {
             voters.add(voter);
         }
-        match voters.has_all_quorums() {
-            true => Err(DisconnectReason::Unresponsive),
-            false => Ok(()),
+        if voters.has_all_quorums() {
+            Err(DisconnectReason::Unresponsive)
+        } else {
+            Ok(())
         }
     }
 }

@@ -107,11 +107,12 @@ impl ReceivedProposal {
         if zxid <= last {
             let ours = cx.history.entries_after(Zxid(zxid.0 - 1)).next();
             let ours = ours.filter(|ours| ours.zxid == zxid);
-            return match ours.is_none_or(|ours| has_same_header(&ours.payload, &payload)) {
-                true => Ok(()),
-                false => Err(DisconnectReason::Diverged(
+            return if ours.is_none_or(|ours| has_same_header(&ours.payload, &payload)) {
+                Ok(())
+            } else {
+                Err(DisconnectReason::Diverged(
                     "the leader has a different transaction at a zxid in the local log",
-                )),
+                ))
             };
         }
         if !zxid.follows(last) {
@@ -119,15 +120,12 @@ impl ReceivedProposal {
                 format!("proposal {zxid}, which does not follow the last logged zxid {last}");
             return Err(DisconnectReason::Protocol(what));
         }
-        let payload = match has_log {
-            true => {
-                cx.history.append(zxid, Bytes::clone(&payload));
-                Some(payload)
-            }
-            false => {
-                cx.history.append_in_memory(zxid, payload);
-                None
-            }
+        let payload = if has_log {
+            cx.history.append(zxid, Bytes::clone(&payload));
+            Some(payload)
+        } else {
+            cx.history.append_in_memory(zxid, payload);
+            None
         };
         cx.push_output(ProcessorAction::Append { record, payload });
         Ok(())

@@ -60,10 +60,13 @@ impl Peer {
         match &self.state {
             RoleState::Standalone(_) | RoleState::Leading(_) => PeerState::Leading,
             RoleState::Waiting | RoleState::Looking => PeerState::Looking,
-            RoleState::Learning(learner) => match learner.is_observer() {
-                false => PeerState::Following,
-                true => PeerState::Observing,
-            },
+            RoleState::Learning(learner) => {
+                if learner.is_observer() {
+                    PeerState::Observing
+                } else {
+                    PeerState::Following
+                }
+            }
         }
     }
 

@@ -61,9 +61,10 @@ impl Peer {
             return Err(ReconfigError::NotNewer { next, actual });
         }
         let new = Arc::new(config.clone());
-        match leader.is_followed_by_quorum_of(&self.settings, now, self.configs.committed(), new) {
-            true => Ok(config),
-            false => Err(ReconfigError::NoQuorum),
+        if leader.is_followed_by_quorum_of(&self.settings, now, self.configs.committed(), new) {
+            Ok(config)
+        } else {
+            Err(ReconfigError::NoQuorum)
         }
     }
 

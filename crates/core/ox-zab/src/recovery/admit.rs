@@ -152,9 +152,10 @@ fn check_cluster_id(
         (Authoritative(_), _) | (_, Authoritative(_)) => our.cluster == their.cluster,
         _ => !our.cluster.conflicts_with(their.cluster),
     };
-    match is_related {
-        true => Ok(()),
-        false => Err(RefusalReason::OtherCluster),
+    if is_related {
+        Ok(())
+    } else {
+        Err(RefusalReason::OtherCluster)
     }
 }
 
@@ -236,11 +237,12 @@ fn allowed_sync_modes(local_status: &DataStatus, peer_status: &DataStatus) -> Al
         && !overlaps_fork
         && !is_disputed_tree(local_status, peer_status)
         && !is_unidentified_and_behind(local_status, peer_status);
-    match is_ordinary
+    if is_ordinary
         || local_status.tip.is_consistent_with(peer_status.tip)
             && local_status.state != DataState::Unverified
     {
-        true => AllowedSyncModes::Any,
-        false => AllowedSyncModes::Snapshot,
+        AllowedSyncModes::Any
+    } else {
+        AllowedSyncModes::Snapshot
     }
 }

@@ -12,9 +12,10 @@ use ox_zab::ZabSettings;
 /// Returns a configuration with voters 1 to `voters`, followed by `observers` observers.
 pub(crate) fn ensemble_config(voters: i64, observers: i64) -> Arc<EnsembleConfig> {
     let member = |id: i64| EnsembleMember {
-        role: match id <= voters {
-            true => MemberRole::Participant,
-            false => MemberRole::Observer,
+        role: if id <= voters {
+            MemberRole::Participant
+        } else {
+            MemberRole::Observer
         },
         addresses: vec![PeerAddress {
             host: "127.0.0.1".to_owned(),

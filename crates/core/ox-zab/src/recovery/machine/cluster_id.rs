@@ -168,11 +168,13 @@ impl Recovery {
                 continue;
             };
             let is_observer = config.members.contains_key(&id) && !config.is_voter(id);
-            let is_behind = match leader.learners.contains(&id) {
+            let is_behind = if !leader.learners.contains(&id) {
+                is_observer && !lineage.cluster.is_assigned()
+            } else if lineage.terms[0] == Zxid::ZERO {
                 // Oxkeeper 0.1 reports only the cluster ID.
-                true if lineage.terms[0] == Zxid::ZERO => lineage.cluster != ours.cluster,
-                true => lineage != ours,
-                false => is_observer && !lineage.cluster.is_assigned(),
+                lineage.cluster != ours.cluster
+            } else {
+                lineage != ours
             };
             if is_behind {
                 self.effects.push(RecoveryEffect::SendStatus(id));

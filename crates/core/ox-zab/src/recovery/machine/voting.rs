@@ -257,12 +257,11 @@ impl Recovery {
             return;
         }
         let theirs = record.status.unwrap_or_default().lineage.cluster;
-        let advice = match view.is_serving {
-            true => {
-                "If that member's directory is wrong, run 'oxkeeper repair-from-peers zoo.cfg' there \
+        let advice = if view.is_serving {
+            "If that member's directory is wrong, run 'oxkeeper repair-from-peers zoo.cfg' there \
                  and restart it."
-            }
-            false => &self.startup.advice,
+        } else {
+            &self.startup.advice
         };
         tracing::error!(
             sid = server.0,

@@ -355,9 +355,10 @@ impl SimulatedEnsemble {
         let (near, link) = self.connect(fake_id, ServerId(server));
         self.deliver_input(
             ServerId(server),
-            match via_observer_master {
-                true => PeerInput::AcceptedObserver { link },
-                false => PeerInput::Accepted { link },
+            if via_observer_master {
+                PeerInput::AcceptedObserver { link }
+            } else {
+                PeerInput::Accepted { link }
             },
         );
         FakeLearner((fake_id, near))
@@ -399,15 +400,12 @@ impl SimulatedEnsemble {
             return;
         };
         self.ends.remove(&to);
-        match self.servers.contains_key(&to.0) {
-            true => {
-                let link = to.1;
-                self.due
-                    .push_back((to.0, ServerEvent::Input(PeerInput::Closed { link })));
-            }
-            false => {
-                self.closed.insert(to);
-            }
+        if self.servers.contains_key(&to.0) {
+            let link = to.1;
+            self.due
+                .push_back((to.0, ServerEvent::Input(PeerInput::Closed { link })));
+        } else {
+            self.closed.insert(to);
         }
     }
 
@@ -572,12 +570,11 @@ impl SimulatedEnsemble {
         let Some(&(to, link)) = self.ends.get(&from) else {
             return;
         };
-        match self.servers.contains_key(&to) {
-            true => {
-                let input = PeerInput::Received { link, packet };
-                self.due.push_back((to, ServerEvent::Input(input)));
-            }
-            false => self.received.entry((to, link)).or_default().push(packet),
+        if self.servers.contains_key(&to) {
+            let input = PeerInput::Received { link, packet };
+            self.due.push_back((to, ServerEvent::Input(input)));
+        } else {
+            self.received.entry((to, link)).or_default().push(packet)
         }
     }
 

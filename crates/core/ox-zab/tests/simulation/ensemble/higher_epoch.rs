@@ -10,9 +10,10 @@ use crate::simulation::support::{default_settings, ensemble_config};
 fn member_with_accepted_epoch(id: i64, accepted: u32, (voters, observers): (i64, i64)) -> Peer {
     let membership = InitialMembership {
         proposed: None,
-        role: match id <= voters {
-            true => MemberRole::Participant,
-            false => MemberRole::Observer,
+        role: if id <= voters {
+            MemberRole::Participant
+        } else {
+            MemberRole::Observer
         },
         config: ensemble_config(voters, observers),
         epochs: PersistedEpochs {

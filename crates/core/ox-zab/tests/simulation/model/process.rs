@@ -151,11 +151,11 @@ impl ModelState {
         };
         let state = peer.state();
         // Avoid copying the shared vote record unless the leadership has changed.
-        let check = match self.votes.is_leading(index) == (state == PeerState::Leading) {
-            true => Ok(()),
-            false => self
-                .votes
-                .check_peer_state(index, server_id(index), state, VOTER_COUNT),
+        let check = if self.votes.is_leading(index) == (state == PeerState::Leading) {
+            Ok(())
+        } else {
+            self.votes
+                .check_peer_state(index, server_id(index), state, VOTER_COUNT)
         };
         let at = peer.poll_timeout();
         if at != server.timer.0 {

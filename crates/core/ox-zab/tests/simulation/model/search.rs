@@ -136,12 +136,11 @@ impl ModelState {
             found.states += 1;
             visit(&mut world);
             if world.is_idle() {
-                match world.is_converged() {
-                    true => found.converged += 1,
-                    false => {
-                        found.abandoned += 1;
-                        continue;
-                    }
+                if world.is_converged() {
+                    found.converged += 1
+                } else {
+                    found.abandoned += 1;
+                    continue;
                 }
             }
             for action in world.enabled_actions(limits) {
@@ -258,9 +257,10 @@ impl ModelState {
             ModelAction::Crash { index, done, late } => {
                 limits.crashes -= 1;
                 self.crash_server(index, done);
-                match late {
-                    true => self.late.insert(index),
-                    false => self.late.remove(&index),
+                if late {
+                    self.late.insert(index)
+                } else {
+                    self.late.remove(&index)
                 };
                 self.schedule_now(ScheduledEvent::Restart { index });
             }

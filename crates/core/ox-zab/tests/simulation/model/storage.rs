@@ -52,9 +52,10 @@ impl ModelState {
             }
             server.pending.clear();
         }
-        match self.servers[index].disk.queue.is_empty() {
-            true => self.servers[index].is_disk_busy = false,
-            false => self.schedule_disk_operation(index),
+        if self.servers[index].disk.queue.is_empty() {
+            self.servers[index].is_disk_busy = false
+        } else {
+            self.schedule_disk_operation(index)
         }
         self.handle_input(index, done);
     }
