@@ -9,6 +9,7 @@ use std::hash::BuildHasher as _;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{ConnectRequest, SessionId};
 use ox_session::{ClientId, first_session_id};
 use ox_state::Database;
@@ -36,7 +37,7 @@ pub(crate) struct ClientState {
     pub(crate) request: Option<ConnectRequest>,
     /// The time at which a pending connect request stops waiting for a leader to be elected, in
     /// milliseconds on the monotonic clock.
-    pub(crate) waits_until: Option<i64>,
+    pub(crate) waits_until: Option<MonotonicMs>,
     pub(crate) activity: SessionActivity,
     /// Whether this connection has asked to upgrade its local session to a global one.
     pub(crate) was_upgraded: bool,
@@ -278,12 +279,12 @@ fn next_session_id(session: SessionId) -> SessionId {
     }
 }
 
-/// The activity of one connection's session, in monotonic milliseconds.
+/// The activity of one connection's session.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SessionActivity {
-    pub(crate) latest: i64,
+    pub(crate) latest: MonotonicMs,
     /// The latest activity that a leader is known to have received.
-    pub(crate) confirmed: i64,
+    pub(crate) confirmed: MonotonicMs,
     /// Whether the connection is listed in `QuorumLease::unprobed`.
     pub(crate) is_listed: bool,
     /// The timeout with which the session was created, which a new leader uses. `None` if the

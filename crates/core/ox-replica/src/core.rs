@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use ox_proto::SessionId;
+use ox_proto::time::{MonotonicMs, earlier};
 use ox_state::Database;
 use ox_tree::TreeFingerprint;
 use ox_zab::{Peer, TransferError, TransferTarget};
@@ -28,13 +29,13 @@ use crate::server_role::ServerRole;
 use crate::settings::ProcessorSettings;
 use crate::workload::Workload;
 
-/// The sessions that this server tracks, keyed by expiry time in monotonic milliseconds.
+/// The sessions that this server tracks, keyed by expiry time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrackedSessions {
     /// Global sessions, or `None` if this server is not the leader.
-    pub global: Option<BTreeMap<i64, Vec<SessionId>>>,
+    pub global: Option<BTreeMap<MonotonicMs, Vec<SessionId>>>,
     /// Local sessions, or `None` if they are disabled or the server is not serving.
-    pub local: Option<BTreeMap<i64, Vec<SessionId>>>,
+    pub local: Option<BTreeMap<MonotonicMs, Vec<SessionId>>>,
 }
 
 /// The request processor, and the only writer of [`Database`]. This state machine does no I/O,
@@ -44,9 +45,10 @@ pub struct TrackedSessions {
 /// # Driver loop
 ///
 /// ```
+/// use ox_proto::time::MonotonicMs;
 /// use ox_replica::{Core, Database, CoreInput, CurrentTime, CoreOutput};
 ///
-/// fn process(core: &mut Core, database: &mut Database, now: CurrentTime, inputs: Vec<CoreInput>) -> i64 {
+/// fn process(core: &mut Core, database: &mut Database, now: CurrentTime, inputs: Vec<CoreInput>) -> Option<MonotonicMs> {
 ///     // The caller holds the database lock exclusively.
 ///     for input in inputs {
 ///         core.handle_input(now, input, database);
@@ -81,7 +83,7 @@ pub struct TrackedSessions {
 ///   [`CoreOutput::Append`].
 /// - A [`ClientId`](ox_session::ClientId) must not be reused before [`CoreOutput::Release`]. That
 ///   follows [`CoreInput::Disconnected`], which must be sent for every connection.
-/// - Monotonic time must not decrease.
+/// - Monotonic time must not decrease, or be earlier than [`MonotonicMs::START`].
 ///
 /// [`Peer`] documents the requirements for [`CoreOutput::Disk`] and [`CoreOutput::Network`].
 #[derive(Debug)]
@@ -182,7 +184,7 @@ impl Core {
     pub fn send_heartbeats(
         &mut self,
         now: CurrentTime,
-        busy_since_ms: i64,
+        busy_since_ms: MonotonicMs,
         database: &mut Database,
     ) {
         self.with_event_context(now, database, |server_role, turn| {
@@ -231,8 +233,8 @@ impl Core {
         self.with_event_context(now, database, |_, turn| turn.close_overdue_connections());
     }
 
-    /// Returns when [`Self::enforce_leases`] is next due, in monotonic milliseconds.
-    pub fn poll_lease_timeout(&self) -> i64 {
+    /// Returns when [`Self::enforce_leases`] is next due.
+    pub fn poll_lease_timeout(&self) -> Option<MonotonicMs> {
         self.lease.next_check()
     }
 
@@ -294,15 +296,16 @@ impl Core {
         std::mem::take(&mut self.counters)
     }
 
-    /// Returns when [`CoreInput::Timeout`] is next due, in monotonic milliseconds.
-    pub fn poll_timeout(&self) -> i64 {
+    /// Returns when [`CoreInput::Timeout`] is next due.
+    pub fn poll_timeout(&self) -> Option<MonotonicMs> {
         let local = self
             .local
             .as_ref()
             .filter(|_| !self.server_role.is_holding());
-        let local = local.map_or(i64::MAX, LocalSessionTracker::poll_timeout);
+        let local = local.and_then(LocalSessionTracker::poll_timeout);
         let server_role = self.server_role.poll_timeout(&self.settings);
-        (server_role.min(local).min(self.lease.poll_timeout())).min(self.peer.poll_timeout())
+        let quorum = earlier(self.lease.poll_timeout(), self.peer.poll_timeout());
+        earlier(earlier(server_role, local), quorum)
     }
 
     /// Returns the number of requests in flight: proposals and syncs awaiting a quorum on a leader,

@@ -6,6 +6,7 @@ mod session_order;
 use std::collections::VecDeque;
 
 use ox_jute::{Jute, end_frame, start_frame};
+use ox_proto::time::MonotonicMs;
 use ox_proto::{ConnectResponse, ErrorCode, SessionId, TxnRecord, Zxid};
 use ox_session::{ClientId, derive_session_password};
 use ox_state::Database;
@@ -91,7 +92,7 @@ impl EventContext<'_> {
     }
 
     /// Records activity on a local session. Returns false if the session is not local.
-    pub(crate) fn touch_local_session(&mut self, session: SessionId, at_ms: i64) -> bool {
+    pub(crate) fn touch_local_session(&mut self, session: SessionId, at_ms: MonotonicMs) -> bool {
         let local = self.local.as_mut();
         local.is_some_and(|local| local.touch_session(session, None, at_ms))
     }

@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EventType, SessionId, Zxid};
 use ox_session::ClientId;
 use ox_state::Database;
@@ -69,8 +70,8 @@ pub enum CoreOutput<'a> {
     Confirmed {
         /// The session's connection.
         client: ClientId,
-        /// The time of the confirmed activity, in monotonic milliseconds.
-        at_ms: i64,
+        /// The time of the confirmed activity.
+        at_ms: MonotonicMs,
     },
     /// The connection's next close must not send the output that its lease withholds, because that
     /// would restart the client's timer.
@@ -357,7 +358,7 @@ impl OutputQueue {
         });
     }
 
-    pub(crate) fn push_confirmation(&mut self, client: ClientId, at_ms: i64) {
+    pub(crate) fn push_confirmation(&mut self, client: ClientId, at_ms: MonotonicMs) {
         self.push_ready(CoreOutput::Confirmed { client, at_ms });
     }
 

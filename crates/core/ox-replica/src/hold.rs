@@ -11,6 +11,7 @@
 
 use std::collections::BTreeMap;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{Txn, TxnRecord};
 use ox_session::ClientId;
 use ox_zab::{JoinStep, is_no_op_txn};
@@ -38,11 +39,11 @@ const CHECK_INTERVAL_MS: i64 = 250;
 #[derive(Debug)]
 pub(crate) struct ConnectionHold {
     /// When the hold ends even if the member is joining a leader.
-    deadline: i64,
-    checked_at: i64,
+    deadline: MonotonicMs,
+    checked_at: MonotonicMs,
     election_ms: i64,
     /// The current step of joining a leader, and when it was first seen.
-    step: Option<(JoinStep, i64)>,
+    step: Option<(JoinStep, MonotonicMs)>,
     /// The requests that arrived during the hold.
     deferred: BTreeMap<ClientId, Vec<ClientRequest>>,
     deferred_bytes: usize,
@@ -83,7 +84,7 @@ impl ConnectionHold {
         })
     }
 
-    pub(crate) fn poll_timeout(&self) -> i64 {
+    pub(crate) fn poll_timeout(&self) -> MonotonicMs {
         self.checked_at + CHECK_INTERVAL_MS
     }
 

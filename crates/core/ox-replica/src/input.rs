@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{ConnectRequest, Id, SessionId, Zxid};
 use ox_session::ClientId;
 use ox_state::DatabaseState;
@@ -12,10 +13,10 @@ use crate::request::ClientRequest;
 /// The current monotonic and wall-clock time.
 #[derive(Clone, Copy, Debug)]
 pub struct CurrentTime {
-    /// Monotonic time in milliseconds, used for session expiry and timers.
-    pub monotonic_ms: i64,
-    /// Unix time in milliseconds, used for transaction timestamps.
-    pub wall_ms: i64,
+    /// Used for session expiry and timers.
+    pub monotonic_ms: MonotonicMs,
+    /// Used for transaction timestamps.
+    pub wall_ms: WallMs,
 }
 
 /// An input event for the request processor.
@@ -50,7 +51,7 @@ pub enum CoreInput {
         session: SessionId,
         /// The time of the read on the [`CurrentTime::monotonic_ms`] clock. It must not be later than the
         /// time at which this input is handled.
-        at_ms: i64,
+        at_ms: MonotonicMs,
     },
     /// Every transaction up to and including this zxid is on stable storage.
     Flushed(Zxid),

@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 
+use ox_proto::time::{MonotonicMs, earlier};
 use ox_session::ClientId;
 
 use crate::event_context::EventContext;
@@ -25,11 +26,11 @@ const READ_ONLY_DELAY_MS: i64 = 2000;
 /// The state of a server that has no leader and is not serving clients.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderlessRole {
-    /// The start of the current election, in monotonic milliseconds.
-    electing_since: Option<i64>,
+    /// The start of the current election.
+    electing_since: Option<MonotonicMs>,
     /// The clients that are waiting for a leader, with their deadlines, in deadline order. Entries
     /// may be stale, and a reused client ID may appear twice.
-    waiting: VecDeque<(i64, ClientId)>,
+    waiting: VecDeque<(MonotonicMs, ClientId)>,
     /// The connections with a session that are kept for the next leader, if any.
     pub(crate) hold: Option<ConnectionHold>,
 }
@@ -92,22 +93,16 @@ impl LeaderlessRole {
         }
     }
 
-    /// Returns the time at which read-only mode starts if there is still no leader, in monotonic
-    /// milliseconds.
-    pub(crate) fn read_only_deadline(&self, settings: &ProcessorSettings) -> i64 {
-        match self.electing_since {
-            Some(since) if settings.read_only => {
-                since.saturating_add(READ_ONLY_DELAY_MS.max(settings.tick_ms))
-            }
-            Some(_) | None => i64::MAX,
-        }
+    /// Returns the time at which read-only mode starts if there is still no leader.
+    pub(crate) fn read_only_deadline(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
+        let since = self.electing_since.filter(|_| settings.read_only)?;
+        Some(since.saturating_add(READ_ONLY_DELAY_MS.max(settings.tick_ms)))
     }
 
-    /// Returns the next deadline, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> i64 {
-        let first = self.waiting.front().map_or(i64::MAX, |(until, _)| *until);
-        let hold = self.hold.as_ref();
-        let first = hold.map_or(first, |hold| hold.poll_timeout().min(first));
-        first.min(self.read_only_deadline(settings))
+    /// Returns the next deadline.
+    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
+        let first = self.waiting.front().map(|(until, _)| *until);
+        let hold = self.hold.as_ref().map(ConnectionHold::poll_timeout);
+        earlier(earlier(first, hold), self.read_only_deadline(settings))
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use ox_jute::Decoder;
+use ox_proto::time::{MonotonicMs, WallMs, earlier};
 use ox_proto::{
     CreateSessionTxn, EnsembleConfig, ErrorCode, ErrorTxn, Id, Request, ServerId, SessionId, Txn,
     TxnHeader, TxnRecord, WriteOperation, Zxid,
@@ -127,7 +128,7 @@ impl TxnRequest<'_> {
             client_id: self.session,
             cxid: self.cxid,
             zxid,
-            time: context.now.wall_ms,
+            time: context.now.wall_ms.0,
             op: txn.opcode(),
         }
     }
@@ -160,14 +161,14 @@ impl LeaderRole {
         }
     }
 
-    /// Returns the next deadline, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self) -> i64 {
-        let next = self.reaper.poll_timeout().min(self.owners.poll_timeout());
-        self.next_expiry().map_or(next, |expiry| expiry.min(next))
+    /// Returns the next deadline.
+    pub(crate) fn poll_timeout(&self) -> Option<MonotonicMs> {
+        let sessions = earlier(self.next_expiry(), self.owners.poll_timeout());
+        earlier(sessions, Some(self.reaper.poll_timeout()))
     }
 
     /// Returns the global sessions, keyed by expiry time.
-    pub(crate) fn tracked_sessions(&self) -> BTreeMap<i64, Vec<SessionId>> {
+    pub(crate) fn tracked_sessions(&self) -> BTreeMap<MonotonicMs, Vec<SessionId>> {
         self.tracker.sessions_by_expiry()
     }
 
@@ -182,7 +183,7 @@ impl LeaderRole {
         &mut self,
         context: &mut EventContext<'_>,
         session: SessionId,
-        at_ms: i64,
+        at_ms: MonotonicMs,
     ) -> bool {
         context.touch_local_session(session, at_ms)
             || self.tracker.touch_session(session, None, at_ms)
@@ -208,7 +209,12 @@ impl LeaderRole {
 
     /// Restarts a session's timeout with the value that its connection has negotiated. Returns
     /// false if the session has expired.
-    pub(crate) fn renew_session(&mut self, session: SessionId, timeout_ms: i32, now: i64) -> bool {
+    pub(crate) fn renew_session(
+        &mut self,
+        session: SessionId,
+        timeout_ms: i32,
+        now: MonotonicMs,
+    ) -> bool {
         self.tracker.touch_session(session, Some(timeout_ms), now)
     }
 
@@ -562,5 +568,5 @@ fn error_txn(error: ErrorCode) -> Txn {
 
 /// Returns whether the session ID indicates that `server` created the session.
 fn is_session_created_by(session: SessionId, server: ServerId) -> bool {
-    first_session_id(server, 0).0 >> 56 == session.0 >> 56
+    first_session_id(server, WallMs(0)).0 >> 56 == session.0 >> 56
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use ox_jute::{Decoder, Jute};
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     ErrorCode, Id, OpCode, PacketType, QuorumPacket, Request, SessionId, Txn, TxnRecord,
     WriteOperation, Zxid,
@@ -108,7 +109,7 @@ impl LearnerRole {
         &mut self,
         context: &mut EventContext<'_>,
         session: SessionId,
-        at_ms: i64,
+        at_ms: MonotonicMs,
     ) {
         if !context.touch_local_session(session, at_ms)
             && let Some(client) = context.clients.find_by_session(session)

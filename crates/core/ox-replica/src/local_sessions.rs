@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 use ox_session::{LocalSessions, SessionTracker};
 
 use crate::settings::ProcessorSettings;
@@ -28,7 +29,7 @@ impl LocalSessionTracker {
     }
 
     /// Starts tracking a new local session with the given timeout.
-    pub(crate) fn open(&mut self, session: SessionId, timeout_ms: i32, now: i64) {
+    pub(crate) fn open(&mut self, session: SessionId, timeout_ms: i32, now: MonotonicMs) {
         self.0.open(session, timeout_ms, now);
     }
 
@@ -38,7 +39,7 @@ impl LocalSessionTracker {
         &mut self,
         session: SessionId,
         timeout_ms: Option<i32>,
-        now: i64,
+        now: MonotonicMs,
     ) -> bool {
         self.0.touch_session(session, timeout_ms, now)
     }
@@ -61,7 +62,7 @@ impl LocalSessionTracker {
     }
 
     /// Removes and returns the sessions that have timed out.
-    pub(crate) fn remove_expired_sessions(&mut self, now: i64) -> Vec<SessionId> {
+    pub(crate) fn remove_expired_sessions(&mut self, now: MonotonicMs) -> Vec<SessionId> {
         let expired = self.0.expire_sessions(now);
         for session in &expired {
             self.0.remove(*session);
@@ -69,13 +70,13 @@ impl LocalSessionTracker {
         expired
     }
 
-    /// Returns the next expiry time, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self) -> i64 {
-        self.0.next_expiry().unwrap_or(i64::MAX)
+    /// Returns the next expiry time.
+    pub(crate) fn poll_timeout(&self) -> Option<MonotonicMs> {
+        self.0.next_expiry()
     }
 
-    /// Returns the sessions keyed by expiry time, in monotonic milliseconds.
-    pub(crate) fn sessions_by_expiry(&self) -> BTreeMap<i64, Vec<SessionId>> {
+    /// Returns the sessions keyed by expiry time.
+    pub(crate) fn sessions_by_expiry(&self) -> BTreeMap<MonotonicMs, Vec<SessionId>> {
         self.0.sessions_by_expiry()
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ox_jute::Jute as _;
+use ox_proto::time::WallMs;
 use ox_proto::{
     Acl, CheckVersionRequest, CheckVersionTxn, Create, CreateContainerTxn, CreateMode,
     CreateTtlTxn, CreateTxn, DeleteRequest, DeleteTxn, ErrorCode, ErrorTxn, Id, MultiOp, MultiTxn,
@@ -69,7 +70,7 @@ pub(crate) struct PrepareContext<'a> {
     /// The zxid that the transaction will have.
     pub(crate) zxid: Zxid,
     /// The transaction's Unix time in milliseconds.
-    pub(crate) time: i64,
+    pub(crate) time: WallMs,
     pub(crate) session: SessionId,
     pub(crate) ids: &'a [Id],
     /// The result of validating the session for a write. It is an error if the session has expired
@@ -376,7 +377,7 @@ impl TxnPreparer {
         }
         node.stat.version = version;
         node.stat.mzxid = cx.zxid.0;
-        node.stat.mtime = cx.time;
+        node.stat.mtime = cx.time.0;
         (self.pending).record_set_data(cx.tree, cx.zxid, (path, data), &mut node);
         self.record_usage(cx, path, data, growth);
         Ok(Txn::SetData(SetDataTxn {
@@ -514,7 +515,7 @@ impl TxnPreparer {
         let mut node = self.node_if_permitted(cx, &path, Acl::WRITE)?;
         node.stat.version = -1;
         node.stat.mzxid = cx.zxid.0;
-        node.stat.mtime = cx.time;
+        node.stat.mtime = cx.time.0;
         (self.pending).record_set_data(cx.tree, cx.zxid, (&path, Some(&data)), &mut node);
         Ok(Txn::Reconfig(SetDataTxn {
             path,
@@ -621,8 +622,8 @@ fn new_node_stat(cx: &PrepareContext<'_>, ephemeral_owner: i64) -> StatPersisted
     StatPersisted {
         czxid: cx.zxid.0,
         mzxid: cx.zxid.0,
-        ctime: cx.time,
-        mtime: cx.time,
+        ctime: cx.time.0,
+        mtime: cx.time.0,
         version: 0,
         cversion: 0,
         aversion: 0,

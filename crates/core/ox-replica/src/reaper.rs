@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use ox_proto::StatPersisted;
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_tree::{DataTree, NodeRef, OwnerKind, TreeOptions, owner_kind};
 
 use crate::settings::ReaperSettings;
@@ -17,17 +18,17 @@ const SCAN_BATCH_ZNODES: usize = 4096;
 #[derive(Debug)]
 pub(crate) struct ZnodeReaper {
     settings: ReaperSettings,
-    next_check: i64,
-    next_candidate: i64,
+    next_check: MonotonicMs,
+    next_candidate: MonotonicMs,
     candidates: VecDeque<String>,
     /// The positions at which the current scan resumes, one for containers and one for TTL nodes.
     cursors: [Option<u32>; 2],
-    next_batch: i64,
+    next_batch: MonotonicMs,
 }
 
 impl ZnodeReaper {
-    /// Schedules the first scan one interval after `now`, in monotonic milliseconds.
-    pub(crate) fn new(settings: ReaperSettings, now: i64) -> Self {
+    /// Schedules the first scan one interval after `now`.
+    pub(crate) fn new(settings: ReaperSettings, now: MonotonicMs) -> Self {
         Self {
             settings,
             next_check: now.saturating_add(settings.check_interval_ms),
@@ -38,8 +39,8 @@ impl ZnodeReaper {
         }
     }
 
-    /// Returns the next deadline, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self) -> i64 {
+    /// Returns the next deadline.
+    pub(crate) fn poll_timeout(&self) -> MonotonicMs {
         match self.cursors {
             _ if !self.candidates.is_empty() => self.next_candidate,
             [None, None] => self.next_check,
@@ -47,9 +48,13 @@ impl ZnodeReaper {
         }
     }
 
-    /// Returns the path of the next znode that is due for deletion. `wall_time_ms` is the Unix time in
-    /// milliseconds.
-    pub(crate) fn poll(&mut self, now: i64, wall_time_ms: i64, tree: &DataTree) -> Option<String> {
+    /// Returns the path of the next znode that is due for deletion.
+    pub(crate) fn poll(
+        &mut self,
+        now: MonotonicMs,
+        wall_time_ms: WallMs,
+        tree: &DataTree,
+    ) -> Option<String> {
         if self.candidates.is_empty() && now >= self.poll_timeout() {
             if self.cursors == [None; 2] {
                 self.next_check = now.saturating_add(self.settings.check_interval_ms);
@@ -77,7 +82,7 @@ impl ZnodeReaper {
     fn scan_batch<'a>(
         &mut self,
         mut znodes: impl Iterator<Item = (u32, NodeRef<'a>)>,
-        wall_time_ms: i64,
+        wall_time_ms: WallMs,
         tree: &DataTree,
     ) -> Option<u32> {
         for (_, node) in znodes.by_ref().take(SCAN_BATCH_ZNODES) {
@@ -100,11 +105,11 @@ impl ZnodeReaper {
 pub(crate) fn is_collectable(
     settings: &ReaperSettings,
     options: &TreeOptions,
-    wall_time_ms: i64,
+    wall_time_ms: WallMs,
     stat: &StatPersisted,
     children: usize,
 ) -> bool {
-    let age = wall_time_ms - stat.mtime;
+    let age = wall_time_ms.0 - stat.mtime;
     let is_over = match owner_kind(stat.ephemeral_owner, options) {
         OwnerKind::Container if stat.cversion > 0 => true,
         OwnerKind::Container => 0 < settings.max_never_used_ms && settings.max_never_used_ms < age,
@@ -145,12 +150,15 @@ mod tests {
             pause_ms: 0,
             max_never_used_ms: 1,
         };
-        let mut reaper = ZnodeReaper::new(settings, 0);
-        for (now, piece) in (100..).zip(paths.chunks(SCAN_BATCH_ZNODES)) {
+        let mut reaper = ZnodeReaper::new(settings, MonotonicMs(0));
+        for (now, piece) in (100..)
+            .map(MonotonicMs)
+            .zip(paths.chunks(SCAN_BATCH_ZNODES))
+        {
             assert_eq!(reaper.poll_timeout(), now);
-            let named: Vec<_> = std::iter::from_fn(|| reaper.poll(now, 9, &tree)).collect();
-            assert!(named == piece, "{} at {now}", named.len());
+            let named: Vec<_> = std::iter::from_fn(|| reaper.poll(now, WallMs(9), &tree)).collect();
+            assert!(named == piece, "{} at {now:?}", named.len());
         }
-        assert_eq!(reaper.poll_timeout(), 200);
+        assert_eq!(reaper.poll_timeout(), MonotonicMs(200));
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{SessionId, Zxid};
 use ox_session::ClientId;
 use ox_state::{DatabaseState, DigestLog};
@@ -123,7 +124,11 @@ impl ServerRole {
 
     /// Tells the other members that this server is making progress, although it has not read its
     /// inputs since `busy_since_ms`.
-    pub(crate) fn send_heartbeats(&mut self, context: &mut EventContext<'_>, busy_since_ms: i64) {
+    pub(crate) fn send_heartbeats(
+        &mut self,
+        context: &mut EventContext<'_>,
+        busy_since_ms: MonotonicMs,
+    ) {
         let now = context.now.monotonic_ms;
         context.peer.on_busy(now, busy_since_ms);
         match self {
@@ -470,7 +475,7 @@ impl ServerRole {
         &mut self,
         context: &mut EventContext<'_>,
         session: SessionId,
-        touch_time_ms: i64,
+        touch_time_ms: MonotonicMs,
     ) -> bool {
         if !context.peer.is_standalone() {
             context.record_activity(session, touch_time_ms);
@@ -495,7 +500,7 @@ impl ServerRole {
             context.database.watches.assert_invariants();
         }
         let now = context.now.monotonic_ms;
-        if context.peer.poll_timeout() <= now {
+        if now.has_reached(context.peer.poll_timeout()) {
             context.peer.handle_input(
                 now,
                 ox_zab::PeerInput::Timeout {
@@ -516,7 +521,7 @@ impl ServerRole {
         match self {
             Self::Idle(idle) => {
                 idle.track_election(context);
-                if idle.read_only_deadline(context.settings) <= now {
+                if now.has_reached(idle.read_only_deadline(context.settings)) {
                     let idle = self.begin_role(context, ServerMode::ReadOnly, 0, false);
                     *self = Self::ReadOnly(ReadOnlyRole);
                     self.admit_waiting_clients(context, idle);
@@ -532,17 +537,17 @@ impl ServerRole {
         }
     }
 
-    /// Returns the role's next deadline, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> i64 {
+    /// Returns the role's next deadline.
+    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
         match self {
             Self::Idle(idle) => idle.poll_timeout(settings),
             Self::Leader(leading) => leading.poll_timeout(),
-            Self::Learner(_) | Self::ReadOnly(_) => i64::MAX,
+            Self::Learner(_) | Self::ReadOnly(_) => None,
         }
     }
 
     /// Returns the global sessions keyed by expiry time, if this server is the leader.
-    pub(crate) fn tracked_sessions(&self) -> Option<BTreeMap<i64, Vec<SessionId>>> {
+    pub(crate) fn tracked_sessions(&self) -> Option<BTreeMap<MonotonicMs, Vec<SessionId>>> {
         match self {
             Self::Leader(leading) => Some(leading.tracked_sessions()),
             Self::Idle(_) | Self::Learner(_) | Self::ReadOnly(_) => None,
@@ -588,6 +593,6 @@ fn publish_config(context: &mut EventContext<'_>) {
         let tree = &mut context.database.tree;
         warn_about_member_changes(tree, config);
         let (text, version) = (config.to_string(), Zxid(config.version));
-        tree.set_config(&text, version, context.now.wall_ms);
+        tree.set_config(&text, version, context.now.wall_ms.0);
     }
 }

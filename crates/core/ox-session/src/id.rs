@@ -5,6 +5,7 @@
 //! `SessionTrackerImpl.initializeNextSessionId`, `ZooKeeperServer.generatePasswd`;
 //! client-protocol.md 2.5.
 
+use ox_proto::time::WallMs;
 use ox_proto::{ServerId, SessionId};
 
 /// Returns the first session ID for `server` after a start at `clock_ms`; later IDs are
@@ -16,7 +17,7 @@ use ox_proto::{ServerId, SessionId};
 ///
 /// assert_eq!(first_session_id(ServerId(1), 0x14_242d), SessionId(0x0100_0014_242d_0000));
 /// ```
-pub fn first_session_id(server: ServerId, clock_ms: i64) -> SessionId {
+pub fn first_session_id(server: ServerId, WallMs(clock_ms): WallMs) -> SessionId {
     let clock = (clock_ms.cast_unsigned() << 24) >> 8;
     let id = (clock | (server.0.cast_unsigned() << 56)).cast_signed();
     // This value is reserved as the owner of containers.
@@ -63,7 +64,7 @@ mod tests {
             // The container owner value is skipped.
             (0x80, 0, 0x8000_0000_0000_0001),
         ] {
-            let first = first_session_id(ServerId(server), clock_ms);
+            let first = first_session_id(ServerId(server), WallMs(clock_ms));
             assert_eq!(first, SessionId(id.cast_signed()), "{server} {clock_ms:#x}");
         }
     }

@@ -7,13 +7,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 
 #[derive(Debug)]
 pub struct SessionTracker {
     tick_ms: i64,
     sessions: BTreeMap<SessionId, TrackedSession>,
     /// The session IDs, grouped into buckets by expiry time. Empty buckets are removed.
-    buckets: BTreeMap<i64, BTreeSet<SessionId>>,
+    buckets: BTreeMap<MonotonicMs, BTreeSet<SessionId>>,
 }
 
 #[derive(Debug)]
@@ -24,7 +25,7 @@ struct TrackedSession {
     /// The timeout negotiated with the client's latest connection.
     timeout_ms: i32,
     /// The expiry time of the session's bucket, or `None` if the session is closing.
-    expires: Option<i64>,
+    expires: Option<MonotonicMs>,
 }
 
 impl SessionTracker {
@@ -47,7 +48,7 @@ impl SessionTracker {
 
     /// Adds a session and starts its timeout. If the session already exists, only its timeout is
     /// restarted, and a session that is closing is not reopened.
-    pub fn open(&mut self, id: SessionId, timeout_ms: i32, now: i64) {
+    pub fn open(&mut self, id: SessionId, timeout_ms: i32, now: MonotonicMs) {
         if self.touch_session(id, None, now) || self.sessions.contains_key(&id) {
             return;
         }
@@ -64,7 +65,12 @@ impl SessionTracker {
     /// Restarts a session's timeout at `now`, optionally with a renegotiated timeout. Returns false
     /// and does nothing if the session is unknown or closing. The expiry time never moves backward,
     /// even if the activity is reported late.
-    pub fn touch_session(&mut self, id: SessionId, timeout_ms: Option<i32>, now: i64) -> bool {
+    pub fn touch_session(
+        &mut self,
+        id: SessionId,
+        timeout_ms: Option<i32>,
+        now: MonotonicMs,
+    ) -> bool {
         let Some(session) = self.sessions.get_mut(&id) else {
             return false;
         };
@@ -112,7 +118,7 @@ impl SessionTracker {
 
     /// Marks all expired sessions as closing and returns their IDs, ordered by expiry time and then
     /// by ID.
-    pub fn expire_sessions(&mut self, now: i64) -> Vec<SessionId> {
+    pub fn expire_sessions(&mut self, now: MonotonicMs) -> Vec<SessionId> {
         let mut expired = Vec::new();
         while let Some(bucket) = self.buckets.first_entry()
             && *bucket.key() <= now
@@ -134,7 +140,7 @@ impl SessionTracker {
     }
 
     /// Like [`Self::expire_sessions`], for only the first expired session.
-    pub fn expire_next(&mut self, now: i64) -> Option<SessionId> {
+    pub fn expire_next(&mut self, now: MonotonicMs) -> Option<SessionId> {
         let (_, bucket) = self.buckets.range(..=now).next()?;
         let id = *bucket.first()?;
         self.begin_close(id);
@@ -142,7 +148,7 @@ impl SessionTracker {
     }
 
     /// Returns when to call [`expire_sessions`](Self::expire_sessions) next, or `None` if no session can expire.
-    pub fn next_expiry(&self) -> Option<i64> {
+    pub fn next_expiry(&self) -> Option<MonotonicMs> {
         self.buckets.first_key_value().map(|(&expires, _)| expires)
     }
 
@@ -185,17 +191,18 @@ impl SessionTracker {
     }
 
     /// Returns the open sessions keyed by expiry time.
-    pub fn sessions_by_expiry(&self) -> BTreeMap<i64, Vec<SessionId>> {
-        let bucket =
-            |(&expires, ids): (&i64, &BTreeSet<_>)| (expires, ids.iter().copied().collect());
+    pub fn sessions_by_expiry(&self) -> BTreeMap<MonotonicMs, Vec<SessionId>> {
+        let bucket = |(&expires, ids): (&MonotonicMs, &BTreeSet<_>)| {
+            (expires, ids.iter().copied().collect())
+        };
         self.buckets.iter().map(bucket).collect()
     }
 
-    fn add_to_bucket(&mut self, id: SessionId, expiry_time_ms: i64) {
+    fn add_to_bucket(&mut self, id: SessionId, expiry_time_ms: MonotonicMs) {
         self.buckets.entry(expiry_time_ms).or_default().insert(id);
     }
 
-    fn remove_from_bucket(&mut self, id: SessionId, expiry_time_ms: i64) {
+    fn remove_from_bucket(&mut self, id: SessionId, expiry_time_ms: MonotonicMs) {
         let bucket = self
             .buckets
             .get_mut(&expiry_time_ms)
@@ -208,8 +215,9 @@ impl SessionTracker {
 }
 
 /// Returns a session's expiry time: the first multiple of the tick time after `now + timeout_ms`.
-fn compute_expiry_time(tick_ms: i64, timeout_ms: i32, now: i64) -> i64 {
-    (now.saturating_add(timeout_ms.into()).div_euclid(tick_ms) + 1).saturating_mul(tick_ms)
+fn compute_expiry_time(tick_ms: i64, timeout_ms: i32, now: MonotonicMs) -> MonotonicMs {
+    let ticks = now.saturating_add(timeout_ms.into()).0.div_euclid(tick_ms);
+    MonotonicMs((ticks + 1).saturating_mul(tick_ms))
 }
 
 #[cfg(test)]
@@ -240,10 +248,10 @@ mod tests {
             (4000, i64::MAX, i64::MAX),
         ] {
             let mut tracker = new_tracker();
-            tracker.open(SESSION_A, timeout_ms, now);
+            tracker.open(SESSION_A, timeout_ms, MonotonicMs(now));
             assert_eq!(
                 tracker.next_expiry(),
-                Some(expires),
+                Some(MonotonicMs(expires)),
                 "{timeout_ms} at {now}"
             );
         }
@@ -252,14 +260,14 @@ mod tests {
     #[test]
     fn session_expires_once_when_its_bucket_is_due() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
-        assert_eq!(tracker.expire_sessions(5999), []);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
+        assert_eq!(tracker.expire_sessions(MonotonicMs(5999)), []);
         assert!(tracker.is_open(SESSION_A));
-        assert_eq!(tracker.expire_sessions(6000), [SESSION_A]);
+        assert_eq!(tracker.expire_sessions(MonotonicMs(6000)), [SESSION_A]);
         assert!(!tracker.is_open(SESSION_A));
         assert_eq!(
             (
-                tracker.expire_sessions(9000),
+                tracker.expire_sessions(MonotonicMs(9000)),
                 tracker.next_expiry(),
                 tracker.len()
             ),
@@ -271,39 +279,42 @@ mod tests {
     fn expired_sessions_are_ordered_by_bucket_and_id() {
         let mut tracker = new_tracker();
         for (id, timeout_ms) in [(3, 9000), (9, 4000), (2, 4000)] {
-            tracker.open(SessionId(id), timeout_ms, 0);
+            tracker.open(SessionId(id), timeout_ms, MonotonicMs(0));
         }
-        assert_eq!(tracker.expire_sessions(10_000), [2, 9, 3].map(SessionId));
+        assert_eq!(
+            tracker.expire_sessions(MonotonicMs(10_000)),
+            [2, 9, 3].map(SessionId)
+        );
     }
 
     #[test]
     fn touch_restarts_the_timeout() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
-        assert!(tracker.touch_session(SESSION_A, None, 5000));
-        assert_eq!(tracker.expire_sessions(9999), []);
-        assert_eq!(tracker.expire_sessions(10_000), [SESSION_A]);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
+        assert!(tracker.touch_session(SESSION_A, None, MonotonicMs(5000)));
+        assert_eq!(tracker.expire_sessions(MonotonicMs(9999)), []);
+        assert_eq!(tracker.expire_sessions(MonotonicMs(10_000)), [SESSION_A]);
     }
 
     #[test]
     fn late_touch_does_not_shorten_the_timeout() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 5000);
-        assert!(tracker.touch_session(SESSION_A, None, 1000));
-        assert_eq!(tracker.next_expiry(), Some(10_000));
+        tracker.open(SESSION_A, 4000, MonotonicMs(5000));
+        assert!(tracker.touch_session(SESSION_A, None, MonotonicMs(1000)));
+        assert_eq!(tracker.next_expiry(), Some(MonotonicMs(10_000)));
     }
 
     #[test]
     fn renegotiated_timeout_applies_but_is_not_persisted() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 10_000, 0);
-        assert!(tracker.touch_session(SESSION_A, Some(4000), 0));
+        tracker.open(SESSION_A, 10_000, MonotonicMs(0));
+        assert!(tracker.touch_session(SESSION_A, Some(4000), MonotonicMs(0)));
         assert_eq!(
             (tracker.session_timeout_ms(SESSION_A), tracker.next_expiry()),
-            (Some(4000), Some(6000))
+            (Some(4000), Some(MonotonicMs(6000)))
         );
-        assert!(tracker.touch_session(SESSION_A, None, 2000));
-        assert_eq!(tracker.next_expiry(), Some(8000));
+        assert!(tracker.touch_session(SESSION_A, None, MonotonicMs(2000)));
+        assert_eq!(tracker.next_expiry(), Some(MonotonicMs(8000)));
         assert_eq!(
             tracker.session_timeouts().collect::<Vec<_>>(),
             [(SESSION_A, 10_000)]
@@ -313,12 +324,12 @@ mod tests {
     #[test]
     fn unknown_and_closing_sessions_cannot_be_touched() {
         let mut tracker = new_tracker();
-        assert!(!tracker.touch_session(SESSION_A, None, 0));
+        assert!(!tracker.touch_session(SESSION_A, None, MonotonicMs(0)));
         assert!(!tracker.begin_close(SESSION_A));
-        tracker.open(SESSION_A, 4000, 0);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
         assert!(tracker.begin_close(SESSION_A));
         assert!(!tracker.begin_close(SESSION_A));
-        assert!(!tracker.touch_session(SESSION_A, Some(9000), 0));
+        assert!(!tracker.touch_session(SESSION_A, Some(9000), MonotonicMs(0)));
         assert_eq!(
             (
                 tracker.session_timeout_ms(SESSION_A),
@@ -331,11 +342,14 @@ mod tests {
     #[test]
     fn closing_session_neither_expires_nor_reopens() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
         tracker.begin_close(SESSION_A);
-        tracker.open(SESSION_A, 4000, 0);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
         assert_eq!(
-            (tracker.is_open(SESSION_A), tracker.expire_sessions(60_000)),
+            (
+                tracker.is_open(SESSION_A),
+                tracker.expire_sessions(MonotonicMs(60_000))
+            ),
             (false, vec![])
         );
     }
@@ -343,18 +357,18 @@ mod tests {
     #[test]
     fn opening_a_known_session_touches_it() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
-        tracker.open(SESSION_A, 30_000, 2000);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
+        tracker.open(SESSION_A, 30_000, MonotonicMs(2000));
         assert_eq!(
             (tracker.session_timeout_ms(SESSION_A), tracker.next_expiry()),
-            (Some(4000), Some(8000))
+            (Some(4000), Some(MonotonicMs(8000)))
         );
     }
 
     #[test]
     fn removed_session_is_unknown() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
         assert!(tracker.remove(SESSION_A));
         assert!(!tracker.remove(SESSION_A));
         assert!(tracker.is_empty());
@@ -367,14 +381,14 @@ mod tests {
     #[test]
     fn dump_lists_sessions_by_expiry_time() {
         let mut tracker = new_tracker();
-        tracker.open(SESSION_A, 4000, 0);
-        tracker.open(SESSION_B, 4000, 100);
-        tracker.open(SessionId(5), 9000, 0);
-        tracker.open(SessionId(6), 9000, 0);
+        tracker.open(SESSION_A, 4000, MonotonicMs(0));
+        tracker.open(SESSION_B, 4000, MonotonicMs(100));
+        tracker.open(SessionId(5), 9000, MonotonicMs(0));
+        tracker.open(SessionId(6), 9000, MonotonicMs(0));
         tracker.begin_close(SessionId(6));
         let expected = BTreeMap::from([
-            (6000, vec![SESSION_B, SESSION_A]),
-            (10_000, vec![SessionId(5)]),
+            (MonotonicMs(6000), vec![SESSION_B, SESSION_A]),
+            (MonotonicMs(10_000), vec![SessionId(5)]),
         ]);
         assert_eq!(tracker.sessions_by_expiry(), expected);
     }
@@ -389,15 +403,15 @@ mod tests {
             let mut now = 0;
             for (id, passed, timeout_ms) in steps {
                 now += passed;
-                for id in tracker.expire_sessions(now) {
+                for id in tracker.expire_sessions(MonotonicMs(now)) {
                     let due: i64 = due.remove(&id).expect("only a live session expires");
                     prop_assert!(due < now);
                     tracker.remove(id);
                 }
                 prop_assert!(due.values().all(|due| now <= due + 2000), "{now} {due:?}");
                 let id = SessionId(id);
-                tracker.open(id, timeout_ms, now);
-                tracker.touch_session(id, Some(timeout_ms), now);
+                tracker.open(id, timeout_ms, MonotonicMs(now));
+                tracker.touch_session(id, Some(timeout_ms), MonotonicMs(now));
                 due.insert(id, now + i64::from(timeout_ms));
             }
         }

@@ -3,6 +3,7 @@
 //! Invariant: the state is durable before the server votes or serves. Source: `QuorumPeer.loadDataBase`,
 //! `FileTxnSnapLog.restore`; storage.md 8.
 
+use ox_proto::time::WallMs;
 use ox_proto::{
     ClusterId, DataDirMetadata, DataLineage, DataLossKind, DataState, FenceReason,
     LastZxidAndDigest, Txn, Zxid,
@@ -364,7 +365,7 @@ fn advance_standalone_epoch(
     let highest = files
         .highest_stored_epoch()?
         .max(loaded.state.tree.last_zxid().epoch());
-    let epoch = min_recovery_epoch(settings.now_ms).max(highest.saturating_add(1));
+    let epoch = min_recovery_epoch(WallMs(settings.now_ms)).max(highest.saturating_add(1));
     if i32::try_from(epoch).is_err() {
         return Ok(loaded);
     }
@@ -531,7 +532,7 @@ fn build_startup_state(
         term_history: terms.map(|[term, last]| TermEnd { term, last }).collect(),
         acked_up_to: last_acked_zxid,
         repairs: settings.member.is_some_and(|member| member.repairs),
-        now_ms: settings.now_ms,
+        now_ms: WallMs(settings.now_ms),
         advice: advice::general_recovery_advice(dirs, settings).into(),
     }
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     DataState, EnsembleConfig, MemberRole, PeerState, ReconfigRules, RecoveryCommand, ServerId,
     Zxid,
@@ -256,11 +257,11 @@ fn can_elect_leader(servers: &[i64]) -> bool {
         .iter()
         .map(|&own| (ServerId(own), restarted_member(own)))
         .collect();
-    let mut now = 0;
+    let mut now = MonotonicMs::START;
     for peer in peers.values_mut() {
         peer.start(now);
     }
-    while now < 60_000 {
+    while now < MonotonicMs(60_000) {
         let mut due = Vec::new();
         for (&from, peer) in &mut peers {
             while let Some(output) = peer.poll_output() {
@@ -287,9 +288,9 @@ fn can_elect_leader(servers: &[i64]) -> bool {
             return true;
         }
         if due.is_empty() {
-            now = peers.values().map(Peer::poll_timeout).min().unwrap();
+            now = peers.values().filter_map(Peer::poll_timeout).min().unwrap();
             for peer in peers.values_mut() {
-                if peer.poll_timeout() <= now {
+                if now.has_reached(peer.poll_timeout()) {
                     peer.handle_input(now, PeerInput::Timeout { delivered: true });
                 }
             }

@@ -8,6 +8,7 @@
 
 use std::collections::VecDeque;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, ServerId, Zxid};
 
 use crate::quorum::{AckTracker, RequiredQuorums};
@@ -30,7 +31,7 @@ pub(crate) struct BroadcastState {
     /// The last durable zxid in the local log.
     flushed: Zxid,
     /// When the local disk last made progress, or `None` if it has nothing to write.
-    unflushed_since: Option<i64>,
+    unflushed_since: Option<MonotonicMs>,
     /// The last committed zxid, or the starting zxid if nothing has been committed.
     committed: Zxid,
     /// Uncommitted proposals, oldest first.
@@ -75,7 +76,7 @@ impl BroadcastState {
     /// # Panics
     /// Panics if `zxid` does not follow the previous proposal.
     #[inline]
-    pub(crate) fn add_proposal(&mut self, zxid: Zxid, now: i64) {
+    pub(crate) fn add_proposal(&mut self, zxid: Zxid, now: MonotonicMs) {
         assert!(
             zxid.follows(self.last_proposed),
             "proposal order: {zxid} after {}",
@@ -89,7 +90,7 @@ impl BroadcastState {
     }
 
     /// Records that the local log is durable up to `zxid`.
-    pub(crate) fn on_flushed(&mut self, zxid: Zxid, now: i64) {
+    pub(crate) fn on_flushed(&mut self, zxid: Zxid, now: MonotonicMs) {
         self.flushed = self.flushed.max(zxid);
         self.unflushed_since = (self.flushed < self.last_proposed).then_some(now);
     }
@@ -186,7 +187,7 @@ impl BroadcastState {
     }
 
     /// Returns when the local disk last made progress, or `None` if it has nothing to write.
-    pub(crate) fn unflushed_since(&self) -> Option<i64> {
+    pub(crate) fn unflushed_since(&self) -> Option<MonotonicMs> {
         self.unflushed_since
     }
 
@@ -230,8 +231,10 @@ mod tests {
         let mut seen = Vec::new();
         for step in script {
             match *step {
-                Propose(counter) => broadcast.add_proposal(zxid_in_epoch_1(counter), 0),
-                Flushed(counter) => broadcast.on_flushed(zxid_in_epoch_1(counter), 0),
+                Propose(counter) => {
+                    broadcast.add_proposal(zxid_in_epoch_1(counter), MonotonicMs(0))
+                }
+                Flushed(counter) => broadcast.on_flushed(zxid_in_epoch_1(counter), MonotonicMs(0)),
                 Ack(server, counter) => {
                     broadcast.record_ack(ServerId(server), zxid_in_epoch_1(counter));
                 }
@@ -329,11 +332,11 @@ mod tests {
         let new = Arc::new(new);
         let of_old = RequiredQuorums::new([Arc::clone(&old)]);
         let mut broadcast = BroadcastState::new(ServerId(1), of_old, zxid_in_epoch_1(0));
-        broadcast.add_proposal(zxid_in_epoch_1(1), 0);
+        broadcast.add_proposal(zxid_in_epoch_1(1), MonotonicMs(0));
         broadcast.set_quorums(RequiredQuorums::from_configs(&old, &new), false);
-        broadcast.add_proposal(zxid_in_epoch_1(2), 0);
-        broadcast.add_proposal(zxid_in_epoch_1(3), 0);
-        broadcast.on_flushed(zxid_in_epoch_1(3), 0);
+        broadcast.add_proposal(zxid_in_epoch_1(2), MonotonicMs(0));
+        broadcast.add_proposal(zxid_in_epoch_1(3), MonotonicMs(0));
+        broadcast.on_flushed(zxid_in_epoch_1(3), MonotonicMs(0));
         let committed = |broadcast: &mut BroadcastState| {
             let next = broadcast.poll_commit(|_| false);
             next.map(|(zxid, acks)| (zxid.counter(), acks))
@@ -365,8 +368,8 @@ mod tests {
     fn nothing_commits_after_handover() {
         let quorums = RequiredQuorums::new([Arc::new(config_with_voters(1))]);
         let mut broadcast = BroadcastState::new(ServerId(1), quorums, zxid_in_epoch_1(0));
-        broadcast.add_proposal(zxid_in_epoch_1(1), 0);
-        broadcast.on_flushed(zxid_in_epoch_1(1), 0);
+        broadcast.add_proposal(zxid_in_epoch_1(1), MonotonicMs(0));
+        broadcast.on_flushed(zxid_in_epoch_1(1), MonotonicMs(0));
         broadcast.stop();
         assert!(broadcast.poll_commit(|_| false).is_none());
     }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, Zxid};
 
 use crate::configs::{ConfigActivation, ConfigState};
@@ -18,9 +19,9 @@ use crate::settings::ZabSettings;
 /// The server state that the leader or learner borrows while it handles one event.
 pub(crate) struct RoleContext<'a> {
     /// The current monotonic time, in milliseconds.
-    pub(crate) now: i64,
+    pub(crate) now: MonotonicMs,
     /// The current Unix time, in milliseconds.
-    pub(crate) wall_ms: i64,
+    pub(crate) wall_ms: WallMs,
     pub(crate) recovery: &'a Recovery,
     pub(crate) settings: &'a ZabSettings,
     pub(crate) configs: &'a mut ConfigState,

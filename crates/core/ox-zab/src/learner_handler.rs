@@ -4,6 +4,7 @@
 //! `LearnerHandler.java`; quorum.md 6.3.
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
@@ -53,8 +54,8 @@ pub(crate) struct LearnerHandler {
     /// lists it as a voter.
     pub(crate) votes: bool,
     pub(crate) state: HandlerState,
-    /// When the learner's last packet arrived, in monotonic milliseconds.
-    pub(crate) last_packet_at: i64,
+    /// When the learner's last packet arrived.
+    pub(crate) last_packet_at: MonotonicMs,
     /// Whether proposals and commits are forwarded to the learner.
     pub(crate) forwards: bool,
     /// Packets buffered until UPTODATE is sent, because learners running ZooKeeper 3.9.2 or older
@@ -70,7 +71,7 @@ pub(crate) struct LearnerHandler {
     sent: Zxid,
     /// The time at which the learner last made progress in acknowledging proposals, or `None` if it
     /// has no unacknowledged proposals.
-    unacknowledged_since: Option<i64>,
+    unacknowledged_since: Option<MonotonicMs>,
     /// The zxid of the newest proposal that the learner has acknowledged.
     acked: Zxid,
     /// Whether the learner has been sent a [`Signal`](crate::signal::Signal).
@@ -86,7 +87,7 @@ pub(crate) struct LearnerHandler {
 }
 
 impl LearnerHandler {
-    fn new(now: i64) -> Self {
+    fn new(now: MonotonicMs) -> Self {
         Self {
             server: ServerId(0),
             votes: false,
@@ -134,12 +135,12 @@ impl LearnerHandler {
         self.buffered_bytes + self.buffered.len() * size_of::<QuorumPacket>()
     }
 
-    pub(crate) fn on_proposal_sent(&mut self, zxid: Zxid, now: i64) {
+    pub(crate) fn on_proposal_sent(&mut self, zxid: Zxid, now: MonotonicMs) {
         self.sent = zxid;
         self.unacknowledged_since.get_or_insert(now);
     }
 
-    pub(crate) fn on_ack(&mut self, zxid: Zxid, now: i64) {
+    pub(crate) fn on_ack(&mut self, zxid: Zxid, now: MonotonicMs) {
         self.acked = zxid;
         self.unacknowledged_since = (zxid < self.sent).then_some(now);
     }
@@ -151,13 +152,13 @@ impl LearnerHandler {
 
     /// Returns whether the learner has a proposal that has been unacknowledged since before the
     /// cutoff time `limit`.
-    pub(crate) fn is_lagging(&self, limit: i64) -> bool {
+    pub(crate) fn is_lagging(&self, limit: MonotonicMs) -> bool {
         self.state == HandlerState::Serving
             && self.unacknowledged_since.is_some_and(|since| since < limit)
     }
 
     /// Marks the learner as serving, restarts its timeouts, and returns the buffered packets.
-    fn mark_serving(&mut self, now: i64) -> Vec<QuorumPacket> {
+    fn mark_serving(&mut self, now: MonotonicMs) -> Vec<QuorumPacket> {
         self.state = HandlerState::Serving;
         self.last_packet_at = now;
         self.unacknowledged_since = self.unacknowledged_since.map(|_| now);

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
@@ -60,7 +61,7 @@ pub(crate) struct ObserverMaster {
     /// Empty without a `summary`.
     origins: SessionOrigins,
     /// When observers are pinged next.
-    next_ping: i64,
+    next_ping: MonotonicMs,
 }
 
 impl ObserverMaster {
@@ -358,7 +359,7 @@ impl ObserverMaster {
         }
     }
 
-    pub(crate) fn poll_timeout(&self) -> i64 {
+    pub(crate) fn poll_timeout(&self) -> MonotonicMs {
         self.next_ping
     }
 

@@ -14,6 +14,7 @@ mod requests;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ox_proto::time::{MonotonicMs, WallMs, earlier};
 use ox_proto::{EnsembleConfig, EnsembleMember, MemberRole, ServerId, Zxid};
 
 use crate::configs::ConfigState;
@@ -66,6 +67,7 @@ pub struct InitialMembership {
 ///
 /// ```
 /// # use std::{collections::VecDeque, sync::Arc};
+/// # use ox_proto::time::MonotonicMs;
 /// # use ox_proto::{EnsembleConfig, MemberRole, ServerId, Zxid};
 /// # use ox_zab::*;
 /// # let settings = ZabSettings::with_tick_ms(ServerId(1), 1000);
@@ -86,7 +88,7 @@ pub struct InitialMembership {
 /// let mut peer = Peer::new_member(settings, membership, history);
 /// // Pending inputs. In this example, only the disk produces any.
 /// let mut inputs = VecDeque::new();
-/// let mut now = 0;
+/// let mut now = MonotonicMs::START;
 /// peer.start(now);
 /// let epoch = 'serving: loop {
 ///     while let Some(output) = peer.poll_output() {
@@ -98,7 +100,7 @@ pub struct InitialMembership {
 ///         }
 ///     }
 ///     let input = inputs.pop_front().unwrap_or_else(|| {
-///         now = peer.poll_timeout();
+///         now = peer.poll_timeout().expect("a timer is set");
 ///         PeerInput::Timeout { delivered: true }
 ///     });
 ///     peer.handle_input(now, input);
@@ -125,8 +127,8 @@ pub struct Peer {
     was_unreachable: bool,
     /// Whether a standalone server has reported that it has no zxids left.
     is_exhausted: bool,
-    /// The earliest start of the next election, in monotonic milliseconds.
-    election_at: i64,
+    /// The earliest start of the next election.
+    election_at: MonotonicMs,
     /// The number of disk requests in flight.
     disk_requests: usize,
     /// Whether the in-memory database differs from the disk: it has been discarded, or contains a
@@ -143,14 +145,14 @@ pub struct Peer {
     held: Option<HeldEpoch>,
     /// The leader of the held epoch, until it sends a vote.
     silent_leader: Option<ServerId>,
-    /// When bytes last arrived from another member, in monotonic milliseconds.
-    heard_at: i64,
+    /// When bytes last arrived from another member.
+    heard_at: Option<MonotonicMs>,
     pending_links: PendingLinks,
     /// Selects the server that this peer connects to when it is an observer.
     masters: MasterSelector,
     recovery: Recovery,
     /// The current Unix time, in milliseconds.
-    wall_ms: i64,
+    wall_ms: WallMs,
     outputs: VecDeque<PeerOutput>,
 }
 
@@ -215,18 +217,18 @@ impl Peer {
             failures: 0,
             was_unreachable: false,
             is_exhausted: false,
-            election_at: i64::MIN,
+            election_at: MonotonicMs::START,
             disk_requests: 0,
             needs_reload: false,
             needs_snapshot: false,
             min_epoch: 0,
             held: None,
             silent_leader: None,
-            heard_at: i64::MAX,
+            heard_at: None,
             pending_links: PendingLinks::default(),
             masters,
             recovery: Recovery::default(),
-            wall_ms: 0,
+            wall_ms: WallMs::default(),
             outputs: VecDeque::new(),
         }
     }
@@ -265,7 +267,7 @@ impl Peer {
 
     /// Starts the peer. An ensemble member starts an election, and a standalone server starts
     /// serving.
-    pub fn start(&mut self, now: i64) {
+    pub fn start(&mut self, now: MonotonicMs) {
         if self.configs.has_pending_config() {
             self.split_role_and_context(now).1.publish_members();
         }
@@ -286,14 +288,14 @@ impl Peer {
     }
 
     /// Sets the Unix time in milliseconds, for the timestamp of a transfer's last transaction.
-    pub fn set_wall_time(&mut self, wall_ms: i64) {
+    pub fn set_wall_time(&mut self, wall_ms: WallMs) {
         self.wall_ms = wall_ms;
     }
 
-    /// Handles one input event. `now` is in monotonic milliseconds.
-    pub fn handle_input(&mut self, now: i64, input: PeerInput) {
+    /// Handles one input event.
+    pub fn handle_input(&mut self, now: MonotonicMs, input: PeerInput) {
         match input {
-            PeerInput::Received { .. } | PeerInput::Receiving { .. } => self.heard_at = now,
+            PeerInput::Received { .. } | PeerInput::Receiving { .. } => self.heard_at = Some(now),
             _ => self.update_shared_state(now, &input),
         }
         match self.state {
@@ -308,7 +310,7 @@ impl Peer {
     /// `last_zxid` is the last zxid of the restored data, and `highest_zxid` is the highest zxid
     /// that its znodes refer to. A leader steps down, is re-elected because its data is the newest,
     /// and then synchronizes the other members.
-    pub fn on_restored(&mut self, now: i64, last_zxid: Zxid, highest_zxid: Zxid) {
+    pub fn on_restored(&mut self, now: MonotonicMs, last_zxid: Zxid, highest_zxid: Zxid) {
         self.history.reset_to_snapshot(last_zxid);
         self.recovery.on_restored();
         match &self.state {
@@ -350,13 +352,13 @@ impl Peer {
     /// Updates the role-independent state before the current role handles an `input` other than a
     /// packet.
     #[inline(never)]
-    fn update_shared_state(&mut self, now: i64, input: &PeerInput) {
+    fn update_shared_state(&mut self, now: MonotonicMs, input: &PeerInput) {
         match *input {
             PeerInput::Notification {
                 from,
                 ref notification,
             } => {
-                self.heard_at = now;
+                self.heard_at = Some(now);
                 self.silent_leader.take_if(|it| *it == from);
                 self.with_recovery(now, |it, view| it.on_peer_status(view, from, notification));
                 self.with_recovery(now, |it, view| it.on_vote(view, from, notification));
@@ -392,7 +394,7 @@ impl Peer {
     }
 
     /// Handles a completed disk request.
-    fn on_disk_completion(&mut self, now: i64, completion: DiskCompletion) {
+    fn on_disk_completion(&mut self, now: MonotonicMs, completion: DiskCompletion) {
         self.disk_requests = self.disk_requests.saturating_sub(1);
         match completion {
             DiskCompletion::EpochAccepted(epoch) => {
@@ -456,26 +458,23 @@ impl Peer {
         }
     }
 
-    /// Returns when [`PeerInput::Timeout`] is due, in monotonic milliseconds.
-    pub fn poll_timeout(&self) -> i64 {
+    /// Returns when [`PeerInput::Timeout`] is due.
+    pub fn poll_timeout(&self) -> Option<MonotonicMs> {
         match &self.state {
-            RoleState::Standalone(_) => i64::MAX,
-            RoleState::Waiting if self.is_disk_idle() => self.election_at,
-            RoleState::Waiting => i64::MAX,
+            RoleState::Standalone(_) => None,
+            RoleState::Waiting if self.is_disk_idle() => Some(self.election_at),
+            RoleState::Waiting => None,
             RoleState::Learning(learner) => learner.poll_timeout(),
-            RoleState::Looking => {
-                let deadlines = [
-                    self.election.poll_timeout(),
-                    self.recovery.dispute_deadline(),
-                ];
-                deadlines.into_iter().flatten().min().unwrap_or(i64::MAX)
-            }
-            RoleState::Leading(leader) => leader.poll_timeout(),
+            RoleState::Looking => earlier(
+                self.election.poll_timeout(),
+                self.recovery.dispute_deadline(),
+            ),
+            RoleState::Leading(leader) => Some(leader.poll_timeout()),
         }
     }
 
     /// Passes an event to the leader, and starts an election if it steps down.
-    fn handle_as_leader(&mut self, now: i64, input: PeerInput) {
+    fn handle_as_leader(&mut self, now: MonotonicMs, input: PeerInput) {
         let is_timeout = matches!(input, PeerInput::Timeout { .. });
         let is_first_write = matches!(input, PeerInput::Flushed(zxid) if zxid.counter() == 1);
         let (state, mut cx) = self.split_role_and_context(now);
@@ -503,7 +502,7 @@ impl Peer {
 
     /// Passes an event to the learner, and starts an election if the learner disconnects from its
     /// leader.
-    fn handle_as_learner(&mut self, now: i64, mut input: PeerInput) {
+    fn handle_as_learner(&mut self, now: MonotonicMs, mut input: PeerInput) {
         self.inspect_leader_input(now, &mut input);
         let (state, mut cx) = self.split_role_and_context(now);
         let RoleState::Learning(learner) = state else {
@@ -516,7 +515,7 @@ impl Peer {
         self.drain_election_outputs(now);
     }
 
-    fn disconnect_from_leader(&mut self, now: i64, reason: &DisconnectReason) {
+    fn disconnect_from_leader(&mut self, now: MonotonicMs, reason: &DisconnectReason) {
         let RoleState::Learning(learner) = &self.state else {
             return;
         };
@@ -542,7 +541,7 @@ impl Peer {
         }
     }
 
-    fn step_down(&mut self, now: i64, reason: &StepDownReason) {
+    fn step_down(&mut self, now: MonotonicMs, reason: &StepDownReason) {
         if let StepDownReason::HigherAcceptedEpoch(epoch) = *reason {
             self.min_epoch = self.min_epoch.max(epoch);
         }
@@ -556,7 +555,7 @@ impl Peer {
     /// Propagates configuration changes. Once this server is serving clients as leader or learner,
     /// also updates its vote with the established epoch.
     #[inline]
-    fn publish_role_once_serving(&mut self, now: i64) {
+    fn publish_role_once_serving(&mut self, now: MonotonicMs) {
         self.propagate_configs();
         if !self.is_established {
             self.establish_epoch_if_serving(now);
@@ -564,7 +563,7 @@ impl Peer {
     }
 
     #[cold]
-    fn establish_epoch_if_serving(&mut self, now: i64) {
+    fn establish_epoch_if_serving(&mut self, now: MonotonicMs) {
         let epoch = match &self.state {
             RoleState::Leading(leader) if leader.is_serving() => leader.epoch(),
             RoleState::Learning(learner) if learner.is_serving() => learner.epoch(),
@@ -596,7 +595,7 @@ impl Peer {
     }
 
     #[inline]
-    fn split_role_and_context(&mut self, now: i64) -> (&mut RoleState, RoleContext<'_>) {
+    fn split_role_and_context(&mut self, now: MonotonicMs) -> (&mut RoleState, RoleContext<'_>) {
         let context = RoleContext {
             now,
             wall_ms: self.wall_ms,

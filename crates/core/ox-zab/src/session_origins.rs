@@ -55,6 +55,7 @@ impl SessionOrigins {
 #[cfg(test)]
 mod tests {
     use ox_jute::Jute as _;
+    use ox_proto::time::WallMs;
     use ox_proto::{TxnHeader, Zxid};
 
     use super::*;
@@ -62,7 +63,7 @@ mod tests {
 
     #[test]
     fn session_is_tracked_until_it_closes() {
-        let header = no_op_txn(SessionId(7), Zxid(1), 0).header;
+        let header = no_op_txn(SessionId(7), Zxid(1), WallMs(0)).header;
         let encode = |op: OpCode| {
             let mut bytes = Vec::new();
             TxnHeader { op, ..header }.encode(&mut bytes);

@@ -5,6 +5,7 @@
 //! learner probes its leader by revalidating a session that cannot exist.
 
 use bytes::Bytes;
+use ox_proto::time::WallMs;
 use ox_proto::{
     ClusterId, DataStatus, ErrorCode, ErrorTxn, OpCode, PacketType, QuorumPacket, ServerId,
     SessionId, Txn, TxnHeader, TxnRecord, Zxid,
@@ -132,7 +133,7 @@ pub fn revalidation_response(session: SessionId, is_valid: bool) -> QuorumPacket
 
 /// Returns a transaction that changes nothing. It records that `session` has moved or, without a
 /// session, that leadership is being transferred.
-pub fn no_op_txn(session: SessionId, zxid: Zxid, time: i64) -> TxnRecord {
+pub fn no_op_txn(session: SessionId, zxid: Zxid, WallMs(time): WallMs) -> TxnRecord {
     TxnRecord {
         header: TxnHeader {
             client_id: session,

@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{DataStatus, EnsembleConfig, MemberRole, Notification, PeerState, ServerId, Zxid};
 use ox_zab::{Election, ElectionOutput, ElectionSettings, ElectionTiming};
 
@@ -32,7 +33,7 @@ fn read_captured_messages(stream: &str) -> Vec<Vec<u8>> {
 /// traffic is replayed.
 struct ReplayedServer {
     election: Election,
-    now_ms: i64,
+    now_ms: MonotonicMs,
     sent: Vec<(ServerId, Vec<u8>)>,
 }
 
@@ -54,7 +55,7 @@ impl ReplayedServer {
         };
         Self {
             election: Election::new(settings),
-            now_ms: 0,
+            now_ms: MonotonicMs::START,
             sent: Vec::new(),
         }
     }

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ox_jute::Jute;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     EnsembleConfig, MemberRole, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid,
 };
@@ -117,7 +118,7 @@ impl ReplayedFollower {
             sent_to_observer: Vec::new(),
             states: 0,
         };
-        follower.peer.start(0);
+        follower.peer.start(MonotonicMs(0));
         let notification = Notification {
             state: Some(PeerState::Looking),
             leader: LEADER_ID,
@@ -139,7 +140,7 @@ impl ReplayedFollower {
     }
 
     fn handle_input(&mut self, input: PeerInput) {
-        self.peer.handle_input(0, input);
+        self.peer.handle_input(MonotonicMs(0), input);
         self.process_outputs();
     }
 
@@ -159,7 +160,7 @@ impl ReplayedFollower {
                 }) => self.states += 1,
                 PeerOutput::Core(ProcessorAction::Append { record, .. }) => {
                     self.peer
-                        .handle_input(0, PeerInput::Flushed(record.header.zxid));
+                        .handle_input(MonotonicMs(0), PeerInput::Flushed(record.header.zxid));
                 }
                 PeerOutput::Disk(request) => {
                     let done = match *request {
@@ -170,7 +171,8 @@ impl ReplayedFollower {
                         }
                         other => panic!("unexpected {other:?}"),
                     };
-                    self.peer.handle_input(0, PeerInput::Done(done));
+                    self.peer
+                        .handle_input(MonotonicMs(0), PeerInput::Done(done));
                 }
                 _ => {}
             }
@@ -202,7 +204,7 @@ impl ReplayedFollower {
     fn replay_client_requests(&mut self, byte_range: Range<usize>) {
         let stream = CapturedStream::read("008-learner-1-to-2.c2s");
         for packet in parse_packets(&stream.bytes[byte_range]) {
-            self.peer.send_to_leader(0, packet);
+            self.peer.send_to_leader(MonotonicMs(0), packet);
         }
         self.process_outputs();
     }

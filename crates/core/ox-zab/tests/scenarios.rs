@@ -19,6 +19,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     DataStatus, EnsembleConfig, EnsembleMember, ErrorTxn, LearnerInfo, MemberRole, Notification,
     OpCode, PacketType, PeerState, QuorumPacket, ServerId, SessionId, Txn, TxnHeader, TxnRecord,
@@ -132,7 +133,7 @@ fn run_script(script: &str) -> String {
             ([], _) => {}
             (["start"], runner) => {
                 let peer = runner.insert(setup.build());
-                peer.peer.start(0);
+                peer.peer.start(MonotonicMs(0));
                 peer.record_outputs(&mut transcript);
             }
             (words, None) => setup.apply_directive(words),
@@ -288,20 +289,23 @@ impl ScenarioSetup {
         let mut startup = StartupState::default();
         startup.metadata.proposed_cluster.ensemble = 7;
         peer.set_startup_state(startup);
-        ScenarioRunner { peer, now: 0 }
+        ScenarioRunner {
+            peer,
+            now: MonotonicMs::START,
+        }
     }
 }
 
 struct ScenarioRunner {
     peer: Peer,
-    now: i64,
+    now: MonotonicMs,
 }
 
 impl ScenarioRunner {
     fn run_step(&mut self, words: &[&str], transcript: &mut String) {
         let input = match *words {
             ["at", now] => {
-                self.now = parse_number(now);
+                self.now = MonotonicMs(parse_number(now));
                 return;
             }
             ["propose"] => {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_replica::CurrentTime;
 
 /// A monotonic clock that starts at server startup.
@@ -20,8 +21,8 @@ impl ServerClock {
     /// Returns the monotonic and wall-clock time for the request processor.
     pub(crate) fn now(self) -> CurrentTime {
         CurrentTime {
-            monotonic_ms: duration_ms(self.start.elapsed()),
-            wall_ms: wall_ms(),
+            monotonic_ms: MonotonicMs(duration_ms(self.start.elapsed())),
+            wall_ms: WallMs(wall_ms()),
         }
     }
 
@@ -30,8 +31,14 @@ impl ServerClock {
         i64::try_from(self.start.elapsed().as_micros()).unwrap_or(i64::MAX)
     }
 
-    /// Converts a monotonic timestamp of the request processor to an [`Instant`].
-    pub(crate) fn to_instant(self, monotonic_ms: i64) -> Instant {
+    /// Returns the monotonic time, without reading the wall clock.
+    pub(crate) fn monotonic_ms(self) -> MonotonicMs {
+        MonotonicMs(self.elapsed_micros() / 1000)
+    }
+
+    /// Converts a deadline of the core to an [`Instant`], which is never reached if there is none.
+    pub(crate) fn to_instant(self, deadline: Option<MonotonicMs>) -> Instant {
+        let monotonic_ms = deadline.map_or(i64::MAX, |deadline| deadline.0);
         self.start + Duration::from_millis(u64::try_from(monotonic_ms).unwrap_or(0))
     }
 }

@@ -106,8 +106,9 @@ impl ServerContext {
     /// Records activity on a client's session, so that it does not expire while its requests bypass
     /// or wait for the request processor.
     pub(crate) fn touch_session(&self, client: &Arc<ClientHandle>) {
-        let now_ms = self.clock.elapsed_micros() / 1000;
-        self.clients.touches.touch(client, now_ms);
+        self.clients
+            .touches
+            .touch(client, self.clock.monotonic_ms());
     }
 }
 

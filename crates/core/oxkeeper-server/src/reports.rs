@@ -9,6 +9,7 @@ use std::{fs, io, path::Path};
 
 use ox_config::{Config, EnsembleSettings};
 use ox_metrics::{LeaderReport, PeerReport, ServerReport, process};
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, MemberRole, ServerId, SessionId};
 use ox_replica::{ServerMode, TrackedSessions};
 use tokio::sync::{mpsc, oneshot};
@@ -199,10 +200,10 @@ pub(crate) async fn dump_sessions(
     };
     let now = wall_ms();
     let since_start = context.clock.now().monotonic_ms;
-    let by_date = |buckets: BTreeMap<i64, Vec<SessionId>>| {
+    let by_date = |buckets: BTreeMap<MonotonicMs, Vec<SessionId>>| {
         let dates = buckets.into_iter();
         dates
-            .map(|(at, ids)| (now - since_start + at, ids))
+            .map(|(at, ids)| (now + (at - since_start), ids))
             .collect()
     };
     let (ephemerals, global) = {

@@ -2,6 +2,7 @@
 //!
 //! The monotonic clock never decreases. The wall clock may jump in either direction.
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_replica::CurrentTime;
 
 /// Initial wall clock time (in 2027), in milliseconds since the Unix epoch.
@@ -23,8 +24,8 @@ pub(crate) struct SimClock {
 impl SimClock {
     pub(crate) fn read_at(self, now: i64) -> CurrentTime {
         CurrentTime {
-            monotonic_ms: self.monotonic_micros(now) / 1000,
-            wall_ms: INITIAL_WALL_CLOCK_MS + now / 1000 + self.wall_offset_ms,
+            monotonic_ms: MonotonicMs(self.monotonic_micros(now) / 1000),
+            wall_ms: WallMs(INITIAL_WALL_CLOCK_MS + now / 1000 + self.wall_offset_ms),
         }
     }
 
@@ -35,8 +36,8 @@ impl SimClock {
     }
 
     /// Returns the earliest virtual time at which the monotonic clock reads `monotonic_ms`.
-    pub(crate) fn virtual_time_at(self, monotonic_ms: i64) -> i64 {
-        let micros = monotonic_ms.saturating_mul(1000);
+    pub(crate) fn virtual_time_at(self, monotonic_ms: MonotonicMs) -> i64 {
+        let micros = monotonic_ms.0.saturating_mul(1000);
         if micros > i64::MAX / 4 {
             return i64::MAX;
         }

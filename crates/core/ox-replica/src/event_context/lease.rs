@@ -11,6 +11,7 @@
 use std::collections::VecDeque;
 
 use ox_proto::SessionId;
+use ox_proto::time::{MonotonicMs, earlier};
 use ox_session::ClientId;
 
 use crate::clients::{ClientState, SessionActivity};
@@ -26,128 +27,129 @@ const MIN_INTERVAL_MS: i64 = 20;
 /// The maximum number of unanswered probes. They span a quarter of the shortest session's timeout.
 const MAX_PENDING_PROBES: usize = 8;
 
-/// What a quorum has confirmed about one connection's session. Times are in monotonic milliseconds.
+/// What a quorum has confirmed about one connection's session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionLease {
     /// The latest activity that a leader is known to have received.
-    pub confirmed_ms: i64,
+    pub confirmed_ms: MonotonicMs,
     /// The negotiated session timeout.
     pub timeout_ms: i32,
 }
 
 impl SessionLease {
-    /// The value of `confirmed_ms` for a connection that needs no lease.
-    pub const UNLIMITED: i64 = i64::MAX;
-
     /// Returns whether activity at `at_ms` must reach the request processor without delay, because
     /// the next periodic probe would confirm it too late.
-    pub fn is_urgent(self, at_ms: i64) -> bool {
-        i64::from(self.timeout_ms) / 6 <= at_ms.saturating_sub(self.confirmed_ms)
+    pub fn is_urgent(self, at_ms: MonotonicMs) -> bool {
+        i64::from(self.timeout_ms) / 6 <= at_ms - self.confirmed_ms
     }
 
     /// Returns whether output must wait for a confirmation of the client's activity at `active_ms`.
     /// Output restarts the client's timer of two thirds of the timeout, which must run out before the
     /// session can expire even if this server freezes.
-    pub fn withholds_output(self, active_ms: i64, now_ms: impl FnOnce() -> i64) -> bool {
+    pub fn withholds_output(
+        self,
+        active_ms: MonotonicMs,
+        now_ms: impl FnOnce() -> MonotonicMs,
+    ) -> bool {
         self.confirmed_ms < active_ms
             && self.confirmed_ms + i64::from(self.timeout_ms) / 3 <= now_ms()
     }
 }
 
-/// This member's proof of contact with a quorum. Times are in monotonic milliseconds.
+/// This member's proof of contact with a quorum.
 #[derive(Debug)]
 pub(crate) struct QuorumLease {
     /// When the last answered probe was sent.
-    contact_at: i64,
+    contact_at: Option<MonotonicMs>,
     /// The unanswered probes, oldest first. With only one, a slow link would double the time until
     /// new activity is confirmed.
     probes: VecDeque<Probe>,
     /// The interval between periodic probes.
     interval_ms: i64,
     /// When the next periodic probe is due.
-    next_probe: i64,
+    next_probe: Option<MonotonicMs>,
     /// Whether some activity cannot wait for that.
     is_urgent: bool,
     /// No connection is overdue before this time.
-    next_check: i64,
+    next_check: Option<MonotonicMs>,
     /// The connections with activity that no probe covers yet. Entries may be stale.
     unprobed: Vec<ClientId>,
 }
 
 #[derive(Debug)]
 struct Probe {
-    sent_at: i64,
+    sent_at: MonotonicMs,
     /// The connections that were active since the previous probe, and when. Entries may be stale.
-    activity: Vec<(ClientId, i64)>,
+    activity: Vec<(ClientId, MonotonicMs)>,
 }
 
 impl Default for QuorumLease {
     fn default() -> Self {
         Self {
-            contact_at: i64::MIN,
+            contact_at: None,
             probes: VecDeque::new(),
             interval_ms: MIN_INTERVAL_MS,
-            next_probe: i64::MAX,
+            next_probe: None,
             is_urgent: false,
-            next_check: i64::MAX,
+            next_check: None,
             unprobed: Vec::new(),
         }
     }
 }
 
 impl QuorumLease {
-    pub(crate) fn poll_timeout(&self) -> i64 {
-        self.next_check.min(self.probe_due_at())
+    pub(crate) fn poll_timeout(&self) -> Option<MonotonicMs> {
+        earlier(self.next_check, self.probe_due_at())
     }
 
-    fn probe_due_at(&self) -> i64 {
+    fn probe_due_at(&self) -> Option<MonotonicMs> {
         // No periodic probe is scheduled between two roles.
-        let is_urgent = self.is_urgent && self.next_probe != i64::MAX;
+        let periodic = self.next_probe?;
         if MAX_PENDING_PROBES <= self.probes.len() {
-            return i64::MAX;
+            return None;
         }
-        let earliest = match self.probes.back() {
-            Some(last) => last.sent_at + (self.interval_ms / 4).max(MIN_INTERVAL_MS),
-            None => (self.contact_at + MIN_INTERVAL_MS).max(0),
+        if !self.is_urgent {
+            return Some(periodic);
+        }
+        let earliest = match (self.probes.back(), self.contact_at) {
+            (Some(last), _) => last.sent_at + (self.interval_ms / 4).max(MIN_INTERVAL_MS),
+            (None, Some(contact_at)) => contact_at + MIN_INTERVAL_MS,
+            (None, None) => MonotonicMs::START,
         };
-        if is_urgent {
-            self.next_probe.min(earliest)
-        } else {
-            self.next_probe
-        }
+        Some(periodic.min(earliest))
     }
 
-    pub(crate) fn next_check(&self) -> i64 {
+    pub(crate) fn next_check(&self) -> Option<MonotonicMs> {
         self.next_check
     }
 
     /// Forgets the unanswered probes, and sends none until the next role starts.
     pub(crate) fn on_role_ended(&mut self) {
-        self.next_probe = i64::MAX;
+        self.next_probe = None;
         self.probes.clear();
     }
 
     /// Makes a probe due at `time` at the latest.
-    pub(crate) fn probe_by(&mut self, time: i64) {
-        self.next_probe = self.next_probe.min(time);
+    pub(crate) fn probe_by(&mut self, time: MonotonicMs) {
+        self.next_probe = earlier(self.next_probe, Some(time));
     }
 
     /// Makes sure that a connection with a session is checked at its deadline.
     pub(crate) fn watch(&mut self, client: &ClientState) {
-        self.next_check = self.next_check.min(self.deadline(client));
+        self.next_check = earlier(self.next_check, self.deadline(client));
     }
 
     /// Returns when a connection must close unless another probe is answered.
-    fn deadline(&self, client: &ClientState) -> i64 {
+    fn deadline(&self, client: &ClientState) -> Option<MonotonicMs> {
         let activity = &client.activity;
-        let contact = self.contact_at.max(activity.confirmed);
-        let Some(original) = activity.original_timeout_ms.map(i64::from) else {
-            return i64::MAX;
-        };
+        let original = i64::from(activity.original_timeout_ms?);
+        let contact = self
+            .contact_at
+            .map_or(activity.confirmed, |at| at.max(activity.confirmed));
         let timeout = i64::from(client.timeout_ms);
         // While probes are answered, a silent client keeps its connection until its session expires.
         let under_this_leader = (activity.confirmed + timeout * 2 / 3).max(contact + timeout / 3);
-        under_this_leader.min(contact + original * 2 / 3)
+        Some(under_this_leader.min(contact + original * 2 / 3))
     }
 }
 
@@ -181,7 +183,7 @@ impl EventContext<'_> {
     }
 
     /// Records activity of a session, for the next probe to confirm.
-    pub(crate) fn record_activity(&mut self, session: SessionId, at_ms: i64) {
+    pub(crate) fn record_activity(&mut self, session: SessionId, at_ms: MonotonicMs) {
         let Some(client) = self.clients.connection_of(session) else {
             return;
         };
@@ -214,7 +216,7 @@ impl EventContext<'_> {
 
     /// Returns whether a probe must be sent now.
     pub(crate) fn is_probe_due(&self) -> bool {
-        self.lease.probe_due_at() <= self.now.monotonic_ms
+        self.now.monotonic_ms.has_reached(self.lease.probe_due_at())
     }
 
     /// Probes the leader, which must have been sent all session activity so far.
@@ -222,15 +224,16 @@ impl EventContext<'_> {
         let now = self.now.monotonic_ms;
         self.lease.is_urgent = false;
         // An urgent probe visits only the active connections, because it can follow every ping.
-        if self.lease.next_probe <= now {
+        if now.has_reached(self.lease.next_probe) {
             let leased = self.clients.iter_mut().map(|(_, client)| &*client);
             let leased = leased.filter(|it| it.connecting || it.active_session().is_some());
             let interval = leased.filter_map(probe_interval_ms).min();
             let Some(interval) = interval else {
-                self.lease.next_probe = i64::MAX;
+                self.lease.next_probe = None;
                 return self.lease.unprobed.clear();
             };
-            (self.lease.next_probe, self.lease.interval_ms) = (now + interval, interval);
+            self.lease.next_probe = Some(now + interval);
+            self.lease.interval_ms = interval;
         }
         let activity = self.lease.unprobed.drain(..).filter_map(|client| {
             let activity = &mut self.clients.find_client(client)?.activity;
@@ -250,7 +253,7 @@ impl EventContext<'_> {
         let Some(probe) = self.lease.probes.pop_front() else {
             return;
         };
-        self.lease.contact_at = probe.sent_at;
+        self.lease.contact_at = Some(probe.sent_at);
         for (client, at_ms) in probe.activity {
             if let Some(ClientState { activity, .. }) = self.clients.find_client(client) {
                 // A connection that has reused the ID started with a later time.
@@ -263,25 +266,28 @@ impl EventContext<'_> {
     /// Closes the connections whose sessions could soon expire without this member's knowledge.
     pub(crate) fn close_overdue_connections(&mut self) {
         let now = self.now.monotonic_ms;
-        if now < self.lease.next_check {
+        if !now.has_reached(self.lease.next_check) {
             return;
         }
-        self.lease.next_check = i64::MAX;
+        self.lease.next_check = None;
         let mut overdue = Vec::new();
         for (id, client) in self.clients.iter_mut() {
             let Some(session) = client.active_session() else {
                 continue;
             };
-            if now < self.lease.deadline(client) {
+            if !now.has_reached(self.lease.deadline(client)) {
                 self.lease.watch(client);
             } else if self.local.as_ref().is_some_and(|it| it.contains(session)) {
                 // Only this server can expire a local session, but it may be upgraded at any time.
-                self.lease.next_check = now;
+                self.lease.next_check = Some(now);
             } else {
                 overdue.push(id);
             }
         }
-        self.lease.next_check = self.lease.next_check.max(now + MIN_INTERVAL_MS);
+        self.lease.next_check = self
+            .lease
+            .next_check
+            .map(|due| due.max(now + MIN_INTERVAL_MS));
         if !overdue.is_empty() {
             tracing::warn!(
                 connections = overdue.len(),
@@ -301,17 +307,12 @@ mod tests {
     #[test]
     fn output_waits_only_for_unconfirmed_activity_after_a_third_of_the_timeout() {
         let lease = SessionLease {
-            confirmed_ms: 1000,
+            confirmed_ms: MonotonicMs(1000),
             timeout_ms: 6000,
         };
-        assert!(!lease.withholds_output(1001, || 2999));
-        assert!(lease.withholds_output(1001, || 3000));
+        assert!(!lease.withholds_output(MonotonicMs(1001), || MonotonicMs(2999)));
+        assert!(lease.withholds_output(MonotonicMs(1001), || MonotonicMs(3000)));
         // A silent client still gets its watch events.
-        assert!(!lease.withholds_output(1000, || 5000));
-        let unlimited = SessionLease {
-            confirmed_ms: SessionLease::UNLIMITED,
-            ..lease
-        };
-        assert!(!unlimited.withholds_output(9000, || 9000) && !unlimited.is_urgent(9000));
+        assert!(!lease.withholds_output(MonotonicMs(1000), || MonotonicMs(5000)));
     }
 }

@@ -4,6 +4,7 @@
 //! as it proceeds, and other writes and heartbeats run between its batches. A session that waits
 //! for its batch is still open, so its client can renew it.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{SessionId, Zxid};
 
 use super::{LeaderRole, TxnRequest};
@@ -16,17 +17,17 @@ const BATCH_DELETIONS: usize = 1 << 16;
 /// The cost of closing a session without ephemerals, in deletions.
 const SESSION_COST: usize = 16;
 
-/// What delays the next batch, and the orphans that wait for it. Times are in monotonic milliseconds.
+/// What delays the next batch, and the orphans that wait for it.
 #[derive(Debug)]
 pub(super) struct ExpiryState {
     /// No session expires before this time.
-    paused_until: i64,
+    paused_until: MonotonicMs,
     /// The last transaction of the latest full batch.
-    batch_end: Zxid,
+    batch_end: Option<Zxid>,
     /// The unknown sessions that own ephemerals, in descending order.
     orphans: Vec<SessionId>,
     /// When the orphans were found.
-    started_at: i64,
+    started_at: MonotonicMs,
 }
 
 impl ExpiryState {
@@ -37,8 +38,8 @@ impl ExpiryState {
         let mut orphans: Vec<_> = orphans.collect();
         orphans.reverse();
         Self {
-            paused_until: i64::MIN,
-            batch_end: Zxid(i64::MIN),
+            paused_until: MonotonicMs::START,
+            batch_end: None,
             orphans,
             started_at: context.now.monotonic_ms,
         }
@@ -47,7 +48,7 @@ impl ExpiryState {
 
 impl LeaderRole {
     /// Returns when [`Self::expire_sessions`] is next due.
-    pub(super) fn next_expiry(&self) -> Option<i64> {
+    pub(super) fn next_expiry(&self) -> Option<MonotonicMs> {
         if self.is_batch_pending() {
             return None;
         }
@@ -60,7 +61,7 @@ impl LeaderRole {
     }
 
     /// Postpones expiry after a long turn, during which reports of session activity were not read.
-    pub(crate) fn on_busy(&mut self, context: &EventContext<'_>, since_ms: i64) {
+    pub(crate) fn on_busy(&mut self, context: &EventContext<'_>, since_ms: MonotonicMs) {
         let (now, half_tick) = (context.now.monotonic_ms, context.settings.tick_ms / 2);
         if half_tick <= now - since_ms {
             self.expiry.paused_until = self.expiry.paused_until.max(now + half_tick);
@@ -69,16 +70,14 @@ impl LeaderRole {
 
     fn is_batch_pending(&self) -> bool {
         let oldest = self.proposed.front();
-        oldest.is_some_and(|(zxid, _)| *zxid <= self.expiry.batch_end)
+        oldest.is_some_and(|(zxid, _)| self.expiry.batch_end.is_some_and(|end| *zxid <= end))
     }
 
     /// Closes the next batch of sessions that have timed out. An isolated leader waits, because it
     /// has missed their activity and could not commit the result yet.
     pub(crate) fn expire_sessions(&mut self, context: &mut EventContext<'_>) {
         let now = context.now.monotonic_ms;
-        if self.tracker.next_expiry().is_some_and(|due| due <= now)
-            && context.peer.is_isolated_leader(now)
-        {
+        if now.has_reached(self.tracker.next_expiry()) && context.peer.is_isolated_leader(now) {
             self.expiry.paused_until = now.saturating_add(context.peer.settings().tick_ms);
         }
         if self.expiry.paused_until <= now && !self.is_batch_pending() {
@@ -100,7 +99,7 @@ impl LeaderRole {
                 Ok(prep.prepare_close_session(cx))
             });
         }
-        self.expiry.batch_end = context.peer.last_proposed();
+        self.expiry.batch_end = Some(context.peer.last_proposed());
     }
 
     fn next_orphan(&mut self) -> Option<SessionId> {

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{ServerId, SessionId, Zxid};
 use ox_zab::{LinkId, no_op_txn, revalidation_response};
 
@@ -63,7 +64,7 @@ enum PreviousOwner {
     Notified {
         link: LinkId,
         notice: u64,
-        deadline: i64,
+        deadline: MonotonicMs,
     },
     /// It is disconnected or unknown.
     Unreachable,
@@ -92,10 +93,10 @@ impl SessionOwners {
         }
     }
 
-    pub(super) fn poll_timeout(&self) -> i64 {
+    pub(super) fn poll_timeout(&self) -> Option<MonotonicMs> {
         match self.moves.front().map(|it| it.previous) {
-            Some(PreviousOwner::Notified { deadline, .. }) => deadline,
-            _ => i64::MAX,
+            Some(PreviousOwner::Notified { deadline, .. }) => Some(deadline),
+            _ => None,
         }
     }
 }

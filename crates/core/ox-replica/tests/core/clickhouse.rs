@@ -7,6 +7,7 @@ use ox_jute::{Decoder, FrameSplitter, Jute, end_frame, start_frame};
 use ox_proto::clickhouse::{
     ExtendedRead, ExtendedWrite, ListDetails, ListFilter, ReadOp, RecursiveRequest, WriteOp,
 };
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     Acl, Create, CreateMode, ErrorCode, Id, MultiHeader, MultiOp, OpCode, ReadRequest, ReplyHeader,
     RequestHeader, SessionId, SetDataRequest, WatcherEvent, WatcherType, Xid,
@@ -194,8 +195,8 @@ impl Harness {
             requests: self.connection.take_requests_for_processor(0, true),
         });
         let now = CurrentTime {
-            monotonic_ms: 0,
-            wall_ms: 1,
+            monotonic_ms: MonotonicMs(0),
+            wall_ms: WallMs(1),
         };
         while let Some(next) = input.take() {
             core.handle_input(now, next, database);

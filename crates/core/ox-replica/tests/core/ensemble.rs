@@ -403,7 +403,10 @@ impl TestEnsemble {
         if self.frozen == Some(sid) {
             i64::MAX
         } else {
-            self.member(sid).core.poll_timeout()
+            self.member(sid)
+                .core
+                .poll_timeout()
+                .map_or(i64::MAX, |due| due.0)
         }
     }
 

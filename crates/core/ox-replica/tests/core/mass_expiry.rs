@@ -147,7 +147,7 @@ fn leases_are_enforced_during_a_long_turn() {
         let flushed = CoreInput::Flushed(server.log.last().expect("a record").0);
         server.begin_input(flushed);
         server.take_transcript();
-        server.advance_clock(server.core.poll_lease_timeout() - server.now_ms() - 1);
+        server.advance_clock(server.core.poll_lease_timeout().unwrap().0 - server.now_ms() - 1);
         server.enforce_leases();
         server.assert_transcript(&[]);
         server.advance_clock(SYNC_LIMIT_MS);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ox_jute::{Decoder, FrameSplitter, Jute};
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     Acl, ConnectRequest, ConnectResponse, Create, DeleteRequest, ErrorCode, EventType, Id,
     MultiHeader, MultiOp, OpCode, ReadOperation, ReadRequest, ReconfigRules, ReplyHeader, Request,
@@ -129,8 +130,8 @@ impl TestServer {
         };
         let mut database = Database::new(state, HASH_SEED);
         let now = CurrentTime {
-            monotonic_ms: 0,
-            wall_ms: 1_700_000_000_000,
+            monotonic_ms: MonotonicMs(0),
+            wall_ms: WallMs(1_700_000_000_000),
         };
         let core = Core::new(settings, peer, &mut database, HASH_SEED, now);
         let mut server = Self {
@@ -165,7 +166,7 @@ impl TestServer {
     /// Sends heartbeats, as a driver does during a long turn, and performs the next step.
     pub(crate) fn continue_input(&mut self, started_ms: i64) {
         self.core
-            .send_heartbeats(self.now, started_ms, &mut self.database);
+            .send_heartbeats(self.now, MonotonicMs(started_ms), &mut self.database);
         self.core.continue_input(self.now, &mut self.database);
         self.drain_outputs();
     }
@@ -306,8 +307,8 @@ impl TestServer {
     /// Advances the time, firing the request processor's timeouts as they become due.
     pub(crate) fn advance_time(&mut self, ms: i64) {
         let end = self.now.monotonic_ms + ms;
-        while self.core.poll_timeout() <= end {
-            let by = self.core.poll_timeout().max(self.now.monotonic_ms) - self.now.monotonic_ms;
+        while let Some(due) = self.core.poll_timeout().filter(|due| *due <= end) {
+            let by = due.max(self.now.monotonic_ms) - self.now.monotonic_ms;
             self.advance_clock(by);
             self.handle_input(CoreInput::Timeout { delivered: true });
         }
@@ -316,7 +317,7 @@ impl TestServer {
 
     /// Returns the monotonic time in milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
-        self.now.monotonic_ms
+        self.now.monotonic_ms.0
     }
 
     /// Sets the last used xid, so that the next request uses `xid + 1`.
@@ -371,7 +372,7 @@ impl TestServer {
 
     pub(crate) fn advance_clock(&mut self, ms: i64) {
         self.now.monotonic_ms += ms;
-        self.now.wall_ms += ms;
+        self.now.wall_ms.0 += ms;
     }
 
     /// Asserts that the output recorded since the last call consists of exactly these lines.
@@ -455,7 +456,7 @@ impl TestServer {
                         .push(format!("{}{}: {action}", self.name, client.0));
                 }
                 CoreOutput::Confirmed { client, at_ms } => {
-                    self.confirmed.insert(client.0, at_ms);
+                    self.confirmed.insert(client.0, at_ms.0);
                 }
                 CoreOutput::Aborted { .. } => {}
                 CoreOutput::Close { client } => {

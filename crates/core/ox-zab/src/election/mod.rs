@@ -63,6 +63,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{DataStatus, EnsembleConfig, MemberRole, Notification, PeerState, ServerId, Zxid};
 
 pub use vote::Vote;
@@ -184,8 +185,9 @@ pub struct Election {
     current: Option<Vote>,
     /// The round in progress, if any.
     round: Option<ElectionRound>,
-    /// Votes for a round that this server has not started yet, with their arrival times.
-    early: BTreeMap<ServerId, (i64, Vote)>,
+    /// Votes for a round that this server has not started yet, with their arrival times. A vote
+    /// without one is never discarded because of its age.
+    early: BTreeMap<ServerId, (Option<MonotonicMs>, Vote)>,
     /// The connection state of each voter that has sent a notification since this server started.
     presence: BTreeMap<ServerId, VoterConnectivity>,
     constraints: VotingConstraints,
@@ -193,9 +195,6 @@ pub struct Election {
 }
 
 impl Election {
-    /// The sentinel arrival time of a buffered vote that must not be discarded because of its age.
-    const NEVER_EXPIRES: i64 = i64::MAX;
-
     /// Creates an election that is idle until [`start_round`](Self::start_round) is called.
     pub fn new(settings: ElectionSettings) -> Self {
         Self {
@@ -226,7 +225,7 @@ impl Election {
     /// current vote is no longer allowed, a new round starts, because a server must never switch to
     /// a lower-ranked candidate within a round. One also starts when a dispute ends, if a
     /// better vote was discarded because of it.
-    pub fn set_voting_constraints(&mut self, now_ms: i64, constraints: VotingConstraints) {
+    pub fn set_voting_constraints(&mut self, now_ms: MonotonicMs, constraints: VotingConstraints) {
         let before = std::mem::replace(&mut self.constraints, constraints);
         let VotingConstraints {
             rank, is_electable, ..
@@ -291,8 +290,8 @@ impl Election {
     }
 
     /// Returns the time at which to call [`on_timeout`](Self::on_timeout).
-    pub fn poll_timeout(&self) -> Option<i64> {
-        self.round.as_ref().map(ElectionRound::deadline)
+    pub fn poll_timeout(&self) -> Option<MonotonicMs> {
+        self.round.as_ref().and_then(ElectionRound::deadline)
     }
 
     /// Returns the next effect to perform.
@@ -302,7 +301,7 @@ impl Election {
 
     /// Starts a new round. `last_zxid` is the last logged zxid, committed or not, or -1 if there is
     /// no database. `current_epoch` is the value of the `currentEpoch` file.
-    pub fn start_round(&mut self, now_ms: i64, last_zxid: Zxid, current_epoch: i64) {
+    pub fn start_round(&mut self, now_ms: MonotonicMs, last_zxid: Zxid, current_epoch: i64) {
         // A peer may have sent a bogus round number, which must not overflow.
         self.logical_clock = self.logical_clock.saturating_add(1);
         self.state = PeerState::Looking;
@@ -318,7 +317,7 @@ impl Election {
         self.update_proposal(now_ms, initial);
         self.try_finish(now_ms);
         for (from, (heard_at, vote)) in std::mem::take(&mut self.early) {
-            if now_ms - heard_at <= interval_ms {
+            if heard_at.is_none_or(|heard_at| now_ms - heard_at <= interval_ms) {
                 self.on_looking_vote(now_ms, from, vote);
             }
         }
@@ -332,7 +331,12 @@ impl Election {
 
     /// Handles an election notification. `from` must be the server ID associated with the
     /// connection, not an ID taken from the message.
-    pub fn on_notification(&mut self, now_ms: i64, from: ServerId, notification: &Notification) {
+    pub fn on_notification(
+        &mut self,
+        now_ms: MonotonicMs,
+        from: ServerId,
+        notification: &Notification,
+    ) {
         if from == self.server || self.adopt_config(notification.config.as_ref()) {
             return;
         }
@@ -360,7 +364,7 @@ impl Election {
             // know that it would be ignored and will not resend it soon.
             (PeerState::Looking, PeerState::Looking) if self.round.is_none() => {
                 if vote.election_epoch > self.logical_clock {
-                    self.early.insert(from, (Self::NEVER_EXPIRES, vote));
+                    self.early.insert(from, (None, vote));
                 }
             }
             (PeerState::Looking, PeerState::Looking) => {
@@ -390,7 +394,7 @@ impl Election {
                 PeerState::Looking,
             ) => {
                 if vote.election_epoch == self.logical_clock.saturating_add(1) {
-                    self.early.insert(from, (now_ms, vote));
+                    self.early.insert(from, (Some(now_ms), vote));
                 }
                 if let Some(current) = self.current {
                     self.send_reply(from, Some(current), current.election_epoch);
@@ -406,11 +410,11 @@ impl Election {
 
     /// Handles the timer from [`poll_timeout`](Self::poll_timeout). `votes_delivered` means that at least
     /// one peer's send queue is empty, so a resent vote can reach a peer.
-    pub fn on_timeout(&mut self, now_ms: i64, votes_delivered: bool) {
+    pub fn on_timeout(&mut self, now_ms: MonotonicMs, votes_delivered: bool) {
         let Some(round) = &mut self.round else {
             return;
         };
-        if now_ms < round.deadline() {
+        if !now_ms.has_reached(round.deadline()) {
             return;
         }
         if round.finalize_at.is_some() {
@@ -424,14 +428,14 @@ impl Election {
         if votes_delivered {
             self.broadcast_proposal(now_ms)
         } else {
-            round.resend_at = now_ms.saturating_add(round.interval_ms);
+            round.resend_at = Some(now_ms.saturating_add(round.interval_ms));
             self.outputs.push_back(ElectionOutput::DialAll);
         }
     }
 
     /// Records that `server` has closed its only election connection and is presumed to be down. If
     /// that presumption is wrong, the election may be delayed but remains safe.
-    pub fn on_closed(&mut self, now_ms: i64, server: ServerId) {
+    pub fn on_closed(&mut self, now_ms: MonotonicMs, server: ServerId) {
         if let Some(presence) = self.presence.get_mut(&server) {
             *presence = VoterConnectivity::Disconnected;
             self.try_finish(now_ms);
@@ -605,11 +609,11 @@ impl Election {
     }
 
     /// Sends this server's current vote to all other voters.
-    fn broadcast_proposal(&mut self, now_ms: i64) {
+    fn broadcast_proposal(&mut self, now_ms: MonotonicMs) {
         let Some(round) = &mut self.round else {
             return;
         };
-        round.resend_at = now_ms.saturating_add(round.interval_ms);
+        round.resend_at = Some(now_ms.saturating_add(round.interval_ms));
         let proposal = round.proposal;
         let notification = self.build_notification(PeerState::Looking, proposal);
         for &to in self.electorate.voters() {

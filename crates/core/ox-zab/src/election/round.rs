@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{PeerState, ServerId};
 
 use super::vote::{Ballot, Vote};
@@ -26,11 +27,11 @@ pub(super) struct ElectionRound {
     pub(super) has_refused_better_vote: bool,
     /// The current interval at which this server resends its vote, in milliseconds.
     pub(super) interval_ms: i64,
-    /// When this server next resends its vote.
-    pub(super) resend_at: i64,
+    /// When this server next resends its vote, once it has sent one.
+    pub(super) resend_at: Option<MonotonicMs>,
     /// When the wait for a better vote (the finalize wait) ends. The proposed leader is then
     /// elected, unless a better vote has arrived.
-    pub(super) finalize_at: Option<i64>,
+    pub(super) finalize_at: Option<MonotonicMs>,
 }
 
 impl ElectionRound {
@@ -42,13 +43,13 @@ impl ElectionRound {
             settled: BallotsByVoter::new(),
             has_refused_better_vote: false,
             interval_ms,
-            resend_at: i64::MAX,
+            resend_at: None,
             finalize_at: None,
         }
     }
 
-    pub(super) fn deadline(&self) -> i64 {
-        self.finalize_at.unwrap_or(self.resend_at)
+    pub(super) fn deadline(&self) -> Option<MonotonicMs> {
+        self.finalize_at.or(self.resend_at)
     }
 
     /// Returns whether `server` has sent a LOOKING vote in this round.

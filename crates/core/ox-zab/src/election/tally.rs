@@ -3,13 +3,14 @@
 //! Source: `FastLeaderElection.java` (`lookForLeader`); quorum.md 3.
 
 use ox_proto::ServerId;
+use ox_proto::time::MonotonicMs;
 
 use super::vote::{Ballot, Vote};
 use super::{Election, ElectionOutput, VoterConnectivity};
 
 impl Election {
     /// Handles a vote from a LOOKING server.
-    pub(super) fn on_looking_vote(&mut self, now_ms: i64, from: ServerId, vote: Vote) {
+    pub(super) fn on_looking_vote(&mut self, now_ms: MonotonicMs, from: ServerId, vote: Vote) {
         let is_refused = self.is_candidate_refused(vote.leader);
         let Some(round) = &mut self.round else {
             return;
@@ -72,7 +73,7 @@ impl Election {
     /// Handles a vote from a FOLLOWING or LEADING server.
     pub(super) fn on_following_or_leading_vote(
         &mut self,
-        now_ms: i64,
+        now_ms: MonotonicMs,
         from: ServerId,
         ballot: Ballot,
     ) {
@@ -147,7 +148,7 @@ impl Election {
     }
 
     /// Makes `vote` this server's vote in the current round, and broadcasts it.
-    pub(super) fn update_proposal(&mut self, now_ms: i64, vote: Vote) {
+    pub(super) fn update_proposal(&mut self, now_ms: MonotonicMs, vote: Vote) {
         let Some(round) = &mut self.round else {
             return;
         };
@@ -163,7 +164,7 @@ impl Election {
 
     /// Ends the round if a quorum agrees and no better vote can arrive. If a better vote is still
     /// possible, starts the timer that waits for it.
-    pub(super) fn try_finish(&mut self, now_ms: i64) {
+    pub(super) fn try_finish(&mut self, now_ms: MonotonicMs) {
         let Some(round) = &mut self.round else {
             return;
         };

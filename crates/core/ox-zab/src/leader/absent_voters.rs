@@ -27,6 +27,7 @@
 use std::collections::BTreeSet;
 
 use ox_proto::ServerId;
+use ox_proto::time::MonotonicMs;
 
 /// The initial delay before the leader queries voters that have not connected. The delay doubles
 /// after each query, and starts at twice Apache ZooKeeper's `finalizeWait`.
@@ -37,12 +38,12 @@ pub(super) struct AbsentVoters {
     /// Voters that have started another election or follow another leader.
     defected: BTreeSet<ServerId>,
     /// The time of the next vote query to the voters that have not connected to this leader.
-    query_at: i64,
+    query_at: MonotonicMs,
     interval: i64,
 }
 
 impl AbsentVoters {
-    pub(super) fn new(now: i64) -> Self {
+    pub(super) fn new(now: MonotonicMs) -> Self {
         Self {
             defected: BTreeSet::new(),
             query_at: now.saturating_add(INITIAL_QUERY_DELAY_MS),
@@ -70,13 +71,13 @@ impl AbsentVoters {
         !self.defected.contains(&voter)
     }
 
-    pub(super) fn poll_timeout(&self) -> i64 {
+    pub(super) fn poll_timeout(&self) -> MonotonicMs {
         self.query_at
     }
 
     /// Returns whether it is time to ask the unconnected voters for their votes. If so, schedules
     /// the next query.
-    pub(super) fn poll_query_timer(&mut self, now: i64) -> bool {
+    pub(super) fn poll_query_timer(&mut self, now: MonotonicMs) -> bool {
         if now < self.query_at {
             return false;
         }

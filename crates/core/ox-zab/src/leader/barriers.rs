@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, QuorumPacket, ServerId, Zxid};
 
-use super::{Leader, LeaderStage};
+use super::{BeaconSchedule, Leader, LeaderStage};
 use crate::broadcast::BroadcastState;
 use crate::context::RoleContext;
 use crate::epochs::PersistedEpochs;
@@ -58,9 +58,10 @@ impl Leader {
         self.was_reached |= votes;
         // Non-members must not influence the new epoch, or they could exhaust the epoch space.
         let is_member = cx.configs.contains(server);
-        let plausible = cx.epochs.accepted.max(min_recovery_epoch(
-            cx.recovery.started_at_ms().saturating_add(cx.now),
-        ));
+        let plausible = cx
+            .epochs
+            .accepted
+            .max(min_recovery_epoch(cx.recovery.wall_time_at(cx.now)));
         let is_plausible = accepted <= plausible.saturating_add(MAX_EPOCH_JUMP);
         if self.stage != LeaderStage::Epochs {
             self.handlers.announce_epoch(cx, link, self.epoch);
@@ -329,7 +330,11 @@ impl Leader {
         }
         self.next_heartbeat = cx.now;
         let has_beacons = cx.settings.keeps_connections || cx.settings.failure_timeout_ms.is_some();
-        self.next_beacon = has_beacons.then_some(cx.now);
+        self.beacons = if has_beacons {
+            BeaconSchedule::At(cx.now)
+        } else {
+            BeaconSchedule::Off
+        };
         cx.push_output(ProcessorAction::Serve {
             role: ServingRole::Leading,
             epoch: self.epoch,

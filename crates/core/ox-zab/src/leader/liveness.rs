@@ -4,9 +4,10 @@
 
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, Notification, PacketType, PeerState, ServerId};
 
-use super::{Leader, LeaderStage, StepDownReason};
+use super::{BeaconSchedule, Leader, LeaderStage, StepDownReason};
 use crate::context::RoleContext;
 use crate::election::Vote;
 use crate::event::LinkId;
@@ -110,7 +111,7 @@ impl Leader {
     /// Returns an error once the followers have disconnected to follow the new leader that a
     /// reconfiguration designated. The error makes this leader step down.
     fn check_handover(&self) -> Result<(), StepDownReason> {
-        if self.successor.is_none() || self.has_live_quorum(i64::MIN) {
+        if self.successor.is_none() || self.has_live_quorum(MonotonicMs::START) {
             Ok(())
         } else {
             Err(StepDownReason::HandedOver)
@@ -124,7 +125,7 @@ impl Leader {
     pub(crate) fn is_followed_by_quorum_of(
         &self,
         settings: &ZabSettings,
-        now: i64,
+        now: MonotonicMs,
         active_config: &EnsembleConfig,
         config: Arc<EnsembleConfig>,
     ) -> bool {
@@ -182,7 +183,7 @@ impl Leader {
     }
 
     /// Returns an error unless the log and a quorum have made progress since `since_ms`.
-    fn check_disk_and_quorum(&self, since_ms: i64) -> Result<(), StepDownReason> {
+    fn check_disk_and_quorum(&self, since_ms: MonotonicMs) -> Result<(), StepDownReason> {
         let disk = self.broadcast.unflushed_since();
         if disk.is_some_and(|unflushed| unflushed < since_ms) {
             return Err(StepDownReason::SlowDisk);
@@ -196,7 +197,7 @@ impl Leader {
 
     /// Pings the learners while this server works without reading its inputs. After a heartbeat
     /// interval of that, their responses may be overdue through no fault of theirs.
-    pub(crate) fn on_busy(&mut self, cx: &mut RoleContext<'_>, since_ms: i64) {
+    pub(crate) fn on_busy(&mut self, cx: &mut RoleContext<'_>, since_ms: MonotonicMs) {
         if self.is_serving() {
             self.was_busy |= cx.settings.tick_ms / 2 <= cx.now - since_ms;
             self.ping_learners(cx);
@@ -221,26 +222,26 @@ impl Leader {
     /// Returns whether this leader announces that it tracks session moves and sends frequent
     /// heartbeats.
     pub(crate) fn sends_beacons(&self) -> bool {
-        self.next_beacon.is_some()
+        self.beacons != BeaconSchedule::Off
     }
 
     /// Tells the learners to expect no further beacons.
     pub(crate) fn stop_beacons(&mut self, cx: &mut RoleContext<'_>) {
-        if self.next_beacon.take().is_some() {
+        if self.sends_beacons() {
+            self.beacons = BeaconSchedule::Off;
             self.broadcast_beacon(cx);
         }
     }
 
     pub(super) fn send_beacons_if_due(&mut self, cx: &mut RoleContext<'_>) {
-        if self.next_beacon.is_none_or(|due| cx.now < due) {
+        if !cx.now.has_reached(self.beacons.due_at()) {
             return;
         }
         let interval = cx.settings.beacon_interval_ms();
         if cx.settings.tick_ms / 2 <= interval {
-            // The ordinary pings are frequent enough.
-            self.next_beacon = Some(i64::MAX);
+            self.beacons = BeaconSchedule::CoveredByPings;
         } else {
-            self.next_beacon = Some(cx.now.saturating_add(interval));
+            self.beacons = BeaconSchedule::At(cx.now.saturating_add(interval));
             self.broadcast_beacon(cx);
         }
     }
@@ -256,7 +257,7 @@ impl Leader {
         self.send_signal(cx, link, Signal::Beacon { is_enabled }.to_packet());
     }
 
-    pub(crate) fn has_live_quorum(&self, since_ms: i64) -> bool {
+    pub(crate) fn has_live_quorum(&self, since_ms: MonotonicMs) -> bool {
         let mut heard = self.quorums.new_ack_tracker();
         heard.add(self.own);
         for handler in self.handlers.values() {

@@ -26,6 +26,7 @@ mod transfer;
 
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 
 use self::absent_voters::AbsentVoters;
@@ -59,16 +60,35 @@ enum LeaderStage {
     Serving,
 }
 
+/// When a leader sends its next beacon.
+#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
+enum BeaconSchedule {
+    /// The learners expect no beacons.
+    Off,
+    At(MonotonicMs),
+    /// The learners expect beacons, but the ordinary pings are frequent enough.
+    CoveredByPings,
+}
+
+impl BeaconSchedule {
+    fn due_at(self) -> Option<MonotonicMs> {
+        match self {
+            Self::At(due) => Some(due),
+            Self::Off | Self::CoveredByPings => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     own: ServerId,
     quorums: RequiredQuorums,
     stage: LeaderStage,
-    /// When this leader was elected, in monotonic milliseconds.
-    elected_at: i64,
+    /// When this leader was elected.
+    elected_at: MonotonicMs,
     absent: AbsentVoters,
     /// The deadline for a quorum to complete the current stage.
-    deadline: i64,
+    deadline: MonotonicMs,
     /// The voters that have completed the current stage, including this server. No stage ends before
     /// its own disk has completed it too. Empty while serving.
     stage_acks: AckTracker,
@@ -86,14 +106,13 @@ pub(crate) struct Leader {
     /// The reconfiguration that has been proposed and not committed.
     reconfig: Option<(Zxid, Arc<EnsembleConfig>)>,
     /// The leader designated by a reconfiguration, and the time of the designation.
-    successor: Option<(ServerId, i64)>,
+    successor: Option<(ServerId, MonotonicMs)>,
     /// When learners are next pinged.
-    next_heartbeat: i64,
+    next_heartbeat: MonotonicMs,
     heartbeats: u64,
     /// Whether this server has recently been too busy to read acknowledgments and log syncs.
     was_busy: bool,
-    /// When the next beacon is due, or `None` if this leader sends none.
-    next_beacon: Option<i64>,
+    beacons: BeaconSchedule,
     confirmations: Confirmations,
     transfer: Option<Transfer>,
     /// Whether any voter has registered with this leader.
@@ -125,7 +144,7 @@ impl Leader {
             next_heartbeat: cx.now,
             heartbeats: 0,
             was_busy: false,
-            next_beacon: None,
+            beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             transfer: None,
             was_reached: false,
@@ -148,7 +167,7 @@ impl Leader {
     }
 
     /// Creates the leader of a standalone server whose log ends at `last_zxid`. It serves immediately,
-    /// without negotiating an epoch.
+    /// without negotiating an epoch, and its timers are never polled.
     pub(crate) fn new_standalone(
         own_id: ServerId,
         config: Arc<EnsembleConfig>,
@@ -158,9 +177,9 @@ impl Leader {
         Self {
             own: own_id,
             stage: LeaderStage::Serving,
-            elected_at: 0,
-            absent: AbsentVoters::new(i64::MAX),
-            deadline: i64::MAX,
+            elected_at: MonotonicMs::START,
+            absent: AbsentVoters::new(MonotonicMs::START),
+            deadline: MonotonicMs::START,
             stage_acks: quorums.new_ack_tracker(),
             pending_acks: None,
             highest_accepted: last_zxid.epoch(),
@@ -171,10 +190,10 @@ impl Leader {
             broadcast: BroadcastState::new(own_id, quorums.clone(), last_zxid),
             reconfig: None,
             successor: None,
-            next_heartbeat: i64::MAX,
+            next_heartbeat: MonotonicMs::START,
             heartbeats: 0,
             was_busy: false,
-            next_beacon: None,
+            beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             transfer: None,
             was_reached: false,
@@ -235,14 +254,14 @@ impl Leader {
         Ok(())
     }
 
-    pub(crate) fn poll_timeout(&self) -> i64 {
+    pub(crate) fn poll_timeout(&self) -> MonotonicMs {
         match self.stage {
             LeaderStage::Serving => {
-                let others = [self.next_beacon, self.transfer.map(|it| it.deadline)];
+                let others = [self.beacons.due_at(), self.transfer.map(|it| it.deadline)];
                 others
                     .into_iter()
                     .flatten()
-                    .fold(self.next_heartbeat, i64::min)
+                    .fold(self.next_heartbeat, Ord::min)
             }
             LeaderStage::Epochs
             | LeaderStage::Accepting

@@ -8,6 +8,7 @@
 //! Invariant: no ACKEPOCH is answered after the last transaction has been sent, because
 //! the leader's log no longer contains everything that it has proposed.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{PacketType, QuorumPacket, ServerId, SessionId, Zxid};
 
 use super::{Leader, StepDownReason};
@@ -55,7 +56,7 @@ pub enum TransferError {
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Transfer {
     phase: TransferPhase,
-    pub(super) deadline: i64,
+    pub(super) deadline: MonotonicMs,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{Notification, PeerState, ServerId};
 
 use crate::context::RoleContext;
@@ -26,9 +27,9 @@ pub(super) struct LeaderMonitor {
     expirations: i64,
     /// The number of silent beacon intervals after which the leader is suspected.
     max_silent_intervals: i64,
-    next_check: i64,
+    next_check: MonotonicMs,
     /// When each voter last reported that it suspects or has left the leader.
-    suspecting: BTreeMap<ServerId, i64>,
+    suspecting: BTreeMap<ServerId, MonotonicMs>,
 }
 
 impl LeaderMonitor {
@@ -44,7 +45,7 @@ impl LeaderMonitor {
         }
     }
 
-    pub(super) fn poll_timeout(&self) -> i64 {
+    pub(super) fn poll_timeout(&self) -> MonotonicMs {
         self.next_check
     }
 

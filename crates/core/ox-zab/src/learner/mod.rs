@@ -16,6 +16,7 @@ mod transaction;
 
 use std::collections::VecDeque;
 
+use ox_proto::time::{MonotonicMs, earlier};
 use ox_proto::{PacketType, QuorumPacket, ServerId, Zxid};
 
 use self::backlog::PacketBacklog;
@@ -80,7 +81,7 @@ pub(crate) struct Learner {
     /// Commits and responses that are waiting for the local disk.
     steps: VecDeque<PendingAction>,
     /// When the log became backlogged, unless it has been flushed since.
-    backlogged_since: Option<i64>,
+    backlogged_since: Option<MonotonicMs>,
     /// The highest zxid that this leader has reported as committed.
     confirmed: Zxid,
     /// Whether the leader runs Apache ZooKeeper 3.4, whose NEWLEADER has no configuration.
@@ -208,17 +209,15 @@ impl Learner {
         );
     }
 
-    /// Returns the next deadline, in monotonic milliseconds.
-    pub(crate) fn poll_timeout(&self) -> i64 {
+    /// Returns the next deadline.
+    pub(crate) fn poll_timeout(&self) -> Option<MonotonicMs> {
         let next = match self.phase {
-            LearnerPhase::BackingOff { until } => until,
-            LearnerPhase::Comparing { since } => since,
-            _ => self
-                .observer_master()
-                .map_or(i64::MAX, ObserverMaster::poll_timeout),
+            LearnerPhase::BackingOff { until } => Some(until),
+            LearnerPhase::Comparing { since } => Some(since),
+            _ => self.observer_master().map(ObserverMaster::poll_timeout),
         };
         match &self.beacons {
-            Beacons::On(Some(monitor)) => monitor.poll_timeout().min(next),
+            Beacons::On(Some(monitor)) => earlier(Some(monitor.poll_timeout()), next),
             Beacons::On(None) | Beacons::Off => next,
         }
     }

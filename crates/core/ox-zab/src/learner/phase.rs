@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 
 use ox_proto::Zxid;
+use ox_proto::time::MonotonicMs;
 
 use super::transaction::CommitNotice;
 use crate::observer_master::ObserverMaster;
@@ -13,7 +14,7 @@ use crate::observer_master::ObserverMaster;
 #[derive(Clone, Debug, Hash)]
 pub(super) enum LearnerPhase {
     /// Waiting for the reconnect delay to pass.
-    BackingOff { until: i64 },
+    BackingOff { until: MonotonicMs },
     /// Connecting to the leader or an observer master.
     Dialing,
     /// Waiting for LEADERINFO.
@@ -32,7 +33,7 @@ pub(super) enum LearnerPhase {
     Entering { by_snapshot: bool },
     /// Waiting for the database to apply the leader's history, so that the trees can be compared.
     /// The timer is due immediately, and the driver performs all outputs before it.
-    Comparing { since: i64 },
+    Comparing { since: MonotonicMs },
     /// Synchronized, and waiting for UPTODATE.
     AwaitingUpToDate {
         by_snapshot: bool,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, MemberRole, PeerState, ServerId, Zxid};
 
 use super::{Peer, RoleState};
@@ -156,14 +157,15 @@ impl Peer {
     }
 
     /// Returns whether this server leads an ensemble, and no quorum has answered its pings for a tick.
-    pub fn is_isolated_leader(&self, now: i64) -> bool {
+    pub fn is_isolated_leader(&self, now: MonotonicMs) -> bool {
         let since = now.saturating_sub(self.settings.tick_ms);
         matches!(&self.state, RoleState::Leading(leader) if !leader.has_live_quorum(since))
     }
 
-    /// Returns how long no other member has sent anything, in milliseconds.
-    pub fn silence_ms(&self, now: i64) -> i64 {
-        now.saturating_sub(self.heard_at)
+    /// Returns how long no other member has sent anything, in milliseconds. Silence is counted
+    /// only after the first bytes.
+    pub fn silence_ms(&self, now: MonotonicMs) -> i64 {
+        self.heard_at.map_or(0, |heard_at| now - heard_at)
     }
 
     /// Returns whether the learner on `link` has acknowledged a notice about a moved session.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{ClusterId, PeerState, ServerId, Zxid};
 
 use super::{Peer, RoleState};
@@ -22,7 +23,7 @@ const UNREACHABLE_BACKOFF_MS: i64 = 2000;
 
 impl Peer {
     /// Handles an event while this server is neither a leader nor a learner.
-    pub(super) fn handle_input_while_looking(&mut self, now: i64, input: PeerInput) {
+    pub(super) fn handle_input_while_looking(&mut self, now: MonotonicMs, input: PeerInput) {
         match input {
             PeerInput::Accepted { link } => {
                 if let Some(evicted) = self.pending_links.on_accepted(link) {
@@ -64,7 +65,7 @@ impl Peer {
 
     /// Requests a reload of the database from disk if one is needed and no disk request is in
     /// flight.
-    fn reload_database_if_needed(&mut self, now: i64) {
+    fn reload_database_if_needed(&mut self, now: MonotonicMs) {
         if self.needs_reload && self.disk_requests == 0 {
             self.split_role_and_context(now)
                 .1
@@ -73,7 +74,7 @@ impl Peer {
     }
 
     /// Stops acting as leader or learner, and starts an election once the disk is idle.
-    pub(super) fn end_role(&mut self, now: i64) {
+    pub(super) fn end_role(&mut self, now: MonotonicMs) {
         self.propagate_configs();
         if let RoleState::Leading(leader) = &self.state
             && let Some(successor) = leader.successor()
@@ -175,7 +176,7 @@ impl Peer {
             && self.history.flushed_zxid() == self.history.last_zxid()
     }
 
-    pub(super) fn start_election_if_ready(&mut self, now: i64) {
+    pub(super) fn start_election_if_ready(&mut self, now: MonotonicMs) {
         if matches!(self.state, RoleState::Waiting)
             && self.is_disk_idle()
             && self.election_at <= now
@@ -196,7 +197,7 @@ impl Peer {
         }
     }
 
-    fn begin_round(&mut self, now: i64) {
+    fn begin_round(&mut self, now: MonotonicMs) {
         self.election.set_state(PeerState::Looking);
         self.update_voting_constraints(now);
         let (epoch, last) = self.election.min_candidate_rank();
@@ -204,7 +205,7 @@ impl Peer {
     }
 
     /// Handles all pending outputs of the election state machine.
-    pub(super) fn drain_election_outputs(&mut self, now: i64) {
+    pub(super) fn drain_election_outputs(&mut self, now: MonotonicMs) {
         while let Some(output) = self.election.poll_output() {
             match output {
                 ElectionOutput::Send {
@@ -251,13 +252,13 @@ impl Peer {
 
     /// Rejects the elected leader and starts a new election, because this server must not
     /// synchronize with that leader's data.
-    pub(super) fn reject_leader(&mut self, now: i64) {
+    pub(super) fn reject_leader(&mut self, now: MonotonicMs) {
         // Back off from the first attempt on.
         self.failures = self.failures.max(1);
         self.end_role(now);
     }
 
-    fn start_role(&mut self, now: i64, state: PeerState, vote: Vote, is_designated: bool) {
+    fn start_role(&mut self, now: MonotonicMs, state: PeerState, vote: Vote, is_designated: bool) {
         assert!(
             self.history.flushed_zxid() == self.history.last_zxid() && !self.needs_reload,
             "a role must start from durable state"

@@ -1,5 +1,6 @@
 //! Passes a member's events to its [`Recovery`] state machine, and performs the resulting effects.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{DataState, DataStatus, LastZxidAndDigest, PacketType, Zxid};
 
 use super::{Peer, RoleState};
@@ -72,7 +73,7 @@ impl Peer {
     }
 
     /// Handles a committed transaction whose digest differs from the tree's.
-    pub fn on_digest_mismatch(&mut self, now: i64, zxid: Zxid) {
+    pub fn on_digest_mismatch(&mut self, now: MonotonicMs, zxid: Zxid) {
         self.with_recovery(now, |it, view| it.on_digest_mismatch(view.role, zxid));
     }
 
@@ -90,7 +91,7 @@ impl Peer {
     }
 
     /// Leaves the leader, and requests a snapshot from the next one.
-    pub fn on_unconfirmed_tree_differs(&mut self, now: i64) {
+    pub fn on_unconfirmed_tree_differs(&mut self, now: MonotonicMs) {
         self.with_recovery(now, |it, _| it.on_unconfirmed_tree_differs());
     }
 
@@ -110,7 +111,7 @@ impl Peer {
     /// Passes one event to the state machine, and performs its effects.
     pub(super) fn with_recovery<T>(
         &mut self,
-        now: i64,
+        now: MonotonicMs,
         event: impl FnOnce(&mut Recovery, &MemberView<'_>) -> T,
     ) -> T {
         let has_role = matches!(self.state, RoleState::Leading(_) | RoleState::Learning(_));
@@ -130,7 +131,7 @@ impl Peer {
         result
     }
 
-    fn perform_recovery_effect(&mut self, now: i64, effect: RecoveryEffect) {
+    fn perform_recovery_effect(&mut self, now: MonotonicMs, effect: RecoveryEffect) {
         let (state, mut cx) = self.split_role_and_context(now);
         match effect {
             RecoveryEffect::Disk(request) => cx.push_disk_request(request),
@@ -148,7 +149,7 @@ impl Peer {
 
     /// Updates the set of servers that this member may vote for or follow, and restarts the
     /// election round if its current vote is no longer allowed.
-    pub(super) fn update_voting_constraints(&mut self, now: i64) {
+    pub(super) fn update_voting_constraints(&mut self, now: MonotonicMs) {
         let limit_ms = self.settings.init_timeout_ms();
         let constraints = self.with_recovery(now, |it, view| {
             it.update_dispute_wait(view, now, limit_ms);
@@ -158,13 +159,13 @@ impl Peer {
     }
 
     /// Returns a seed for a cluster ID or a term.
-    pub(super) fn random_seed(&self, now: i64) -> u64 {
-        self.settings.observers.seed ^ now.cast_unsigned().rotate_left(20)
+    pub(super) fn random_seed(&self, now: MonotonicMs) -> u64 {
+        self.settings.observers.seed ^ now.0.cast_unsigned().rotate_left(20)
     }
 
     /// Passes an input from the leader to the state machine, before the learner handles it. This
     /// may end the role.
-    pub(super) fn inspect_leader_input(&mut self, now: i64, input: &mut PeerInput) {
+    pub(super) fn inspect_leader_input(&mut self, now: MonotonicMs, input: &mut PeerInput) {
         let RoleState::Learning(learner) = &self.state else {
             return;
         };

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, SessionId, Zxid};
 
 use super::{Peer, RoleState};
@@ -25,7 +26,7 @@ impl Peer {
     /// Activates a configuration that the snapshots and logs show to be active, even if the
     /// configuration files are out of date. Must be called before [`start`](Self::start).
     pub fn load_active_config(&mut self, config: EnsembleConfig) {
-        self.split_role_and_context(i64::MIN)
+        self.split_role_and_context(MonotonicMs::START)
             .1
             .activate_config(&Arc::new(config));
         self.propagate_configs();
@@ -39,7 +40,7 @@ impl Peer {
     /// [`ReconfigError::NotNewer`] is checked after the errors in the request itself.
     pub fn plan_reconfig(
         &self,
-        now: i64,
+        now: MonotonicMs,
         request: &ReconfigRequest,
     ) -> Result<EnsembleConfig, ReconfigError> {
         let rules = self.settings.reconfig.ok_or(ReconfigError::Disabled)?;
@@ -73,7 +74,7 @@ impl Peer {
     /// # Panics
     /// Panics if `zxid` is not the next zxid.
     #[inline]
-    pub fn propose(&mut self, now: i64, zxid: Zxid, payload: Bytes) {
+    pub fn propose(&mut self, now: MonotonicMs, zxid: Zxid, payload: Bytes) {
         assert_eq!(
             Some(zxid),
             self.next_zxid(),
@@ -95,7 +96,7 @@ impl Peer {
     /// Panics if `zxid` is not the next zxid.
     pub fn propose_reconfig(
         &mut self,
-        now: i64,
+        now: MonotonicMs,
         zxid: Zxid,
         payload: Bytes,
         config: EnsembleConfig,
@@ -119,7 +120,7 @@ impl Peer {
     }
 
     /// Steps down to force a new epoch, because the zxid counter is exhausted.
-    pub fn step_down_for_zxid_rollover(&mut self, now: i64) {
+    pub fn step_down_for_zxid_rollover(&mut self, now: MonotonicMs) {
         if let RoleState::Leading(leader) = &self.state
             && leader.last_proposed().next().is_none()
         {
@@ -140,7 +141,7 @@ impl Peer {
     /// Fails if this server is not the leader, or if no suitable follower is connected.
     pub fn transfer_leadership(
         &mut self,
-        now: i64,
+        now: MonotonicMs,
         target: TransferTarget,
     ) -> Result<(), TransferError> {
         match self.split_role_and_context(now) {
@@ -151,7 +152,7 @@ impl Peer {
 
     /// Announces that this leader is about to pause and then replace its data. Its learners wait for
     /// `syncLimit`, and keep no client connection for the next leader.
-    pub fn announce_restore(&mut self, now: i64) {
+    pub fn announce_restore(&mut self, now: MonotonicMs) {
         if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
             leader.stop_beacons(&mut cx);
         }
@@ -159,7 +160,7 @@ impl Peer {
 
     /// Pings this server's learners, because it is making progress but has not read its inputs since
     /// `since_ms`.
-    pub fn on_busy(&mut self, now: i64, since_ms: i64) {
+    pub fn on_busy(&mut self, now: MonotonicMs, since_ms: MonotonicMs) {
         match self.split_role_and_context(now) {
             (RoleState::Leading(leader), mut cx) => leader.on_busy(&mut cx, since_ms),
             (RoleState::Learning(learner), mut cx) => learner.on_busy(&mut cx),
@@ -187,7 +188,7 @@ impl Peer {
     /// Asks for proof that the leader has received this server's packets so far, and still had a
     /// quorum afterwards. The answer is [`ProcessorAction::Confirmed`].
     /// Each probe gets one answer. An Apache ZooKeeper leader proves only the receipt.
-    pub fn send_probe(&mut self, now: i64) {
+    pub fn send_probe(&mut self, now: MonotonicMs) {
         match self.split_role_and_context(now) {
             (RoleState::Leading(leader), mut cx) => leader.add_local_probe(&mut cx),
             (RoleState::Learning(learner), mut cx) => learner.send_probe(&mut cx),
@@ -196,7 +197,7 @@ impl Peer {
     }
 
     /// Sends a packet to the leader.
-    pub fn send_to_leader(&mut self, now: i64, packet: QuorumPacket) {
+    pub fn send_to_leader(&mut self, now: MonotonicMs, packet: QuorumPacket) {
         let (state, mut cx) = self.split_role_and_context(now);
         if let RoleState::Learning(learner) = state {
             learner.forward_to_leader(&mut cx, packet);
@@ -206,7 +207,7 @@ impl Peer {
     /// On a leader, answers a learner's `sync` once all proposals so far have committed and a quorum
     /// has confirmed this server's leadership. The response precedes the commit of any later proposal.
     /// Without a `link`, emits [`ProcessorAction::Synced`] instead.
-    pub fn add_sync(&mut self, now: i64, link: Option<LinkId>) {
+    pub fn add_sync(&mut self, now: MonotonicMs, link: Option<LinkId>) {
         if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
             leader.add_sync(&mut cx, link);
         }
@@ -217,7 +218,7 @@ impl Peer {
     /// [`ProcessorAction::Revalidated`].
     pub fn add_revalidation(
         &mut self,
-        now: i64,
+        now: MonotonicMs,
         link: Option<LinkId>,
         response: QuorumPacket,
         awaits: Zxid,
@@ -229,7 +230,12 @@ impl Peer {
 
     /// On a leader, tells a learner that one of its sessions has moved. Returns the number to pass
     /// to [`is_move_acknowledged`](Self::is_move_acknowledged), or `None` if the learner is gone.
-    pub fn send_move_notice(&mut self, now: i64, link: LinkId, session: SessionId) -> Option<u64> {
+    pub fn send_move_notice(
+        &mut self,
+        now: MonotonicMs,
+        link: LinkId,
+        session: SessionId,
+    ) -> Option<u64> {
         match self.split_role_and_context(now) {
             (RoleState::Leading(leader), mut cx) => leader.send_move_notice(&mut cx, link, session),
             _ => None,

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ox_proto::ServerId;
+use ox_proto::time::MonotonicMs;
 
 use super::*;
 use crate::output::NetworkAction;
@@ -31,7 +32,7 @@ impl SingleVoterEnsemble {
             peer,
             seen: Vec::new(),
         };
-        only.peer.start(0);
+        only.peer.start(MonotonicMs(0));
         only.process_outputs();
         only
     }
@@ -60,14 +61,17 @@ impl SingleVoterEnsemble {
                     continue;
                 }
             };
-            self.peer.handle_input(0, PeerInput::Done(done));
+            self.peer
+                .handle_input(MonotonicMs(0), PeerInput::Done(done));
         }
     }
 
     fn propose_and_commit(&mut self) -> Zxid {
         let zxid = self.peer.next_zxid().unwrap();
-        self.peer.propose(0, zxid, Bytes::from_static(b"txn"));
-        self.peer.handle_input(0, PeerInput::Flushed(zxid));
+        self.peer
+            .propose(MonotonicMs(0), zxid, Bytes::from_static(b"txn"));
+        self.peer
+            .handle_input(MonotonicMs(0), PeerInput::Flushed(zxid));
         self.process_outputs();
         assert_eq!(self.seen.pop(), Some(ProcessorAction::Commit(zxid).into()));
         zxid
@@ -88,7 +92,7 @@ fn zk1277_counter_rollover_starts_new_epoch() {
     assert_eq!(only.propose_and_commit(), Zxid::new(1, 0xffff_fffe));
     assert_eq!(only.peer.next_zxid(), None);
     only.seen.clear();
-    only.peer.step_down_for_zxid_rollover(0);
+    only.peer.step_down_for_zxid_rollover(MonotonicMs(0));
     only.process_outputs();
     let serve = ProcessorAction::Serve {
         resumes: false,
@@ -109,7 +113,7 @@ fn zk1277_counter_rollover_starts_new_epoch() {
 fn cluster_id_is_withheld_only_from_non_voters_until_it_is_stored() {
     let announced = |only: &mut SingleVoterEnsemble, to| {
         only.peer.election.send_status(ServerId(to));
-        only.peer.drain_election_outputs(0);
+        only.peer.drain_election_outputs(MonotonicMs(0));
         match only.peer.outputs.pop_back() {
             Some(PeerOutput::Network(NetworkAction::Notify { notification, .. })) => {
                 notification.data.unwrap().lineage.cluster
@@ -119,8 +123,10 @@ fn cluster_id_is_withheld_only_from_non_voters_until_it_is_stored() {
     };
     let mut only = SingleVoterEnsemble::start();
     let zxid = only.peer.next_zxid().unwrap();
-    only.peer.propose(0, zxid, Bytes::from_static(b"txn"));
-    only.peer.handle_input(0, PeerInput::Flushed(zxid));
+    only.peer
+        .propose(MonotonicMs(0), zxid, Bytes::from_static(b"txn"));
+    only.peer
+        .handle_input(MonotonicMs(0), PeerInput::Flushed(zxid));
     let assigned = announced(&mut only, 1);
     assert!(assigned.is_assigned());
     assert!(!announced(&mut only, 2).is_assigned());

@@ -20,6 +20,8 @@ mod inherit;
 mod machine;
 mod transitions;
 
+use ox_proto::time::WallMs;
+
 pub use crate::term_history::{TermEnd, TermHistory};
 pub use admit::{
     AllowedSyncModes, PeerElectionStatus, RefusalReason, check_admission, min_candidate_rank,
@@ -41,8 +43,8 @@ const MAX_RECOVERY_EPOCH: u32 = 1 << 30;
 /// A server rejects clients that have seen a later zxid than its own, and the zxids that a restore
 /// discards are unknown. The epoch is therefore raised to the number of seconds since the start of
 /// 2026, which a cluster cannot have reached unless it held more than one election per second.
-pub fn min_recovery_epoch(now_ms: i64) -> u32 {
+pub fn min_recovery_epoch(now_ms: WallMs) -> u32 {
     const START_OF_2026_UNIX_SECS: i64 = 1_767_225_600;
-    let seconds = (now_ms / 1000 - START_OF_2026_UNIX_SECS).max(0);
+    let seconds = (now_ms.0 / 1000 - START_OF_2026_UNIX_SECS).max(0);
     u32::try_from(seconds).map_or(MAX_RECOVERY_EPOCH, |epoch| epoch.min(MAX_RECOVERY_EPOCH))
 }

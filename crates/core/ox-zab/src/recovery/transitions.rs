@@ -1,5 +1,6 @@
 //! The transitions between recovery states.
 
+use ox_proto::time::WallMs;
 use ox_proto::{
     DataDirMetadata, DataLineage, DataLossKind, DataState, FenceReason, LastZxidAndDigest,
     UnreplicatedRange, Zxid,
@@ -13,7 +14,7 @@ pub enum RecoveryEvent {
     Synchronized(DataLineage),
     /// The server has become the leader and established its epoch. `now_ms` is the Unix time at
     /// which the server started, in milliseconds.
-    Established { now_ms: i64 },
+    Established { now_ms: WallMs },
     /// The server starts in standalone mode, with data that ends at this zxid and digest.
     Standalone(LastZxidAndDigest),
     /// The leader's log and the local log contain different transactions under the same zxids.
@@ -59,7 +60,7 @@ pub fn next_metadata(current: DataDirMetadata, event: RecoveryEvent) -> DataDirM
         (Healthy | Unverified, RecoveryEvent::Standalone(tip)) => fork(tip.zxid, tip),
         (_, RecoveryEvent::Standalone(tip) | RecoveryEvent::Conflict(tip)) => fork(Zxid::ZERO, tip),
         (Authoritative(_), RecoveryEvent::Established { now_ms }) => {
-            lineage.restored_at = lineage.restored_at.max(now_ms);
+            lineage.restored_at = lineage.restored_at.max(now_ms.0);
             Healthy
         }
         (Healthy | Unverified | Forked, RecoveryEvent::Established { .. }) => Healthy,

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 use atomic_waker::AtomicWaker;
 use ox_metrics::ConnectionStats;
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 use ox_replica::SessionLease;
 use ox_session::ClientId;
 use parking_lot::Mutex;
@@ -20,6 +21,9 @@ use crate::clients::ports::ClientPortKind;
 use crate::clock::ServerClock;
 
 pub(super) const NOT_TOUCHED: i64 = i64::MIN;
+
+/// Encodes `None` in [`ClientHandle::confirmed_ms`], which is atomic.
+const NO_LEASE: i64 = i64::MAX;
 
 /// The maximum number of users that are recorded per connection, and the maximum length of a name.
 const MAX_USERS: usize = 4;
@@ -94,7 +98,7 @@ impl ClientHandle {
             session: AtomicI64::new(SessionId::NONE.0),
             timeout_ms: AtomicI32::new(0),
             active_ms: AtomicI64::new(0),
-            confirmed_ms: AtomicI64::new(SessionLease::UNLIMITED),
+            confirmed_ms: AtomicI64::new(NO_LEASE),
             awaits_confirmation: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),
             read_paused: AtomicBool::new(false),
@@ -146,16 +150,18 @@ impl ClientHandle {
         }
     }
 
-    pub(super) fn lease(&self) -> SessionLease {
-        SessionLease {
-            confirmed_ms: self.confirmed_ms.load(Ordering::SeqCst),
+    /// Returns the session's lease, if it needs one.
+    pub(super) fn lease(&self) -> Option<SessionLease> {
+        let confirmed_ms = self.confirmed_ms.load(Ordering::SeqCst);
+        (confirmed_ms != NO_LEASE).then(|| SessionLease {
+            confirmed_ms: MonotonicMs(confirmed_ms),
             timeout_ms: self.timeout_ms(),
-        }
+        })
     }
 
     /// Records that a quorum has confirmed the session's activity at `at_ms`.
-    pub(crate) fn on_confirmed(&self, at_ms: i64) {
-        self.confirmed_ms.store(at_ms, Ordering::SeqCst);
+    pub(crate) fn on_confirmed(&self, at_ms: MonotonicMs) {
+        self.confirmed_ms.store(at_ms.0, Ordering::SeqCst);
         if self.awaits_confirmation.load(Ordering::SeqCst) {
             self.wake_task();
         }
@@ -163,8 +169,9 @@ impl ClientHandle {
 
     /// Returns whether output must wait until a quorum has confirmed the session's activity.
     pub(crate) fn withholds_output(&self, clock: ServerClock) -> bool {
-        let active_ms = self.active_ms.load(Ordering::Relaxed);
-        (self.lease()).withholds_output(active_ms, || clock.elapsed_micros() / 1000)
+        let active_ms = MonotonicMs(self.active_ms.load(Ordering::Relaxed));
+        self.lease()
+            .is_some_and(|lease| lease.withholds_output(active_ms, || clock.monotonic_ms()))
     }
 
     pub(crate) fn mark_aborted(&self) {

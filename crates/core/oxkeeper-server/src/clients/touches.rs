@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -21,13 +22,13 @@ pub(crate) struct SessionTouches {
 }
 
 impl SessionTouches {
-    /// Records that `client` was active at `now_ms`, in monotonic milliseconds.
-    pub(crate) fn touch(&self, client: &Arc<ClientHandle>, now_ms: i64) {
-        client.active_ms.store(now_ms, Ordering::Relaxed);
-        if client.last_touch.swap(now_ms, Ordering::AcqRel) == NOT_TOUCHED {
+    /// Records that `client` was active at `now_ms`.
+    pub(crate) fn touch(&self, client: &Arc<ClientHandle>, now_ms: MonotonicMs) {
+        client.active_ms.store(now_ms.0, Ordering::Relaxed);
+        if client.last_touch.swap(now_ms.0, Ordering::AcqRel) == NOT_TOUCHED {
             self.clients.lock().push(Arc::clone(client));
         }
-        if client.lease().is_urgent(now_ms) {
+        if client.lease().is_some_and(|lease| lease.is_urgent(now_ms)) {
             self.urgent.notify_one();
         }
     }
@@ -39,11 +40,11 @@ impl SessionTouches {
 
     /// Returns the active sessions with the times of their last activity. The caller must consume
     /// all of them before it checks for expired sessions.
-    pub(crate) fn drain(&self) -> impl Iterator<Item = (SessionId, i64)> + use<> {
+    pub(crate) fn drain(&self) -> impl Iterator<Item = (SessionId, MonotonicMs)> + use<> {
         let clients = std::mem::take(&mut *self.clients.lock());
         clients.into_iter().filter_map(|client| {
             let at_ms = client.last_touch.swap(NOT_TOUCHED, Ordering::AcqRel);
-            Some((client.session_id()?, at_ms))
+            Some((client.session_id()?, MonotonicMs(at_ms)))
         })
     }
 }
@@ -64,13 +65,18 @@ mod tests {
             Arc::new(client)
         });
         let touches = SessionTouches::default();
-        let drain = || touches.drain().collect::<Vec<_>>();
+        let drain = || {
+            touches
+                .drain()
+                .map(|(session, at)| (session, at.0))
+                .collect::<Vec<_>>()
+        };
         for (client, now) in [(&first, 100), (&second, 200), (&first, 300)] {
-            touches.touch(client, now);
+            touches.touch(client, MonotonicMs(now));
         }
         assert_eq!(drain(), [(SessionId(7), 300), (SessionId(3), 200)]);
         assert_eq!(drain(), []);
-        touches.touch(&first, 400);
+        touches.touch(&first, MonotonicMs(400));
         assert_eq!(drain(), [(SessionId(7), 400)]);
     }
 }

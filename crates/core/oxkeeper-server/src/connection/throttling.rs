@@ -42,7 +42,7 @@ impl ClientConnection {
             _ => SessionRequest::Renewal,
         };
         let now = self.context.clock.now().monotonic_ms;
-        let Some(missing) = throttle.try_admit(wish, now, rand::random()) else {
+        let Some(missing) = throttle.try_admit(wish, now.0, rand::random()) else {
             metrics.connection_rejected.add(1);
             return Err(CloseReason::Client(
                 "Client hits connection limiting threshold".into(),

@@ -12,6 +12,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
 use ox_metrics::CompletedRequest;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, PeerState, Zxid};
 use ox_replica::{Core, CoreInput, CoreOutput, CurrentTime, ServerMode};
 use ox_session::ClientId;
@@ -239,7 +240,7 @@ impl CoreTask {
         }
     }
 
-    fn poll_timeout(&self) -> i64 {
+    fn poll_timeout(&self) -> Option<MonotonicMs> {
         match self.restoring {
             Some(_) => self.core.poll_lease_timeout(),
             None => self.core.poll_timeout(),
@@ -490,7 +491,7 @@ impl CoreTask {
     /// after `duration`, and must be called again. The turn began at `started_ms`.
     fn process_slice(
         &mut self,
-        (now, started_ms): (CurrentTime, i64),
+        (now, started_ms): (CurrentTime, MonotonicMs),
         inputs: &mut impl Iterator<Item = CoreInput>,
         duration: Duration,
     ) -> bool {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ox_jute::{Jute, end_frame, start_frame};
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     ConnectRequest, Id, OpCode, PathRequest, RequestHeader, ServerId, SessionId, Xid, Zxid,
 };
@@ -161,8 +162,8 @@ impl StandaloneServer {
         };
         let mut database = Database::new(state, HASH_SEED);
         let now = CurrentTime {
-            monotonic_ms: 0,
-            wall_ms: 1_700_000_000_000,
+            monotonic_ms: MonotonicMs::START,
+            wall_ms: WallMs(1_700_000_000_000),
         };
         let peer = Peer::new_standalone(zab, Zxid::ZERO);
         let core = Core::new(settings, peer, &mut database, HASH_SEED, now);
@@ -244,9 +245,9 @@ impl StandaloneServer {
 
     pub(super) fn advance_clock(&mut self, ms: i64) {
         let end = self.now.monotonic_ms + ms;
-        while self.core.poll_timeout() <= end {
-            let next = self.core.poll_timeout().max(self.now.monotonic_ms);
-            self.now.wall_ms += next - self.now.monotonic_ms;
+        while let Some(due) = self.core.poll_timeout().filter(|due| *due <= end) {
+            let next = due.max(self.now.monotonic_ms);
+            self.now.wall_ms.0 += next - self.now.monotonic_ms;
             self.now.monotonic_ms = next;
             self.handle_input(CoreInput::Timeout { delivered: true });
             self.flush();

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     EnsembleConfig, EnsembleMember, ErrorTxn, LearnerInfo, MemberRole, Notification, OpCode,
     PacketType, PeerAddress, PeerState, QuorumPacket, ReconfigRules, ServerId, SessionId, Txn,
@@ -70,7 +71,7 @@ enum PendingDiskOperation {
 struct PeerDriver<'a> {
     script: &'a [u8],
     peer: Peer,
-    now: i64,
+    now: MonotonicMs,
     links: Vec<LinkId>,
     /// The outgoing connections on which the peer under test receives packets from a leader.
     dialed: Vec<LinkId>,
@@ -90,7 +91,7 @@ impl<'a> PeerDriver<'a> {
         let mut driver = Self {
             script,
             peer: new_member(),
-            now: 0,
+            now: MonotonicMs::START,
             links: Vec::new(),
             dialed: Vec::new(),
             next_link: 0,
@@ -100,7 +101,7 @@ impl<'a> PeerDriver<'a> {
             committed: Zxid::ZERO,
             is_serving: false,
         };
-        driver.peer.start(0);
+        driver.peer.start(MonotonicMs::START);
         driver.drain_outputs();
         driver
     }
@@ -155,8 +156,7 @@ impl<'a> PeerDriver<'a> {
                 }
             }
             4 => {
-                let due = self.peer.poll_timeout();
-                if due < i64::MAX {
+                if let Some(due) = self.peer.poll_timeout() {
                     self.now = due.max(self.now);
                     let delivered = event_kind < 128;
                     self.handle_input(PeerInput::Timeout { delivered });
@@ -169,7 +169,8 @@ impl<'a> PeerDriver<'a> {
             6 => self.complete_disk_operations(1),
             7 => self.complete_disk_operations(usize::MAX),
             8 => {
-                self.now += self.read_small_number() * 100;
+                let elapsed_ms = self.read_small_number() * 100;
+                self.now += elapsed_ms;
             }
             _ => {
                 if let Some(zxid) = self.peer.next_zxid().filter(|_| self.is_serving) {

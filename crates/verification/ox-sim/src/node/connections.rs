@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 use ox_replica::{
     AuthDecision, AuthSettings, ClickHouseExtensions, ConnectionState, CoreInput, Database,
     DatabaseAccess, PacketLimits, ProcessorSettings, ProtocolError, ReadContext, ReadStopReason,
@@ -36,9 +37,20 @@ struct ClientConnection {
     /// two requests, in virtual microseconds.
     last_active: i64,
     longest_silence: i64,
-    lease: SessionLease,
+    timeout_ms: i32,
+    /// The latest activity that a quorum has confirmed, if the session needs a lease.
+    confirmed_ms: Option<MonotonicMs>,
     /// The time of the last request on the server's monotonic clock, in milliseconds.
-    active_ms: i64,
+    active_ms: MonotonicMs,
+}
+
+impl ClientConnection {
+    fn lease(&self) -> Option<SessionLease> {
+        Some(SessionLease {
+            confirmed_ms: self.confirmed_ms?,
+            timeout_ms: self.timeout_ms,
+        })
+    }
 }
 
 pub(crate) struct ClientConnections {
@@ -48,7 +60,7 @@ pub(crate) struct ClientConnections {
     by_conn: BTreeMap<ConnId, ClientId>,
     woken: BTreeSet<ClientId>,
     /// The time of each session's last read since the request processor collected them.
-    touches: BTreeMap<SessionId, i64>,
+    touches: BTreeMap<SessionId, MonotonicMs>,
     has_urgent_activity: bool,
     auth: AuthSettings,
     clickhouse: Option<ClickHouseExtensions>,
@@ -111,11 +123,9 @@ impl ClientConnections {
             awaits_predecessor: false,
             last_active: 0,
             longest_silence: 0,
-            lease: SessionLease {
-                confirmed_ms: SessionLease::UNLIMITED,
-                timeout_ms: 0,
-            },
-            active_ms: 0,
+            timeout_ms: 0,
+            confirmed_ms: None,
+            active_ms: MonotonicMs::START,
         };
         let client = client_for_slot(self.connections.insert(Some(connection)));
         self.by_conn.insert(conn, client);
@@ -186,14 +196,18 @@ impl ClientConnections {
                             env.now - std::mem::replace(&mut connection.last_active, env.now);
                         connection.longest_silence = connection.longest_silence.max(silence);
                         self.touches.insert(session, now_ms);
-                        self.has_urgent_activity |= connection.lease.is_urgent(now_ms);
+                        self.has_urgent_activity |= connection
+                            .lease()
+                            .is_some_and(|lease| lease.is_urgent(now_ms));
                         connection.active_ms = now_ms;
                     }
                 })
             }
         };
         let (conn, is_closing) = (connection.conn, connection.is_closing);
-        let is_withheld = (connection.lease).withholds_output(connection.active_ms, || now_ms);
+        let is_withheld = connection
+            .lease()
+            .is_some_and(|lease| lease.withholds_output(connection.active_ms, || now_ms));
         let is_final = is_closing && !connection.is_aborted;
         if !connection.out.is_empty() && went_well.is_ok() && (is_final || !is_withheld) {
             env.send(conn, 1, std::mem::take(&mut connection.out));
@@ -247,7 +261,7 @@ impl ClientConnections {
         let mut open = self.connections.iter().filter_map(|(_, it)| it.as_ref());
         open.any(|it| {
             let silence = it.longest_silence.max(now - it.last_active);
-            it.session == Some(session) && silence < i64::from(it.lease.timeout_ms) * 1000 / 2
+            it.session == Some(session) && silence < i64::from(it.timeout_ms) * 1000 / 2
         })
     }
 
@@ -270,7 +284,7 @@ impl ClientConnections {
         frame: &[u8],
     ) -> Option<i64> {
         let connection = self.get(client)?;
-        connection.lease.timeout_ms = timeout_ms;
+        connection.timeout_ms = timeout_ms;
         connection.out.extend_from_slice(frame);
         connection.session = Some(session);
         let requested_at = connection.last_active;
@@ -278,9 +292,9 @@ impl ClientConnections {
         Some(requested_at)
     }
 
-    pub(crate) fn on_confirmed(&mut self, client: ClientId, at_ms: i64) {
+    pub(crate) fn on_confirmed(&mut self, client: ClientId, at_ms: MonotonicMs) {
         if let Some(connection) = self.get(client) {
-            connection.lease.confirmed_ms = at_ms;
+            connection.confirmed_ms = Some(at_ms);
             if !connection.out.is_empty() {
                 self.woken.insert(client);
             }

@@ -210,8 +210,9 @@ impl ServerProcess {
         self.links.flush(env);
         self.start_next_disk_job(env);
         let due = self
-            .clock
-            .virtual_time_at(self.core.poll_timeout())
+            .core
+            .poll_timeout()
+            .map_or(i64::MAX, |due| self.clock.virtual_time_at(due))
             .max(env.now);
         if due != self.timer.0 {
             self.timer = (due, self.timer.1 + 1);

@@ -311,7 +311,7 @@ pub(crate) fn store_settings(env: &SimEnv, node: &SimNode) -> StoreSettings {
             .reconfig
             .then(|| members::config_file_paths(node_index)),
         snapshot_every_txns: setup.server(node_index).snap_count,
-        now_ms: node.new_process_clock(env).read_at(env.now).wall_ms,
+        now_ms: node.new_process_clock(env).read_at(env.now).wall_ms.0,
         ..StoreSettings::standalone_defaults(seed)
     }
 }

@@ -1,5 +1,7 @@
 //! Elections during a pending reconfiguration, and configurations carried by votes.
 
+use ox_proto::time::MonotonicMs;
+
 use super::*;
 
 #[test]
@@ -189,7 +191,7 @@ fn only_the_same_members_in_version_0_count_as_unversioned() {
             config: Some(sent.to_string().into()),
             ..election.build_notification(PeerState::Leading, vote)
         };
-        election.on_notification(0, ServerId(2), &notification);
+        election.on_notification(MonotonicMs(0), ServerId(2), &notification);
         assert_eq!(election.has_unversioned_config(ServerId(2)), expected);
     }
 }

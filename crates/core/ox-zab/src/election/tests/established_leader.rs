@@ -1,5 +1,7 @@
 //! Joining servers that already have a leader, and their replies to LOOKING servers.
 
+use ox_proto::time::MonotonicMs;
+
 use super::*;
 
 #[test]
@@ -179,7 +181,7 @@ fn legacy_short_notifications_are_accepted() {
     let whole = parse_notification("LEADING 2 1:7 r3 e2").to_bytes();
     let mut server = ScriptRunner {
         election: Election::new(election_settings(3, config_with_voters(1..=3))),
-        now_ms: 0,
+        now_ms: MonotonicMs(0),
     };
     let mut transcript = String::new();
     server.run_step("look 0:0 0", &mut transcript);
@@ -192,7 +194,7 @@ fn legacy_short_notifications_are_accepted() {
         }
         server
             .election
-            .on_notification(0, ServerId(from), &notification);
+            .on_notification(MonotonicMs(0), ServerId(from), &notification);
     }
     // Both use the old format, so their epochs are compared, and one is derived from the zxid.
     server.record_outputs(&mut transcript);

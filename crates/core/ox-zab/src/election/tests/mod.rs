@@ -12,6 +12,7 @@ mod rounds;
 mod voters;
 
 use ox_proto::EnsembleMember;
+use ox_proto::time::MonotonicMs;
 
 use super::*;
 
@@ -85,7 +86,7 @@ fn format_notification(notification: &Notification) -> String {
 /// Runs a test script against an `Election`, using a simulated clock.
 struct ScriptRunner {
     election: Election,
-    now_ms: i64,
+    now_ms: MonotonicMs,
 }
 
 impl ScriptRunner {
@@ -107,7 +108,7 @@ impl ScriptRunner {
                 } else {
                     " undelivered"
                 };
-                transcript.push_str(&format!("timeout{rest} # at {at}\n"));
+                transcript.push_str(&format!("timeout{rest} # at {}\n", at.0));
                 return self.record_outputs(transcript);
             }
             ["closed", server] => self
@@ -213,7 +214,7 @@ fn election_settings(server: i64, config: EnsembleConfig) -> ElectionSettings {
 fn check_script_with_settings(settings: ElectionSettings, script: &str) {
     let mut server = ScriptRunner {
         election: Election::new(settings),
-        now_ms: 0,
+        now_ms: MonotonicMs(0),
     };
     let (mut transcript, mut expected) = (String::new(), String::new());
     for line in script

@@ -1,5 +1,7 @@
 //! Vote ordering, resending, and transitions between rounds.
 
+use ox_proto::time::MonotonicMs;
+
 use super::*;
 
 #[test]
@@ -229,19 +231,19 @@ fn round_number_does_not_overflow() {
 #[test]
 fn state_is_bounded_by_voter_count() {
     let mut election = Election::new(election_settings(1, config_with_voters(1..=3)));
-    election.start_round(0, Zxid::ZERO, 0);
+    election.start_round(MonotonicMs(0), Zxid::ZERO, 0);
     for server in 2..2000 {
         for state in ["LOOKING", "FOLLOWING", "LEADING", "OBSERVING", "?"] {
             let notification = parse_notification(&format!("{state} {server} 0:0 r1 e0"));
-            election.on_notification(0, ServerId(server), &notification);
-            election.on_closed(0, ServerId(server));
+            election.on_notification(MonotonicMs(0), ServerId(server), &notification);
+            election.on_closed(MonotonicMs(0), ServerId(server));
             while election.poll_output().is_some() {}
         }
     }
     election.set_state(PeerState::Following);
     for server in 2..2000 {
         election.on_notification(
-            0,
+            MonotonicMs(0),
             ServerId(server),
             &parse_notification("LOOKING 2 0:0 r2 e0"),
         );

@@ -105,7 +105,7 @@ impl Recovery {
             terms.rotate_right(1);
             let random =
                 SeededRng::new(seed ^ u64::from(leader.epoch).rotate_left(40)).next_nonzero();
-            let number = random.wrapping_add(self.startup.now_ms.cast_unsigned()) % (1 << 32);
+            let number = random.wrapping_add(self.startup.now_ms.0.cast_unsigned()) % (1 << 32);
             terms[0] = Zxid(Zxid::new(leader.epoch, 0).0 | number.cast_signed());
         }
         self.store(metadata);

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{DataState, DataStatus, LastZxidAndDigest, ServerId};
 
 use super::{MemberView, Recovery, RecoveryEffect, RoleView};
@@ -20,14 +21,19 @@ use crate::recovery::{RecoveryEvent, is_disputed_tree};
 pub(super) enum DisputeWait {
     #[default]
     NotStarted,
-    /// The wait ends at this time, in monotonic milliseconds.
-    Until(i64),
+    /// The wait ends at this time.
+    Until(MonotonicMs),
     Expired,
 }
 
 impl Recovery {
     /// Starts, cancels or ends the wait, which runs only while a quorum of voters is connected.
-    pub(crate) fn update_dispute_wait(&mut self, view: &MemberView<'_>, now: i64, limit_ms: i64) {
+    pub(crate) fn update_dispute_wait(
+        &mut self,
+        view: &MemberView<'_>,
+        now: MonotonicMs,
+        limit_ms: i64,
+    ) {
         if view.role != RoleView::Looking {
             return;
         }
@@ -46,8 +52,8 @@ impl Recovery {
         };
     }
 
-    /// Returns when [`Self::update_dispute_wait`] is due, in monotonic milliseconds.
-    pub(crate) fn dispute_deadline(&self) -> Option<i64> {
+    /// Returns when [`Self::update_dispute_wait`] is due.
+    pub(crate) fn dispute_deadline(&self) -> Option<MonotonicMs> {
         match self.dispute_wait {
             DisputeWait::Until(deadline) => Some(deadline),
             DisputeWait::NotStarted | DisputeWait::Expired => None,

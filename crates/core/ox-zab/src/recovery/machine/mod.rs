@@ -17,6 +17,7 @@ mod voting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     ClusterId, DataDirMetadata, DataState, DataStatus, LastZxidAndDigest, ServerId, Zxid,
 };
@@ -45,7 +46,7 @@ pub struct StartupState {
     /// Whether the operator has requested a repair from the other members.
     pub repairs: bool,
     /// The Unix time of startup, in milliseconds.
-    pub now_ms: i64,
+    pub now_ms: WallMs,
     /// The recovery commands that are suggested to the operator when this server refuses to vote
     /// for or follow a peer because of that peer's data.
     pub advice: Arc<str>,
@@ -167,9 +168,14 @@ impl Recovery {
         std::mem::take(&mut self.effects)
     }
 
-    /// Returns the Unix time of startup, in milliseconds.
-    pub(crate) fn started_at_ms(&self) -> i64 {
-        self.startup.now_ms
+    /// Returns the wall time at `now`, if that clock has not been set since startup.
+    pub(crate) fn wall_time_at(&self, now: MonotonicMs) -> WallMs {
+        WallMs(
+            self.startup
+                .now_ms
+                .0
+                .saturating_add(now - MonotonicMs::START),
+        )
     }
 
     pub(crate) fn cluster_id(&self) -> ClusterId {

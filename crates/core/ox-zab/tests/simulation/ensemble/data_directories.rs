@@ -1,5 +1,6 @@
 //! Members that start with the wrong data: foreign, stale, incomplete, or from a standalone run.
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     ClusterId, DataLossKind, DataState, LastZxidAndDigest, MemberRole, RecoveryCommand, ServerId,
     UnreplicatedRange, Zxid,
@@ -368,7 +369,10 @@ fn follower_with_a_digest_mismatch_is_fenced_and_cannot_vote() {
     let zxid = world.propose(9, 1);
     world.run_for(100);
     let now = world.now;
-    world.server_mut(1).peer.on_digest_mismatch(now, zxid);
+    world
+        .server_mut(1)
+        .peer
+        .on_digest_mismatch(MonotonicMs(now), zxid);
     world.process_outputs(ServerId(1));
     world.run_for(20_000);
     assert_eq!(
@@ -387,8 +391,8 @@ fn follower_with_a_digest_mismatch_is_fenced_and_cannot_vote() {
 
 fn build_recovered_data_dir(id: i64, cluster: u64) -> DataDir {
     let mut dir = DataDir::new(id, 1, 5).with_cluster_id(ClusterId::new(cluster));
-    dir.startup.now_ms = 1_798_761_600_000;
-    dir.startup.metadata.lineage.restored_at = dir.startup.now_ms;
+    dir.startup.now_ms = WallMs(1_798_761_600_000);
+    dir.startup.metadata.lineage.restored_at = dir.startup.now_ms.0;
     dir.with_data_state(DataState::Authoritative(RecoveryCommand::Recover))
 }
 
@@ -406,7 +410,7 @@ fn recovered_member_leads_repairing_members_with_more_data() {
     world.run_until(20_000, |world| {
         (1..=3).all(|it| serving_role(world, it).is_some())
     });
-    let epoch = ox_zab::recovery::min_recovery_epoch(1_798_761_600_000) + 1;
+    let epoch = ox_zab::recovery::min_recovery_epoch(WallMs(1_798_761_600_000)) + 1;
     assert_eq!(
         world.servers[&ServerId(1)].role,
         Some((ServingRole::Leading, epoch))

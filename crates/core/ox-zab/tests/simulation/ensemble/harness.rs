@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     ClusterId, EnsembleConfig, Id, MemberRole, OpCode, PacketType, PeerState, QuorumPacket,
     ServerId, Zxid,
@@ -153,7 +154,7 @@ impl SimulatedEnsemble {
 
     pub(crate) fn start(&mut self, server: i64) {
         let now = self.now;
-        self.server_mut(server).peer.start(now);
+        self.server_mut(server).peer.start(MonotonicMs(now));
         self.process_outputs(ServerId(server));
     }
 
@@ -220,7 +221,10 @@ impl SimulatedEnsemble {
 
     /// Advances to the next timer or delayed event.
     fn advance_clock(&mut self, end: i64) {
-        let timeouts = self.servers.values().map(|s| s.peer.poll_timeout());
+        let timeouts = self
+            .servers
+            .values()
+            .filter_map(|server| Some(server.peer.poll_timeout()?.0));
         let arrivals = self.later.keys().map(|&(at, _)| at);
         let next = timeouts.chain(arrivals).min().unwrap_or(end);
         self.now = next.clamp(self.now, end);
@@ -233,7 +237,7 @@ impl SimulatedEnsemble {
         let due: Vec<_> = self
             .servers
             .iter()
-            .filter(|(_, server)| server.peer.poll_timeout() <= self.now)
+            .filter(|(_, server)| MonotonicMs(self.now).has_reached(server.peer.poll_timeout()))
             .map(|(&id, _)| id)
             .collect();
         for server in due {
@@ -259,16 +263,17 @@ impl SimulatedEnsemble {
                 {
                     server.snap = packet.zxid;
                 }
-                server.peer.handle_input(now, input);
+                server.peer.handle_input(MonotonicMs(now), input);
             }
             ServerEvent::State { link, applied } => {
                 let shared = applied.iter().rfind(|zxid| server.applied.contains(zxid));
                 let shared = (!server.receives_foreign_snapshots)
                     .then(|| shared.copied().unwrap_or_default());
                 server.applied = applied;
-                server
-                    .peer
-                    .handle_input(now, PeerInput::SnapshotReceived { link, shared });
+                server.peer.handle_input(
+                    MonotonicMs(now),
+                    PeerInput::SnapshotReceived { link, shared },
+                );
             }
         }
         self.process_outputs(to);
@@ -318,7 +323,9 @@ impl SimulatedEnsemble {
         let (leader, zxid) = self.next_proposal();
         let (_, payload) = build_noop_record(zxid, session, cxid);
         let now = self.now;
-        self.server_mut(leader.0).peer.propose(now, zxid, payload);
+        self.server_mut(leader.0)
+            .peer
+            .propose(MonotonicMs(now), zxid, payload);
         self.flush_proposal(leader, zxid)
     }
 
@@ -328,7 +335,7 @@ impl SimulatedEnsemble {
         config.version = zxid.0;
         let payload = build_reconfig_payload(&config);
         let (now, peer) = (self.now, &mut self.server_mut(leader.0).peer);
-        peer.propose_reconfig(now, zxid, payload, config);
+        peer.propose_reconfig(MonotonicMs(now), zxid, payload, config);
         self.flush_proposal(leader, zxid)
     }
 
@@ -382,7 +389,9 @@ impl SimulatedEnsemble {
     /// Forwards a local client's request from `server` to the leader.
     pub(crate) fn forward_to_leader(&mut self, server: i64, packet: QuorumPacket) {
         let now = self.now;
-        self.server_mut(server).peer.send_to_leader(now, packet);
+        self.server_mut(server)
+            .peer
+            .send_to_leader(MonotonicMs(now), packet);
         self.process_outputs(ServerId(server));
     }
 
@@ -493,13 +502,13 @@ impl SimulatedEnsemble {
                 let awaits = server.peer.last_proposed();
                 server
                     .peer
-                    .add_revalidation(now, Some(link), packet, awaits);
+                    .add_revalidation(MonotonicMs(now), Some(link), packet, awaits);
             }
             ProcessorAction::Touched { data } => server.touched.extend_from_slice(&data),
             ProcessorAction::Pinged { zxid } => {
                 let touched = std::mem::take(&mut server.touched);
                 let packet = QuorumPacket::with_data(PacketType::Ping, zxid, touched);
-                server.peer.send_to_leader(now, packet);
+                server.peer.send_to_leader(MonotonicMs(now), packet);
             }
             ProcessorAction::Synced => server.synced += 1,
             ProcessorAction::Revalidated { data } => server.revalidated.push(data),
@@ -596,7 +605,7 @@ impl SimulatedEnsemble {
         let (leader, link) = self.syncs.pop_front().unwrap();
         let now = self.now;
         let peer = &mut self.servers.get_mut(&leader).unwrap().peer;
-        peer.add_sync(now, Some(link));
+        peer.add_sync(MonotonicMs(now), Some(link));
         self.process_outputs(leader);
         self.deliver_ready_events();
     }

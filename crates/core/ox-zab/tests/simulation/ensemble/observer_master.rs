@@ -1,6 +1,7 @@
 //! Observers that connect to followers rather than to the leader.
 
 use bytes::Bytes;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{Id, LearnerInfo, OpCode, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_zab::{NetworkAction, ObserverSettings, PeerInput, PeerOutput, ServingRole, ZabSettings};
 
@@ -372,7 +373,7 @@ fn observer_applies_reconnect_and_election_delays() {
         ..ObserverSettings::default()
     };
     let mut peer = new_empty_member(settings, &ensemble_config(3, 1));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     for voter in [1, 2, 3] {
         let state = Some(match voter {
             3 => PeerState::Leading,
@@ -393,14 +394,14 @@ fn observer_applies_reconnect_and_election_delays() {
         server: ServerId(3),
     });
     assert!(!std::iter::from_fn(|| peer.poll_output()).any(|output| output == dial));
-    let at = peer.poll_timeout();
-    assert!((1..1000).contains(&at));
+    let at = peer.poll_timeout().unwrap();
+    assert!((1..1000).contains(&at.0));
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     assert_eq!(peer.poll_output(), Some(dial));
     let (server, link) = (ServerId(3), None);
     peer.handle_input(at, PeerInput::Dialed { server, link });
     assert_eq!(peer.poll_output(), None);
-    let again = peer.poll_timeout();
+    let again = peer.poll_timeout().unwrap();
     assert!((at + 1..at + 1000).contains(&again));
     peer.handle_input(again - 1, PeerInput::Timeout { delivered: true });
     assert_eq!(peer.poll_output(), None);

@@ -1,6 +1,7 @@
 //! Learners that connect before the leader has finished its election. An Apache ZooKeeper server
 //! may finish its finalize wait first, and makes few connection attempts.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_zab::{DiskRequest, LinkId, NetworkAction, PeerInput, PeerOutput};
 
@@ -20,17 +21,17 @@ pub(crate) fn follower_info(server: i64) -> QuorumPacket {
 #[test]
 fn learner_connecting_during_election_is_served_by_leader() {
     let mut peer = new_empty_member(default_settings(3), &ensemble_config(3, 0));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     let (link, ended) = (LinkId(7), LinkId(8));
     for link in [link, ended] {
-        peer.handle_input(0, PeerInput::Accepted { link });
+        peer.handle_input(MonotonicMs(0), PeerInput::Accepted { link });
         let packet = follower_info(2);
-        peer.handle_input(0, PeerInput::Received { link, packet });
+        peer.handle_input(MonotonicMs(0), PeerInput::Received { link, packet });
     }
-    peer.handle_input(0, PeerInput::Closed { link: ended });
+    peer.handle_input(MonotonicMs(0), PeerInput::Closed { link: ended });
     deliver_vote(&mut peer, 0, 2, looking_vote(3, 1));
     assert_eq!(peer.state(), PeerState::Looking);
-    let at = peer.poll_timeout();
+    let at = peer.poll_timeout().unwrap();
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     assert_eq!(peer.state(), PeerState::Leading);
     let outputs: Vec<_> = std::iter::from_fn(|| peer.poll_output()).collect();
@@ -48,12 +49,12 @@ fn learner_connecting_during_election_is_served_by_leader() {
 #[test]
 fn second_packet_during_election_closes_link() {
     let mut peer = new_empty_member(default_settings(3), &ensemble_config(3, 0));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     let link = LinkId(7);
-    peer.handle_input(0, PeerInput::Accepted { link });
+    peer.handle_input(MonotonicMs(0), PeerInput::Accepted { link });
     for _ in 0..2 {
         let packet = follower_info(2);
-        peer.handle_input(0, PeerInput::Received { link, packet });
+        peer.handle_input(MonotonicMs(0), PeerInput::Received { link, packet });
     }
     let close = PeerOutput::Network(NetworkAction::Close { link });
     assert!(std::iter::from_fn(|| peer.poll_output()).any(|output| output == close));
@@ -62,13 +63,13 @@ fn second_packet_during_election_closes_link() {
 #[test]
 fn learner_connecting_during_election_is_closed_by_follower() {
     let mut peer = new_empty_member(default_settings(2), &ensemble_config(3, 0));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     let link = LinkId(7);
-    peer.handle_input(0, PeerInput::Accepted { link });
+    peer.handle_input(MonotonicMs(0), PeerInput::Accepted { link });
     let packet = follower_info(1);
-    peer.handle_input(0, PeerInput::Received { link, packet });
+    peer.handle_input(MonotonicMs(0), PeerInput::Received { link, packet });
     deliver_vote(&mut peer, 0, 3, looking_vote(3, 1));
-    let at = peer.poll_timeout();
+    let at = peer.poll_timeout().unwrap();
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     assert_eq!(peer.state(), PeerState::Following);
     let close = PeerOutput::Network(NetworkAction::Close { link });

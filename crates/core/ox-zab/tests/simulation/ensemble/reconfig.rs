@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{
     EnsembleConfig, ErrorCode, MemberRole, Notification, PeerState, ReconfigError, ReconfigRequest,
     ServerId, Zxid,
@@ -89,7 +90,7 @@ fn reconfig_without_newer_version_is_rejected() {
                 new_members: None,
                 current_config_id: -1,
             };
-            peer.plan_reconfig(now, &request)
+            peer.plan_reconfig(MonotonicMs(now), &request)
         };
         if is_refused {
             let error = plan("1").unwrap_err();
@@ -283,7 +284,7 @@ fn promoted_observers_count_towards_new_leader_quorum() {
 #[test]
 fn config_in_deciding_vote_does_not_restart_election() {
     let mut peer = new_empty_member(reconfig_settings(3), &ensemble_config(3, 0));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     deliver_vote(&mut peer, 0, 1, looking_vote(3, 1));
     let mut newer = EnsembleConfig::clone(&ensemble_config(3, 0));
     newer.version = 7;

@@ -1,5 +1,6 @@
 //! An elected leader to which no quorum connects.
 
+use ox_proto::time::MonotonicMs;
 use ox_proto::{Notification, PeerState, ServerId, Zxid};
 use ox_zab::{DiskCompletion, LeaderSettings, NetworkAction, Peer, PeerInput, PeerOutput};
 
@@ -23,7 +24,7 @@ pub(crate) fn looking_vote(leader: i64, round: i64) -> Notification {
 pub(crate) fn deliver_vote(peer: &mut Peer, now: i64, from: i64, notification: Notification) {
     let from = ServerId(from);
     peer.handle_input(
-        now,
+        MonotonicMs(now),
         PeerInput::Notification {
             from,
             notification: Box::new(notification),
@@ -38,17 +39,20 @@ fn elected_leader(voters: i64, electors: &[i64], leader_settings: LeaderSettings
         ..default_settings(voters)
     };
     let mut peer = new_empty_member(settings, &ensemble_config(voters, 0));
-    peer.start(0);
+    peer.start(MonotonicMs(0));
     for &elector in electors {
         deliver_vote(&mut peer, 0, elector, looking_vote(voters, 1));
     }
     if peer.state() == PeerState::Looking {
-        let at = peer.poll_timeout();
+        let at = peer.poll_timeout().unwrap();
         peer.handle_input(at, PeerInput::Timeout { delivered: true });
     }
     assert_eq!(peer.state(), PeerState::Leading);
     // The leader has stored its proposed cluster ID.
-    peer.handle_input(0, PeerInput::Done(DiskCompletion::MetadataStored));
+    peer.handle_input(
+        MonotonicMs(0),
+        PeerInput::Done(DiskCompletion::MetadataStored),
+    );
     while peer.poll_output().is_some() {}
     peer
 }
@@ -93,8 +97,8 @@ fn leader_steps_down_when_voters_switch_to_better_vote() {
 #[test]
 fn leader_steps_down_when_absent_voters_have_another_leader() {
     let mut peer = elected_leader(3, &[2], LeaderSettings::default());
-    let at = peer.poll_timeout();
-    assert!(at < 1000, "{at}");
+    let at = peer.poll_timeout().unwrap();
+    assert!(at.0 < 1000, "{at:?}");
     peer.handle_input(at, PeerInput::Timeout { delivered: true });
     let asked = std::iter::from_fn(|| peer.poll_output()).filter_map(|output| match output {
         PeerOutput::Network(NetworkAction::Notify { to, notification }) => {
@@ -118,13 +122,13 @@ fn leader_steps_down_when_absent_voters_have_another_leader() {
         state: Some(state),
         ..looking_vote(2, 1)
     };
-    deliver_vote(&mut peer, at, 1, settled(PeerState::Following));
+    deliver_vote(&mut peer, at.0, 1, settled(PeerState::Following));
     assert_eq!(
         peer.state(),
         PeerState::Leading,
         "the other voter may still connect"
     );
-    deliver_vote(&mut peer, at, 2, settled(PeerState::Leading));
+    deliver_vote(&mut peer, at.0, 2, settled(PeerState::Leading));
     assert_eq!(peer.state(), PeerState::Looking);
 }
 
@@ -134,7 +138,7 @@ fn leader_waits_while_quorum_is_still_possible() {
     deliver_vote(&mut peer, 0, 2, looking_vote(2, 2));
     assert_eq!(peer.state(), PeerState::Leading);
     let server = ServerId(1);
-    peer.handle_input(0, PeerInput::PeerDisconnected { server });
+    peer.handle_input(MonotonicMs(0), PeerInput::PeerDisconnected { server });
     assert_eq!(peer.state(), PeerState::Looking);
 }
 

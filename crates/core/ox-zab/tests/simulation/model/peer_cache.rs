@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use foldhash::quality::FixedState;
+use ox_proto::time::MonotonicMs;
 use ox_proto::{QuorumPacket, Zxid};
 use ox_zab::{Peer, PeerInput, PeerOutput};
 
@@ -65,9 +66,9 @@ impl PeerCache {
         self.get_or_run(hash_of(&(peer, now, &call)), || {
             let mut peer = Peer::clone(peer);
             match call {
-                PeerCall::Input(input) => peer.handle_input(now, input),
-                PeerCall::Propose(zxid, payload) => peer.propose(now, zxid, payload),
-                PeerCall::SendToLeader(packet) => peer.send_to_leader(now, packet),
+                PeerCall::Input(input) => peer.handle_input(MonotonicMs(now), input),
+                PeerCall::Propose(zxid, payload) => peer.propose(MonotonicMs(now), zxid, payload),
+                PeerCall::SendToLeader(packet) => peer.send_to_leader(MonotonicMs(now), packet),
             }
             peer
         })

@@ -1,5 +1,7 @@
 //! Drives one server: starts it, passes it inputs, performs its outputs and crashes it.
 
+use ox_proto::time::MonotonicMs;
+
 use super::*;
 
 impl ModelState {
@@ -61,7 +63,7 @@ impl ModelState {
             metadata: server.disk.metadata,
             ..Default::default()
         });
-        peer.start(self.now);
+        peer.start(MonotonicMs(self.now));
         peer
     }
 
@@ -157,7 +159,7 @@ impl ModelState {
             self.votes
                 .check_peer_state(index, server_id(index), state, VOTER_COUNT)
         };
-        let at = peer.poll_timeout();
+        let at = peer.poll_timeout().map_or(i64::MAX, |due| due.0);
         if at != server.timer.0 {
             server.timer = (at, server.timer.1 + 1);
             if at != i64::MAX {

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use ox_proto::time::{MonotonicMs, WallMs};
 use ox_proto::{
     DataState, EnsembleConfig, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid,
 };
@@ -48,7 +49,7 @@ pub(super) struct Run {
     links: BTreeMap<LinkId, [ServerId; 2]>,
     next_link: u64,
     delivers_votes: bool,
-    now: i64,
+    now: MonotonicMs,
 }
 
 impl Run {
@@ -61,7 +62,7 @@ impl Run {
             links: BTreeMap::new(),
             next_link: 0,
             delivers_votes: true,
-            now: 0,
+            now: MonotonicMs::START,
         }
     }
 
@@ -76,7 +77,7 @@ impl Run {
         settings.observers.seed = (self.state.step * 10 + id.0).cast_unsigned();
         let startup = StartupState {
             repairs,
-            now_ms: self.state.wall_ms(),
+            now_ms: WallMs(self.state.wall_ms()),
             ..StartupState::default()
         };
         let dir = self.state.dir_mut(id);
@@ -152,8 +153,10 @@ impl Run {
             let timers = self
                 .processes
                 .iter()
-                .map(|(&id, it)| (it.peer.poll_timeout(), id));
-            let (at, id) = timers.min().unwrap();
+                .filter_map(|(&id, process)| Some((process.peer.poll_timeout()?, id)));
+            let Some((at, id)) = timers.min() else {
+                return;
+            };
             if end < at || self.now < at && self.processes.values().all(|it| it.role.is_some()) {
                 return;
             }

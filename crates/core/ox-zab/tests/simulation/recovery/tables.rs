@@ -4,6 +4,7 @@
 //! Unverified, forKed, recovering (Log), recovering (All), fenced (Diverged), fenced (Corrupt metadata),
 //! fenced (Incomplete fork), authoritative (Recover), authoritative (reStore).
 
+use ox_proto::time::WallMs;
 use ox_proto::{
     ClusterId, DataDirMetadata, DataLineage, DataState, DataStatus, LastZxidAndDigest,
     RecoveryCommand, ServerId, UnreplicatedRange, Zxid,
@@ -60,7 +61,10 @@ fn state_transitions_match_table() {
             RecoveryEvent::Synchronized(DataLineage::default()),
             "HHHHHDCIHH",
         ),
-        (RecoveryEvent::Established { now_ms: 5 }, "HHHLADCIHH"),
+        (
+            RecoveryEvent::Established { now_ms: WallMs(5) },
+            "HHHLADCIHH",
+        ),
         (
             RecoveryEvent::Standalone(tip_in_epoch_1(9, 9)),
             "KKKLADCIKK",
@@ -307,9 +311,12 @@ fn empty_member_admits_any_complete_data_and_is_admitted_by_none() {
 #[test]
 fn min_recovery_epoch_grows_with_time_within_its_bounds() {
     let year_2027 = 1_798_761_600_000;
-    assert_eq!(min_recovery_epoch(year_2027), 365 * 86_400);
+    assert_eq!(min_recovery_epoch(WallMs(year_2027)), 365 * 86_400);
     assert_eq!(
-        (min_recovery_epoch(0), min_recovery_epoch(i64::MAX)),
+        (
+            min_recovery_epoch(WallMs(0)),
+            min_recovery_epoch(WallMs(i64::MAX))
+        ),
         (0, 1 << 30)
     );
 }
