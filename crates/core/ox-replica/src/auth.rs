@@ -8,8 +8,8 @@ use ox_proto::{Acl, ClientInfo, Id};
 use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames};
 use subtle::ConstantTimeEq as _;
 
-use crate::providers;
-
+pub(crate) mod acl;
+pub(crate) mod providers;
 mod x500_name;
 
 /// The superuser scheme, which bypasses all ACL checks.

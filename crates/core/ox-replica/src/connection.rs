@@ -28,12 +28,12 @@ use ox_state::Database;
 
 use self::clickhouse::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
 use crate::auth::AuthSettings;
-use crate::clickhouse::ClickHouseExtensions;
-use crate::large_read::is_large_read;
-use crate::listing::{ListingResponse, find_large_listing};
-use crate::read::closes_connection;
-use crate::read_context::{DatabaseAccess, ReadContext};
-use crate::request::{ClientRequest, RequestPayload, RequestRejection};
+use crate::protocol::clickhouse::ClickHouseExtensions;
+use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
+use crate::reads::context::{DatabaseAccess, ReadContext};
+use crate::reads::large_read::is_large_read;
+use crate::reads::listing::{ListingResponse, find_large_listing};
+use crate::reads::serve::closes_connection;
 
 /// The number of reads whose znodes are prefetched together. A batch may be interrupted many times,
 /// so prefetching all of it would take quadratic time.

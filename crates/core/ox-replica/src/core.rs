@@ -15,19 +15,19 @@ use ox_state::Database;
 use ox_tree::TreeFingerprint;
 use ox_zab::{Peer, TransferError, TransferTarget};
 
-use crate::audit::AuditEntry;
-use crate::clients::{ClientTable, compute_first_session_id};
-use crate::digest_check::DigestCheck;
 use crate::event_context::lease::QuorumLease;
 use crate::event_context::{EventContext, PendingTxn};
-use crate::events::{CoreOutput, OutputQueue};
-use crate::hold::ConnectionHold;
 use crate::input::{CoreCounters, CoreInput, CurrentTime};
-use crate::leaderless::LeaderlessRole;
-use crate::local_sessions::LocalSessionTracker;
-use crate::server_role::ServerRole;
+use crate::output::{CoreOutput, OutputQueue};
+use crate::roles::hold::ConnectionHold;
+use crate::roles::leaderless::LeaderlessRole;
+use crate::roles::server_role::ServerRole;
+use crate::sessions::clients::{ClientTable, compute_first_session_id};
+use crate::sessions::local::LocalSessionTracker;
 use crate::settings::ProcessorSettings;
 use crate::workload::Workload;
+use crate::writes::audit::AuditEntry;
+use crate::writes::digest_check::DigestCheck;
 
 /// The sessions that this server tracks, keyed by expiry time.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,17 +14,17 @@ use ox_tree::TreeFingerprint;
 use ox_zab::Peer;
 
 use self::lease::QuorumLease;
-use crate::clients::ClientTable;
-use crate::digest_check::DigestCheck;
-use crate::events::OutputQueue;
 use crate::input::{CloseReason, CoreCounters, CurrentTime};
-use crate::local_sessions::LocalSessionTracker;
-use crate::read::closes_connection;
-use crate::read_context::ReadContext;
-use crate::request::ClientRequest;
-use crate::request::ResponseInfo;
+use crate::output::OutputQueue;
+use crate::protocol::request::ClientRequest;
+use crate::protocol::request::ResponseInfo;
+use crate::reads::context::ReadContext;
+use crate::reads::serve::closes_connection;
+use crate::sessions::clients::ClientTable;
+use crate::sessions::local::LocalSessionTracker;
 use crate::settings::ProcessorSettings;
 use crate::workload::Workload;
+use crate::writes::digest_check::DigestCheck;
 
 /// The context for handling one input event. It borrows all of the request processor's state except
 /// the state of the current server role.

@@ -8,7 +8,7 @@ use ox_session::ClientId;
 use ox_state::DatabaseState;
 use ox_zab::{DiskCompletion, LinkId};
 
-use crate::request::ClientRequest;
+use crate::protocol::request::ClientRequest;
 
 /// The current monotonic and wall-clock time.
 #[derive(Clone, Copy, Debug)]

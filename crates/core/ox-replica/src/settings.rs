@@ -5,7 +5,7 @@ use ox_session::LocalSessions;
 use ox_tree::TreeOptions;
 
 use crate::auth::AuthSettings;
-use crate::clickhouse::ClickHouseExtensions;
+use crate::protocol::clickhouse::ClickHouseExtensions;
 
 /// The validated settings of the request processor.
 #[derive(Clone, Debug)]

@@ -10,11 +10,11 @@ use ox_proto::clickhouse::{self as code, ExtendedRead, ExtendedWrite, ReadOp, Wr
 use ox_proto::{ErrorCode, Id, MultiHeader, OpCode, Request, WriteOperation};
 use ox_tree::DataTree;
 
-use crate::clickhouse::{
+use crate::protocol::clickhouse::{
     ClickHouseExtensions, ClickHouseRead, KEEPER_PATH, MAX_READ_KEY, client_address,
     has_keeper_znode,
 };
-use crate::request::{RequestPayload, RequestRejection};
+use crate::protocol::request::{RequestPayload, RequestRejection};
 
 /// The extension state of one connection.
 #[derive(Debug)]

@@ -14,9 +14,9 @@ use ox_proto::SessionId;
 use ox_proto::time::{MonotonicMs, earlier};
 use ox_session::ClientId;
 
-use crate::clients::{ClientState, SessionActivity};
 use crate::event_context::EventContext;
 use crate::input::CloseReason;
+use crate::sessions::clients::{ClientState, SessionActivity};
 
 /// The number of periodic probes per timeout of the shortest session.
 const PROBES_PER_TIMEOUT: i64 = 8;

@@ -1,0 +1,5 @@
+//! The client protocol as the other modules see it: decoded requests and encoded responses.
+
+pub(crate) mod clickhouse;
+pub(crate) mod reply;
+pub(crate) mod request;

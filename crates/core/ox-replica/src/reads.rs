@@ -1,0 +1,11 @@
+//! Serves reads from the committed tree, for both a connection and the core.
+//!
+//! `serve` handles the reads that complete at once. `listing` and `large_read` work in steps.
+
+mod clickhouse;
+pub(crate) mod context;
+mod encoding;
+pub(crate) mod large_read;
+pub(crate) mod listing;
+mod multi_read;
+pub(crate) mod serve;
