@@ -13,7 +13,7 @@ pub struct LeaderChangeCounters {
 }
 
 impl LeaderChangeCounters {
-    /// Adds the request processor's counts.
+    /// Adds the core's counts.
     pub fn add(&self, counters: &CoreCounters) {
         self.kept.add(counters.kept_connections);
         for (closed, count) in self.closed.iter().zip(counters.closed_connections) {

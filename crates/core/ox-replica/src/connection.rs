@@ -1,17 +1,17 @@
 //! The protocol state of one client connection, without I/O.
 //!
 //! A driver feeds in received bytes, serves reads from the database, and passes all other requests
-//! to the request processor ([`Core`](crate::Core)):
+//! to the core ([`Core`](crate::Core)):
 //!
 //! 1. Call [`ConnectionState::connect_request`] until the handshake has arrived.
 //! 2. Once the session is established, call [`ConnectionState::decode_received_bytes`] whenever
 //!    [`ConnectionState::wants_input`] is true.
-//! 3. After that, and after each response from the request processor, call
+//! 3. After that, and after each response from the core, call
 //!    [`ConnectionState::next_read_batch`], [`ConnectionState::serve_reads`] and
-//!    [`ConnectionState::take_requests_for_processor`], in that order.
+//!    [`ConnectionState::take_requests_for_core`], in that order.
 //!
-//! Invariant: responses are in request order. A read is served here only while the request
-//! processor has no requests from this client; reads that follow a write are passed on with it.
+//! Invariant: responses are in request order. A read is served here only while the core
+//! has no requests from this client; reads that follow a write are passed on with it.
 //! Source: `NIOServerCnxn.java`; client-protocol.md 1, 2 and 12.
 
 mod clickhouse;
@@ -45,10 +45,10 @@ pub const MAX_CONNECT_REQUEST_BYTES: usize = 64 << 10;
 /// The number of unsent bytes at which the server stops processing a client's requests.
 pub const HIGH_WATER_MARK_BYTES: usize = 512 << 10;
 
-/// The maximum number of requests that one client may have in flight in the request processor.
+/// The maximum number of requests that one client may have in flight in the core.
 const MAX_REQUESTS_IN_FLIGHT: usize = 1024;
 
-/// The maximum number of reads that one client may have in flight in the request processor. It is
+/// The maximum number of reads that one client may have in flight in the core. It is
 /// limited because each response can be as large as a znode's data, and all responses are built at
 /// once.
 const MAX_READS_IN_FLIGHT: usize = 16;
@@ -171,9 +171,9 @@ pub struct ConnectionState {
     bytes_to_skip: usize,
     /// See [`Self::max_unreserved_response`].
     max_unreserved_response: usize,
-    /// Requests that have been neither served nor passed to the request processor.
+    /// Requests that have been neither served nor passed to the core.
     waiting: VecDeque<ClientRequest>,
-    /// The number of reads that this client has submitted to the request processor. It is reset to
+    /// The number of reads that this client has submitted to the core. It is reset to
     /// zero whenever the client has no requests in flight there.
     reads_in_core: usize,
     is_refused: bool,
@@ -199,7 +199,7 @@ impl ConnectionState {
     }
 
     /// Lets the client use ClickHouse's extensions. `extensions` must be a clone of the value in the
-    /// request processor's settings.
+    /// core's settings.
     pub fn enable_clickhouse_extensions(&mut self, extensions: ClickHouseExtensions) {
         self.clickhouse = Some(ExtensionDecoder::new(extensions));
     }
@@ -273,7 +273,7 @@ impl ConnectionState {
     }
 
     /// Returns an upper bound on the number of this client's reads that are in flight in the
-    /// request processor. `requests_in_flight` is the total number of its requests in flight there.
+    /// core. `requests_in_flight` is the total number of its requests in flight there.
     pub fn max_reads_in_flight(&self, requests_in_flight: usize) -> usize {
         self.reads_in_core.min(requests_in_flight)
     }
@@ -514,8 +514,7 @@ impl ConnectionState {
     /// Returns whether the server should read more from the client's socket. This is the case if no
     /// requests are queued, the client is consuming its responses, and it is below its limit of
     /// requests in flight. `unsent_bytes` is the number of response bytes not yet sent, and
-    /// `requests_in_flight` is the number of the client's requests in flight in the request
-    /// processor.
+    /// `requests_in_flight` is the number of the client's requests in flight in the core.
     pub fn wants_input(&self, requests_in_flight: usize, unsent_bytes: usize) -> bool {
         self.waiting.is_empty()
             && unsent_bytes < HIGH_WATER_MARK_BYTES
@@ -523,7 +522,7 @@ impl ConnectionState {
     }
 
     /// Returns the batch of reads that can be served now. Returns `None` if this client still has
-    /// requests in flight in the request processor.
+    /// requests in flight in the core.
     pub fn next_read_batch(&mut self, requests_in_flight: usize) -> Option<ReadBatch> {
         if 0 < requests_in_flight {
             return None;
@@ -625,11 +624,11 @@ impl ConnectionState {
         self.waiting.pop_front()
     }
 
-    /// Removes and returns the next requests to submit to the request processor. These are writes
+    /// Removes and returns the next requests to submit to the core. These are writes
     /// and the reads that follow them. The reads are submitted only if `has_response_memory` is
     /// true, meaning that there is memory for their responses. All other reads stay queued until
     /// the earlier requests have been answered.
-    pub fn take_requests_for_processor(
+    pub fn take_requests_for_core(
         &mut self,
         requests_in_flight: usize,
         has_response_memory: bool,

@@ -24,7 +24,7 @@ use crate::roles::leaderless::LeaderlessRole;
 use crate::roles::server_role::ServerRole;
 use crate::sessions::clients::{ClientTable, compute_first_session_id};
 use crate::sessions::local::LocalSessionTracker;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 use crate::workload::Workload;
 use crate::writes::audit::AuditEntry;
 use crate::writes::digest_check::DigestCheck;
@@ -38,7 +38,7 @@ pub struct TrackedSessions {
     pub local: Option<BTreeMap<MonotonicMs, Vec<SessionId>>>,
 }
 
-/// The request processor, and the only writer of [`Database`]. This state machine does no I/O,
+/// The core of a server, and the only writer of [`Database`]. This state machine does no I/O,
 /// never blocks, and receives the time as an input. A driver owns it and connects it to the clients, the
 /// disk and the network.
 ///
@@ -67,7 +67,7 @@ pub struct TrackedSessions {
 /// }
 /// ```
 ///
-/// - **`handle`** processes one event. All of its effects are queued on return, so a driver may
+/// - **`handle_input`** processes one event. All of its effects are queued on return, so a driver may
 ///   handle several events before polling.
 /// - **`poll_output`** must be called until it returns `None` before the database is unlocked, so
 ///   that a watch event is queued before its client can read the change.
@@ -89,7 +89,7 @@ pub struct TrackedSessions {
 #[derive(Debug)]
 pub struct Core {
     server_role: ServerRole,
-    settings: ProcessorSettings,
+    settings: CoreSettings,
     peer: Peer,
     clients: ClientTable,
     /// Local sessions, or `None` if they are disabled or the server is not serving.
@@ -109,11 +109,11 @@ pub struct Core {
 }
 
 impl Core {
-    /// Creates the request processor for a `database` loaded from disk. `peer` is the Zab consensus
+    /// Creates the core for a `database` loaded from disk. `peer` is the Zab consensus
     /// state machine. A standalone server ([`Peer::new_standalone`]) starts serving immediately,
     /// and an ensemble member starts serving once it has a leader.
     pub fn new(
-        settings: ProcessorSettings,
+        settings: CoreSettings,
         peer: Peer,
         database: &mut Database,
         hash_seed: u64,
@@ -167,9 +167,9 @@ impl Core {
     /// [`Self::send_heartbeats`], poll the outputs and unlock the database.
     pub fn begin_input(&mut self, now: CurrentTime, input: CoreInput, database: &mut Database) {
         assert!(!self.is_input_incomplete(), "the last event is complete");
-        self.with_event_context(now, database, |server_role, turn| {
-            server_role.handle_input(turn, input);
-            server_role.drain_peer_outputs(turn);
+        self.with_event_context(now, database, |server_role, context| {
+            server_role.handle_input(context, input);
+            server_role.drain_peer_outputs(context);
         });
     }
 
@@ -187,8 +187,8 @@ impl Core {
         busy_since_ms: MonotonicMs,
         database: &mut Database,
     ) {
-        self.with_event_context(now, database, |server_role, turn| {
-            server_role.send_heartbeats(turn, busy_since_ms);
+        self.with_event_context(now, database, |server_role, context| {
+            server_role.send_heartbeats(context, busy_since_ms);
         });
     }
 
@@ -230,7 +230,9 @@ impl Core {
     /// withholds [`CoreInput::Timeout`]: during a restore or a [`LargeRead`](crate::LargeRead), and
     /// between the steps of an incomplete event.
     pub fn enforce_leases(&mut self, now: CurrentTime, database: &mut Database) {
-        self.with_event_context(now, database, |_, turn| turn.close_overdue_connections());
+        self.with_event_context(now, database, |_, context| {
+            context.close_overdue_connections()
+        });
     }
 
     /// Returns when [`Self::enforce_leases`] is next due.
@@ -245,7 +247,7 @@ impl Core {
         action: impl FnOnce(&mut ServerRole, &mut EventContext<'_>),
     ) {
         self.peer.set_wall_time(now.wall_ms);
-        let mut turn = EventContext {
+        let mut context = EventContext {
             now,
             settings: &self.settings,
             database,
@@ -261,13 +263,15 @@ impl Core {
             workload: &mut self.workload,
             hash_seed: self.hash_seed,
         };
-        action(&mut self.server_role, &mut turn);
+        action(&mut self.server_role, &mut context);
         if cfg!(debug_assertions) {
             // A check visits every connection and proposal, so it is less frequent under load.
             self.unchecked_events += 1;
-            if turn.clients.connection_count() + turn.pending.len() < 32 * self.unchecked_events {
+            if context.clients.connection_count() + context.pending.len()
+                < 32 * self.unchecked_events
+            {
                 self.unchecked_events = 0;
-                self.server_role.assert_invariants(&turn);
+                self.server_role.assert_invariants(&context);
             }
         }
     }
@@ -280,7 +284,7 @@ impl Core {
     }
 
     /// Takes the audit entries produced since the last call, in order. They are recorded only if
-    /// [`ProcessorSettings::audit`] is set.
+    /// [`CoreSettings::audit`] is set.
     pub fn take_audit_entries(&mut self) -> Vec<AuditEntry> {
         std::mem::take(&mut self.effects.audited)
     }

@@ -22,15 +22,15 @@ use crate::reads::context::ReadContext;
 use crate::reads::serve::closes_connection;
 use crate::sessions::clients::ClientTable;
 use crate::sessions::local::LocalSessionTracker;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 use crate::workload::Workload;
 use crate::writes::digest_check::DigestCheck;
 
-/// The context for handling one input event. It borrows all of the request processor's state except
+/// The context for handling one input event. It borrows all of the core's state except
 /// the state of the current server role.
 pub(crate) struct EventContext<'a> {
     pub(crate) now: CurrentTime,
-    pub(crate) settings: &'a ProcessorSettings,
+    pub(crate) settings: &'a CoreSettings,
     pub(crate) database: &'a mut Database,
     /// The Zab consensus state machine.
     pub(crate) peer: &'a mut Peer,

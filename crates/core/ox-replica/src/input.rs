@@ -1,4 +1,4 @@
-//! The inputs of the request processor, and the counters that it reports besides its outputs.
+//! The inputs of the core, and the counters that it reports besides its outputs.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ pub struct CurrentTime {
     pub wall_ms: WallMs,
 }
 
-/// An input event for the request processor.
+/// An input event for the core.
 #[derive(Debug)]
 pub enum CoreInput {
     /// A client has sent its connect request.
     Connect {
-        /// The connection ID, which must not be reused until the request processor outputs
+        /// The connection ID, which must not be reused until the core outputs
         /// `Release` for it.
         client: ClientId,
         /// The ACL identities that the connection starts with.
@@ -44,7 +44,7 @@ pub enum CoreInput {
         /// The connection that has closed.
         client: ClientId,
     },
-    /// A session sent a read that bypassed the request processor. This resets the session's
+    /// A session sent a read that bypassed the core. This resets the session's
     /// timeout.
     Touched {
         /// The active session.

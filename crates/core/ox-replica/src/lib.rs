@@ -43,6 +43,6 @@ pub use protocol::request::{ClientRequest, RequestPayload, RequestRejection, Res
 pub use reads::context::{DatabaseAccess, ReadContext};
 pub use reads::large_read::{LargeRead, LargeReadProgress};
 pub use reads::listing::{ListingProgress, ListingResponse};
-pub use settings::{ProcessorSettings, ReaperSettings};
+pub use settings::{CoreSettings, ReaperSettings};
 pub use workload::Workload;
 pub use writes::audit::{AuditClient, AuditEntry, AuditedOperation};

@@ -30,7 +30,7 @@ use crate::protocol::reply;
 use crate::protocol::request::ResponseInfo;
 use crate::writes::audit::AuditEntry;
 
-/// An I/O action that the request processor asks its caller to perform. Borrowed bytes are valid
+/// An I/O action that the core asks its caller to perform. Borrowed bytes are valid
 /// until the next call to [`Core`](crate::Core).
 #[derive(Debug)]
 pub enum CoreOutput<'a> {
@@ -89,7 +89,7 @@ pub enum CoreOutput<'a> {
         /// The connection to close.
         client: ClientId,
     },
-    /// The request processor has released the connection, and its ID may be reused.
+    /// The core has released the connection, and its ID may be reused.
     Release {
         /// The connection whose ID may be reused.
         client: ClientId,

@@ -7,9 +7,9 @@ use ox_tree::TreeOptions;
 use crate::auth::AuthSettings;
 use crate::protocol::clickhouse::ClickHouseExtensions;
 
-/// The validated settings of the request processor.
+/// The validated settings of the core.
 #[derive(Clone, Debug)]
-pub struct ProcessorSettings {
+pub struct CoreSettings {
     /// The server ID, which is embedded in session IDs. A standalone server uses 1.
     pub server: ServerId,
     /// The width of a session expiry bucket, in milliseconds.
@@ -55,7 +55,7 @@ pub struct ProcessorSettings {
     pub clickhouse: Option<ClickHouseExtensions>,
 }
 
-impl ProcessorSettings {
+impl CoreSettings {
     /// Returns Apache ZooKeeper's defaults for the given tick time and tree options, with all
     /// authentication schemes disabled.
     pub fn with_tick_ms(server: ServerId, tick_ms: i64, tree: TreeOptions) -> Self {

@@ -51,7 +51,7 @@ pub struct Database {
     /// A further limit that follows from the memory of the process, measured with the current tree.
     pub memory_ceiling: Option<MemoryCeiling>,
     pub rejections: LimitRejections,
-    /// The requests that the request processor has handled, if per-namespace metrics are enabled.
+    /// The requests that the core has handled, if per-namespace metrics are enabled.
     pub traffic: Option<NamespaceTraffic>,
 }
 
@@ -177,7 +177,7 @@ impl Database {
     }
 
     /// Sets a connection's identities for ACL checks on watch events. The identities are stored in
-    /// the database instead of the request processor. This ensures that they already apply to any
+    /// the database instead of the core. This ensures that they already apply to any
     /// watch that the client sets after authenticating.
     pub fn set_client_identities(&mut self, client: ClientId, ids: Arc<[Id]>) {
         self.identities.insert(client, ids);

@@ -42,7 +42,7 @@ pub use event::{
 };
 pub use history::{LogEntry, LogHistory};
 pub use leader::{TransferError, TransferTarget};
-pub use output::{NetworkAction, PeerOutput, ProcessorAction, ServingRole};
+pub use output::{CoreAction, NetworkAction, PeerOutput, ServingRole};
 pub use peer::{InitialMembership, Peer};
 pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
 pub use recovery::{DataStateReport, StartupState};

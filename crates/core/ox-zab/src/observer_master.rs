@@ -22,7 +22,7 @@ use crate::handshake::EpochAck;
 use crate::learner_handler::{
     HandlerState, LearnerHandler, LearnerHandlers, LearnerRegistration, build_commit_packet,
 };
-use crate::output::ProcessorAction;
+use crate::output::CoreAction;
 use crate::resumption::EpochSummary;
 use crate::session_origins::{RequestOrigin, SessionOrigins};
 use crate::signal::{STALE_REQUEST_ZXID, leading_session};
@@ -227,7 +227,7 @@ impl ObserverMaster {
             PacketType::Ack => {}
             PacketType::Ping => {
                 let data = packet.data.unwrap_or_default();
-                cx.push_output(ProcessorAction::Touched { data });
+                cx.push_output(CoreAction::Touched { data });
             }
             PacketType::Request | PacketType::Revalidate => {
                 if MAX_PENDING_REQUESTS <= self.syncs.len() + self.revalidations.len() {
@@ -242,7 +242,7 @@ impl ObserverMaster {
                 if packet.r#type == PacketType::Revalidate
                     && let Some(session) = packet.data.as_deref().and_then(leading_session)
                 {
-                    cx.push_output(ProcessorAction::SessionMoved(session));
+                    cx.push_output(CoreAction::SessionMoved(session));
                 }
                 self.track_request(Some(link), &mut packet);
                 cx.send(self.leader, packet);
@@ -317,7 +317,7 @@ impl ObserverMaster {
         };
         self.handlers.send(cx, link, packet.clone());
         if is_valid {
-            cx.push_output(ProcessorAction::Touched { data });
+            cx.push_output(CoreAction::Touched { data });
         }
         true
     }

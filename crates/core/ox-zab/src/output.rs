@@ -2,10 +2,10 @@
 //!
 //! All effects come from one queue. The driver must preserve their order:
 //!
-//! - within the request processor: an entry is appended before it is committed, and role changes
+//! - within the core: an entry is appended before it is committed, and role changes
 //!   keep their position between commits;
-//! - within the disk, including the entries that the request processor appends;
-//! - within each connection, including a snapshot that the request processor sends on it.
+//! - within the disk, including the entries that the core appends;
+//! - within each connection, including a snapshot that the core sends on it.
 //!
 //! No other ordering is required. The driver never has to wait for the disk: an effect that depends
 //! on durability is emitted only after the disk has reported it.
@@ -23,8 +23,8 @@ use crate::event::{DiskRequest, LinkId};
 /// these, so large and rare payloads are boxed.
 #[derive(Clone, Debug, Hash, PartialEq)]
 pub enum PeerOutput {
-    /// An action for the request processor, which owns the database and the client sessions.
-    Core(ProcessorAction),
+    /// An action for the core, which owns the database and the client sessions.
+    Core(CoreAction),
     /// A disk request, to be performed in order. Completion is reported with
     /// [`PeerInput::Done`](crate::PeerInput::Done).
     Disk(Box<DiskRequest>),
@@ -32,9 +32,9 @@ pub enum PeerOutput {
     Network(NetworkAction),
 }
 
-impl From<ProcessorAction> for PeerOutput {
+impl From<CoreAction> for PeerOutput {
     #[inline]
-    fn from(output: ProcessorAction) -> Self {
+    fn from(output: CoreAction) -> Self {
         Self::Core(output)
     }
 }
@@ -61,9 +61,9 @@ pub enum ServingRole {
     Observing,
 }
 
-/// An action that the Zab state machine asks the request processor to perform.
+/// An action that the Zab state machine asks the core to perform.
 #[derive(Clone, Debug, Hash, PartialEq)]
-pub enum ProcessorAction {
+pub enum CoreAction {
     /// Append this transaction to the log, then report `Flushed`.
     Append {
         record: Box<TxnRecord>,

@@ -27,7 +27,7 @@ use crate::history::LogHistory;
 use crate::leader::{Leader, StepDownReason};
 use crate::learner::Learner;
 use crate::master_selector::MasterSelector;
-use crate::output::{PeerOutput, ProcessorAction, ServingRole};
+use crate::output::{CoreAction, PeerOutput, ServingRole};
 use crate::recovery::Recovery;
 use crate::resumption::HeldEpoch;
 use crate::settings::ZabSettings;
@@ -61,8 +61,8 @@ pub struct InitialMembership {
 ///   [`DiskRequest`]. Report a write only once it would survive a power
 ///   failure. Report every request, even if the role that issued it has ended.
 /// - *The leader's log.* The driver itself logs the entries that it passes to
-///   [`propose`](Self::propose). Entries received from a leader are emitted as [`ProcessorAction::Append`].
-/// - *The database.* It reflects every [`ProcessorAction::Commit`] and [`ProcessorAction::Apply`], and any snapshot
+///   [`propose`](Self::propose). Entries received from a leader are emitted as [`CoreAction::Append`].
+/// - *The database.* It reflects every [`CoreAction::Commit`] and [`CoreAction::Apply`], and any snapshot
 ///   reported by [`PeerInput::SnapshotReceived`].
 ///
 /// ```
@@ -93,7 +93,7 @@ pub struct InitialMembership {
 /// let epoch = 'serving: loop {
 ///     while let Some(output) = peer.poll_output() {
 ///         match output {
-///             PeerOutput::Core(ProcessorAction::Serve { epoch, .. }) => break 'serving epoch,
+///             PeerOutput::Core(CoreAction::Serve { epoch, .. }) => break 'serving epoch,
 ///             PeerOutput::Core(output) => unreachable!("unexpected output: {output:?}"),
 ///             PeerOutput::Disk(request) => inputs.push_back(PeerInput::Done(done(*request))),
 ///             PeerOutput::Network(_) => {} // There is no other member.
@@ -277,7 +277,7 @@ impl Peer {
                 let role = ServingRole::Leading;
                 self.split_role_and_context(now)
                     .1
-                    .push_output(ProcessorAction::Serve {
+                    .push_output(CoreAction::Serve {
                         role,
                         epoch,
                         resumes: false,
@@ -425,7 +425,7 @@ impl Peer {
                 self.history.truncate(last);
                 self.split_role_and_context(now)
                     .1
-                    .push_output(ProcessorAction::Forget { after: last });
+                    .push_output(CoreAction::Forget { after: last });
             }
             // The driver may have freed the database for a reload that did not happen.
             DiskCompletion::NotTruncated => (self.needs_snapshot, self.needs_reload) = (true, true),

@@ -11,7 +11,7 @@ use ox_proto::{PacketType, QuorumPacket, Zxid};
 use crate::context::RoleContext;
 use crate::event::{LinkId, LogSearchResult};
 use crate::learner_handler::{HandlerState, LearnerHandlers};
-use crate::output::{NetworkAction, ProcessorAction};
+use crate::output::{CoreAction, NetworkAction};
 
 /// The method by which the leader synchronizes a learner with its own history.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
@@ -147,7 +147,7 @@ impl LearnerHandlers {
                 let is_above = last_zxid <= zxid || last_zxid.counter() == 0;
                 debug_assert!(is_above, "SNAP must not roll the learner back");
                 cx.send_without_data(link, PacketType::Snap, zxid);
-                cx.push_output(ProcessorAction::SendSnapshot { link });
+                cx.push_output(CoreAction::SendSnapshot { link });
                 zxid
             }
             SyncPlan::Search => unreachable!("the log is searched only once"),

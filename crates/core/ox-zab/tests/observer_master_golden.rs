@@ -14,9 +14,8 @@ use ox_proto::{
     EnsembleConfig, MemberRole, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid,
 };
 use ox_zab::{
-    DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
-    NetworkAction, ObserverSettings, Peer, PeerInput, PeerOutput, PersistedEpochs, ProcessorAction,
-    ZabSettings,
+    CoreAction, DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
+    NetworkAction, ObserverSettings, Peer, PeerInput, PeerOutput, PersistedEpochs, ZabSettings,
 };
 
 const FOLLOWER_ID: ServerId = ServerId(1);
@@ -155,10 +154,10 @@ impl ReplayedFollower {
                     link: OBSERVER_LINK,
                     packet,
                 }) => self.sent_to_observer.push(packet),
-                PeerOutput::Core(ProcessorAction::SendSnapshot {
+                PeerOutput::Core(CoreAction::SendSnapshot {
                     link: OBSERVER_LINK,
                 }) => self.states += 1,
-                PeerOutput::Core(ProcessorAction::Append { record, .. }) => {
+                PeerOutput::Core(CoreAction::Append { record, .. }) => {
                     self.peer
                         .handle_input(MonotonicMs(0), PeerInput::Flushed(record.header.zxid));
                 }

@@ -26,9 +26,9 @@ use ox_proto::{
     Zxid,
 };
 use ox_zab::{
-    DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
+    CoreAction, DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
     LogSearchResult, NetworkAction, ObserverSettings, Peer, PeerInput, PeerOutput, PersistedEpochs,
-    ProcessorAction, StartupState, ZabSettings,
+    StartupState, ZabSettings,
 };
 
 macro_rules! scenarios {
@@ -510,7 +510,7 @@ fn format_vote(vote: &Notification) -> String {
 
 fn format_output(output: &PeerOutput) -> String {
     match output {
-        PeerOutput::Core(output) => format_processor_action(output),
+        PeerOutput::Core(output) => format_core_action(output),
         PeerOutput::Disk(request) => format_disk_request(request),
         PeerOutput::Network(output) => format_network_action(output),
     }
@@ -520,31 +520,31 @@ fn format_link_id(link: &LinkId) -> String {
     format!("L{}", link.0)
 }
 
-fn format_processor_action(output: &ProcessorAction) -> String {
+fn format_core_action(output: &CoreAction) -> String {
     match output {
-        ProcessorAction::SendSnapshot { link } => format!("{} snapshot", format_link_id(link)),
-        ProcessorAction::Append { record, payload } => {
+        CoreAction::SendSnapshot { link } => format!("{} snapshot", format_link_id(link)),
+        CoreAction::Append { record, payload } => {
             let what = if payload.is_some() { "append" } else { "await" };
             format!("{what} {}", format_zxid(record.header.zxid))
         }
-        ProcessorAction::DiscardDatabase => "discard the database".to_owned(),
-        ProcessorAction::Forget { after } => format!("forget after {}", format_zxid(*after)),
-        ProcessorAction::Commit(zxid) => format!("commit {}", format_zxid(*zxid)),
-        ProcessorAction::Apply { record } => format!("apply {}", format_zxid(record.header.zxid)),
-        ProcessorAction::Serve { role, epoch, .. } => {
+        CoreAction::DiscardDatabase => "discard the database".to_owned(),
+        CoreAction::Forget { after } => format!("forget after {}", format_zxid(*after)),
+        CoreAction::Commit(zxid) => format!("commit {}", format_zxid(*zxid)),
+        CoreAction::Apply { record } => format!("apply {}", format_zxid(record.header.zxid)),
+        CoreAction::Serve { role, epoch, .. } => {
             format!("serve {} in {epoch}", format!("{role:?}").to_uppercase())
         }
-        ProcessorAction::StopServing { .. } => "stop serving".to_owned(),
-        ProcessorAction::Request { link, .. } => format!("request by {}", format_link_id(link)),
-        ProcessorAction::Revalidate { link, .. } => {
+        CoreAction::StopServing { .. } => "stop serving".to_owned(),
+        CoreAction::Request { link, .. } => format!("request by {}", format_link_id(link)),
+        CoreAction::Revalidate { link, .. } => {
             format!("revalidate by {}", format_link_id(link))
         }
-        ProcessorAction::Touched { .. } => "touched".to_owned(),
-        ProcessorAction::Confirmed => "confirmed".to_owned(),
-        ProcessorAction::SessionMoved(session) => format!("session {session} moved"),
-        ProcessorAction::Synced => "synced".to_owned(),
-        ProcessorAction::Revalidated { .. } => "revalidated".to_owned(),
-        ProcessorAction::Pinged { zxid } => format!("pinged {}", format_zxid(*zxid)),
+        CoreAction::Touched { .. } => "touched".to_owned(),
+        CoreAction::Confirmed => "confirmed".to_owned(),
+        CoreAction::SessionMoved(session) => format!("session {session} moved"),
+        CoreAction::Synced => "synced".to_owned(),
+        CoreAction::Revalidated { .. } => "revalidated".to_owned(),
+        CoreAction::Pinged { zxid } => format!("pinged {}", format_zxid(*zxid)),
     }
 }
 

@@ -18,7 +18,7 @@ impl ServerClock {
         }
     }
 
-    /// Returns the monotonic and wall-clock time for the request processor.
+    /// Returns the monotonic and wall-clock time for the core.
     pub(crate) fn now(self) -> CurrentTime {
         CurrentTime {
             monotonic_ms: MonotonicMs(duration_ms(self.start.elapsed())),

@@ -104,7 +104,7 @@ impl ServerContext {
     }
 
     /// Records activity on a client's session, so that it does not expire while its requests bypass
-    /// or wait for the request processor.
+    /// or wait for the core.
     pub(crate) fn touch_session(&self, client: &Arc<ClientHandle>) {
         self.clients
             .touches

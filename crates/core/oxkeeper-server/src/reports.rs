@@ -190,10 +190,10 @@ pub fn data_directory_sizes(context: &ServerContext) -> DirectorySizes {
 /// Returns the sessions with their ephemeral nodes and connections.
 pub(crate) async fn dump_sessions(
     context: &ServerContext,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
 ) -> SessionDump {
     let (reply, sessions) = oneshot::channel();
-    let sent = processor_tx.send(CoreMessage::Sessions(reply)).await;
+    let sent = core_tx.send(CoreMessage::Sessions(reply)).await;
     let sessions = match sent {
         Ok(()) => sessions.await.unwrap_or_default(),
         Err(_) => TrackedSessions::default(),

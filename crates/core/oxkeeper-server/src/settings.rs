@@ -12,8 +12,7 @@ use ox_net::AddressFamilies;
 use ox_net::LogRateLimiter;
 use ox_proto::{ServerId, TxnRecord};
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, LocalSessions, ProcessorSettings, ReaperSettings,
-    RefusalLimiter,
+    AuthSettings, ClickHouseExtensions, CoreSettings, LocalSessions, ReaperSettings, RefusalLimiter,
 };
 use ox_store::{MemberSettings, StoreSettings};
 use ox_tree::TreeOptions;
@@ -90,14 +89,14 @@ fn may_receive_ttl_nodes(config: &Config) -> bool {
 }
 
 /// Returns the request processing settings.
-pub(crate) fn processor_settings(
+pub(crate) fn core_settings(
     config: &Config,
     store: &StoreSettings,
     clickhouse: Option<ClickHouseExtensions>,
-) -> ProcessorSettings {
+) -> CoreSettings {
     let containers = &config.containers;
     let ensemble = config.ensemble.as_ref();
-    ProcessorSettings {
+    CoreSettings {
         server: ensemble.map_or(STANDALONE_SERVER_ID, |own| own.id),
         tick_ms: duration_ms(config.sessions.tick),
         min_session_timeout_ms: session_timeout_ms(config.sessions.min_timeout),

@@ -41,12 +41,12 @@ use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
 use crate::throttle::ServerThrottles;
 use crate::{clickhouse, listen, settings};
 
-/// The capacity of the queue from the connections to the request processor. Each message holds the
+/// The capacity of the queue from the connections to the core. Each message holds the
 /// requests of one socket read. A connection that finds the queue full stops reading.
-const PROCESSOR_QUEUE_CAPACITY: usize = 1024;
+const CORE_QUEUE_CAPACITY: usize = 1024;
 
-/// The capacity of the notification queue from the log thread to the request processor. The request
-/// processor drains this queue promptly.
+/// The capacity of the notification queue from the log thread to the core. The core
+/// drains this queue promptly.
 const LOG_REPORT_QUEUE_CAPACITY: usize = 64;
 
 /// A server that has locked and loaded its data, but has not bound any port.
@@ -225,7 +225,7 @@ impl LoadedState {
         let (storage, metrics) = (&context.storage, &context.metrics);
         let lifecycle = Arc::<LifecycleSignals>::default();
         let stop = &lifecycle.stop;
-        let (to_core, messages) = mpsc::channel(PROCESSOR_QUEUE_CAPACITY);
+        let (to_core, messages) = mpsc::channel(CORE_QUEUE_CAPACITY);
         let (to_reports, reports) = mpsc::channel(LOG_REPORT_QUEUE_CAPACITY);
         let (snapshots, snapshot_requests) = sync_channel(1);
         let first_snapshot = self.has_replayed.then(|| snapshots.clone());
@@ -250,7 +250,7 @@ impl LoadedState {
             let writer = LogWriter::new(storage, metrics, &context.status, snapshots);
             let queue = Arc::clone(&queue);
             move || {
-                // The request processor stops receiving only after it has closed the queue.
+                // The core stops receiving only after it has closed the queue.
                 let outcome = writer.run(&queue, |report| drop(to_reports.blocking_send(report)));
                 outcome.map_err(|error| FatalError::Disk(error.into()))
             }
@@ -258,7 +258,7 @@ impl LoadedState {
         let log_thread = log_thread.map_err(ServeError::Start)?;
 
         let core = Core::new(
-            settings::processor_settings(
+            settings::core_settings(
                 &context.config,
                 &storage.settings,
                 context.clickhouse.clone(),

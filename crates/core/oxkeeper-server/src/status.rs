@@ -8,7 +8,7 @@ use ox_zab::DataStateReport;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-/// The status of a server. The request processor task writes it, and the monitoring reports and the
+/// The status of a server. The core task writes it, and the monitoring reports and the
 /// log thread read it.
 #[derive(Clone, Debug, Default)]
 pub struct ServerStatus {
@@ -66,7 +66,7 @@ pub(crate) struct StatusExtensions {
     pub(crate) upstream: Option<ServerId>,
 }
 
-/// Holds the current [`ServerStatus`], which the request processor task writes and other tasks read.
+/// Holds the current [`ServerStatus`], which the core task writes and other tasks read.
 #[derive(Debug, Default)]
 pub struct StatusCell {
     status: Mutex<ServerStatus>,

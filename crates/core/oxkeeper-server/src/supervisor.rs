@@ -1,7 +1,7 @@
 //! Reports fatal errors and shuts a server down.
 //!
 //! A leader first transfers its leadership. Shutdown then follows the data flow: listeners,
-//! connections, core, log thread, snapshot thread. Each stops when its input is exhausted. After a fatal error the request processor stops without
+//! connections, core, log thread, snapshot thread. Each stops when its input is exhausted. After a fatal error the core stops without
 //! draining its input.
 //!
 //! Invariant: the directory lock is held until every thread that writes to the directory has exited.
@@ -108,7 +108,7 @@ impl ThreadSpawner {
             let outcome = catch_unwind(AssertUnwindSafe(thread_main));
             if let Err(error) = outcome.unwrap_or(Err(FatalError::Panicked(name))) {
                 spawner.lifecycle.report_fatal_error(error);
-                // The request processor may have stopped already.
+                // The core may have stopped already.
                 let _ = spawner.reports.blocking_send(LogReport::Failed);
             }
         })
@@ -123,7 +123,7 @@ pub(crate) struct ServerSupervisor {
     /// Tracks the listener tasks, the periodic tasks and the tasks of an attached service.
     pub(crate) tasks: TaskTracker,
     pub(crate) connections: TaskTracker,
-    /// A sender for the request processor's queue, held to keep the request processor running until
+    /// A sender for the core's queue, held to keep the core running until
     /// the client connections have closed.
     pub(crate) to_core: mpsc::Sender<CoreMessage>,
     pub(crate) core: JoinHandle<()>,

@@ -22,7 +22,7 @@ pub(crate) struct ProcessId {
 pub(crate) enum ProcessEvent {
     /// A learner retries a connection attempt.
     Redial(LinkId),
-    /// The request processor's timer of this generation fires.
+    /// The core's timer of this generation fires.
     Timer(u64),
     /// The disk completes its oldest job.
     Disk,

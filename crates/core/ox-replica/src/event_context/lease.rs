@@ -37,7 +37,7 @@ pub struct SessionLease {
 }
 
 impl SessionLease {
-    /// Returns whether activity at `at_ms` must reach the request processor without delay, because
+    /// Returns whether activity at `at_ms` must reach the core without delay, because
     /// the next periodic probe would confirm it too late.
     pub fn is_urgent(self, at_ms: MonotonicMs) -> bool {
         i64::from(self.timeout_ms) / 6 <= at_ms - self.confirmed_ms

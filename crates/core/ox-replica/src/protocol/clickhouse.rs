@@ -71,7 +71,7 @@ pub struct ClickHouseRead {
     pub(crate) extensions: ClickHouseExtensions,
 }
 
-/// The extensions of one server. Its request processor and its connections share clones of one value.
+/// The extensions of one server. Its core and its connections share clones of one value.
 #[derive(Clone, Debug)]
 pub struct ClickHouseExtensions(pub(crate) Arc<Shared>);
 
@@ -85,7 +85,7 @@ pub(crate) struct Shared {
     pub(crate) max_ops_with_watches: usize,
     refusal_limiter: OnceLock<Box<dyn RefusalLimiter>>,
     pub(crate) availability_zone: Option<String>,
-    /// Written only by the request processor. It selects the offered features, but the safety of a
+    /// Written only by the core. It selects the offered features, but the safety of a
     /// write does not depend on it.
     leader_has_extensions: AtomicBool,
 }

@@ -38,7 +38,7 @@ pub enum RequestPayload {
     /// Apache ZooKeeper assigns a zxid before it rejects such a request, and this server does the
     /// same for compatibility.
     Undecodable(ErrorCode),
-    /// A request that was rejected before it reached the request processor. Its error response is
+    /// A request that was rejected before it reached the core. Its error response is
     /// still sent in request order.
     Refused(RequestRejection),
     /// A read that uses ClickHouse's extensions.

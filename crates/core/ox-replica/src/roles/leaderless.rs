@@ -12,7 +12,7 @@ use ox_session::ClientId;
 use crate::event_context::EventContext;
 use crate::input::CloseReason;
 use crate::roles::hold::ConnectionHold;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 
 /// The maximum time that a connect request waits for a leader, in milliseconds. An election among
 /// connected servers finishes within this time, even with `finalizeWait` (200 ms). A longer wait
@@ -94,13 +94,13 @@ impl LeaderlessRole {
     }
 
     /// Returns the time at which read-only mode starts if there is still no leader.
-    pub(crate) fn read_only_deadline(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
+    pub(crate) fn read_only_deadline(&self, settings: &CoreSettings) -> Option<MonotonicMs> {
         let since = self.electing_since.filter(|_| settings.read_only)?;
         Some(since.saturating_add(READ_ONLY_DELAY_MS.max(settings.tick_ms)))
     }
 
     /// Returns the next deadline.
-    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
+    pub(crate) fn poll_timeout(&self, settings: &CoreSettings) -> Option<MonotonicMs> {
         let first = self.waiting.front().map(|(until, _)| *until);
         let hold = self.hold.as_ref().map(ConnectionHold::poll_timeout);
         earlier(earlier(first, hold), self.read_only_deadline(settings))

@@ -140,16 +140,16 @@ impl LeaderRole {
 
     /// Creates the leader state from the committed database. The timeout of every session is
     /// restarted.
-    pub(crate) fn new(turn: &EventContext<'_>) -> Self {
-        let (settings, now) = (turn.settings, turn.now.monotonic_ms);
+    pub(crate) fn new(context: &EventContext<'_>) -> Self {
+        let (settings, now) = (context.settings, context.now.monotonic_ms);
         let mut tracker = SessionTracker::new(settings.tick_ms);
-        for (&session, &timeout_ms) in &turn.database.sessions {
+        for (&session, &timeout_ms) in &context.database.sessions {
             tracker.open(session, timeout_ms, now);
         }
         Self {
-            prep: TxnPreparer::new(&turn.database.tree, turn.hash_seed, settings),
+            prep: TxnPreparer::new(&context.database.tree, context.hash_seed, settings),
             tracker,
-            expiry: ExpiryState::new(turn),
+            expiry: ExpiryState::new(context),
             reaper: ZnodeReaper::new(settings.reaper, now),
             owners: SessionOwners::default(),
             syncs: VecDeque::new(),

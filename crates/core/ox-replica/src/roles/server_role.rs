@@ -10,7 +10,7 @@ use ox_proto::{SessionId, Zxid};
 use ox_session::ClientId;
 use ox_state::{DatabaseState, DigestLog};
 use ox_tree::DataTree;
-use ox_zab::{ProcessorAction, ServingRole};
+use ox_zab::{CoreAction, ServingRole};
 
 use crate::event_context::{EventContext, PendingTxn};
 use crate::input::{CloseReason, CoreInput};
@@ -24,7 +24,7 @@ use crate::roles::learning::LearnerRole;
 use crate::roles::local_requests;
 use crate::roles::read_only::ReadOnlyRole;
 use crate::sessions::local::LocalSessionTracker;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 use crate::writes::reconfig::warn_about_member_changes;
 use crate::writes::sequence_warning;
 
@@ -187,10 +187,10 @@ impl ServerRole {
         context.database.mark_discarded();
     }
 
-    fn handle_peer_output(&mut self, context: &mut EventContext<'_>, output: ProcessorAction) {
+    fn handle_peer_output(&mut self, context: &mut EventContext<'_>, output: CoreAction) {
         match output {
-            ProcessorAction::Commit(zxid) => self.apply_and_respond(context, zxid),
-            ProcessorAction::Append { record, payload } => {
+            CoreAction::Commit(zxid) => self.apply_and_respond(context, zxid),
+            CoreAction::Append { record, payload } => {
                 if let Some(payload) = payload {
                     context
                         .effects
@@ -202,27 +202,27 @@ impl ServerRole {
                     origin: None,
                 });
             }
-            ProcessorAction::Forget { after } => {
+            CoreAction::Forget { after } => {
                 context
                     .pending
                     .retain(|pending| pending.record.header.zxid <= after);
             }
-            ProcessorAction::DiscardDatabase => {
+            CoreAction::DiscardDatabase => {
                 let fingerprint = context.database.tree.fingerprint();
                 self.discard_database(context);
                 *context.discarded_tree = Some(fingerprint);
             }
-            ProcessorAction::Apply { record } => self.apply_after_snapshot(context, &record),
-            ProcessorAction::Serve {
+            CoreAction::Apply { record } => self.apply_after_snapshot(context, &record),
+            CoreAction::Serve {
                 role,
                 epoch,
                 resumes,
             } => self.start_serving(context, role, epoch, resumes),
-            ProcessorAction::SendSnapshot { link } => context
+            CoreAction::SendSnapshot { link } => context
                 .effects
                 .push_snapshot_transfer(link, context.database),
-            ProcessorAction::StopServing { may_resume } => self.leave_role(context, may_resume),
-            ProcessorAction::Request {
+            CoreAction::StopServing { may_resume } => self.leave_role(context, may_resume),
+            CoreAction::Request {
                 link,
                 data,
                 ids,
@@ -232,13 +232,13 @@ impl ServerRole {
                     leading.on_learner_request(context, link, &data, &ids, is_stale);
                 }
             }
-            ProcessorAction::Revalidate { link, data } => {
+            CoreAction::Revalidate { link, data } => {
                 if let Self::Leader(leading) = self {
                     leading.revalidate_session(context, link, &data);
                 }
             }
             // A follower relays its observers' session activity to the leader.
-            ProcessorAction::Touched { data } => match self {
+            CoreAction::Touched { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_learner_session_touches(context, &data),
                 Self::Learner(learning) => {
@@ -247,20 +247,20 @@ impl ServerRole {
                     learning.report_active_sessions(context);
                 }
             },
-            ProcessorAction::Synced => match self {
+            CoreAction::Synced => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_synced(context),
                 Self::Learner(learning) => learning.on_sync_response(context),
             },
-            ProcessorAction::Confirmed => context.on_probe_answered(),
-            ProcessorAction::SessionMoved(session) => context.on_move_notice(session),
-            ProcessorAction::Revalidated { data } => match self {
+            CoreAction::Confirmed => context.on_probe_answered(),
+            CoreAction::SessionMoved(session) => context.on_move_notice(session),
+            CoreAction::Revalidated { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_revalidated(context),
                 Self::Learner(learning) => learning.on_revalidate_response(context, &data),
             },
             // A learner that is not serving yet has no active sessions.
-            ProcessorAction::Pinged { zxid } => {
+            CoreAction::Pinged { zxid } => {
                 if let Self::Learner(learning) = self {
                     learning.on_ping(context, zxid);
                 }
@@ -539,7 +539,7 @@ impl ServerRole {
     }
 
     /// Returns the role's next deadline.
-    pub(crate) fn poll_timeout(&self, settings: &ProcessorSettings) -> Option<MonotonicMs> {
+    pub(crate) fn poll_timeout(&self, settings: &CoreSettings) -> Option<MonotonicMs> {
         match self {
             Self::Idle(idle) => idle.poll_timeout(settings),
             Self::Leader(leading) => leading.poll_timeout(),
@@ -555,7 +555,7 @@ impl ServerRole {
         }
     }
 
-    /// Asserts that the request processor's state is consistent after an event has been handled.
+    /// Asserts that the core's state is consistent after an event has been handled.
     pub(crate) fn assert_invariants(&self, context: &EventContext<'_>) {
         let zxids = context
             .pending

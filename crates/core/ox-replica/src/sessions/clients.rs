@@ -1,4 +1,4 @@
-//! The request processor's table of client connections and their sessions.
+//! The core's table of client connections and their sessions.
 //!
 //! Invariants: a session has at most one connection on this server; a connection stays in the table
 //! until it has closed and has no requests in flight. Source: `ZooKeeperServer.java`;
@@ -16,9 +16,9 @@ use ox_state::Database;
 
 use crate::input::{CloseReason, CurrentTime};
 use crate::sessions::client_queue::ClientQueue;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 
-/// The request processor's state for one client connection.
+/// The core's state for one client connection.
 #[derive(Debug)]
 pub(crate) struct ClientState {
     /// The connection's session, or `None` if no session has been established yet or the session no
@@ -182,7 +182,7 @@ impl ClientTable {
     /// wrote to its own log.
     pub(crate) fn skip_used_session_ids(
         &mut self,
-        settings: &ProcessorSettings,
+        settings: &CoreSettings,
         database: &Database,
         now: CurrentTime,
     ) {
@@ -251,7 +251,7 @@ const SESSION_ID_GAP_HASH_MASK: i64 = (1 << 40) - 1;
 /// The result exceeds the ID of every stored session of this server. The IDs of closed sessions are
 /// not stored, so reusing one is improbable but not impossible.
 pub(crate) fn compute_first_session_id(
-    settings: &ProcessorSettings,
+    settings: &CoreSettings,
     database: &Database,
     now: CurrentTime,
 ) -> SessionId {

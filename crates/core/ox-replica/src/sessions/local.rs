@@ -11,7 +11,7 @@ use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_session::{LocalSessions, SessionTracker};
 
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 
 /// Tracks the local sessions of this server.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct LocalSessionTracker(SessionTracker);
 
 impl LocalSessionTracker {
     /// Creates an empty tracker, or returns `None` if local sessions are disabled.
-    pub(crate) fn new(settings: &ProcessorSettings) -> Option<Self> {
+    pub(crate) fn new(settings: &CoreSettings) -> Option<Self> {
         match settings.local_sessions {
             LocalSessions::Off => None,
             LocalSessions::On | LocalSessions::Upgrading => {

@@ -27,7 +27,7 @@ use crate::auth::AuthSettings;
 use crate::auth::acl::{self, AclPermissionCache};
 use crate::limits::{WriteRejection, is_acl_growth, is_exempt_lock};
 use crate::protocol::clickhouse::KEEPER_PATH;
-use crate::settings::{ProcessorSettings, ReaperSettings};
+use crate::settings::{CoreSettings, ReaperSettings};
 use crate::writes::pending::{PendingNode, PendingView};
 use crate::writes::quota::{PendingQuotas, UsageDelta, ZnodeChange};
 use crate::writes::reaper::is_collectable;
@@ -85,7 +85,7 @@ pub(crate) struct PrepareContext<'a> {
 
 impl TxnPreparer {
     /// Creates a preparer for a tree without pending changes.
-    pub(crate) fn new(tree: &DataTree, hash_seed: u64, settings: &ProcessorSettings) -> Self {
+    pub(crate) fn new(tree: &DataTree, hash_seed: u64, settings: &CoreSettings) -> Self {
         Self {
             pending: PendingView::new(tree, hash_seed),
             quotas: PendingQuotas::new(settings.enforce_quota),

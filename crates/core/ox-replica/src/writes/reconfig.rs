@@ -11,7 +11,7 @@ use ox_tree::DataTree;
 use ox_zab::Peer;
 
 use crate::input::CurrentTime;
-use crate::settings::ProcessorSettings;
+use crate::settings::CoreSettings;
 
 /// Validates reconfiguration requests against the leader's state.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct ReconfigPlanner<'a> {
 
 impl<'a> ReconfigPlanner<'a> {
     /// Creates a validator for reconfiguration requests. `peer` must be the leader.
-    pub(crate) fn new(settings: &ProcessorSettings, peer: &'a Peer, now: CurrentTime) -> Self {
+    pub(crate) fn new(settings: &CoreSettings, peer: &'a Peer, now: CurrentTime) -> Self {
         Self {
             is_enabled: settings.reconfig_enabled,
             peer,

@@ -2,7 +2,7 @@
 //! Apache ZooKeeper's.
 
 use ox_proto::SessionId;
-use ox_replica::{AuditEntry, AuditedOperation, CoreInput, ProcessorSettings};
+use ox_replica::{AuditEntry, AuditedOperation, CoreInput, CoreSettings};
 use ox_session::ClientId;
 
 use crate::server::*;
@@ -22,7 +22,7 @@ fn audit_entries(server: &mut TestServer) -> Vec<(SessionId, AuditedOperation, S
 
 #[test]
 fn durable_write_is_audited_even_after_disconnect() {
-    let mut server = TestServer::with_settings(ProcessorSettings {
+    let mut server = TestServer::with_settings(CoreSettings {
         audit: true,
         ..test_settings()
     });

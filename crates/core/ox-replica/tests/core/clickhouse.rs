@@ -14,8 +14,8 @@ use ox_proto::{
 };
 use ox_replica::{
     AuditedOperation, AuthDecision, ClickHouseExtensions, ConnectionState, CoreInput, CoreOutput,
-    CurrentTime, DatabaseAccess, LargeRead, LargeReadProgress, LocalSessions, PacketLimits,
-    ProcessorSettings, ProtocolError, ReadContext, ReadStopReason,
+    CoreSettings, CurrentTime, DatabaseAccess, LargeRead, LargeReadProgress, LocalSessions,
+    PacketLimits, ProtocolError, ReadContext, ReadStopReason,
 };
 use ox_session::ClientId;
 
@@ -33,14 +33,14 @@ type Packet = (i32, Vec<u8>);
 /// An error code and a response body.
 type Reply = (ErrorCode, Vec<u8>);
 
-fn enabled_settings() -> ProcessorSettings {
-    ProcessorSettings {
+fn enabled_settings() -> CoreSettings {
+    CoreSettings {
         clickhouse: Some(ClickHouseExtensions::new(MAX_BYTES, Some("eu-1".into()))),
         ..test_settings()
     }
 }
 
-fn open_connection(settings: &ProcessorSettings) -> ConnectionState {
+fn open_connection(settings: &CoreSettings) -> ConnectionState {
     let limits = PacketLimits {
         packet: MAX_BYTES,
         record: MAX_BYTES,
@@ -77,7 +77,7 @@ fn feed(connection: &mut ConnectionState, packets: &[Packet]) {
 /// A standalone server with one connection, which exchanges encoded packets.
 struct Harness {
     server: TestServer,
-    settings: ProcessorSettings,
+    settings: CoreSettings,
     connection: ConnectionState,
     max_response_size: usize,
     /// The paths of the watch events received so far.
@@ -85,13 +85,13 @@ struct Harness {
 }
 
 impl Harness {
-    fn new(settings: ProcessorSettings) -> Self {
+    fn new(settings: CoreSettings) -> Self {
         let mut server = TestServer::with_settings(settings.clone());
         server.connect(CLIENT.0);
         Self::with_server(server, settings)
     }
 
-    fn with_server(server: TestServer, settings: ProcessorSettings) -> Self {
+    fn with_server(server: TestServer, settings: CoreSettings) -> Self {
         Self {
             server,
             connection: open_connection(&settings),
@@ -192,7 +192,7 @@ impl Harness {
         let TestServer { core, database, .. } = &mut self.server;
         let mut input = Some(CoreInput::Requests {
             client: CLIENT,
-            requests: self.connection.take_requests_for_processor(0, true),
+            requests: self.connection.take_requests_for_core(0, true),
         });
         let now = CurrentTime {
             monotonic_ms: MonotonicMs(0),
@@ -431,7 +431,7 @@ fn recursive_removals_of_one_request_share_a_limit() {
 
 #[test]
 fn recursive_removal_that_exceeds_a_record_reports_not_empty() {
-    let mut h = Harness::new(ProcessorSettings {
+    let mut h = Harness::new(CoreSettings {
         max_record: 4096,
         ..enabled_settings()
     });
@@ -450,11 +450,7 @@ fn connection_submits_one_recursive_removal_at_a_time() {
     let mut connection = open_connection(&enabled_settings());
     let packets = [remove("/a"), create("/a"), remove("/a")].map(write);
     feed(&mut connection, &packets);
-    let mut take = |in_flight| {
-        connection
-            .take_requests_for_processor(in_flight, true)
-            .len()
-    };
+    let mut take = |in_flight| connection.take_requests_for_core(in_flight, true).len();
     assert_eq!([take(0), take(2), take(1), take(0)], [2, 0, 0, 1]);
 }
 
@@ -513,7 +509,7 @@ fn oversized_requests_are_served_or_refused_in_order() {
     // The last size splits the header of the oversized write.
     let header_split = encode_packets(&packets[..2]).len() + 6;
     for chunk_bytes in [bytes.len(), 64 << 10, header_split] {
-        let mut h = Harness::new(ProcessorSettings {
+        let mut h = Harness::new(CoreSettings {
             clickhouse: Some(extensions.clone()),
             ..test_settings()
         });
@@ -557,7 +553,7 @@ fn response_limit_follows_the_key() {
         (3_000_000, ErrorCode::BadArguments),
         (3_100_000, ErrorCode::Ok),
     ] {
-        let mut h = Harness::new(ProcessorSettings {
+        let mut h = Harness::new(CoreSettings {
             clickhouse: Some(ClickHouseExtensions::with_read_limit(
                 MAX_BYTES, limit, None,
             )),
@@ -629,7 +625,7 @@ fn quotas_and_limits_apply_to_optional_creates() {
 #[test]
 fn each_changed_znode_is_audited() {
     use AuditedOperation::{Create, Delete};
-    let mut h = Harness::new(ProcessorSettings {
+    let mut h = Harness::new(CoreSettings {
         audit: true,
         ..enabled_settings()
     });
@@ -651,10 +647,10 @@ fn each_changed_znode_is_audited() {
 }
 
 /// Sends a write through a follower of a new ensemble, and returns the ensemble and the session.
-fn send_through_follower(settings: ProcessorSettings, packet: Packet) -> (TestEnsemble, SessionId) {
+fn send_through_follower(settings: CoreSettings, packet: Packet) -> (TestEnsemble, SessionId) {
     let mut connection = open_connection(&settings);
     feed(&mut connection, &[packet]);
-    let mut requests = connection.take_requests_for_processor(0, true);
+    let mut requests = connection.take_requests_for_core(0, true);
     // The transcript does not decode the body of a response to this opcode.
     requests[0].op = OpCode::Delete;
     let mut e = TestEnsemble::with_settings(3, 0, settings);
@@ -667,7 +663,7 @@ fn send_through_follower(settings: ProcessorSettings, packet: Packet) -> (TestEn
 
 #[test]
 fn optional_ephemeral_create_upgrades_a_local_session() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions: LocalSessions::Upgrading,
         ..enabled_settings()
     };

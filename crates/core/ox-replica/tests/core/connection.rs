@@ -122,7 +122,7 @@ fn collect_xids(requests: Vec<ClientRequest>) -> Vec<i32> {
 }
 
 #[test]
-fn reads_after_a_write_go_to_the_processor_or_stay_queued() {
+fn reads_after_a_write_go_to_the_core_or_stay_queued() {
     let mut connection = new_connection();
     feed_bytes(&mut connection, &encode_packets("rrsrbr")).unwrap();
     assert_eq!(
@@ -130,7 +130,7 @@ fn reads_after_a_write_go_to_the_processor_or_stay_queued() {
         (vec![1, 2], Some(ReadStopReason::Done))
     );
     assert_eq!(
-        collect_xids(connection.take_requests_for_processor(0, true)),
+        collect_xids(connection.take_requests_for_core(0, true)),
         [3, 4]
     );
     assert!(connection.has_queued_requests());
@@ -140,11 +140,7 @@ fn reads_after_a_write_go_to_the_processor_or_stay_queued() {
             serve_reads(&mut connection, in_core, usize::MAX),
             (vec![], None)
         );
-        assert!(
-            connection
-                .take_requests_for_processor(in_core, true)
-                .is_empty()
-        );
+        assert!(connection.take_requests_for_core(in_core, true).is_empty());
     }
     assert_eq!(
         serve_reads(&mut connection, 0, usize::MAX),
@@ -154,16 +150,16 @@ fn reads_after_a_write_go_to_the_processor_or_stay_queued() {
 }
 
 #[test]
-fn outstanding_reads_in_the_processor_are_limited() {
+fn outstanding_reads_in_the_core_are_limited() {
     let mut connection = new_connection();
     let letters = format!("s{}", "r".repeat(40));
     feed_bytes(&mut connection, &encode_packets(&letters)).unwrap();
     assert_eq!(
-        collect_xids(connection.take_requests_for_processor(0, false)),
+        collect_xids(connection.take_requests_for_core(0, false)),
         [1]
     );
-    assert_eq!(connection.take_requests_for_processor(1, true).len(), 16);
-    assert!(connection.take_requests_for_processor(17, true).is_empty());
+    assert_eq!(connection.take_requests_for_core(1, true).len(), 16);
+    assert!(connection.take_requests_for_core(17, true).is_empty());
     assert_eq!(serve_reads(&mut connection, 0, usize::MAX).0.len(), 24);
 }
 
@@ -240,7 +236,7 @@ proptest! {
         let mut done = Vec::new();
         while connection.has_queued_requests() {
             done.extend(serve_reads(&mut connection, 0, usize::MAX).0);
-            done.extend(collect_xids(connection.take_requests_for_processor(0, true)));
+            done.extend(collect_xids(connection.take_requests_for_core(0, true)));
         }
         prop_assert_eq!(done, (1..).take(letters.len()).collect::<Vec<i32>>());
     }

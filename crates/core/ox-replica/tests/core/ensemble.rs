@@ -8,7 +8,7 @@ use ox_proto::{
     EnsembleConfig, EnsembleMember, MemberRole, OpCode, PacketType, QuorumPacket, ServerId,
     SessionId, Zxid,
 };
-use ox_replica::{CoreInput, ProcessorSettings, RequestPayload, ServerMode};
+use ox_replica::{CoreInput, CoreSettings, RequestPayload, ServerMode};
 use ox_zab::{
     DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogSearchResult,
     NetworkAction, PersistedEpochs, ZabSettings,
@@ -64,11 +64,7 @@ impl TestEnsemble {
     }
 
     /// Like [`Self::new`], with custom settings.
-    pub(crate) fn with_settings(
-        voters: usize,
-        observers: usize,
-        settings: ProcessorSettings,
-    ) -> Self {
+    pub(crate) fn with_settings(voters: usize, observers: usize, settings: CoreSettings) -> Self {
         Self::start(voters, observers, &settings, |_| {})
     }
 
@@ -76,7 +72,7 @@ impl TestEnsemble {
     pub(crate) fn keeping_connections(
         voters: usize,
         observers: usize,
-        settings: ProcessorSettings,
+        settings: CoreSettings,
     ) -> Self {
         Self::start(voters, observers, &settings, |zab| {
             (zab.keeps_connections, zab.failure_timeout_ms) = (true, Some(1000));
@@ -87,7 +83,7 @@ impl TestEnsemble {
     pub(crate) fn start(
         voters: usize,
         observers: usize,
-        settings: &ProcessorSettings,
+        settings: &CoreSettings,
         configure: fn(&mut ZabSettings),
     ) -> Self {
         let mut ensemble = Self::create_members(voters, observers, settings, configure);
@@ -120,7 +116,7 @@ impl TestEnsemble {
     }
 
     /// Starts a three-member ensemble in which only one member is reachable.
-    pub(crate) fn with_isolated_member(settings: ProcessorSettings) -> Self {
+    pub(crate) fn with_isolated_member(settings: CoreSettings) -> Self {
         let mut ensemble = Self::create_members(3, 0, &settings, |_| {});
         ensemble.reachable = vec![true, false, false];
         ensemble.run_until_idle();
@@ -130,7 +126,7 @@ impl TestEnsemble {
     fn create_members(
         voters: usize,
         observers: usize,
-        settings: &ProcessorSettings,
+        settings: &CoreSettings,
         configure: fn(&mut ZabSettings),
     ) -> Self {
         let count = voters + observers;
@@ -165,7 +161,7 @@ impl TestEnsemble {
                 },
                 timing: ElectionTiming::default(),
             };
-            let settings = ProcessorSettings {
+            let settings = CoreSettings {
                 server,
                 ..settings.clone()
             };

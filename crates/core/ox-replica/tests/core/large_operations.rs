@@ -6,8 +6,8 @@ use ox_proto::{
     Xid,
 };
 use ox_replica::{
-    AuthDecision, AuthSettings, ConnectionState, Database, DatabaseAccess, ListingProgress,
-    PacketLimits, ProcessorSettings, ReadContext, ReadStopReason,
+    AuthDecision, AuthSettings, ConnectionState, CoreSettings, Database, DatabaseAccess,
+    ListingProgress, PacketLimits, ReadContext, ReadStopReason,
 };
 use ox_session::{ClientId, WatchKind};
 use ox_tree::image::{SnapshotTreeLoader, SnapshotTreeWriter};
@@ -213,7 +213,7 @@ fn set_quota(path: &str, count: usize) -> [Request; 3] {
 #[test]
 fn close_lists_every_path_that_fits_and_otherwise_one_per_parent() {
     let count_listed = |max_close_record| {
-        let mut server = TestServer::with_settings(ProcessorSettings {
+        let mut server = TestServer::with_settings(CoreSettings {
             max_close_record,
             ..test_settings()
         });
@@ -415,7 +415,7 @@ fn large_listing_respects_acls_limits_and_database_replacement() {
 fn close_during_a_snapshot_replays_without_a_complete_list() {
     // The list has one path, is empty, or is absent.
     for (max_close_record, close_session_lists) in [(8000, true), (0, true), (8000, false)] {
-        let mut server = TestServer::with_settings(ProcessorSettings {
+        let mut server = TestServer::with_settings(CoreSettings {
             max_close_record,
             close_session_lists,
             ..test_settings()

@@ -3,7 +3,7 @@
 //! Server 3 leads at first. The rules are in `docs/internals/leader-changes.md`.
 
 use ox_proto::{ConnectRequest, PeerState, ServerId, SessionId};
-use ox_replica::{CloseReason, LocalSessions, ProcessorSettings, ServerMode};
+use ox_replica::{CloseReason, CoreSettings, LocalSessions, ServerMode};
 use ox_session::derive_session_password;
 use ox_zab::{TransferError, TransferTarget};
 
@@ -196,7 +196,7 @@ fn partitioned_member_releases_its_clients_after_two_seconds() {
 
 #[test]
 fn member_that_hears_nobody_releases_its_clients_soon_after_sync_limit() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         session_leases: false,
         ..test_settings()
     };
@@ -215,7 +215,7 @@ fn member_that_hears_nobody_releases_its_clients_soon_after_sync_limit() {
 
 #[test]
 fn isolated_leader_expires_only_the_sessions_that_were_really_idle() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         session_leases: false,
         ..test_settings()
     };
@@ -448,7 +448,7 @@ fn connection_that_lost_a_request_to_an_uncommitted_expiry_is_closed() {
 
 #[test]
 fn local_session_survives_a_leader_change() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions: LocalSessions::Upgrading,
         ..test_settings()
     };
@@ -462,7 +462,7 @@ fn local_session_survives_a_leader_change() {
 
 #[test]
 fn local_session_survives_the_loss_of_its_upgrade() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions: LocalSessions::Upgrading,
         ..test_settings()
     };
@@ -476,7 +476,7 @@ fn local_session_survives_the_loss_of_its_upgrade() {
 
 #[test]
 fn upgrade_of_an_idle_local_session_is_confirmed_at_once() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions: LocalSessions::Upgrading,
         ..test_settings()
     };
@@ -549,7 +549,7 @@ fn stall_below_a_third_of_the_timeout_closes_nothing() {
 
 #[test]
 fn without_leases_a_partitioned_member_keeps_its_clients_until_sync_limit() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         session_leases: false,
         ..test_settings()
     };

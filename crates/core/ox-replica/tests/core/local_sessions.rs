@@ -3,14 +3,14 @@
 //! Source: client-protocol.md 11.5, quorum.md 10.4.
 
 use ox_proto::{MultiOp, OpCode, Request, WriteOperation};
-use ox_replica::{LocalSessions, ProcessorSettings};
+use ox_replica::{CoreSettings, LocalSessions};
 
 use crate::ensemble::{MemberId, TestEnsemble};
 use crate::server::*;
 
 /// Starts an ensemble in which server 3 is the leader and server 4 is an observer.
 fn start_ensemble(local_sessions: LocalSessions) -> TestEnsemble {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions,
         ..test_settings()
     };

@@ -6,7 +6,7 @@
 use ox_proto::{
     ErrorCode, MultiOp, OpCode, Request, SessionId, Txn, TxnRecord, WriteOperation, Zxid,
 };
-use ox_replica::{ProcessorSettings, RequestPayload, ServerMode};
+use ox_replica::{CoreSettings, RequestPayload, ServerMode};
 use ox_session::derive_session_password;
 
 use crate::ensemble::{MemberId, TestEnsemble};
@@ -638,7 +638,7 @@ fn idle_learner_accepts_a_client_that_has_seen_the_epoch_start() {
 
 #[test]
 fn leader_rejects_clients_if_leader_serves_is_off() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         leader_serves: false,
         ..test_settings()
     };
@@ -653,7 +653,7 @@ fn leader_rejects_clients_if_leader_serves_is_off() {
 #[test]
 fn close_session_path_list_can_be_disabled() {
     for lists in [true, false] {
-        let settings = ProcessorSettings {
+        let settings = CoreSettings {
             close_session_lists: lists,
             ..test_settings()
         };

@@ -77,7 +77,7 @@ fn any_step() -> impl Strategy<Value = TestStep> {
 }
 
 /// Runs the test steps with client IDs 1 to 3. As in the real server, a client ID is reused only
-/// after the request processor has released it.
+/// after the core has released it.
 fn run_test_steps(tree: DataTree, steps: Vec<TestStep>) -> TestServer {
     let mut server = TestServer::with_tree(tree, test_settings(), &[]);
     let mut is_there = [false; 4];

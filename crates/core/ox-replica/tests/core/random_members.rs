@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use ox_proto::{Request, SessionId, WriteOperation};
-use ox_replica::{LocalSessions, ProcessorSettings, ServerMode};
+use ox_replica::{CoreSettings, LocalSessions, ServerMode};
 use proptest::prelude::*;
 
 use crate::ensemble::{MemberId, TestEnsemble};
@@ -64,7 +64,7 @@ struct RandomizedTestRun {
 
 impl RandomizedTestRun {
     fn new(local_sessions: LocalSessions) -> Self {
-        let settings = ProcessorSettings {
+        let settings = CoreSettings {
             local_sessions,
             read_only: true,
             ..test_settings()

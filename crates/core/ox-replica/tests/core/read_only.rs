@@ -3,14 +3,14 @@
 //! Source: client-protocol.md 2.7 and 11.7, quorum.md 12.1.
 
 use ox_proto::{ConnectRequest, ErrorCode, SessionId, Zxid};
-use ox_replica::{LocalSessions, ProcessorSettings, RequestPayload, ServerMode};
+use ox_replica::{CoreSettings, LocalSessions, RequestPayload, ServerMode};
 use ox_session::derive_session_password;
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;
 
-fn read_only_settings(local_sessions: LocalSessions) -> ProcessorSettings {
-    ProcessorSettings {
+fn read_only_settings(local_sessions: LocalSessions) -> CoreSettings {
+    CoreSettings {
         read_only: true,
         local_sessions,
         ..test_settings()
@@ -36,7 +36,7 @@ fn read_only_connect_request(session: SessionId) -> ConnectRequest {
 #[test]
 fn read_only_mode_starts_after_two_seconds_or_one_tick() {
     for (tick_ms, timeouts) in [(500, 2000), (3000, 3000)] {
-        let settings = ProcessorSettings {
+        let settings = CoreSettings {
             tick_ms,
             ..read_only_settings(LocalSessions::On)
         };

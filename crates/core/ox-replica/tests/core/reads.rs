@@ -1,4 +1,4 @@
-//! Tests for reads that bypass the request processor.
+//! Tests for reads that bypass the core.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! 3 leads initially. Source: quorum.md 11.
 
 use ox_proto::{ReconfigRequest, Request, ServerId, WriteOperation, Zxid};
-use ox_replica::{ProcessorSettings, ServerMode};
+use ox_replica::{CoreSettings, ServerMode};
 use ox_zab::DiskRequest;
 
 use crate::ensemble::{DiskTask, TestEnsemble, member_line};
@@ -13,7 +13,7 @@ use crate::server::*;
 /// Starts an ensemble of three voters and an observer, each with one client. ACL checks are
 /// disabled.
 fn start_ensemble() -> TestEnsemble {
-    let mut settings = ProcessorSettings {
+    let mut settings = CoreSettings {
         reconfig_enabled: true,
         ..test_settings()
     };
@@ -254,7 +254,7 @@ fn disabled_reconfiguration_is_checked_first() {
 
 #[test]
 fn acl_is_checked_last() {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         reconfig_enabled: true,
         ..test_settings()
     };

@@ -15,8 +15,8 @@ use ox_proto::{
     WriteOperation, Xid, Zxid,
 };
 use ox_replica::{
-    AuthSettings, ClientRequest, Core, CoreInput, CoreOutput, CurrentTime, Database, DatabaseState,
-    DigestAlgorithm, DigestLog, ProcessorSettings, RequestPayload, ResponseInfo, ServerMode,
+    AuthSettings, ClientRequest, Core, CoreInput, CoreOutput, CoreSettings, CurrentTime, Database,
+    DatabaseState, DigestAlgorithm, DigestLog, RequestPayload, ResponseInfo, ServerMode,
 };
 use ox_session::{ClientId, derive_session_password};
 use ox_tree::{DataTree, TreeOptions};
@@ -32,14 +32,14 @@ pub(crate) const TREE_OPTIONS: TreeOptions = TreeOptions {
 
 const HASH_SEED: u64 = 1;
 
-pub(crate) fn test_settings() -> ProcessorSettings {
-    ProcessorSettings {
+pub(crate) fn test_settings() -> CoreSettings {
+    CoreSettings {
         enforce_quota: true,
         auth: AuthSettings {
             digest: Some(DigestAlgorithm::Sha1),
             ..AuthSettings::default()
         },
-        ..ProcessorSettings::with_tick_ms(ServerId(1), 1000, TREE_OPTIONS)
+        ..CoreSettings::with_tick_ms(ServerId(1), 1000, TREE_OPTIONS)
     }
 }
 
@@ -81,14 +81,14 @@ impl TestServer {
         Self::with_settings(test_settings())
     }
 
-    pub(crate) fn with_settings(settings: ProcessorSettings) -> Self {
+    pub(crate) fn with_settings(settings: CoreSettings) -> Self {
         Self::with_tree(DataTree::new(HASH_SEED, TREE_OPTIONS), settings, &[])
     }
 
     /// Starts a standalone server on an existing tree, with the given sessions and timeouts.
     pub(crate) fn with_tree(
         tree: DataTree,
-        settings: ProcessorSettings,
+        settings: CoreSettings,
         sessions: &[(SessionId, i32)],
     ) -> Self {
         let peer = Peer::new_standalone(zab_settings(&settings), tree.last_zxid());
@@ -97,7 +97,7 @@ impl TestServer {
 
     /// Creates a new ensemble member. Its output lines are prefixed with its server ID.
     pub(crate) fn new_member(
-        settings: ProcessorSettings,
+        settings: CoreSettings,
         membership: InitialMembership,
         configure: fn(&mut ZabSettings),
     ) -> Self {
@@ -117,7 +117,7 @@ impl TestServer {
 
     fn from_parts(
         tree: DataTree,
-        settings: ProcessorSettings,
+        settings: CoreSettings,
         sessions: &[(SessionId, i32)],
         peer: Peer,
         name: String,
@@ -275,7 +275,7 @@ impl TestServer {
         self.transcript.clear();
     }
 
-    /// Records session activity from a read that bypassed the request processor.
+    /// Records session activity from a read that bypassed the core.
     pub(crate) fn touch_session(&mut self, client: u32) {
         self.touch_session_in_past(client, 0);
     }
@@ -293,7 +293,7 @@ impl TestServer {
         });
     }
 
-    /// Notifies the request processor that all appended log records are durable.
+    /// Notifies the core that all appended log records are durable.
     pub(crate) fn flush(&mut self) {
         if let Some((zxid, _)) = self.log.last() {
             self.flush_log_up_to(*zxid);
@@ -304,7 +304,7 @@ impl TestServer {
         self.handle_input(CoreInput::Flushed(zxid));
     }
 
-    /// Advances the time, firing the request processor's timeouts as they become due.
+    /// Advances the time, firing the core's timeouts as they become due.
     pub(crate) fn advance_time(&mut self, ms: i64) {
         let end = self.now.monotonic_ms + ms;
         while let Some(due) = self.core.poll_timeout().filter(|due| *due <= end) {
@@ -365,7 +365,7 @@ impl TestServer {
         std::mem::take(&mut self.transcript)
     }
 
-    /// Returns whether the request processor has released all connections.
+    /// Returns whether the core has released all connections.
     pub(crate) fn has_released_all_connections(&self) -> bool {
         self.taken.is_empty()
     }
@@ -486,7 +486,7 @@ impl TestServer {
     }
 }
 
-fn zab_settings(settings: &ProcessorSettings) -> ZabSettings {
+fn zab_settings(settings: &CoreSettings) -> ZabSettings {
     ZabSettings {
         reconfig: settings.reconfig_enabled.then_some(ReconfigRules {
             standalone_enabled: false,

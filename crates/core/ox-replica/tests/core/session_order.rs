@@ -1,7 +1,7 @@
 //! Tests that a connection is paused until its session's earlier requests have completed.
 
 use ox_proto::Zxid;
-use ox_replica::{LocalSessions, ProcessorSettings};
+use ox_replica::{CoreSettings, LocalSessions};
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;
@@ -45,7 +45,7 @@ fn writes_of_other_sessions_cause_no_pause() {
 
 /// Returns an ensemble in which a local session waits for a write that the leader has not received.
 fn pause_local_session() -> TestEnsemble {
-    let settings = ProcessorSettings {
+    let settings = CoreSettings {
         local_sessions: LocalSessions::On,
         ..test_settings()
     };

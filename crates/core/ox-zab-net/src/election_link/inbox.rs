@@ -39,10 +39,10 @@ pub(super) struct ElectionInbox {
 impl ElectionInbox {
     pub(super) fn push_message(&self, from: ServerId, message: Vec<u8>) {
         let mut events = self.events.lock();
-        events.retain(|events| *events != ElectionEvent::Closed { server: from });
-        let is_message = |events: &ElectionEvent| matches!(events, ElectionEvent::Message { .. });
-        if events.iter().filter(|events| is_message(events)).count() == MAX_QUEUED_MESSAGES {
-            let is_its_own = |events: &ElectionEvent| matches!(events, ElectionEvent::Message { from: sender, .. } if *sender == from);
+        events.retain(|event| *event != ElectionEvent::Closed { server: from });
+        let is_message = |event: &ElectionEvent| matches!(event, ElectionEvent::Message { .. });
+        if events.iter().filter(|event| is_message(event)).count() == MAX_QUEUED_MESSAGES {
+            let is_its_own = |event: &ElectionEvent| matches!(event, ElectionEvent::Message { from: sender, .. } if *sender == from);
             let own = events.iter().position(is_its_own);
             if let Some(oldest) = own.or_else(|| events.iter().position(is_message)) {
                 events.remove(oldest);

@@ -22,7 +22,7 @@ use crate::epochs::PersistedEpochs;
 use crate::event::{DiskCompletion, DiskRequest, LinkId, LogSearchResult};
 use crate::handshake::EpochAck;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerRegistration};
-use crate::output::{ProcessorAction, ServingRole};
+use crate::output::{CoreAction, ServingRole};
 use crate::quorum::{AckTracker, RequiredQuorums};
 use crate::recovery::min_recovery_epoch;
 use crate::resumption::EpochSummary;
@@ -335,7 +335,7 @@ impl Leader {
         } else {
             BeaconSchedule::Off
         };
-        cx.push_output(ProcessorAction::Serve {
+        cx.push_output(CoreAction::Serve {
             role: ServingRole::Leading,
             epoch: self.epoch,
             resumes: (cx.held).is_some_and(|it| it.precedes(self.epoch, Some(self.summary.0))),

@@ -14,7 +14,7 @@ use ox_proto::{PacketType, QuorumPacket, SessionId, Zxid};
 use super::Leader;
 use crate::context::RoleContext;
 use crate::event::LinkId;
-use crate::output::ProcessorAction;
+use crate::output::CoreAction;
 use crate::signal::{
     Signal, is_probe_from, is_probe_session, leading_session, revalidation_response,
 };
@@ -113,7 +113,7 @@ impl Leader {
         })
     }
 
-    /// Handles REVALIDATE, which is either a probe or a request for the request processor.
+    /// Handles REVALIDATE, which is either a probe or a request for the core.
     pub(super) fn on_revalidate(&mut self, cx: &mut RoleContext<'_>, link: LinkId, data: Bytes) {
         let has_room = self.confirmations.probes.len() < MAX_PROBES;
         let handler = self.handler_mut(link);
@@ -126,7 +126,7 @@ impl Leader {
             }
             _ => {
                 handler.revalidations += 1;
-                cx.push_output(ProcessorAction::Revalidate { link, data });
+                cx.push_output(CoreAction::Revalidate { link, data });
             }
         }
     }
@@ -157,7 +157,7 @@ impl Leader {
                 self.handlers
                     .send(cx, link, revalidation_response(session, false));
             }
-            None => cx.push_output(ProcessorAction::Confirmed),
+            None => cx.push_output(CoreAction::Confirmed),
         }
     }
 
@@ -264,7 +264,7 @@ impl Leader {
         while let Some(sync) = self.confirmations.syncs.pop_front_if(|it| is_ready(it)) {
             match sync.link {
                 Some(link) => self.handlers.send(cx, link, sync.response),
-                None => cx.push_output(ProcessorAction::Synced),
+                None => cx.push_output(CoreAction::Synced),
             }
         }
         if self.confirmations.revalidations.is_empty() {
@@ -278,7 +278,7 @@ impl Leader {
                     self.handlers.send(cx, link, response);
                 } else {
                     let data = response.data.unwrap_or_default();
-                    cx.push_output(ProcessorAction::Revalidated { data });
+                    cx.push_output(CoreAction::Revalidated { data });
                 }
             }
             !queue.is_empty()

@@ -38,7 +38,7 @@ use crate::context::RoleContext;
 use crate::event::{LinkId, PeerInput, packet_name};
 use crate::history::LogHistory;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerHandlers};
-use crate::output::ProcessorAction;
+use crate::output::CoreAction;
 use crate::quorum::{AckTracker, RequiredQuorums};
 use crate::recovery::Leadership;
 use crate::signal::{STALE_REQUEST_ZXID, Signal};
@@ -159,7 +159,7 @@ impl Leader {
         let tail: Vec<_> = tail.into_iter().map(|entry| entry.zxid).collect();
         for zxid in tail {
             cx.history.commit_up_to(zxid);
-            cx.push_output(ProcessorAction::Commit(zxid));
+            cx.push_output(CoreAction::Commit(zxid));
         }
         leader.enter_epoch_stage(cx, LeaderStage::Epochs);
         leader.choose_epoch(cx);
@@ -420,12 +420,12 @@ impl Leader {
                 self.drop_link(cx, link, &reason);
             }
             PacketType::Ping => {
-                cx.push_output(ProcessorAction::Touched { data });
+                cx.push_output(CoreAction::Touched { data });
                 if let Some(signal) = Signal::from_zxid(packet.zxid) {
                     self.on_echo(cx, link, signal);
                 }
             }
-            PacketType::Request if is_serving => cx.push_output(ProcessorAction::Request {
+            PacketType::Request if is_serving => cx.push_output(CoreAction::Request {
                 link,
                 data,
                 ids: packet.authinfo.unwrap_or_default(),

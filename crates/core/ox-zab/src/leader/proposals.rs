@@ -17,7 +17,7 @@ use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 use super::Leader;
 use crate::context::RoleContext;
 use crate::learner_handler::{LearnerHandler, build_commit_packet};
-use crate::output::ProcessorAction;
+use crate::output::CoreAction;
 use crate::quorum::AckTracker;
 
 impl Leader {
@@ -89,7 +89,7 @@ impl Leader {
                 }
             }
             cx.history.commit_up_to(zxid);
-            cx.push_output(ProcessorAction::Commit(zxid));
+            cx.push_output(CoreAction::Commit(zxid));
         }
         self.advance_confirmations(cx);
         self.drop_lagging_learners(cx);

@@ -15,7 +15,7 @@ use crate::context::RoleContext;
 use crate::disconnect_reason::DisconnectReason;
 use crate::event::packet_name;
 use crate::observer_master::ObserverMaster;
-use crate::output::{ProcessorAction, ServingRole};
+use crate::output::{CoreAction, ServingRole};
 use crate::signal::{Signal, is_probe_from, leading_session};
 
 impl Learner {
@@ -63,11 +63,11 @@ impl Learner {
                 if matches!(self.phase, LearnerPhase::CatchingUp { until: None, .. }) {
                     self.serve_after_commits(cx);
                 }
-                cx.push_output(ProcessorAction::Pinged { zxid: packet.zxid });
+                cx.push_output(CoreAction::Pinged { zxid: packet.zxid });
             }
             PacketType::Revalidate => {
                 if is_probe_from(cx.settings.own, packet.data.as_deref().unwrap_or_default()) {
-                    cx.push_output(ProcessorAction::Confirmed);
+                    cx.push_output(CoreAction::Confirmed);
                 } else {
                     self.steps.push_back(PendingAction::Revalidated(packet));
                     self.apply_pending_actions(cx)?;
@@ -95,7 +95,7 @@ impl Learner {
             }
             Signal::SessionMoved(_) => {
                 if let Some(session) = packet.data.as_deref().and_then(leading_session) {
-                    cx.push_output(ProcessorAction::SessionMoved(session));
+                    cx.push_output(CoreAction::SessionMoved(session));
                 }
             }
             // The peer, which owns the metadata, has already handled it.
@@ -201,14 +201,14 @@ impl Learner {
                 PendingAction::Synced => {
                     let observers = self.phase.observers_mut();
                     if !observers.is_some_and(|observers| observers.route_sync(cx)) {
-                        cx.push_output(ProcessorAction::Synced);
+                        cx.push_output(CoreAction::Synced);
                     }
                 }
                 PendingAction::Revalidated(packet) => {
                     let observers = self.phase.observers_mut();
                     if !observers.is_some_and(|it| it.route_revalidation(cx, &packet)) {
                         let data = packet.data.unwrap_or_default();
-                        cx.push_output(ProcessorAction::Revalidated { data });
+                        cx.push_output(CoreAction::Revalidated { data });
                     }
                 }
             }
@@ -231,7 +231,7 @@ impl Learner {
                 observers.inform_observers(cx, zxid, designated);
             }
             cx.history.commit_up_to(zxid);
-            cx.push_output(ProcessorAction::Commit(zxid));
+            cx.push_output(CoreAction::Commit(zxid));
             if let Some(observers) = self.phase.observers_mut() {
                 observers.synchronize_waiting_observers(cx);
             }
@@ -288,7 +288,7 @@ impl Learner {
             Box::new(master)
         });
         self.phase.advance(LearnerPhase::Serving { observers });
-        cx.push_output(ProcessorAction::Serve {
+        cx.push_output(CoreAction::Serve {
             role: if self.observes {
                 ServingRole::Observing
             } else {

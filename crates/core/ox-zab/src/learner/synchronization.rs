@@ -14,7 +14,7 @@ use super::{Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
 use crate::disconnect_reason::{DisconnectReason, unexpected_packet_error};
 use crate::event::{DiskRequest, QuarantinePolicy};
-use crate::output::{NetworkAction, ProcessorAction};
+use crate::output::{CoreAction, NetworkAction};
 use crate::resumption::EpochSummary;
 
 impl Learner {
@@ -66,7 +66,7 @@ impl Learner {
             }
             PacketType::Snap => {
                 tracing::info!("Getting a snapshot from leader {zxid}");
-                cx.push_output(ProcessorAction::DiscardDatabase);
+                cx.push_output(CoreAction::DiscardDatabase);
                 self.phase.advance(LearnerPhase::ReceivingSnapshot);
             }
             _ => {
@@ -187,7 +187,7 @@ impl Learner {
         self.confirmed = self.confirmed.max(entry.zxid);
         if matches!(base, SyncBase::Snapshot { .. }) {
             let record = entry.record;
-            cx.push_output(ProcessorAction::Apply { record });
+            cx.push_output(CoreAction::Apply { record });
             return Ok(());
         }
         if self.reconfigs.has_unconfirmed() {

@@ -8,7 +8,7 @@ use ox_proto::{PacketType, QuorumPacket, ServerId, TxnRecord, Zxid};
 
 use crate::context::RoleContext;
 use crate::disconnect_reason::{DisconnectReason, unexpected_packet_error};
-use crate::output::ProcessorAction;
+use crate::output::CoreAction;
 
 /// A commit received from the leader. For a reconfiguration, it also names the designated leader.
 #[derive(Clone, Debug, Hash, PartialEq, Eq)]
@@ -127,7 +127,7 @@ impl ReceivedProposal {
             cx.history.append_in_memory(zxid, payload);
             None
         };
-        cx.push_output(ProcessorAction::Append { record, payload });
+        cx.push_output(CoreAction::Append { record, payload });
         Ok(())
     }
 }

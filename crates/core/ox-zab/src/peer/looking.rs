@@ -10,7 +10,7 @@ use crate::election::{ElectionOutput, Vote};
 use crate::event::{DiskRequest, PeerInput};
 use crate::leader::Leader;
 use crate::learner::Learner;
-use crate::output::{NetworkAction, ProcessorAction};
+use crate::output::{CoreAction, NetworkAction};
 use crate::resumption::HeldEpoch;
 
 /// The delay before the next election, indexed by the number of consecutive failed attempts to
@@ -125,7 +125,7 @@ impl Peer {
             let may_resume = held.is_some();
             self.split_role_and_context(now)
                 .1
-                .push_output(ProcessorAction::StopServing { may_resume });
+                .push_output(CoreAction::StopServing { may_resume });
         }
         // An interrupted snapshot transfer leaves no database.
         self.needs_reload |=

@@ -1,4 +1,4 @@
-//! The operations that the request processor invokes on a member: loading configurations at
+//! The operations that the core invokes on a member: loading configurations at
 //! startup, proposing transactions and sending packets.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, Ses
 use super::{Peer, RoleState};
 use crate::event::LinkId;
 use crate::leader::{StepDownReason, TransferError, TransferTarget};
-use crate::output::{NetworkAction, PeerOutput, ProcessorAction};
+use crate::output::{CoreAction, NetworkAction, PeerOutput};
 
 impl Peer {
     /// Records the configuration found in the loaded tree as pending, because it may not have been
@@ -173,10 +173,8 @@ impl Peer {
     pub fn take_network_outputs(&mut self) -> Vec<NetworkAction> {
         let (mut taken, mut is_behind_snapshot) = (Vec::new(), false);
         for output in std::mem::take(&mut self.outputs) {
-            is_behind_snapshot |= matches!(
-                output,
-                PeerOutput::Core(ProcessorAction::SendSnapshot { .. })
-            );
+            is_behind_snapshot |=
+                matches!(output, PeerOutput::Core(CoreAction::SendSnapshot { .. }));
             match output {
                 PeerOutput::Network(action) if !is_behind_snapshot => taken.push(action),
                 output => self.outputs.push_back(output),
@@ -186,7 +184,7 @@ impl Peer {
     }
 
     /// Asks for proof that the leader has received this server's packets so far, and still had a
-    /// quorum afterwards. The answer is [`ProcessorAction::Confirmed`].
+    /// quorum afterwards. The answer is [`CoreAction::Confirmed`].
     /// Each probe gets one answer. An Apache ZooKeeper leader proves only the receipt.
     pub fn send_probe(&mut self, now: MonotonicMs) {
         match self.split_role_and_context(now) {
@@ -206,7 +204,7 @@ impl Peer {
 
     /// On a leader, answers a learner's `sync` once all proposals so far have committed and a quorum
     /// has confirmed this server's leadership. The response precedes the commit of any later proposal.
-    /// Without a `link`, emits [`ProcessorAction::Synced`] instead.
+    /// Without a `link`, emits [`CoreAction::Synced`] instead.
     pub fn add_sync(&mut self, now: MonotonicMs, link: Option<LinkId>) {
         if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
             leader.add_sync(&mut cx, link);
@@ -215,7 +213,7 @@ impl Peer {
 
     /// Like [`add_sync`](Self::add_sync) for a revalidation, which waits only for the proposals up to
     /// `awaits`. Without a `link`, emits
-    /// [`ProcessorAction::Revalidated`].
+    /// [`CoreAction::Revalidated`].
     pub fn add_revalidation(
         &mut self,
         now: MonotonicMs,

@@ -73,7 +73,7 @@ impl SingleVoterEnsemble {
         self.peer
             .handle_input(MonotonicMs(0), PeerInput::Flushed(zxid));
         self.process_outputs();
-        assert_eq!(self.seen.pop(), Some(ProcessorAction::Commit(zxid).into()));
+        assert_eq!(self.seen.pop(), Some(CoreAction::Commit(zxid).into()));
         zxid
     }
 }
@@ -94,7 +94,7 @@ fn zk1277_counter_rollover_starts_new_epoch() {
     only.seen.clear();
     only.peer.step_down_for_zxid_rollover(MonotonicMs(0));
     only.process_outputs();
-    let serve = ProcessorAction::Serve {
+    let serve = CoreAction::Serve {
         resumes: false,
         role: ServingRole::Leading,
         epoch: 2,
@@ -102,7 +102,7 @@ fn zk1277_counter_rollover_starts_new_epoch() {
     assert_eq!(
         only.seen,
         [
-            ProcessorAction::StopServing { may_resume: false }.into(),
+            CoreAction::StopServing { may_resume: false }.into(),
             serve.into()
         ]
     );

@@ -115,14 +115,14 @@ pub(super) async fn request_leadership(context: &ServerContext) -> Result<(), St
 /// Makes another server the leader, if this one is.
 pub(super) async fn yield_leadership(
     context: &ServerContext,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
 ) -> Result<(), String> {
     let mode = context.status.lock().mode;
     match mode {
         Some(ServerMode::Follower | ServerMode::Observer) => Ok(()),
         Some(ServerMode::ReadOnly) | None => Err(NO_LEADER.to_owned()),
         Some(ServerMode::Leader | ServerMode::Standalone) => {
-            let transfer = transfer_leadership(processor_tx, TransferTarget::Any, TRANSFER_TIMEOUT);
+            let transfer = transfer_leadership(core_tx, TransferTarget::Any, TRANSFER_TIMEOUT);
             transfer.await.map(drop).map_err(|error| error.to_string())
         }
     }

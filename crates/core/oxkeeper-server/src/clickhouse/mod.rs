@@ -24,7 +24,7 @@ pub(crate) use reports::{format_dirs_response, format_mntr_response};
 pub(crate) async fn execute_command(
     context: &ServerContext,
     extensions: &ClickHouseExtensions,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     client: SocketAddr,
     command: KeeperCommand,
 ) -> String {
@@ -57,7 +57,7 @@ pub(crate) async fn execute_command(
         }
         KeeperCommand::Ydld => {
             let action = begin("yieldLeadership");
-            match action.finish(actions::yield_leadership(context, processor_tx).await) {
+            match action.finish(actions::yield_leadership(context, core_tx).await) {
                 Some(()) => "Sent yield leadership request to leader.",
                 None => "Failed to send yield leadership request to leader.",
             }

@@ -2,7 +2,7 @@
 //! requests.
 //!
 //! A client that reads promptly holds memory only briefly, so a connection counts only the output
-//! that its socket has not accepted and the responses expected from the request processor.
+//! that its socket has not accepted and the responses expected from the core.
 //! Invariants:
 //!
 //! - At [`MEMORY_LIMIT_BYTES`], no large response is produced.

@@ -1,4 +1,4 @@
-//! The per-connection state shared by the connection task and the request processor.
+//! The per-connection state shared by the connection task and the core.
 //!
 //! Invariant: bytes are sent in queue order, and nothing is queued after `close`. Responses and
 //! events are queued under the database lock, so their order matches the order of changes.
@@ -46,7 +46,7 @@ pub struct ClientHandle {
     is_closing: AtomicBool,
     close_waker: AtomicWaker,
     awaits_predecessor: AtomicBool,
-    /// The number of requests in the request processor that await a response.
+    /// The number of requests in the core that await a response.
     in_core: AtomicUsize,
     /// When the connect request arrived, in microseconds since startup.
     connect_time: AtomicI64,
@@ -315,12 +315,12 @@ impl ClientHandle {
         }
     }
 
-    /// Records that `count` requests were submitted to the request processor.
+    /// Records that `count` requests were submitted to the core.
     pub(crate) fn on_requests_submitted(&self, count: usize) {
         self.in_core.fetch_add(count, Ordering::AcqRel);
     }
 
-    /// Records that the request processor has queued `count` responses.
+    /// Records that the core has queued `count` responses.
     pub(crate) fn on_responses_queued(&self, count: usize) {
         self.in_core.fetch_sub(count, Ordering::AcqRel);
     }
@@ -337,7 +337,7 @@ impl ClientHandle {
         is_there.then(|| self.sampled_at.swap(0, Ordering::Relaxed))
     }
 
-    /// Returns the number of requests in the request processor that await a response.
+    /// Returns the number of requests in the core that await a response.
     pub fn outstanding_requests(&self) -> usize {
         self.in_core.load(Ordering::Acquire)
     }

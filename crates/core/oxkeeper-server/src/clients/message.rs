@@ -1,4 +1,4 @@
-//! The messages that connections and services send to the request processor.
+//! The messages that connections and services send to the core.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::throttle::permit::RequestPermit;
 /// The new leader, or the reason why leadership was not transferred.
 pub(crate) type TransferResult = Result<ServerId, TransferError>;
 
-/// A message from a connection to the request processor.
+/// A message from a connection to the core.
 #[derive(Debug)]
 pub(crate) enum CoreMessage {
     /// A connect request.

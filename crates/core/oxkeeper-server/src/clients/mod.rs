@@ -1,4 +1,4 @@
-//! The state of client connections that connection tasks share with the request processor.
+//! The state of client connections that connection tasks share with the core.
 
 pub(crate) mod backlog;
 pub(crate) mod client;
@@ -33,7 +33,7 @@ const MAX_LINGERING_CONNECTIONS: usize = 1024;
 pub struct ClientRegistry {
     pub table: ConnectionTable,
     pub addresses: Arc<ClientAddresses>,
-    /// Records session activity from read requests, which bypass the request processor.
+    /// Records session activity from read requests, which bypass the core.
     pub(crate) touches: SessionTouches,
     pub(crate) resumes: ResumeQueue<CoreMessage>,
     pub(crate) turns: TurnQueue,

@@ -53,7 +53,7 @@ fn into_memory_tracked_bytes(memory_budget: &Arc<ClientMemoryBudget>, bytes: Vec
 }
 
 /// A cache of the most recent shared buffer of watch events. It avoids repeated copies when the
-/// request processor queues the same events for many clients.
+/// core queues the same events for many clients.
 pub(crate) struct EventCache<'a> {
     backlog: &'a Arc<ClientMemoryBudget>,
     last: Bytes,

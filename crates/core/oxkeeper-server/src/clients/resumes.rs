@@ -1,6 +1,6 @@
 //! Queues the connect requests that resume a session.
 //!
-//! They bypass the request processor's main queue, which stops while too many writes are in flight.
+//! They bypass the core's main queue, which stops while too many writes are in flight.
 //! A session would otherwise expire because of other clients' writes. A connection has at most one
 //! entry, and withdraws it when it closes. If it has sent nothing else, its close is queued here too.
 

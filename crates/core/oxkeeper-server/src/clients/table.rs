@@ -1,6 +1,6 @@
 //! The table of client connections, which enforces the connection limits.
 //!
-//! Invariant: a slot identifies one connection from admission to release, and the request processor
+//! Invariant: a slot identifies one connection from admission to release, and the core
 //! releases it only when the connection has nothing in flight.
 
 use std::collections::HashMap;

@@ -1,6 +1,6 @@
-//! Buffers session activity until the request processor collects it.
+//! Buffers session activity until the core collects it.
 //!
-//! Reads and pings bypass the request processor. Each touch has a timestamp, because using the
+//! Reads and pings bypass the core. Each touch has a timestamp, because using the
 //! collection time could keep an idle session alive for twice its timeout. A connection takes the
 //! shared lock only for its first touch after a collection. Source: client-protocol.md 11.2.
 

@@ -9,14 +9,14 @@ use ox_jute::{Jute as _, decode, end_frame, start_frame};
 use ox_proto::{ConnectRequest, ConnectResponse};
 
 use super::closing::LINGER_TIMEOUT;
-use super::{ClientConnection, CloseReason, new_conversation};
+use super::{ClientConnection, CloseReason, new_protocol_state};
 use crate::clickhouse;
 
 impl ClientConnection {
     /// Returns the Keeper command that the client has sent, if the extensions are enabled.
     pub(super) fn keeper_command(&self) -> Option<KeeperCommand> {
         self.context.clickhouse.as_ref()?;
-        KeeperCommand::from_bytes(*self.conversation.partial_packet().first_chunk()?)
+        KeeperCommand::from_bytes(*self.protocol.partial_packet().first_chunk()?)
     }
 
     /// Queues the response to a Keeper command. Does nothing on other connections.
@@ -42,7 +42,7 @@ impl ClientConnection {
     ) -> Result<Option<ConnectRequest>, CloseReason> {
         let extensions = self.context.clickhouse.is_some();
         loop {
-            let received = self.conversation.partial_packet();
+            let received = self.protocol.partial_packet();
             match Handshake::detect(received, extensions) {
                 Handshake::Incomplete => self.buffer_early_requests().await?,
                 Handshake::Standard => return Ok(None),
@@ -56,9 +56,9 @@ impl ClientConnection {
                         CloseReason::Client(format!("malformed connect request: {error}"))
                     })?;
                     // Replacing the state discards the buffered request.
-                    let ids = Arc::clone(self.conversation.identities());
-                    self.conversation = new_conversation(&self.context, ids);
-                    self.conversation.mark_as_clickhouse();
+                    let ids = Arc::clone(self.protocol.identities());
+                    self.protocol = new_protocol_state(&self.context, ids);
+                    self.protocol.mark_as_clickhouse();
                     self.socket.set_codec(Codec::new(encoding));
                     return Ok(Some(request));
                 }

@@ -1,6 +1,6 @@
 //! Closes a connection: sends its last output, releases its resources and closes the socket.
 //!
-//! Invariant: the socket closes within a time limit, whatever the client and the request processor
+//! Invariant: the socket closes within a time limit, whatever the client and the core
 //! do. Leases depend on this.
 
 use std::io::{self, ErrorKind};
@@ -86,7 +86,7 @@ impl ClientConnection {
             }
             let message = CoreMessage::Disconnected { client };
             match (has_used_main_queue, is_resumed) {
-                // The request processor outlives all connections.
+                // The core outlives all connections.
                 (true, _) => _ = core.send(message).await,
                 // Closed connections would otherwise accumulate while the main queue is stopped.
                 (false, true) => _ = context.clients.resumes.push(message),
@@ -107,7 +107,7 @@ impl ClientConnection {
             }
             drop(self);
         };
-        // The socket must not wait for room in the request processor's channel.
+        // The socket must not wait for room in the core's channel.
         tokio::join!(biased; release_id, close_socket);
     }
 

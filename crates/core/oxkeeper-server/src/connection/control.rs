@@ -17,7 +17,7 @@ const MAX_CONTROL_BYTES: usize = 128 << 10;
 
 impl ClientConnection {
     pub(super) fn is_control_connection(&self) -> bool {
-        let received = self.conversation.partial_packet();
+        let received = self.protocol.partial_packet();
         received.starts_with(&ControlEndpoint::MAGIC)
     }
 
@@ -45,7 +45,7 @@ impl ClientConnection {
             |error: DecodeError| CloseReason::Client(format!("malformed control packet: {error}"));
         let challenge = random_nonce().to_vec();
         self.queue_frame(&challenge);
-        let mut ids = Arc::clone(self.conversation.identities());
+        let mut ids = Arc::clone(self.protocol.identities());
         let mut offset = ControlEndpoint::MAGIC.len();
         loop {
             self.flush().await?;
@@ -80,7 +80,7 @@ impl ClientConnection {
     /// Reads the packet that starts `offset` bytes into the connection's input.
     async fn read_control_packet(&mut self, offset: usize) -> Result<Vec<u8>, CloseReason> {
         loop {
-            let received = &self.conversation.partial_packet()[offset..];
+            let received = &self.protocol.partial_packet()[offset..];
             let mut frames = FrameSplitter::new(received, MAX_CONTROL_BYTES.saturating_sub(offset));
             match frames.next_frame() {
                 Ok(Some(packet)) => return Ok(packet.to_vec()),

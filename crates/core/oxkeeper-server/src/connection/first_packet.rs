@@ -13,10 +13,10 @@ impl ClientConnection {
     pub(super) async fn read_first_packet(
         &mut self,
     ) -> Result<Option<ConnectRequest>, CloseReason> {
-        while self.conversation.partial_packet().len() < 4 {
+        while self.protocol.partial_packet().len() < 4 {
             self.buffer_early_requests().await?;
         }
-        if let Some(first) = self.conversation.partial_packet().first_chunk::<4>()
+        if let Some(first) = self.protocol.partial_packet().first_chunk::<4>()
             && let Some(word) = FourLetterCommand::from_bytes(*first)
         {
             self.run_four_letter_word(word).await;
@@ -30,7 +30,7 @@ impl ClientConnection {
             return Ok(Some(request));
         }
         loop {
-            let request = self.conversation.connect_request();
+            let request = self.protocol.connect_request();
             if let Some(request) = request.map_err(|fault| close_reason(&fault, &self.client))? {
                 self.context.metrics.packets_received.add(1);
                 return Ok(Some(request));
@@ -60,10 +60,10 @@ impl ClientConnection {
 
     /// Reads the eight-byte trace mask that follows the `stmk` command.
     async fn read_argument(&mut self) -> Option<i64> {
-        while self.conversation.partial_packet().len() < 12 {
+        while self.protocol.partial_packet().len() < 12 {
             self.buffer_early_requests().await.ok()?;
         }
-        let bytes = self.conversation.partial_packet()[4..].first_chunk::<8>()?;
+        let bytes = self.protocol.partial_packet()[4..].first_chunk::<8>()?;
         Some(i64::from_be_bytes(*bytes))
     }
 }

@@ -20,7 +20,7 @@ use crate::reports;
 /// Returns the response to a four-letter word from `client`. `argument` is the mask for `stmk`.
 pub(crate) async fn execute_command(
     context: &ServerContext,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     client: &ClientHandle,
     four_letter_command: FourLetterCommand,
     argument: Option<i64>,
@@ -33,7 +33,7 @@ pub(crate) async fn execute_command(
     {
         return four_letter_command.not_whitelisted_response();
     }
-    let response = build_response(context, processor_tx, four_letter_command, argument).await;
+    let response = build_response(context, core_tx, four_letter_command, argument).await;
     response.unwrap_or_else(|NotServing| four_letter_command.not_serving_response().to_owned())
 }
 
@@ -44,7 +44,7 @@ struct NotServing;
 /// to be serving clients and it is not.
 async fn build_response(
     context: &ServerContext,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     four_letter_command: FourLetterCommand,
     argument: Option<i64>,
 ) -> Result<String, NotServing> {
@@ -146,7 +146,7 @@ async fn build_response(
             serving?;
             let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
             four_letter::format_dump_response(
-                &reports::dump_sessions(context, processor_tx).await,
+                &reports::dump_sessions(context, core_tx).await,
                 &zone,
             )
         }

@@ -63,7 +63,7 @@ impl ClientConnection {
         };
         let mut out = Vec::new();
         self.take_earlier_output(&mut out);
-        let Some(request) = self.conversation.next_request() else {
+        let Some(request) = self.protocol.next_request() else {
             return Ok(());
         };
         let (mut reservation, mut max_response_size) = (None, usize::MAX);
@@ -73,7 +73,7 @@ impl ClientConnection {
                 self.memory.large_response = None;
                 reservation = budget.try_reserve(extensions.max_response_size(), false);
                 if reservation.is_none() {
-                    max_response_size = self.conversation.max_unreserved_response();
+                    max_response_size = self.protocol.max_unreserved_response();
                 }
             }
             (RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))), _) => {
@@ -122,7 +122,7 @@ impl ClientConnection {
             recorder.record(request, &out[start..], stats);
             recorder.finish(stats);
         });
-        if let Some(request) = self.conversation.pop_request()
+        if let Some(request) = self.protocol.pop_request()
             && LARGE_REQUEST_BYTES < request.size
         {
             run_blocking(|| drop(request));

@@ -31,7 +31,7 @@ pub(crate) async fn run_accept_loop(
     mut listeners: Vec<TcpListener>,
     port: ClientPortKind,
     context: Arc<ServerContext>,
-    processor_tx: mpsc::Sender<CoreMessage>,
+    core_tx: mpsc::Sender<CoreMessage>,
     connections: TaskTracker,
     shutdown_token: CancellationToken,
 ) {
@@ -80,7 +80,7 @@ pub(crate) async fn run_accept_loop(
                     port,
                     peer,
                     &context,
-                    &processor_tx,
+                    &core_tx,
                     &connections,
                     &shutdown,
                 );
@@ -155,7 +155,7 @@ fn admit_connection(
     port: ClientPortKind,
     peer: SocketAddr,
     context: &Arc<ServerContext>,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     connections: &TaskTracker,
     shutdown: &ShutdownGuard,
 ) {
@@ -176,7 +176,7 @@ fn admit_connection(
         stream,
         client,
         Arc::clone(context),
-        processor_tx.clone(),
+        core_tx.clone(),
         shutdown.signal(),
     ));
 }

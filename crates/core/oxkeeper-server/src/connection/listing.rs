@@ -71,7 +71,7 @@ impl ClientConnection {
             return None;
         }
         self.take_earlier_output(out);
-        self.conversation.begin_listing(&mut database, reader, out)
+        self.protocol.begin_listing(&mut database, reader, out)
     }
 
     /// Moves the queued output to `out`. The send buffer keeps a copy, in case the connection closes

@@ -1,5 +1,5 @@
 //! Accounts for the memory that a connection holds while it waits for its client, for memory or for
-//! the request processor.
+//! the core.
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
 //! before the connection waits; large multiReads and ClickHouse's large requests and responses have a
@@ -62,7 +62,7 @@ pub(super) struct MemoryUsage {
     /// Whether a large response or a partly received request is waiting for memory.
     pub(super) waits_for_room: bool,
     /// The bytes reserved for a large request, from when its first byte arrives until it is
-    /// submitted to the request processor.
+    /// submitted to the core.
     reserved_for_request: usize,
     /// The reservation for a multiRead above `jute.maxbuffer`, until it has been served.
     large_read: Option<MemoryReservation>,
@@ -115,10 +115,10 @@ impl MemoryUsage {
 impl ClientConnection {
     /// Updates this connection's share of the total memory usage of all clients.
     pub(super) fn update_memory_usage(&mut self) {
-        let requests = self.conversation.queued_request_bytes();
+        let requests = self.protocol.queued_request_bytes();
         if self.memory.large_read.is_some()
             && requests == 0
-            && self.conversation.large_read_bytes() == 0
+            && self.protocol.large_read_bytes() == 0
         {
             self.memory.large_read = None;
         }
@@ -142,11 +142,11 @@ impl ClientConnection {
     }
 
     /// Returns the number of bytes to reserve for the responses to reads that were submitted to the
-    /// request processor. The request processor serializes a whole batch of responses and then
+    /// core. The core serializes a whole batch of responses and then
     /// copies them, so each response is counted twice.
     fn expected_response_bytes(&self) -> usize {
         let reads = self
-            .conversation
+            .protocol
             .max_reads_in_flight(self.client.outstanding_requests());
         2 * reads * self.context.clients.backlog.max_response_len()
     }
@@ -164,7 +164,7 @@ impl ClientConnection {
     /// has been admitted, it is always received completely. Call this only after all earlier
     /// requests have been processed.
     pub(super) fn has_room_for_request(&mut self) -> bool {
-        let large_read = self.conversation.large_read_bytes();
+        let large_read = self.protocol.large_read_bytes();
         if large_read > 0 {
             return self.has_room_for_large_read(large_read);
         }
@@ -206,8 +206,8 @@ impl ClientConnection {
     /// Waits until the budget that blocks this connection may have room.
     async fn wait_for_room(&self) {
         let clients = &self.context.clients;
-        let (budget, may_be_stalled) = match self.conversation.has_queued_requests() {
-            false if self.conversation.large_read_bytes() > 0 => (&clients.large_reads, true),
+        let (budget, may_be_stalled) = match self.protocol.has_queued_requests() {
+            false if self.protocol.large_read_bytes() > 0 => (&clients.large_reads, true),
             true if self.has_memory_available() => (&clients.large_reads, false),
             _ => (&clients.backlog, self.memory.may_be_stalled),
         };
@@ -216,7 +216,7 @@ impl ClientConnection {
 
     /// Returns the memory that the partly received request needs if it is large, and otherwise 0.
     fn large_request_bytes(&self) -> usize {
-        let partial = self.conversation.partial_packet();
+        let partial = self.protocol.partial_packet();
         match partial.first_chunk() {
             Some(&length) if READ_BUFFER_SIZE <= partial.len() => {
                 let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
@@ -228,8 +228,8 @@ impl ClientConnection {
     }
 
     /// Checks for a stalled client and frees unused buffers. Then waits for at most
-    /// [`MEMORY_CHECK_INTERVAL`] for socket activity, available memory or output from the request
-    /// processor. Returns whether the socket is readable.
+    /// [`MEMORY_CHECK_INTERVAL`] for socket activity, available memory or output from the core.
+    /// Returns whether the socket is readable.
     pub(super) async fn wait_and_check_memory(
         &mut self,
         is_reading: bool,
@@ -272,8 +272,8 @@ impl ClientConnection {
             return false;
         }
         // A compressed block reaches the packet only when it is complete.
-        let position = (self.conversation.partial_packet().len())
-            .wrapping_add(self.socket.codec_input_bytes());
+        let position =
+            (self.protocol.partial_packet().len()).wrapping_add(self.socket.codec_input_bytes());
         let upload =
             (self.memory.upload).get_or_insert_with(|| Box::new(UploadProgress::new(position)));
         upload.is_stalled(position, Instant::now())
@@ -333,7 +333,7 @@ impl ClientConnection {
             self.memory.large_buffers_used_at = None;
             self.outgoing = Vec::new();
             self.sent = 0;
-            self.conversation.shrink_buffers();
+            self.protocol.shrink_buffers();
             self.client.shrink_buffers();
         }
     }

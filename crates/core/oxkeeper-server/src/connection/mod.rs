@@ -1,7 +1,7 @@
 //! The connection task, which moves bytes between a client socket and its [`ConnectionState`].
 //!
 //! It executes the received reads under one lock and sends their responses in one write. Writes,
-//! and reads that follow them, go to the request processor. Invariants: responses are sent in
+//! and reads that follow them, go to the core. Invariants: responses are sent in
 //! request order. Regardless of client behaviour, memory is bounded by the maximum packet size, by
 //! [`HIGH_WATER_MARK_BYTES`] and, across connections, by [`backlog`](crate::clients::backlog). Source:
 //! `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
@@ -76,7 +76,7 @@ async fn run_client_connection(
     stream: TcpStream,
     client: Arc<ClientHandle>,
     context: Arc<ServerContext>,
-    processor_tx: mpsc::Sender<CoreMessage>,
+    core_tx: mpsc::Sender<CoreMessage>,
     shutdown: Arc<ShutdownSignal>,
 ) {
     let accept = Box::pin(tls::accept_connection(stream, &client, &context));
@@ -85,12 +85,8 @@ async fn run_client_connection(
         context.clients.table.release_id(client.id);
         return;
     };
-    let mut connection = ClientConnection::new(
-        accepted,
-        Arc::clone(&client),
-        Arc::clone(&context),
-        processor_tx,
-    );
+    let mut connection =
+        ClientConnection::new(accepted, Arc::clone(&client), Arc::clone(&context), core_tx);
     let served = shutdown
         .run_until_raised(pin!(connection.serve_client()))
         .await;
@@ -127,7 +123,7 @@ struct ClientConnection {
     resume_ticket: Option<Ticket>,
     /// Whether the queued reads are waiting for the next leader, or for the end of a restore.
     has_blocked_reads: bool,
-    conversation: ConnectionState,
+    protocol: ConnectionState,
     authenticator: Authenticator,
     /// The send buffer, and the number of its bytes already sent.
     outgoing: Vec<u8>,
@@ -156,7 +152,7 @@ impl ClientConnection {
             .into_iter()
             .chain(certificate_ids.iter().cloned());
         Self {
-            conversation: new_conversation(&context, ids.collect()),
+            protocol: new_protocol_state(&context, ids.collect()),
             authenticator: Authenticator::new(&client, &context, certificate_ids),
             memory: MemoryUsage::new(&context.clients.backlog),
             sampler: RequestSampler::new(client.id.0),
@@ -214,7 +210,7 @@ impl ClientConnection {
         // session back from another server.
         while self.client.session_id().is_none() {
             let client = Arc::clone(&self.client);
-            let has_room = self.conversation.partial_packet().len() < READ_BUFFER_SIZE;
+            let has_room = self.protocol.partial_packet().len() < READ_BUFFER_SIZE;
             tokio::select! {
                 () = client.wait_for_wake() => {}
                 read = self.buffer_early_requests(), if has_room => read?,
@@ -266,7 +262,7 @@ impl ClientConnection {
         let resumes = request.session_id != SessionId::NONE;
         let message = CoreMessage::Connect {
             client: Arc::clone(&self.client),
-            ids: Arc::clone(self.conversation.identities()),
+            ids: Arc::clone(self.protocol.identities()),
             request,
         };
         if resumes {
@@ -277,7 +273,7 @@ impl ClientConnection {
         let mut send = pin!(core.send(message));
         // Clients that leave while the queue is full must give up their places.
         loop {
-            let has_room = self.conversation.partial_packet().len() < READ_BUFFER_SIZE;
+            let has_room = self.protocol.partial_packet().len() < READ_BUFFER_SIZE;
             tokio::select! {
                 biased;
                 sent = &mut send => break sent.map_err(server_is_stopping)?,
@@ -294,8 +290,7 @@ impl ClientConnection {
             self.socket.readable().await?;
             match with_read_buffer(|scratch| -> io::Result<usize> {
                 let count = self.socket.read_available(scratch)?;
-                self.conversation
-                    .buffer_bytes_before_session(&scratch[..count]);
+                self.protocol.buffer_bytes_before_session(&scratch[..count]);
                 Ok(count)
             }) {
                 Ok(0) => return Err(CloseReason::Io(ErrorKind::UnexpectedEof.into())),
@@ -337,7 +332,7 @@ impl ClientConnection {
                 return Ok(());
             }
             let writing = self.is_writing();
-            let has_reads = self.conversation.has_queued_requests()
+            let has_reads = self.protocol.has_queued_requests()
                 && client.outstanding_requests() == 0
                 && !self.has_blocked_reads;
             if !writing && (has_more || has_reads && !self.memory.waits_for_room) {
@@ -346,7 +341,7 @@ impl ClientConnection {
             }
             let unsent = self.outgoing.len() - self.sent + client.queued_bytes();
             let reading = self
-                .conversation
+                .protocol
                 .wants_input(client.outstanding_requests(), unsent)
                 && self.has_room_for_request();
             client.set_read_paused(!reading);
@@ -369,7 +364,7 @@ impl ClientConnection {
         }
     }
 
-    /// Polls for input if `is_reading`, and for output from the request processor. Returns whether
+    /// Polls for input if `is_reading`, and for output from the core. Returns whether
     /// the socket is readable.
     fn poll_activity(&self, cx: &mut Context<'_>, is_reading: bool) -> Poll<io::Result<bool>> {
         if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
@@ -386,11 +381,11 @@ impl ClientConnection {
                 Ok(count) => {
                     self.memory.idle_since = None;
                     self.memory.may_be_stalled = false;
-                    if self.conversation.large_read_bytes() > 0 {
+                    if self.protocol.large_read_bytes() > 0 {
                         // The client's pings are queued behind this request.
                         self.context.touch_session(&self.client);
                     }
-                    let (partial, bytes) = (self.conversation.partial_packet(), &scratch[..count]);
+                    let (partial, bytes) = (self.protocol.partial_packet(), &scratch[..count]);
                     match large_read::completes_large_request(partial, count) {
                         true => large_read::run_blocking(|| self.decode_received_bytes(bytes))?,
                         false => self.decode_received_bytes(bytes)?,
@@ -411,20 +406,20 @@ impl ClientConnection {
     /// Decodes received bytes into requests.
     fn decode_received_bytes(&mut self, new_bytes: &[u8]) -> Result<(), CloseReason> {
         let Self {
-            conversation,
+            protocol,
             authenticator,
             context,
             client,
             ..
         } = self;
         let mut has_authenticated = false;
-        let waiting = conversation.queued_request_count();
+        let waiting = protocol.queued_request_count();
         let mut identify = |xid, credentials, ids: &_| {
             let decision = authenticator.handle_auth_request(xid, credentials, ids);
             has_authenticated |= matches!(decision, Ok(AuthDecision::As(_)));
             decision
         };
-        let received = conversation
+        let received = protocol
             .decode_received_bytes(
                 new_bytes,
                 context.clock.elapsed_micros(),
@@ -445,24 +440,22 @@ impl ClientConnection {
             .record_data_len(received.longest_write);
         if has_authenticated {
             let mut database = context.storage.database.write();
-            database.set_client_identities(client.id, Arc::clone(conversation.identities()));
+            database.set_client_identities(client.id, Arc::clone(protocol.identities()));
         }
         self.reject_unauthorized_reconfigs(waiting);
         self.apply_rate_limits(waiting);
         Ok(())
     }
 
-    /// Submits writes, and the reads that follow them, to the request processor.
+    /// Submits writes, and the reads that follow them, to the core.
     async fn submit_pending_requests(&mut self) -> Result<(), CloseReason> {
         let in_core = self.client.outstanding_requests();
         let has_room = !self.is_writing() && self.context.clients.backlog.has_room(true);
-        let requests = self
-            .conversation
-            .take_requests_for_processor(in_core, has_room);
+        let requests = self.protocol.take_requests_for_core(in_core, has_room);
         if requests.is_empty() {
             return Ok(());
         }
-        // The request processor may take a long time if the disk is slow.
+        // The core may take a long time if the disk is slow.
         self.context.touch_session(&self.client);
         for request in &requests {
             self.sampler
@@ -526,7 +519,7 @@ impl ClientConnection {
         }
     }
 
-    async fn send_to_processor(&mut self, message: CoreMessage) -> Result<(), CloseReason> {
+    async fn send_to_core(&mut self, message: CoreMessage) -> Result<(), CloseReason> {
         self.has_used_main_queue = true;
         self.core.send(message).await.map_err(server_is_stopping)
     }
@@ -537,16 +530,16 @@ fn server_is_stopping<E>(_: E) -> CloseReason {
 }
 
 /// Creates the protocol state of a connection that has the identities `ids`.
-fn new_conversation(context: &ServerContext, ids: Arc<[ox_proto::Id]>) -> ConnectionState {
+fn new_protocol_state(context: &ServerContext, ids: Arc<[ox_proto::Id]>) -> ConnectionState {
     let limits = PacketLimits {
         packet: context.config.limits.jute_max_buffer,
         record: context.config.limits.max_record_size(),
     };
-    let mut conversation = ConnectionState::new(limits, context.config.ensemble.is_some(), ids);
+    let mut protocol = ConnectionState::new(limits, context.config.ensemble.is_some(), ids);
     if let Some(extensions) = &context.clickhouse {
-        conversation.enable_clickhouse_extensions(extensions.clone());
+        protocol.enable_clickhouse_extensions(extensions.clone());
     }
-    conversation
+    protocol
 }
 
 /// Converts a protocol error to the close reason that is logged.

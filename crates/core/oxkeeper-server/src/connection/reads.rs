@@ -1,4 +1,4 @@
-//! Executes read requests in the connection task, bypassing the request processor.
+//! Executes read requests in the connection task, bypassing the core.
 
 use std::sync::Arc;
 
@@ -26,12 +26,12 @@ const READS_PER_CLOCK_CHECK: usize = 16;
 
 impl ClientConnection {
     /// Executes the pending reads up to the first write, under a single acquisition of the database
-    /// lock. Does nothing while earlier output is unsent or the request processor still has
+    /// lock. Does nothing while earlier output is unsent or the core still has
     /// requests from this client. Returns the reason if the next read must be served in steps.
     pub(super) fn execute_reads(&mut self) -> Option<ReadStopReason> {
         // The wake-up that ends a pause may have arrived while output was pending.
         self.has_blocked_reads = false;
-        let reads = (self.conversation).next_read_batch(self.client.outstanding_requests())?;
+        let reads = (self.protocol).next_read_batch(self.client.outstanding_requests())?;
         // Apply backpressure to a slow reader, regardless of the size of earlier responses.
         if self.is_writing() || HIGH_WATER_MARK_BYTES <= self.client.queued_bytes() {
             return None;
@@ -47,7 +47,7 @@ impl ClientConnection {
             session,
             auth: &context.security.auth,
             max_response_size: match has_room {
-                true => self.conversation.max_unreserved_response(),
+                true => self.protocol.max_unreserved_response(),
                 false => READ_BUFFER_SIZE,
             },
         };
@@ -97,7 +97,7 @@ impl ClientConnection {
         context: &ServerContext,
         reader: ReadContext<'_>,
     ) -> ReadStopReason {
-        let reads = self.conversation.next_read_batch(0);
+        let reads = self.protocol.next_read_batch(0);
         // Earlier responses are sent first.
         let (Some(reads), Some(extensions), 0) =
             (reads, &context.clickhouse, self.client.queued_bytes())
@@ -129,7 +129,7 @@ impl ClientConnection {
         read_context: ReadContext<'_>,
     ) -> ReadStopReason {
         let Self {
-            conversation,
+            protocol,
             client,
             context,
             sampler,
@@ -139,18 +139,13 @@ impl ClientConnection {
         client.write_to_send_queue(|out, stats| {
             let mut recorder = ReadRecorder::new(context, client, sampler);
             let deadline = recorder.now + MAX_READ_BATCH_DURATION_MICROS;
-            pause = conversation.serve_reads(
-                reads,
-                database,
-                read_context,
-                out,
-                &mut |request, frame| {
+            pause =
+                protocol.serve_reads(reads, database, read_context, out, &mut |request, frame| {
                     recorder.record(request, frame, stats);
                     let looks = request.work.is_unbounded_read()
                         || (recorder.count.response_count()).is_multiple_of(READS_PER_CLOCK_CHECK);
                     !looks || context.clock.elapsed_micros() <= deadline
-                },
-            );
+                });
             recorder.finish(stats);
         });
         pause

@@ -63,7 +63,7 @@ impl ClientConnection {
         if auth.reconfig_digest.is_none() {
             return;
         }
-        for request in self.conversation.queued_requests_after(already_checked) {
+        for request in self.protocol.queued_requests_after(already_checked) {
             if let Some(error) = denial(auth, request) {
                 request.work = RequestPayload::Refused(RequestRejection {
                     error,

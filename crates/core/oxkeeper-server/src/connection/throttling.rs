@@ -1,4 +1,4 @@
-//! Applies the configured throttles to connect requests and to requests for the request processor.
+//! Applies the configured throttles to connect requests and to requests for the core.
 //!
 //! Invariant: a client's requests stay in order; if one is dropped, the connection is closed.
 //! Source: `RequestThrottler.java`, `ZooKeeperServer.processConnectRequest`; operations.md 8.2 to
@@ -62,7 +62,7 @@ impl ClientConnection {
         };
         let longest = i64::from(self.client.timeout_ms()) * 1000 / 3;
         let now = self.context.clock.elapsed_micros();
-        for request in self.conversation.queued_requests_after(already_checked) {
+        for request in self.protocol.queued_requests_after(already_checked) {
             if matches!(request.op, OpCode::Ping | OpCode::CloseSession) {
                 continue;
             }
@@ -130,7 +130,7 @@ impl ClientConnection {
         Duration::from_millis(self.client.timeout_ms().unsigned_abs().into()) / 4
     }
 
-    /// Submits requests to the request processor, splitting them into groups so that the limit on
+    /// Submits requests to the core, splitting them into groups so that the limit on
     /// outstanding requests is not exceeded.
     pub(super) async fn submit_requests(
         &mut self,
@@ -150,7 +150,7 @@ impl ClientConnection {
             self.client.on_requests_submitted(requests.len());
             self.update_memory_usage();
             let permit = self.acquire_permit(&requests).await?;
-            self.send_to_processor(CoreMessage::Requests {
+            self.send_to_core(CoreMessage::Requests {
                 client: self.client.id,
                 requests,
                 permit,
@@ -158,7 +158,7 @@ impl ClientConnection {
             .await?;
             requests = later;
             if !requests.is_empty() {
-                // Send the responses that the request processor has queued meanwhile.
+                // Send the responses that the core has queued meanwhile.
                 self.send_unless_withheld()?;
             }
         }

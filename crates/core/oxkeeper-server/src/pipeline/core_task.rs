@@ -1,4 +1,4 @@
-//! The task that owns the request processor ([`Core`]) and connects it to clients, peers and the
+//! The task that owns the core ([`Core`]) and connects it to clients, peers and the
 //! log.
 //!
 //! It never blocks on a connection or on the log: all output is queued. Each iteration of its event
@@ -46,7 +46,7 @@ const MAX_MESSAGES_PER_BATCH: usize = 64;
 /// refers to one transaction.
 const MAX_PACKETS_PER_BATCH: usize = 1024;
 
-/// The number of event loop iterations in which the request processor yields before it processes
+/// The number of event loop iterations in which the core yields before it processes
 /// its inputs. It starts yielding when it observes concurrent requests. This lets the connection
 /// tasks submit more writes to the same batch.
 const YIELD_ITERATIONS_UNDER_LOAD: u8 = 8;
@@ -65,7 +65,7 @@ const MAX_RECONNECTIONS: usize = 1024;
 /// proceed. Shorter slices would wake the recipients of a burst of watch events more often.
 const SLICE_DURATION: Duration = Duration::from_millis(50);
 
-/// The task that runs the request processor and dispatches its output to clients, peers and the
+/// The task that runs the core and dispatches its output to clients, peers and the
 /// log.
 pub(crate) struct CoreTask {
     context: Arc<ServerContext>,
@@ -73,7 +73,7 @@ pub(crate) struct CoreTask {
     log: Arc<LogQueue>,
     /// The connections to the other members, or `None` on a standalone server.
     quorum: Option<QuorumTransport>,
-    /// The connections registered with the request processor, indexed by connection ID.
+    /// The connections registered with the core, indexed by connection ID.
     clients: Vec<Option<Arc<ClientHandle>>>,
     /// The connections that must be woken because they have newly queued output.
     to_wake: Vec<ClientId>,
@@ -254,7 +254,7 @@ impl CoreTask {
             || self.quorum.is_none() && self.core.outstanding_request_count() > 0
     }
 
-    /// Collects session activity from reads that bypassed the request processor.
+    /// Collects session activity from reads that bypassed the core.
     fn collect_session_touches(&self, inputs: &mut Vec<CoreInput>) {
         let touches = self.context.clients.touches.drain();
         inputs.extend(touches.map(|(session, at_ms)| CoreInput::Touched { session, at_ms }));
@@ -264,7 +264,7 @@ impl CoreTask {
         // The leader may request the active sessions.
         self.collect_session_touches(inputs);
         if let Some(quorum) = &mut self.quorum {
-            quorum.convert_to_processor_inputs(peer_input, inputs);
+            quorum.convert_to_core_inputs(peer_input, inputs);
         }
     }
 
@@ -346,7 +346,7 @@ impl CoreTask {
         self.dispatch_outputs();
     }
 
-    /// Returns whether the request processor can accept more writes, based on the proposals that
+    /// Returns whether the core can accept more writes, based on the proposals that
     /// are still waiting for the disk or a quorum.
     fn can_accept_writes(&self) -> bool {
         let limit = self.context.config.limits.global_outstanding;
@@ -544,7 +544,7 @@ impl CoreTask {
         is_partial
     }
 
-    /// Dispatches the outputs of the request processor.
+    /// Dispatches the outputs of the core.
     fn dispatch_outputs(&mut self) {
         let context = Arc::clone(&self.context);
         let now = context.clock.elapsed_micros();

@@ -1,4 +1,4 @@
-//! Queues the request processor's responses and watch events for clients, and updates the metrics.
+//! Queues the core's responses and watch events for clients, and updates the metrics.
 
 use ox_jute::FrameSplitter;
 use ox_metrics::{CompletedRequest, Metrics};

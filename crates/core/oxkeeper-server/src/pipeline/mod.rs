@@ -1,4 +1,4 @@
-//! The write path: the task that owns the request processor, and the delivery and measurement of
+//! The write path: the task that owns the core, and the delivery and measurement of
 //! its responses.
 
 pub(crate) mod core_task;

@@ -44,7 +44,7 @@ impl PendingTransfer {
     }
 }
 
-/// Asks the request processor to transfer leadership, and waits until this server follows the new
+/// Asks the core to transfer leadership, and waits until this server follows the new
 /// leader or `time_limit` expires.
 pub(crate) async fn transfer_leadership(
     core: &mpsc::Sender<CoreMessage>,

@@ -38,12 +38,12 @@ use address_file::AddressFileWriter;
 use log_source::LogSource;
 use snapshot::{SnapshotGate, SnapshotReceiver, SnapshotSender};
 
-/// The capacity of the event channel to the request processor. It carries events from
+/// The capacity of the event channel to the core. It carries events from
 /// leader-learner connections and the results of transaction log searches. When it is full, the
 /// connections stop reading and TCP applies backpressure to the peers.
 const EVENT_CHANNEL_CAPACITY: usize = 256;
 
-/// An event for the request processor, from a leader-learner connection or from a search of the
+/// An event for the core, from a leader-learner connection or from a search of the
 /// transaction log.
 pub(crate) enum PeerEvent {
     /// An event on a leader-learner connection.
@@ -67,7 +67,7 @@ pub(crate) struct PeerReceivers {
     events: mpsc::Receiver<PeerEvent>,
 }
 
-/// An election event or a quorum connection event for the request processor.
+/// An election event or a quorum connection event for the core.
 pub(crate) enum PeerInput {
     /// A leader election event. Any vote that it contains has not been decoded yet.
     Election(ElectionEvent),
@@ -121,7 +121,7 @@ pub(crate) struct QuorumTransport {
     observer_endpoints: Vec<Endpoint>,
     serves_observers: Option<ObserverPortGuard>,
     /// The results of network operations that completed immediately, waiting to be passed to the
-    /// request processor.
+    /// core.
     completions: VecDeque<CoreInput>,
 }
 
@@ -234,8 +234,8 @@ impl QuorumTransport {
         self.completions.pop_front()
     }
 
-    /// Converts a network event into inputs for the request processor and appends them to `inputs`.
-    pub(crate) fn convert_to_processor_inputs(
+    /// Converts a network event into inputs for the core and appends them to `inputs`.
+    pub(crate) fn convert_to_core_inputs(
         &mut self,
         peer_input: PeerInput,
         inputs: &mut Vec<CoreInput>,
@@ -355,7 +355,7 @@ impl QuorumTransport {
         self.links.values().for_each(|(link, _)| link.flush());
     }
 
-    /// Performs a network action requested by the request processor. Packets are buffered until
+    /// Performs a network action requested by the core. Packets are buffered until
     /// [`Self::flush`] is called.
     pub(crate) fn execute_network_action(&mut self, output: NetworkAction) {
         match output {
@@ -372,7 +372,7 @@ impl QuorumTransport {
                 self.connect_to_member(server, |address| Endpoint::new(address.host.clone(), port));
             }
             NetworkAction::Send { link, packet } => {
-                // The link may have closed before the request processor was notified.
+                // The link may have closed before the core was notified.
                 if let Some((link, traffic)) = self.links.get_mut(&link) {
                     traffic.record_sent(&packet);
                     link.send(&packet);
@@ -490,7 +490,7 @@ impl QuorumTransport {
     }
 
     fn with_link(&self, link: LinkId, action: impl FnOnce(&QuorumLink)) {
-        // The link may have closed before the request processor was notified.
+        // The link may have closed before the core was notified.
         if let Some((link, _)) = self.links.get(&link) {
             action(link);
         }

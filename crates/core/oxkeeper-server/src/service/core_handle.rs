@@ -16,7 +16,7 @@ use crate::link_traffic::ObserverReport;
 use crate::pipeline::transfer::{TRANSFER_TIMEOUT, transfer_leadership};
 use crate::reports;
 
-/// A handle for sending requests to the request processor task. A clean shutdown waits until all
+/// A handle for sending requests to the core task. A clean shutdown waits until all
 /// handles are dropped.
 #[derive(Clone)]
 pub struct CoreHandle {
@@ -76,7 +76,7 @@ impl CoreHandle {
 
     /// Resets the traffic counters of the observers that replicate from this server.
     pub async fn reset_observer_stats(&self) {
-        // There is nothing to reset if the request processor has stopped.
+        // There is nothing to reset if the core has stopped.
         let _ = self.core.send(CoreMessage::ResetObservers).await;
     }
 

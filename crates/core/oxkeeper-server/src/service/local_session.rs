@@ -54,7 +54,7 @@ pub enum RequestError {
 /// Opens a session, executes one request, and closes the session.
 pub(super) async fn execute_in_temporary_session(
     context: &Arc<ServerContext>,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     address: SocketAddr,
     ids: Arc<[Id]>,
     op: OpCode,
@@ -63,7 +63,7 @@ pub(super) async fn execute_in_temporary_session(
     let table = &context.clients.table;
     let client = table.admit_connection(ClientPortKind::Plain, address);
     let client = client.map_err(|_| RequestError::TooManyConnections)?;
-    let session = LocalSession::new(context, processor_tx, client, ids);
+    let session = LocalSession::new(context, core_tx, client, ids);
     let (reply, response) = oneshot::channel();
     // A separate task closes the session even if the caller is cancelled.
     tokio::spawn(session.run(op, record, reply));
@@ -74,7 +74,7 @@ pub(super) async fn execute_in_temporary_session(
 /// session does not exist. The caller must have authorized this; no connection limit applies.
 pub(super) async fn close_session(
     context: &Arc<ServerContext>,
-    processor_tx: &mpsc::Sender<CoreMessage>,
+    core_tx: &mpsc::Sender<CoreMessage>,
     session: SessionId,
 ) -> Result<bool, RequestError> {
     if session == SessionId::NONE {
@@ -87,7 +87,7 @@ pub(super) async fn close_session(
     let mut attempt = 1;
     loop {
         let client = context.clients.table.admit_exempt_connection(address);
-        let local = LocalSession::new(context, processor_tx, client, Arc::clone(&ids));
+        let local = LocalSession::new(context, core_tx, client, Arc::clone(&ids));
         // A separate task releases the connection even if the caller is cancelled.
         let closing = tokio::spawn(async move {
             let closed = timeout(REQUEST_TIMEOUT, local.attach_and_close(session)).await;
@@ -104,7 +104,7 @@ pub(super) async fn close_session(
     }
 }
 
-/// Returns the response to a request that was rejected before it reached the request processor.
+/// Returns the response to a request that was rejected before it reached the core.
 fn error_frame(xid: Xid, error: ErrorCode) -> Vec<u8> {
     let mut frame = Vec::new();
     let start = start_frame(&mut frame);
@@ -124,14 +124,14 @@ struct LocalSession {
 impl LocalSession {
     fn new(
         context: &Arc<ServerContext>,
-        processor_tx: &mpsc::Sender<CoreMessage>,
+        core_tx: &mpsc::Sender<CoreMessage>,
         client: Arc<ClientHandle>,
         ids: Arc<[Id]>,
     ) -> Self {
         Self {
             client,
             context: Arc::clone(context),
-            core: processor_tx.clone(),
+            core: core_tx.clone(),
             ids,
         }
     }
@@ -182,7 +182,7 @@ impl LocalSession {
         self.client.discard_output();
         self.context.clients.table.mark_closed(&self.client);
         let client = self.client.id;
-        // There is nothing to release if the request processor has stopped.
+        // There is nothing to release if the core has stopped.
         let _ = self.core.send(CoreMessage::Disconnected { client }).await;
     }
 
@@ -230,14 +230,14 @@ impl LocalSession {
             record: context.config.limits.max_record_size(),
         };
         let forwards = context.config.ensemble.is_some();
-        let mut conversation = ConnectionState::new(limits, forwards, Arc::clone(&self.ids));
+        let mut protocol = ConnectionState::new(limits, forwards, Arc::clone(&self.ids));
         let now = context.clock.elapsed_micros();
         let mut identify =
             |_, _, _: &_| Err(ProtocolError::Rejected("unexpected credentials".into()));
         let received =
-            conversation.decode_received_bytes(&packet, now, &context.security.auth, &mut identify);
+            protocol.decode_received_bytes(&packet, now, &context.security.auth, &mut identify);
         received.map_err(|fault| RequestError::TooLarge(fault.to_string()))?;
-        let requests = conversation.take_requests_for_processor(0, true);
+        let requests = protocol.take_requests_for_core(0, true);
         let denial = |request| reconfig_access::denial(&context.config.auth, request);
         if let Some(error) = requests.iter().find_map(denial) {
             return Ok(error_frame(header.xid, error));

@@ -89,6 +89,6 @@ pub struct ServiceContext {
     /// directory must be spawned on this tracker.
     pub tasks: TaskTracker,
     /// The token that is cancelled when the server stops. The service must then end its tasks and
-    /// drop its request processor handle, `core`.
+    /// drop its core handle, `core`.
     pub stop: CancellationToken,
 }

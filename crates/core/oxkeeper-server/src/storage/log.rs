@@ -29,7 +29,7 @@ use crate::status::StatusCell;
 /// how much of the transaction log is durable.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A notification from the log thread to the request processor.
+/// A notification from the log thread to the core.
 #[derive(Debug)]
 pub(crate) enum LogReport {
     /// All transactions up to this one are durable.
@@ -39,7 +39,7 @@ pub(crate) enum LogReport {
     /// A restored snapshot has replaced all snapshots and transaction logs. Contains the restored
     /// state and the zxid of the last transaction that it includes.
     Replaced(Box<DatabaseState>, Zxid),
-    /// A storage thread has failed, so the request processor must stop.
+    /// A storage thread has failed, so the core must stop.
     Failed,
 }
 
@@ -151,7 +151,7 @@ impl LogWriter {
     }
 
     /// Writes the queued transactions and executes the queued disk requests until `queue` is closed
-    /// or the disk fails. Each completed operation is reported to the request processor.
+    /// or the disk fails. Each completed operation is reported to the core.
     pub(crate) fn run(
         mut self,
         queue: &LogQueue,

@@ -22,7 +22,7 @@ use maintenance_lock::MaintenanceLock;
 
 /// The data of a server, in memory and on disk.
 pub struct ServerStorage {
-    /// The in-memory database that client requests are served from. The request processor writes to
+    /// The in-memory database that client requests are served from. The core writes to
     /// it, and the connection tasks read from it.
     pub database: RwLock<Database>,
     pub dirs: DataDirs,

@@ -73,7 +73,7 @@ impl ServerThrottles {
         RwLockReadGuard::try_map(self.rates.read(), Option::as_ref).ok()
     }
 
-    /// Releases the request throttle permits of requests that the request processor has completed.
+    /// Releases the request throttle permits of requests that the core has completed.
     pub(crate) fn release_request_slots(&self, requests: usize) {
         if let Some(throttle) = &self.requests {
             throttle.release_slots(requests);

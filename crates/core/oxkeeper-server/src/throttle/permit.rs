@@ -1,4 +1,4 @@
-//! Accounts for the memory of requests from their submission to the request processor until they
+//! Accounts for the memory of requests from their submission to the core until they
 //! are durable.
 //!
 //! Invariant: a permit is released on drop. Source of the large request limit:

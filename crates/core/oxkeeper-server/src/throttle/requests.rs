@@ -1,4 +1,4 @@
-//! An optional limit on the number of client requests in the request processor.
+//! An optional limit on the number of client requests in the core.
 //!
 //! Invariant: a slot is acquired before a request is submitted, and released after its response or
 //! once its closed connection has nothing in flight. Slots are granted in FIFO order. Source:

@@ -64,11 +64,11 @@ impl Caller {
     /// Runs an encoded write request in a temporary session with the caller's identities.
     pub(crate) async fn execute_write(
         &self,
-        processor: &CoreHandle,
+        core: &CoreHandle,
         op: OpCode,
         record: Vec<u8>,
     ) -> Result<ReplyFrame, RequestError> {
-        let response = processor.execute_request(self.address, Arc::clone(&self.ids), op, record);
+        let response = core.execute_request(self.address, Arc::clone(&self.ids), op, record);
         response.await.map(ReplyFrame)
     }
 

@@ -36,11 +36,11 @@ pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
 fn run(bytes: &[u8]) {
     let (mode, frames) = split_mode_byte(bytes);
     let extensions = ClickHouseExtensions::new(MAX_RECORD_BYTES, Some("zone".to_owned()));
-    let mut conversation = new_connection();
-    conversation.enable_clickhouse_extensions(extensions.clone());
+    let mut protocol = new_connection();
+    protocol.enable_clickhouse_extensions(extensions.clone());
     if mode % 2 == 1 {
-        conversation.mark_as_clickhouse();
+        protocol.mark_as_clickhouse();
     }
     let server = StandaloneServer::start_with_extensions(Some(extensions));
-    run_session(server, conversation, frames);
+    run_session(server, protocol, frames);
 }

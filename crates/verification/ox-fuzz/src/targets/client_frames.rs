@@ -12,8 +12,8 @@ use ox_proto::{
 };
 use ox_replica::{
     AuthDecision, AuthRequest, AuthSettings, ClickHouseExtensions, ConnectionState, Core,
-    CoreInput, CoreOutput, CurrentTime, Database, DatabaseAccess, DatabaseState, DigestAlgorithm,
-    DigestLog, PacketLimits, ProcessorSettings, ProtocolError, ReadContext, ReadStopReason,
+    CoreInput, CoreOutput, CoreSettings, CurrentTime, Database, DatabaseAccess, DatabaseState,
+    DigestAlgorithm, DigestLog, PacketLimits, ProtocolError, ReadContext, ReadStopReason,
     ReaperSettings,
 };
 use ox_session::ClientId;
@@ -55,15 +55,15 @@ fn run(bytes: &[u8]) {
 /// Sends `bytes` in a new session, and then checks that the server still serves another client.
 pub(super) fn run_session(
     mut server: StandaloneServer,
-    mut conversation: ConnectionState,
+    mut protocol: ConnectionState,
     bytes: &[u8],
 ) {
     server.connect(FUZZED_CLIENT_ID);
     for chunk in bytes.chunks(CHUNK_SIZE) {
         let succeeded =
-            conversation.decode_received_bytes(chunk, 0, &auth_settings(), &mut check_credentials);
+            protocol.decode_received_bytes(chunk, 0, &auth_settings(), &mut check_credentials);
         if succeeded.is_err()
-            || server.process_requests(FUZZED_CLIENT_ID, &mut conversation) == ReadStopReason::Close
+            || server.process_requests(FUZZED_CLIENT_ID, &mut protocol) == ReadStopReason::Close
         {
             break;
         }
@@ -74,9 +74,9 @@ pub(super) fn run_session(
     server.advance_clock(60_000);
     let next = ClientId(2);
     server.connect(next);
-    let mut conversation = new_probe_connection();
+    let mut protocol = new_probe_connection();
     let before = server.responses;
-    server.process_requests(next, &mut conversation);
+    server.process_requests(next, &mut protocol);
     assert_eq!(
         server.responses,
         before + 1,
@@ -95,7 +95,7 @@ pub(super) fn new_connection() -> ConnectionState {
 /// Returns a connection for a second client, with a pending `getAllChildrenNumber` request for the
 /// root znode.
 fn new_probe_connection() -> ConnectionState {
-    let mut conversation = new_connection();
+    let mut protocol = new_connection();
     let mut request = Vec::new();
     let start = start_frame(&mut request);
     RequestHeader {
@@ -107,9 +107,9 @@ fn new_probe_connection() -> ConnectionState {
     PathRequest { path }.encode(&mut request);
     end_frame(&mut request, start);
     let received =
-        conversation.decode_received_bytes(&request, 0, &auth_settings(), &mut check_credentials);
+        protocol.decode_received_bytes(&request, 0, &auth_settings(), &mut check_credentials);
     assert_eq!(received.map(|received| received.packets).ok(), Some(1));
-    conversation
+    protocol
 }
 
 /// Validates credentials in the same way as a real connection, but does not add an identity to the
@@ -147,7 +147,7 @@ impl StandaloneServer {
     }
 
     pub(super) fn start_with_extensions(clickhouse: Option<ClickHouseExtensions>) -> Self {
-        let settings = ProcessorSettings {
+        let settings = CoreSettings {
             clickhouse,
             ..server_settings()
         };
@@ -228,7 +228,7 @@ impl StandaloneServer {
                     return ReadStopReason::Close;
                 }
             }
-            let requests = connection.take_requests_for_processor(0, true);
+            let requests = connection.take_requests_for_core(0, true);
             if requests.is_empty() {
                 return ReadStopReason::Done;
             }
@@ -281,8 +281,8 @@ fn auth_settings() -> AuthSettings {
     }
 }
 
-fn server_settings() -> ProcessorSettings {
-    ProcessorSettings {
+fn server_settings() -> CoreSettings {
+    CoreSettings {
         enforce_quota: true,
         reconfig_enabled: true,
         max_record: MAX_RECORD_BYTES,
@@ -292,6 +292,6 @@ fn server_settings() -> ProcessorSettings {
             max_never_used_ms: 1,
             ..ReaperSettings::default()
         },
-        ..ProcessorSettings::with_tick_ms(ServerId(1), 1000, TREE_OPTIONS)
+        ..CoreSettings::with_tick_ms(ServerId(1), 1000, TREE_OPTIONS)
     }
 }

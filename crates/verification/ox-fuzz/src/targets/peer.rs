@@ -16,9 +16,8 @@ use ox_proto::{
     TxnHeader, TxnRecord, Zxid,
 };
 use ox_zab::{
-    DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
-    LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput, PersistedEpochs, ProcessorAction,
-    ZabSettings,
+    CoreAction, DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
+    LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput, PersistedEpochs, ZabSettings,
 };
 
 use super::MAX_RECORD_BYTES;
@@ -324,7 +323,7 @@ impl<'a> PeerDriver<'a> {
                         !matches!(answer, PeerInput::LogSearched { link: other, .. } if *other == link)
                     });
                 }
-                PeerOutput::Core(ProcessorAction::Append { record, .. }) => {
+                PeerOutput::Core(CoreAction::Append { record, .. }) => {
                     self.disk
                         .push_back(PendingDiskOperation::Append(record.header.zxid));
                 }
@@ -345,14 +344,14 @@ impl<'a> PeerDriver<'a> {
                     }
                     self.disk.push_back(PendingDiskOperation::Request(*request));
                 }
-                PeerOutput::Core(ProcessorAction::Commit(zxid)) => {
+                PeerOutput::Core(CoreAction::Commit(zxid)) => {
                     assert!(self.committed < zxid, "{zxid} after {}", self.committed);
                     self.committed = zxid;
                 }
-                PeerOutput::Core(ProcessorAction::Serve { role, .. }) => {
+                PeerOutput::Core(CoreAction::Serve { role, .. }) => {
                     self.is_serving = role == ox_zab::ServingRole::Leading;
                 }
-                PeerOutput::Core(ProcessorAction::StopServing { .. }) => self.is_serving = false,
+                PeerOutput::Core(CoreAction::StopServing { .. }) => self.is_serving = false,
                 _ => {}
             }
         }

@@ -1,13 +1,13 @@
 //! A server's client connections. The protocol logic is [`ConnectionState`], as in oxkeeper-server; this
-//! module connects it to the simulated sockets and to the request processor.
+//! module connects it to the simulated sockets and to the core.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthDecision, AuthSettings, ClickHouseExtensions, ConnectionState, CoreInput, Database,
-    DatabaseAccess, PacketLimits, ProcessorSettings, ProtocolError, ReadContext, ReadStopReason,
+    AuthDecision, AuthSettings, ClickHouseExtensions, ConnectionState, CoreInput, CoreSettings,
+    Database, DatabaseAccess, PacketLimits, ProtocolError, ReadContext, ReadStopReason,
     SessionLease,
 };
 use ox_session::ClientId;
@@ -22,7 +22,7 @@ pub(crate) const MAX_FRAME_BYTES: usize = 0xfffff;
 
 struct ClientConnection {
     conn: ConnId,
-    conversation: ConnectionState,
+    protocol: ConnectionState,
     has_connect_request: bool,
     session: Option<SessionId>,
     in_core: usize,
@@ -54,12 +54,12 @@ impl ClientConnection {
 }
 
 pub(crate) struct ClientConnections {
-    /// The connections by client ID. An entry is `None` if the connection is closed but the request
-    /// processor has not released its ID.
+    /// The connections by client ID. An entry is `None` if the connection is closed but the core
+    /// has not released its ID.
     connections: Slab<Option<ClientConnection>>,
     by_conn: BTreeMap<ConnId, ClientId>,
     woken: BTreeSet<ClientId>,
-    /// The time of each session's last read since the request processor collected them.
+    /// The time of each session's last read since the core collected them.
     touches: BTreeMap<SessionId, MonotonicMs>,
     has_urgent_activity: bool,
     auth: AuthSettings,
@@ -68,7 +68,7 @@ pub(crate) struct ClientConnections {
 }
 
 impl ClientConnections {
-    pub(crate) fn new(settings: &ProcessorSettings, clock: SimClock) -> Self {
+    pub(crate) fn new(settings: &CoreSettings, clock: SimClock) -> Self {
         Self {
             connections: Slab::default(),
             by_conn: BTreeMap::new(),
@@ -82,7 +82,7 @@ impl ClientConnections {
     }
 
     /// Drains the pending activity notifications of sessions that have sent only reads. This
-    /// activity is tracked separately because reads bypass the request processor.
+    /// activity is tracked separately because reads bypass the core.
     pub(crate) fn drain_session_activity(&mut self) -> impl Iterator<Item = CoreInput> + use<> {
         self.has_urgent_activity = false;
         let touches = std::mem::take(&mut self.touches).into_iter();
@@ -105,14 +105,14 @@ impl ClientConnections {
             record: MAX_FRAME_BYTES,
         };
         let ids = [AuthSettings::address_id(&address)].into();
-        let mut conversation = ConnectionState::new(limits, true, ids);
+        let mut protocol = ConnectionState::new(limits, true, ids);
         if let Some(extensions) = &self.clickhouse {
-            conversation.enable_clickhouse_extensions(extensions.clone());
-            conversation.mark_as_clickhouse();
+            protocol.enable_clickhouse_extensions(extensions.clone());
+            protocol.mark_as_clickhouse();
         }
         let connection = ClientConnection {
             conn,
-            conversation,
+            protocol,
             has_connect_request: false,
             session: None,
             in_core: 0,
@@ -238,7 +238,7 @@ impl ClientConnections {
         }
     }
 
-    /// Resumes the connections that have received output from the request processor.
+    /// Resumes the connections that have received output from the core.
     pub(crate) fn process_woken_connections(
         &mut self,
         env: &mut SimEnv,
@@ -336,13 +336,13 @@ impl ClientConnection {
         inputs: &mut Vec<CoreInput>,
     ) -> Result<(), ProtocolError> {
         if !self.has_connect_request {
-            self.conversation
+            self.protocol
                 .buffer_bytes_before_session(&std::mem::take(&mut self.arrived));
-            if let Some(request) = self.conversation.connect_request()? {
+            if let Some(request) = self.protocol.connect_request()? {
                 self.has_connect_request = true;
                 inputs.push(CoreInput::Connect {
                     client,
-                    ids: self.conversation.identities().clone(),
+                    ids: self.protocol.identities().clone(),
                     request,
                 });
             }
@@ -351,7 +351,7 @@ impl ClientConnection {
     }
 
     /// Parses received bytes, serves reads and forwards other requests until the connection must
-    /// wait for the request processor or the client. Returns whether any request was received.
+    /// wait for the core or the client. Returns whether any request was received.
     fn process_input(
         &mut self,
         receive_time: i64,
@@ -360,15 +360,11 @@ impl ClientConnection {
         inputs: &mut Vec<CoreInput>,
     ) -> Result<bool, ProtocolError> {
         let mut has_worked = self.serve_requests(reader, database, inputs);
-        if !self.is_closing && self.conversation.wants_input(self.in_core, 0) {
+        if !self.is_closing && self.protocol.wants_input(self.in_core, 0) {
             let arrived = std::mem::take(&mut self.arrived);
             let identify = &mut |_, _, _: &_| Ok(AuthDecision::Unchanged);
-            self.conversation.decode_received_bytes(
-                &arrived,
-                receive_time,
-                reader.auth,
-                identify,
-            )?;
+            self.protocol
+                .decode_received_bytes(&arrived, receive_time, reader.auth, identify)?;
             has_worked |= self.serve_requests(reader, database, inputs);
         }
         Ok(has_worked)
@@ -382,7 +378,7 @@ impl ClientConnection {
     ) -> bool {
         let mut has_worked = false;
         while !self.is_closing
-            && let Some(reads) = self.conversation.next_read_batch(self.in_core)
+            && let Some(reads) = self.protocol.next_read_batch(self.in_core)
         {
             let access = match reads.change_watches {
                 true => DatabaseAccess::Exclusive(database),
@@ -391,7 +387,7 @@ impl ClientConnection {
             let mut out = Vec::new();
             let all = &mut |_: &_, _: &_| true;
             let pause = self
-                .conversation
+                .protocol
                 .serve_reads(reads, access, reader, &mut out, all);
             if pause == ReadStopReason::Blocked {
                 break;
@@ -400,9 +396,7 @@ impl ClientConnection {
             self.out.append(&mut out);
             self.is_closing = pause == ReadStopReason::Close;
         }
-        let requests = self
-            .conversation
-            .take_requests_for_processor(self.in_core, true);
+        let requests = self.protocol.take_requests_for_core(self.in_core, true);
         if !requests.is_empty() {
             has_worked = true;
             self.in_core += requests.len();

@@ -248,14 +248,14 @@ impl QuorumLinks {
         }
     }
 
-    /// Closes a quorum connection and notifies the request processor.
+    /// Closes a quorum connection and notifies the core.
     fn close_and_notify(&mut self, env: &mut SimEnv, link: LinkId, inputs: &mut Vec<CoreInput>) {
         if self.close(env, link) {
             inputs.push(CoreInput::Peer(ox_zab::PeerInput::Closed { link }));
         }
     }
 
-    /// Closes a quorum connection on behalf of the request processor. Queued data may or may not be
+    /// Closes a quorum connection on behalf of the core. Queued data may or may not be
     /// delivered.
     pub(crate) fn close(&mut self, env: &mut SimEnv, link: LinkId) -> bool {
         if env.net.random.chance_percent(50) {

@@ -67,7 +67,7 @@ impl OperatorClient {
         })
     }
 
-    /// Returns the request processor input that closes the simulated operator's connection after
+    /// Returns the core input that closes the simulated operator's connection after
     /// its request has been answered or rejected.
     pub(super) fn disconnect_input(&self) -> CoreInput {
         CoreInput::Disconnected {

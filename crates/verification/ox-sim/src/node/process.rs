@@ -1,12 +1,12 @@
-//! A simulated server process. Drives the production request processor in the same way as
+//! A simulated server process. Drives the production core in the same way as
 //! `pipeline/core_task.rs` and `storage/log.rs` of oxkeeper-server.
 
 use std::sync::Arc;
 
 use ox_proto::{PacketType, PeerState, ReconfigRequest, SessionId, Zxid};
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreInput, CoreOutput, Database,
-    DigestAlgorithm, ProcessorSettings, ServerMode,
+    AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreInput, CoreOutput, CoreSettings,
+    Database, DigestAlgorithm, ServerMode,
 };
 use ox_store::{
     CompletedDiskRequest, DiskStore, IncrementalSnapshot, SnapshotProgress, StoreSettings,
@@ -57,11 +57,11 @@ pub(crate) struct ServerProcess {
     pub(crate) slow_until: i64,
 }
 
-pub(super) fn processor_settings(env: &SimEnv, node_index: NodeIndex) -> ProcessorSettings {
+pub(super) fn core_settings(env: &SimEnv, node_index: NodeIndex) -> CoreSettings {
     let tick = env.setup.tick_ms;
     let extensions = || ClickHouseExtensions::new(MAX_FRAME_BYTES, None);
     let tree = super::tree_options(&env.setup);
-    ProcessorSettings {
+    CoreSettings {
         enforce_quota: !env.setup.preset.is_full(),
         clickhouse: env.setup.server(node_index).clickhouse.then(extensions),
         max_session_timeout_ms: i32::try_from(40 * tick).expect("short"),
@@ -71,7 +71,7 @@ pub(super) fn processor_settings(env: &SimEnv, node_index: NodeIndex) -> Process
             digest: Some(DigestAlgorithm::Sha1),
             ..AuthSettings::default()
         },
-        ..ProcessorSettings::with_tick_ms(server_id_for_node(node_index), tick, tree)
+        ..CoreSettings::with_tick_ms(server_id_for_node(node_index), tick, tree)
     }
 }
 
@@ -169,7 +169,7 @@ impl ServerProcess {
         }
     }
 
-    /// Passes inputs to the request processor and executes all resulting outputs.
+    /// Passes inputs to the core and executes all resulting outputs.
     pub(super) fn process_inputs(&mut self, env: &mut SimEnv, mut inputs: Vec<CoreInput>) {
         loop {
             let now = self.clock.read_at(env.now);

@@ -23,7 +23,7 @@ use super::directory::write_initial_snapshot;
 use super::disk_queue::DiskQueue;
 use super::links::QuorumLinks;
 use super::operator::OperatorClient;
-use super::process::{ServerProcess, format_error_chain, processor_settings};
+use super::process::{ServerProcess, core_settings, format_error_chain};
 use super::votes::{ElectionConnections, server_id_for_node};
 use super::{SimNode, is_injected_error, members, tree_options};
 use crate::clock::SimClock;
@@ -197,7 +197,7 @@ impl SimNode {
             ..ZabSettings::with_tick_ms(server_id_for_node(node_index), setup.tick_ms)
         };
         let init_ms = setup.tick_ms * setup.init_limit;
-        let core_settings = processor_settings(env, node_index);
+        let core_settings = core_settings(env, node_index);
         let mut peer = Peer::new_member(zab, membership, history);
         let mut settings = settings;
         if let Some(files) = &mut settings.config_files {

@@ -1,7 +1,7 @@
 //! Tests for quotas, oversized records, and requests that crash Apache ZooKeeper.
 
 use ox_proto::{PathRequest, ReadOperation, Request, WriteOperation};
-use ox_replica::ProcessorSettings;
+use ox_replica::CoreSettings;
 
 use super::assert_scenario_transcript;
 use crate::server::*;
@@ -137,7 +137,7 @@ fn requests_that_crash_apache_are_harmless() {
 
 #[test]
 fn oversized_record_is_not_logged() {
-    let mut server = TestServer::with_settings(ProcessorSettings {
+    let mut server = TestServer::with_settings(CoreSettings {
         max_record: 300,
         ..test_settings()
     });

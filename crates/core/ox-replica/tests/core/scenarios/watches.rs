@@ -1,7 +1,7 @@
 //! Tests for ACL checks on watch events, and for restoring watches.
 
 use ox_proto::{Acl, Id, OpCode, Request, SetWatches2, WatchChange, WriteOperation};
-use ox_replica::{AuthSettings, ProcessorSettings};
+use ox_replica::{AuthSettings, CoreSettings};
 use ox_session::ClientId;
 
 use super::assert_scenario_transcript;
@@ -153,7 +153,7 @@ fn missed_events_require_read_permission() {
 
 #[test]
 fn skip_acl_allows_everything() {
-    let mut server = TestServer::with_settings(ProcessorSettings {
+    let mut server = TestServer::with_settings(CoreSettings {
         auth: AuthSettings {
             skip_acl: true,
             ..test_settings().auth

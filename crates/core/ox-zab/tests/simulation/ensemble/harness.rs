@@ -11,9 +11,9 @@ use ox_proto::{
     ServerId, Zxid,
 };
 use ox_zab::{
-    DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
-    LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput, PersistedEpochs, ProcessorAction,
-    QuarantinePolicy, ServingRole, ZabSettings,
+    CoreAction, DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogHistory,
+    LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput, PersistedEpochs, QuarantinePolicy,
+    ServingRole, ZabSettings,
 };
 
 use crate::simulation::support::{build_noop_record, build_reconfig_payload};
@@ -446,7 +446,7 @@ impl SimulatedEnsemble {
 
     fn perform_output(&mut self, id: ServerId, output: PeerOutput) {
         match output {
-            PeerOutput::Core(output) => self.perform_processor_action(id, output),
+            PeerOutput::Core(output) => self.perform_core_action(id, output),
             PeerOutput::Disk(request) => {
                 let server = self.servers.get_mut(&id).unwrap();
                 if server.disk_hangs {
@@ -460,27 +460,27 @@ impl SimulatedEnsemble {
         }
     }
 
-    fn perform_processor_action(&mut self, id: ServerId, output: ProcessorAction) {
+    fn perform_core_action(&mut self, id: ServerId, output: CoreAction) {
         let now = self.now;
         let server = self.servers.get_mut(&id).unwrap();
         match output {
-            ProcessorAction::Append { record, .. } => {
+            CoreAction::Append { record, .. } => {
                 let zxid = record.header.zxid;
                 if !server.disk_hangs {
                     let flushed = ServerEvent::Input(PeerInput::Flushed(zxid));
                     self.due.push_back((id, flushed));
                 }
             }
-            ProcessorAction::Commit(zxid) => server.applied.push(zxid),
-            ProcessorAction::Apply { record } => {
+            CoreAction::Commit(zxid) => server.applied.push(zxid),
+            CoreAction::Apply { record } => {
                 let zxid = record.header.zxid;
                 if server.applied.last().is_none_or(|&last| last < zxid) {
                     server.applied.push(zxid);
                 }
             }
-            ProcessorAction::Serve { role, epoch, .. } => server.role = Some((role, epoch)),
-            ProcessorAction::StopServing { .. } => server.role = None,
-            ProcessorAction::SendSnapshot { link } => {
+            CoreAction::Serve { role, epoch, .. } => server.role = Some((role, epoch)),
+            CoreAction::StopServing { .. } => server.role = None,
+            CoreAction::SendSnapshot { link } => {
                 let applied = server.applied.clone();
                 if let Some(&(to, link)) = self.ends.get(&(id, link))
                     && self.servers.contains_key(&to)
@@ -489,13 +489,13 @@ impl SimulatedEnsemble {
                         .push_back((to, ServerEvent::State { link, applied }));
                 }
             }
-            ProcessorAction::Request {
+            CoreAction::Request {
                 link, data, ids, ..
             } => {
                 server.requests.push((Bytes::clone(&data), ids.to_vec()));
                 self.answer_request(id, link, &data);
             }
-            ProcessorAction::Revalidate { link, data } => {
+            CoreAction::Revalidate { link, data } => {
                 let answer = [&data[..8], &[1]].concat();
                 let zxid = QuorumPacket::NO_ZXID;
                 let packet = QuorumPacket::with_data(PacketType::Revalidate, zxid, answer);
@@ -504,18 +504,18 @@ impl SimulatedEnsemble {
                     .peer
                     .add_revalidation(MonotonicMs(now), Some(link), packet, awaits);
             }
-            ProcessorAction::Touched { data } => server.touched.extend_from_slice(&data),
-            ProcessorAction::Pinged { zxid } => {
+            CoreAction::Touched { data } => server.touched.extend_from_slice(&data),
+            CoreAction::Pinged { zxid } => {
                 let touched = std::mem::take(&mut server.touched);
                 let packet = QuorumPacket::with_data(PacketType::Ping, zxid, touched);
                 server.peer.send_to_leader(MonotonicMs(now), packet);
             }
-            ProcessorAction::Synced => server.synced += 1,
-            ProcessorAction::Revalidated { data } => server.revalidated.push(data),
-            ProcessorAction::Forget { .. }
-            | ProcessorAction::DiscardDatabase
-            | ProcessorAction::Confirmed
-            | ProcessorAction::SessionMoved(_) => {}
+            CoreAction::Synced => server.synced += 1,
+            CoreAction::Revalidated { data } => server.revalidated.push(data),
+            CoreAction::Forget { .. }
+            | CoreAction::DiscardDatabase
+            | CoreAction::Confirmed
+            | CoreAction::SessionMoved(_) => {}
         }
     }
 

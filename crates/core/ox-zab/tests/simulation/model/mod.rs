@@ -20,9 +20,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ox_proto::{EnsembleConfig, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_zab::{
-    DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogEntry, LogHistory,
-    LogSearchResult, NetworkAction, ObserverSettings, Peer, PeerInput, PeerOutput, PersistedEpochs,
-    ProcessorAction, ServingRole, ZabSettings,
+    CoreAction, DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LinkId, LogEntry,
+    LogHistory, LogSearchResult, NetworkAction, ObserverSettings, Peer, PeerInput, PeerOutput,
+    PersistedEpochs, ServingRole, ZabSettings,
 };
 
 use crate::simulation::support::{build_noop_record, default_settings, ensemble_config};

@@ -137,9 +137,7 @@ impl ModelState {
         let mut replies = Vec::new();
         for output in transition.outputs.iter().cloned() {
             match output {
-                PeerOutput::Core(action) => {
-                    self.handle_processor_action(index, action, &mut replies)
-                }
+                PeerOutput::Core(action) => self.handle_core_action(index, action, &mut replies),
                 PeerOutput::Disk(request) => self.handle_disk_request(index, *request),
                 PeerOutput::Network(action) => self.handle_network_action(index, action),
             }
@@ -179,33 +177,33 @@ impl ModelState {
     }
 
     /// Performs `output`, and adds the packets that it sends to the leader to `replies`.
-    fn handle_processor_action(
+    fn handle_core_action(
         &mut self,
         index: ServerIndex,
-        output: ProcessorAction,
+        output: CoreAction,
         replies: &mut Vec<QuorumPacket>,
     ) {
         match output {
-            ProcessorAction::SendSnapshot { link } => {
+            CoreAction::SendSnapshot { link } => {
                 if let Some(it) = self.links.get(&link) {
                     let side = it.endpoint_index(index);
                     self.push(link, 1 - side, InFlightMessage::SnapshotRequest);
                 }
             }
-            ProcessorAction::Append { record, payload } => {
+            CoreAction::Append { record, payload } => {
                 let zxid = record.header.zxid;
                 let payload = payload.expect("voters always have a log");
                 let entry = LogEntry { zxid, payload };
                 self.servers[index].pending.push_back(entry.clone());
                 self.enqueue_disk_op(index, DiskOp::Append(entry));
             }
-            ProcessorAction::Forget { after } => {
+            CoreAction::Forget { after } => {
                 self.servers[index]
                     .pending
                     .retain(|entry| entry.zxid <= after);
             }
-            ProcessorAction::Commit(zxid) => self.commit_transaction(index, zxid),
-            ProcessorAction::Apply { record } => {
+            CoreAction::Commit(zxid) => self.commit_transaction(index, zxid),
+            CoreAction::Apply { record } => {
                 let mut payload = Vec::new();
                 record.encode(&mut payload);
                 let entry = LogEntry {
@@ -217,7 +215,7 @@ impl ModelState {
                 database.zxid = database.zxid.max(entry.zxid);
                 self.assert_no_violation(added);
             }
-            ProcessorAction::Serve { role, epoch, .. } => {
+            CoreAction::Serve { role, epoch, .. } => {
                 let server = &mut *self.servers[index];
                 server.serves = Some((role, epoch));
                 server.last_packet_at = [self.now; VOTER_COUNT];
@@ -233,26 +231,26 @@ impl ModelState {
                 };
                 self.assert_no_violation(check);
             }
-            ProcessorAction::StopServing { .. } => {
+            CoreAction::StopServing { .. } => {
                 self.servers[index].serves = None;
                 self.checks.on_stopped_serving(index);
             }
 
-            ProcessorAction::Pinged { zxid } => {
+            CoreAction::Pinged { zxid } => {
                 replies.push(QuorumPacket::with_data(
                     PacketType::Ping,
                     zxid,
                     Bytes::new(),
                 ));
             }
-            ProcessorAction::DiscardDatabase
-            | ProcessorAction::Request { .. }
-            | ProcessorAction::Revalidate { .. }
-            | ProcessorAction::Touched { .. }
-            | ProcessorAction::Confirmed
-            | ProcessorAction::SessionMoved(_)
-            | ProcessorAction::Synced
-            | ProcessorAction::Revalidated { .. } => {}
+            CoreAction::DiscardDatabase
+            | CoreAction::Request { .. }
+            | CoreAction::Revalidate { .. }
+            | CoreAction::Touched { .. }
+            | CoreAction::Confirmed
+            | CoreAction::SessionMoved(_)
+            | CoreAction::Synced
+            | CoreAction::Revalidated { .. } => {}
         }
     }
 

@@ -8,8 +8,8 @@ use ox_proto::{
     DataState, EnsembleConfig, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid,
 };
 use ox_zab::{
-    DiskRequest, LinkId, LogEntry, LogSearchResult, NetworkAction, Peer, PeerInput, PeerOutput,
-    ProcessorAction, ServingRole, StartupState, TransferTarget,
+    CoreAction, DiskRequest, LinkId, LogEntry, LogSearchResult, NetworkAction, Peer, PeerInput,
+    PeerOutput, ServingRole, StartupState, TransferTarget,
 };
 
 use super::directory::{History, Software, build_write};
@@ -235,7 +235,7 @@ impl Run {
         loop {
             let Process { peer, database, .. } = self.processes.get_mut(&id).unwrap();
             match peer.poll_output() {
-                Some(PeerOutput::Core(action)) => self.perform_processor_action(id, action),
+                Some(PeerOutput::Core(action)) => self.perform_core_action(id, action),
                 Some(PeerOutput::Network(action)) => self.perform_network_action(id, action),
                 Some(PeerOutput::Disk(request)) => {
                     self.events.push_back((id, Event::Disk(*request)))
@@ -245,10 +245,10 @@ impl Run {
         }
     }
 
-    fn perform_processor_action(&mut self, id: ServerId, action: ProcessorAction) {
+    fn perform_core_action(&mut self, id: ServerId, action: CoreAction) {
         let process = self.processes.get_mut(&id).unwrap();
         match action {
-            ProcessorAction::Append { ref record, .. } | ProcessorAction::Apply { ref record } => {
+            CoreAction::Append { ref record, .. } | CoreAction::Apply { ref record } => {
                 let (zxid, mut bytes) = (record.header.zxid, Vec::new());
                 record.encode(&mut bytes);
                 let entry = LogEntry {
@@ -257,14 +257,12 @@ impl Run {
                 };
                 process.uncommitted.insert(zxid, entry.clone());
                 match action {
-                    ProcessorAction::Append { payload: None, .. } => {}
-                    ProcessorAction::Append { .. } => {
-                        self.events.push_back((id, Event::Append(entry)))
-                    }
+                    CoreAction::Append { payload: None, .. } => {}
+                    CoreAction::Append { .. } => self.events.push_back((id, Event::Append(entry))),
                     _ => process.database.entries.push(entry),
                 }
             }
-            ProcessorAction::Commit(zxid) => {
+            CoreAction::Commit(zxid) => {
                 process
                     .database
                     .entries
@@ -273,13 +271,13 @@ impl Run {
                     self.state.on_served_by_leader(&process.database);
                 }
             }
-            ProcessorAction::Serve { role, .. } => {
+            CoreAction::Serve { role, .. } => {
                 process.role = Some(role);
                 if role == ServingRole::Leading {
                     self.state.on_served_by_leader(&process.database);
                 }
             }
-            ProcessorAction::StopServing { .. } => process.role = None,
+            CoreAction::StopServing { .. } => process.role = None,
             _ => {}
         }
     }

@@ -1,6 +1,6 @@
 //! Measures each stage of a write, for the metrics and the slow request log.
 //!
-//! The tracker observes the request processor's inputs and outputs without changing them.
+//! The tracker observes the core's inputs and outputs without changing them.
 //! Transactions that are proposed together form a batch, with one timestamp per stage.
 //! Invariant: its memory is bounded, however many transactions are in flight. Source:
 //! `Request.logLatency`; operations.md 5.2.
@@ -35,7 +35,7 @@ use batches::RecentBatches;
 use paths::PendingPaths;
 use syncs::ActiveSyncs;
 
-/// Tracks the latency of each stage of the write path. It is owned by the request processor task.
+/// Tracks the latency of each stage of the write path. It is owned by the core task.
 pub(crate) struct WriteLatencyTracker {
     metrics: Arc<Metrics>,
     diagnostics: Arc<RequestDiagnostics>,
@@ -56,7 +56,7 @@ pub(crate) struct WriteLatencyTracker {
     /// other members, by connection.
     own: Option<Arc<PeerStats>>,
     peers: BTreeMap<LinkId, Arc<PeerStats>>,
-    /// The time at which the request processor last accepted requests from each connection, indexed
+    /// The time at which the core last accepted requests from each connection, indexed
     /// by connection ID.
     taken: Vec<i64>,
     /// Whether the latency of a response has already been sampled in this event loop iteration.
@@ -139,7 +139,7 @@ impl WriteLatencyTracker {
         }
     }
 
-    /// Updates the metrics after the request processor has processed the inputs of this event loop
+    /// Updates the metrics after the core has processed the inputs of this event loop
     /// iteration.
     pub(crate) fn on_inputs_handled(&mut self, core: &mut Core, database: &mut Database) {
         let metrics = &self.metrics;
@@ -184,7 +184,7 @@ impl WriteLatencyTracker {
         }
     }
 
-    /// Updates the latency metrics for an output of the request processor.
+    /// Updates the latency metrics for an output of the core.
     #[inline]
     pub(crate) fn on_output(&mut self, output: &CoreOutput<'_>) {
         match output {
