@@ -13,7 +13,7 @@ const AWS: &str =
     r#"aws() { if [ "$3" = - ]; then cat > "s3-${4##*/}"; else cat "s3-${3##*/}"; fi; }"#;
 
 pub(super) fn follow() -> Result<(), SkipReason> {
-    let mut page = Page::read("operating/backup.md");
+    let mut page = Page::read("docs/operating/backup.md");
     let site = Site::create(3, "dataLogDir=/logs")?;
     site.control_all("start");
     restore_backups(&mut page, &site);

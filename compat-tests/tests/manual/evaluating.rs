@@ -11,7 +11,7 @@ use super::site::{Site, ZNODE, assert_serves};
 const APACHE: &str = "/srv/zookeeper/bin/zkServer.sh";
 
 pub(super) fn follow() -> Result<(), SkipReason> {
-    let mut page = Page::read("getting-started/evaluating.md");
+    let mut page = Page::read("docs/getting-started/evaluating.md");
     let site = Site::create(3, "dataLogDir=/logs")?;
     for host in &site.members {
         host.install_apache("tarball")?;

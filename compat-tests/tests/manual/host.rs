@@ -75,7 +75,7 @@ impl Host {
     #[track_caller]
     pub(super) fn run(&self, script: &str) -> String {
         let (code, output) = self.try_run(script);
-        print_line(&format!("{}$ {script}\n{output}", self.address.ip()));
+        print_line(format!("{}$ {script}\n{output}", self.address.ip()));
         assert_eq!(code, Some(0), "{script}\n{output}");
         output
     }
@@ -121,7 +121,7 @@ impl Drop for Host {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let (_, log) = self.try_run("tail -n 30 /tmp/*.out /var/log/zookeeper/*");
-            print_line(&format!("server log of {}:\n{log}", self.address));
+            print_line(format!("server log of {}:\n{log}", self.address));
         }
     }
 }

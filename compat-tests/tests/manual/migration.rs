@@ -43,7 +43,7 @@ const LAUNCHERS: [Launcher; 5] = [
 ];
 
 pub(super) fn follow() -> Result<(), SkipReason> {
-    let mut page = Page::read("getting-started/migration.md");
+    let mut page = Page::read("docs/getting-started/migration.md");
     let site = Site::create(5, "dataLogDir=/logs")?;
     let mut members: Vec<_> = site.members.iter().zip(&LAUNCHERS).collect();
     for (host, launcher) in &members {

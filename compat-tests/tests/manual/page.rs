@@ -9,9 +9,9 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Reads the page at `path`, which is relative to `docs`.
+    /// Reads the page at `path`, which is relative to the repository.
     pub(super) fn read(path: &str) -> Self {
-        let path = cache::repository_root().join("docs").join(path);
+        let path = cache::repository_root().join(path);
         let text = std::fs::read_to_string(path).expect("read the page");
         let blocks = text.split("```").skip(1).step_by(2);
         Self {
@@ -41,7 +41,7 @@ impl Page {
     /// Reports a block that these hosts cannot run.
     #[track_caller]
     pub(super) fn omit(&mut self, fragment: &str, reason: &str) {
-        print_line(&format!("not run ({reason}): {}", self.block(fragment)));
+        print_line(format!("not run ({reason}): {}", self.block(fragment)));
     }
 
     #[track_caller]

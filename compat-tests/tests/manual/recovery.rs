@@ -8,7 +8,7 @@ use super::site::{Site, assert_serves};
 const REPAIR: &str = "oxkeeper repair-from-peers zoo.cfg";
 
 pub(super) fn follow() -> Result<(), SkipReason> {
-    let mut page = Page::read("operating/recovery.md");
+    let mut page = Page::read("docs/operating/recovery.md");
     let site = Site::create(3, "dataLogDir=/logs")?;
     site.control_all("start");
     repair_one_member(&mut page, &site);
