@@ -144,7 +144,8 @@ fn raise_descriptor_limit(incident: &mut Incident) -> Outcome {
     let raised = incident.shell(&format!(
         "ulimit -Sn {LIMIT}; {raise} >/dev/null; ulimit -Sn"
     ));
-    assert!(LIMIT < raised.text().trim().parse().expect(raised.text()));
+    let text = raised.text();
+    assert!(LIMIT < text.trim().parse().expect(text));
     let script = format!("{raise} && exec \"$@\"");
     incident
         .ensemble
