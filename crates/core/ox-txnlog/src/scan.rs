@@ -118,7 +118,13 @@ fn for_each_record(
     let mut at = start;
     loop {
         let length = read_fully_at(file, &mut chunk, at)?;
-        for place in 0..(length + 1).saturating_sub(PROBE_LENGTH) {
+        // Most of a preallocated log is zeros, which are faster to compare than to probe.
+        let places = if chunk[..length] == [0; CHUNK_BYTES][..length] {
+            0
+        } else {
+            (length + 1).saturating_sub(PROBE_LENGTH)
+        };
+        for place in 0..places {
             let candidate = &chunk[place..place + PROBE_LENGTH];
             if let Some(length) = plausible_payload_length(candidate, after_zxid, max_record_len) {
                 let offset = at + place as u64;
