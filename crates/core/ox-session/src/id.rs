@@ -12,10 +12,10 @@ use ox_proto::{ServerId, SessionId};
 /// consecutive. The ID contains the low 8 bits of the server ID and the low 40 bits of the clock.
 ///
 /// ```
-/// use ox_proto::{ServerId, SessionId};
+/// use ox_proto::{ServerId, SessionId, time::WallMs};
 /// use ox_session::first_session_id;
 ///
-/// assert_eq!(first_session_id(ServerId(1), 0x14_242d), SessionId(0x0100_0014_242d_0000));
+/// assert_eq!(first_session_id(ServerId(1), WallMs(0x14_242d)), SessionId(0x0100_0014_242d_0000));
 /// ```
 pub fn first_session_id(server: ServerId, WallMs(clock_ms): WallMs) -> SessionId {
     let clock = (clock_ms.cast_unsigned() << 24) >> 8;
