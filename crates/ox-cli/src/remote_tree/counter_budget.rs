@@ -61,7 +61,7 @@ impl<'a> CounterBudget<'a> {
                 .all(|member| member.disk_free_bytes.is_some())
     }
 
-    /// Sets aside the whole cost of one counter.
+    /// Reserves the whole cost of one counter.
     pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), String> {
         let total = self.reserved.saturating_add(bytes);
         self.check_alarms(total)?;
