@@ -99,7 +99,7 @@ pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReas
     );
     assert_eq!(
         filled_fields(&overview(HOST_HEADER)),
-        "at counts may_change role serves version zxid"
+        "at counts may_change password_verified role serves version zxid"
     );
     let file = home.path().join("credentials").display().to_string();
     fs::write(&file, "ann:secret").expect("write the file");
@@ -161,7 +161,7 @@ pub(crate) fn wiped_member_hides_the_membership() -> Result<(), SkipReason> {
     let overview = |headers| Value::from(get(&port, headers, "overview").parse_json());
     assert_eq!(
         filled_fields(&overview(HOST_HEADER)),
-        "at counts may_change role serves since_ms version zxid"
+        "at counts may_change password_verified role serves since_ms version zxid"
     );
     assert!(overview(AUTHENTICATED_HEADERS)["cluster"]["config"].is_string());
     let znode = get(&port, HOST_HEADER, "znode?path=/zookeeper/config");
