@@ -8,6 +8,7 @@ use ox_toolkit::file_type::FileKind;
 use ox_toolkit::missing_logs::describe_missing_logs;
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
+use ox_txnlog::quarantine::QUARANTINE_DIR_NAME;
 
 use crate::doctor::resolve_server_dirs;
 
@@ -77,11 +78,16 @@ impl DataFiles {
         let mut state = self
             .load_latest()
             .map_err(|error| match error.downcast_ref() {
+                Some(DirectoryError::NoLogs(dir)) if dir.iter().any(|name| name == QUARANTINE_DIR_NAME) => format!(
+                    "{} contains no transaction logs. With a separate dataLogDir, they are in the \
+                     quarantine entry of the same name there; pass that to 'oxkeeper compare' with \
+                     --data-log-dir",
+                    dir.display()
+                )
+                .into(),
                 Some(DirectoryError::NoLogs(dir)) => format!(
                     "{} contains snapshots but no transaction logs, which may be in a separate \
-                 dataLogDir; pass the server's zoo.cfg instead. For a quarantine entry, make it \
-                 the first target, and pass the entry of the same name in dataLogDir with \
-                 --data-log-dir",
+                 dataLogDir; pass the server's zoo.cfg instead",
                     dir.display()
                 )
                 .into(),
