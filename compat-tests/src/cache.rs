@@ -119,9 +119,10 @@ pub fn prometheus_bin_dir() -> Result<PathBuf, SkipReason> {
 pub fn chromium_paths() -> Result<(PathBuf, PathBuf), SkipReason> {
     let root = unpacked_packages_dir("browser")?;
     let own = root.join("usr/lib/chromium/chromium");
-    let program = match own.exists() {
-        true => own,
-        false => PathBuf::from("/usr/lib/chromium/chromium"),
+    let program = if own.exists() {
+        own
+    } else {
+        PathBuf::from("/usr/lib/chromium/chromium")
     };
     Ok((
         program,

@@ -92,9 +92,10 @@ impl WriteLoad {
             return Err(progress);
         };
         progress.prepared = progress.create_base_znodes(&mut client).is_ok();
-        match progress.prepared {
-            true => Ok((client, progress)),
-            false => Err(progress),
+        if progress.prepared {
+            Ok((client, progress))
+        } else {
+            Err(progress)
         }
     }
 

@@ -160,9 +160,10 @@ fn exposed_items(mut signatures: Vec<String>) -> BTreeSet<String> {
         let owner = type_path.find(own.as_str()).map(|it| shorten(it.as_str()));
         let (before, after) = (&text[..own.start()], &text[own.end()..]);
         // In a method of `()`, the first path is a parameter's type and not the item's own.
-        let item = match before.contains("()::") {
-            true => shorten(text),
-            false => format!("{}{}{}", shorten(before), own.as_str(), shorten(after)),
+        let item = if before.contains("()::") {
+            shorten(text)
+        } else {
+            format!("{}{}{}", shorten(before), own.as_str(), shorten(after))
         };
         let owner = owner.unwrap_or_else(|| own.as_str().to_owned());
         by_owner.entry(owner).or_default().push(item);

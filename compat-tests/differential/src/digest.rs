@@ -37,9 +37,10 @@ fn node_digest(path: &[u8], node: &RawZnode, transcript: &Transcript) -> Option<
         .split_at_checked(node.data.len().checked_sub(STAT_BYTES)?)?;
     let stat = JuteReader(stat).read_stat();
     let hidden = stat.ephemeral_owner == 0 && stat.czxid != 0;
-    let owner = match hidden {
-        true => stored_ephemeral_owner(path, &stat, transcript)?,
-        false => stat.ephemeral_owner,
+    let owner = if hidden {
+        stored_ephemeral_owner(path, &stat, transcript)?
+    } else {
+        stat.ephemeral_owner
     };
     // The client-visible cversion counts both child creations and child deletions.
     let cversion = stat.cversion.wrapping_add(stat.num_children) / 2;
@@ -102,9 +103,12 @@ fn may_create(record: &[RequestField], path: &[u8]) -> bool {
     let number = path.strip_prefix(expected.as_slice());
     let is_sequential = matches!(find_int_field(record, "flags"), Some(2 | 3 | 6));
     find_int_field(record, "type").is_some_and(|opcode| opcodes.contains(&opcode))
-        && number.is_some_and(|number| match is_sequential {
-            true => number.len() == 10 && number.iter().all(u8::is_ascii_digit),
-            false => number.is_empty(),
+        && number.is_some_and(|number| {
+            if is_sequential {
+                number.len() == 10 && number.iter().all(u8::is_ascii_digit)
+            } else {
+                number.is_empty()
+            }
         })
 }
 

@@ -202,9 +202,10 @@ fn is_compared_by_value(line: &str) -> bool {
 /// Normalizes a line of `mntr`.
 fn normalize_mntr_line(line: &str) -> String {
     let (key, value) = line.split_once('\t').unwrap_or((line, ""));
-    match EXACT_MATCH_MNTR_KEYS.contains(&key) {
-        true => format!("{key} {value}"),
-        false => key.to_owned(),
+    if EXACT_MATCH_MNTR_KEYS.contains(&key) {
+        format!("{key} {value}")
+    } else {
+        key.to_owned()
     }
 }
 
@@ -213,9 +214,10 @@ fn normalize_mntr_line(line: &str) -> String {
 fn normalize_report<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
     let (mut clients, mut others) = (Vec::new(), Vec::new());
     for line in lines {
-        match line.starts_with(" /") {
-            true => clients.push(mask_numbers(line)),
-            false => others.push(normalize_report_line(line)),
+        if line.starts_with(" /") {
+            clients.push(mask_numbers(line))
+        } else {
+            others.push(normalize_report_line(line))
         }
     }
     clients.sort();

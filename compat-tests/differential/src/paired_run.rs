@@ -57,9 +57,12 @@ impl ClusterPair {
             opened_session_ids(&reference.transcript),
             opened_session_ids(&candidate.transcript),
         );
-        self.run_on_both_clusters(|target| match target.is_reference {
-            true => target.reset_state(&one),
-            false => target.reset_state(&other),
+        self.run_on_both_clusters(|target| {
+            if target.is_reference {
+                target.reset_state(&one)
+            } else {
+                target.reset_state(&other)
+            }
         })?;
         Ok(difference)
     }

@@ -157,9 +157,10 @@ fn replace_dir(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("list the directory") {
         let entry = entry.expect("a directory entry");
         let (from, to) = (entry.path(), to.join(entry.file_name()));
-        match from.is_dir() {
-            true => replace_dir(&from, &to),
-            false => drop(fs::copy(from, to).expect("copy the file")),
+        if from.is_dir() {
+            replace_dir(&from, &to);
+        } else {
+            fs::copy(from, to).expect("copy the file");
         }
     }
 }

@@ -323,9 +323,12 @@ fn snapshot_comparisons_match() -> Result<(), SkipReason> {
         ));
     }
     compare_tool_outputs(home.path(), &jobs, |text| {
-        let lines = text.lines().map(|line| match line.ends_with(" seconds") {
-            true => line.rsplit_once(" in ").map_or(line, |(what, _)| what),
-            false => line,
+        let lines = text.lines().map(|line| {
+            if line.ends_with(" seconds") {
+                line.rsplit_once(" in ").map_or(line, |(what, _)| what)
+            } else {
+                line
+            }
         });
         lines.collect::<Vec<_>>().join("\n")
     })

@@ -167,10 +167,10 @@ fn members_answer_four_letter_words() -> Result<(), SkipReason> {
             ("pending_syncs", "0"),
         ];
         for (key, expected) in of_leader {
-            match leads {
-                true => wait_for(key, || (value(key)? == expected).then_some(())),
-                false if key == "synced_observers" => {}
-                false => assert_eq!(value(key), None, "{key} at server {sid}"),
+            if leads {
+                wait_for(key, || (value(key)? == expected).then_some(()))
+            } else if key != "synced_observers" {
+                assert_eq!(value(key), None, "{key} at server {sid}");
             }
         }
         for key in ["leader_uptime", "last_proposal_size", "min_proposal_size"] {
@@ -195,9 +195,10 @@ fn members_answer_four_letter_words() -> Result<(), SkipReason> {
 
         let dump = ensemble.send_four_letter_word(sid, "dump");
         let sessions = dump.lines().nth(1).expect("a line of sessions");
-        match leads {
-            true => assert!(sessions.starts_with("Session Sets ("), "{dump}"),
-            false => assert_eq!(sessions, "Global Sessions(4):", "{dump}"),
+        if leads {
+            assert!(sessions.starts_with("Session Sets ("), "{dump}")
+        } else {
+            assert_eq!(sessions, "Global Sessions(4):", "{dump}")
         }
         let ids: Vec<_> = clients.iter().map(|client| client.session).collect();
         for id in ids {

@@ -100,9 +100,10 @@ impl FloodState {
         // A burst delays responses, and must not trigger the next burst.
         let (mut answered, mut is_recovering) = (Instant::now(), false);
         while !self.is_stopped.load(Ordering::Relaxed) {
-            let window = match is_recovering || answered.elapsed() < STALL_THRESHOLD {
-                true => STEADY_WRITES_IN_FLIGHT,
-                false => MAX_WRITES_IN_FLIGHT,
+            let window = if is_recovering || answered.elapsed() < STALL_THRESHOLD {
+                STEADY_WRITES_IN_FLIGHT
+            } else {
+                MAX_WRITES_IN_FLIGHT
             };
             if in_flight < window {
                 client.send(op::SET_DATA, &write);

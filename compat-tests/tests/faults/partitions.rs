@@ -136,9 +136,10 @@ pub(crate) fn run_partition_scenarios(load: Load) -> Result<(), SkipReason> {
 /// Returns the members in random order. In every other round the leader comes first.
 fn shuffle_members(ensemble: &EnsembleUnderLoad, rng: &mut StdRng) -> [ServerId; 3] {
     let mut sids = vec![1, 2, 3];
-    let first = match rng.random_bool(0.5) {
-        true => ensemble.ensemble.wait_for_leader(),
-        false => *sids.choose(rng).expect("three"),
+    let first = if rng.random_bool(0.5) {
+        ensemble.ensemble.wait_for_leader()
+    } else {
+        *sids.choose(rng).expect("three")
     };
     sids.retain(|sid| *sid != first);
     if rng.random_bool(0.5) {

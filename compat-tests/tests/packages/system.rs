@@ -114,11 +114,12 @@ impl Drop for TestContainer {
 /// Returns the cache directory `name`, which `fetch/packages.sh` populates.
 pub(crate) fn find_download_dir(name: &str) -> Result<PathBuf, SkipReason> {
     let dir = cache::cache_dir().join(name);
-    match dir.join(".stamp").exists() {
-        true => Ok(dir),
-        false => Err(SkipReason(format!(
+    if dir.join(".stamp").exists() {
+        Ok(dir)
+    } else {
+        Err(SkipReason(format!(
             "no {name}: run compat-tests/fetch.sh packages"
-        ))),
+        )))
     }
 }
 

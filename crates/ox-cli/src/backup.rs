@@ -314,9 +314,10 @@ fn print_lines(lines: &[String], out: &mut impl Write) -> io::Result<()> {
 
 fn report_warnings(warnings: &[String]) -> ToolOutcome {
     print_warnings(warnings);
-    match warnings.is_empty() {
-        true => ToolOutcome::Good,
-        false => ToolOutcome::Bad,
+    if warnings.is_empty() {
+        ToolOutcome::Good
+    } else {
+        ToolOutcome::Bad
     }
 }
 
@@ -349,8 +350,9 @@ fn verify_backups(
     for text in &wrong {
         eprintln!("{}", escape_message(&inputs.name_streams(text)));
     }
-    Ok(match wrong.is_empty() {
-        true => ToolOutcome::Good,
-        false => ToolOutcome::Bad,
+    Ok(if wrong.is_empty() {
+        ToolOutcome::Good
+    } else {
+        ToolOutcome::Bad
     })
 }

@@ -120,9 +120,10 @@ pub(crate) fn run(command: &ClusterCommand) -> ExitCode {
         // Do not wait for pending DNS lookups.
         runtime.shutdown_background();
         let outcome = outcome?;
-        let written = match arguments.json {
-            true => writeln!(out, "{}", outcome.json),
-            false => write!(out, "{}", outcome.text),
+        let written = if arguments.json {
+            writeln!(out, "{}", outcome.json)
+        } else {
+            write!(out, "{}", outcome.text)
         };
         ignore_broken_pipe(written.and_then(|()| out.flush()))?;
         output::print_warnings(&outcome.warnings);

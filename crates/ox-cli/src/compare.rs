@@ -41,9 +41,10 @@ fn compare_within(limit: Option<u64>, arguments: CompareArgs) -> Result<ExitCode
             warnings: Vec::new(),
         };
         let kinds = [&arguments.left, &arguments.right].map(TargetKind::of);
-        match kinds.contains(&TargetKind::Servers) {
-            true => live::compare(&arguments, &mut report)?,
-            false => files::compare(&arguments, &mut report)?,
+        if kinds.contains(&TargetKind::Servers) {
+            live::compare(&arguments, &mut report)?
+        } else {
+            files::compare(&arguments, &mut report)?
         }
         report.finish()
     })

@@ -34,9 +34,10 @@ pub(crate) async fn is_own_membership(
     let is_named = |ip: &IpAddr| named.contains(ip) || is_local(ip) && named.iter().any(is_local);
     let config = EnsembleConfig::parse(znode).unwrap_or_default();
     for member in config.members.values() {
-        let client = match uses_tls {
-            true => member.secure_client.as_ref(),
-            false => member.client.as_ref(),
+        let client = if uses_tls {
+            member.secure_client.as_ref()
+        } else {
+            member.client.as_ref()
         };
         if client.is_some_and(|client| client.port != server.port) {
             continue;

@@ -90,9 +90,12 @@ fn copy(arguments: &CopyArgs, out: &mut BufferedStdout) -> Result<ExitCode, Call
             before_pass = after_pass;
             progress.set_message("verifying".into());
             let mut copied = spool.reader()?;
-            let compare = |znode: StoredZnode| match copied.next_equals(&znode)? {
-                true => Ok(()),
-                false => Err(changed_error(&znode.path)),
+            let compare = |znode: StoredZnode| {
+                if copied.next_equals(&znode)? {
+                    Ok(())
+                } else {
+                    Err(changed_error(&znode.path))
+                }
             };
             source.read(compare).await?;
         }
@@ -201,9 +204,10 @@ impl<'a> Source<'a> {
         let root = client.children(path::ROOT_PATH, false).await;
         let names = root.map_err(|error| operation_error("/", &error))?.children;
         // Oxkeeper does not list its virtual /keeper, and one that a client created has a czxid.
-        let keeper = match names.iter().any(|name| name == path::name(KEEPER_PATH)) {
-            true => client.exists(KEEPER_PATH, false).await,
-            false => Ok(None),
+        let keeper = if names.iter().any(|name| name == path::name(KEEPER_PATH)) {
+            client.exists(KEEPER_PATH, false).await
+        } else {
+            Ok(None)
         };
         let kind = match keeper.map_err(|error| operation_error(KEEPER_PATH, &error))? {
             Some(Stat { czxid: 0, .. }) => SourceKind::ClickHouseKeeper,

@@ -195,9 +195,10 @@ struct RepairOutcome {
 
 impl RepairOutcome {
     fn exit_code(&self) -> ExitCode {
-        match self.plan.is_some() && self.quarantined.is_none() {
-            true => ExitCode::from(EXIT_UNCONFIRMED),
-            false => ExitCode::SUCCESS,
+        if self.plan.is_some() && self.quarantined.is_none() {
+            ExitCode::from(EXIT_UNCONFIRMED)
+        } else {
+            ExitCode::SUCCESS
         }
     }
 
@@ -219,9 +220,10 @@ fn run_repair(
     out: &mut impl Write,
 ) -> Result<RepairOutcome, CallerError> {
     // Lock before planning, so that the plan is still valid when it is applied.
-    let reserved = match confirmed {
-        true => Some(DirectoryLock::acquire(server_dirs).map_err(|refusal| refusal.to_string())?),
-        false => None,
+    let reserved = if confirmed {
+        Some(DirectoryLock::acquire(server_dirs).map_err(|refusal| refusal.to_string())?)
+    } else {
+        None
     };
     let plan = match RepairPlan::new(id, server_dirs) {
         Ok(plan) => plan,
@@ -274,9 +276,10 @@ fn print_report(
     json: bool,
     out: &mut output::BufferedStdout,
 ) -> std::io::Result<()> {
-    let printed = match json {
-        true => report.print_json(out),
-        false => report.print_text(out),
+    let printed = if json {
+        report.print_json(out)
+    } else {
+        report.print_text(out)
     };
     ignore_broken_pipe(printed.and_then(|()| out.flush()))?;
     for why in &report.unchecked {

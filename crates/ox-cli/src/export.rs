@@ -76,9 +76,10 @@ pub(crate) fn run(arguments: &ExportArgs) -> ExitCode {
                 write_json_line(&mut io::stderr(), &summary.to_json(arguments))?;
             }
         }
-        Ok(match summary.warnings.is_empty() {
-            true => ToolOutcome::Good,
-            false => ToolOutcome::Bad,
+        Ok(if summary.warnings.is_empty() {
+            ToolOutcome::Good
+        } else {
+            ToolOutcome::Bad
         })
     })
 }

@@ -95,9 +95,10 @@ pub(crate) fn run(arguments: &LogArgs) -> ExitCode {
         LogCommand::Follow(selection) => follow_logs(selection, out),
         LogCommand::Recover { log, new, json } => {
             let recovered = recover_log(log, new)?;
-            match json {
-                true => write_json_line(out, &recovery_to_json(&recovered, new))?,
-                false => writeln!(out, "{recovered}")?,
+            if *json {
+                write_json_line(out, &recovery_to_json(&recovered, new))?
+            } else {
+                writeln!(out, "{recovered}")?
             }
             Ok(match recovered.stopped {
                 Some(_) => ToolOutcome::Bad,

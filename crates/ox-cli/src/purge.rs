@@ -37,11 +37,10 @@ pub(crate) fn run(arguments: &PurgeArgs) -> ExitCode {
         Ok(deleted) => {
             let mut out = std::io::stdout();
             for path in deleted {
-                let written = match arguments.json {
-                    true => {
-                        write_json_line(&mut out, &json!({ "deleted": path.to_string_lossy() }))
-                    }
-                    false => writeln!(out, "Removing file: {}", path.display()),
+                let written = if arguments.json {
+                    write_json_line(&mut out, &json!({ "deleted": path.to_string_lossy() }))
+                } else {
+                    writeln!(out, "Removing file: {}", path.display())
                 };
                 if written.is_err() {
                     return ExitCode::FAILURE;

@@ -43,14 +43,13 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
         if !arguments.yes {
             let preview =
                 recover::preview_recovery(&place, &settings).map_err(|it| it.to_string())?;
-            ignore_broken_pipe(match arguments.json {
-                true => {
-                    write_json_line(out, &json!({"applied": false, "plan": preview.to_string()}))
-                }
-                false => writeln!(
+            ignore_broken_pipe(if arguments.json {
+                write_json_line(out, &json!({"applied": false, "plan": preview.to_string()}))
+            } else {
+                writeln!(
                     out,
                     "{preview}Nothing was changed. To proceed, stop all members and add --yes."
-                ),
+                )
             })?;
             return Ok(ExitCode::from(EXIT_UNCONFIRMED));
         }

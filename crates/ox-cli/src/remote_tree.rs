@@ -64,25 +64,25 @@ pub(crate) async fn open_session(target: &ServerTarget) -> Result<Client, Caller
 
 /// Rejects paths in the reserved `/zookeeper` subtree.
 pub(crate) fn reject_reserved_path(subtree_root: &str) -> Result<(), CallerError> {
-    match subtree_root == path::ZOOKEEPER_PATH || subtree_root.starts_with("/zookeeper/") {
-        true => {
-            Err("the /zookeeper subtree is reserved for the servers; choose another znode".into())
-        }
-        false => Ok(()),
+    if subtree_root == path::ZOOKEEPER_PATH || subtree_root.starts_with("/zookeeper/") {
+        Err("the /zookeeper subtree is reserved for the servers; choose another znode".into())
+    } else {
+        Ok(())
     }
 }
 
 /// Fails if the server masked the password hash in a digest ACL entry.
 pub(crate) fn reject_masked_acl(znode: &CurrentZnode) -> Result<(), CallerError> {
     let is_masked = |acl: &Acl| acl.id.scheme == "digest" && acl.id.id.ends_with(":x");
-    match znode.acl.iter().any(is_masked) {
-        true => Err(format!(
+    if znode.acl.iter().any(is_masked) {
+        Err(format!(
             "{}: the server masks digest ACL hashes for clients without admin permission; pass \
              credentials that have it with --digest-auth-file, or read from the dataDir instead",
             escape_for_display(&znode.path)
         )
-        .into()),
-        false => Ok(()),
+        .into())
+    } else {
+        Ok(())
     }
 }
 

@@ -48,12 +48,13 @@ pub(crate) fn run(arguments: &RepairFromPeersArgs) -> ExitCode {
         } else {
             ("absent", format!("There is no repair request for {shown}."))
         };
-        match arguments.json {
-            true => write_json_line(
+        if arguments.json {
+            write_json_line(
                 out,
                 &json!({"dataDir": shown.to_string(), "result": result}),
-            )?,
-            false => writeln!(out, "{}", escape_message(&text))?,
+            )?
+        } else {
+            writeln!(out, "{}", escape_message(&text))?
         }
         Ok(ExitCode::SUCCESS)
     })

@@ -63,11 +63,10 @@ pub(crate) struct RestoreArgs {
 
 /// Parses and validates a znode path.
 pub(crate) fn parse_znode_path(text: &str) -> Result<String, String> {
-    match path::is_valid(text) {
-        true => Ok(text.to_owned()),
-        false => Err(
-            "expected an absolute znode path without a trailing slash, such as /app/config".into(),
-        ),
+    if path::is_valid(text) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected an absolute znode path without a trailing slash, such as /app/config".into())
     }
 }
 
@@ -98,9 +97,10 @@ fn run_restore(
     let target = target
         .map(|dir| RestoreTarget::validate_dir(dir, &source))
         .transpose()?;
-    let end = match are_backups {
-        true => check_chain(inputs.paths.iter().map(PathBuf::as_path))?,
-        false => Zxid::ZERO,
+    let end = if are_backups {
+        check_chain(inputs.paths.iter().map(PathBuf::as_path))?
+    } else {
+        Zxid::ZERO
     };
     let progress = ProgressIndicator::show("reading");
     let mut past = match arguments.at {

@@ -118,9 +118,10 @@ pub(crate) fn run(arguments: &SnapshotArgs) -> ExitCode {
                 ComparisonScope::Everything,
                 |difference| {
                     verdict = ToolOutcome::Bad;
-                    match json {
-                        true => write_json_line(out, &difference),
-                        false => writeln!(out, "{difference}"),
+                    if *json {
+                        write_json_line(out, &difference)
+                    } else {
+                        writeln!(out, "{difference}")
                     }
                 },
             )?;

@@ -104,13 +104,12 @@ fn resolve_server(
 /// Returns the mode in the server's `srvr` response.
 fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<String, Failure> {
     let response = query(server, "srvr", tls).map_err(|error| {
-        let advice = match tls.is_some() && error.kind() != ErrorKind::ConnectionRefused {
-            true => {
-                "\nThe port requires TLS. If the server does not accept its own certificate \
+        let advice = if tls.is_some() && error.kind() != ErrorKind::ConnectionRefused {
+            "\nThe port requires TLS. If the server does not accept its own certificate \
                  as a client certificate, set -Dzookeeper.ssl.keyStore.location and \
                  .password, and the matching trustStore properties, in CLIENT_JVMFLAGS."
-            }
-            false => "",
+        } else {
+            ""
         };
         (NO_RESPONSE_MESSAGE, format!("{server}: {error}{advice}"))
     })?;

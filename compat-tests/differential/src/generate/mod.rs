@@ -227,9 +227,10 @@ impl ScriptGenerator {
     /// Excluded::ExceptionInMulti for malformed limits), because the responses would otherwise be
     /// nondeterministic.
     fn pipeline_depth(&mut self, connection: ConnectionLabel, max_depth: usize) -> usize {
-        match self.clients[connection].left || self.rng.has_quota {
-            true => 1,
-            false => self.rng.random_between(1, max_depth),
+        if self.clients[connection].left || self.rng.has_quota {
+            1
+        } else {
+            self.rng.random_between(1, max_depth)
         }
     }
 

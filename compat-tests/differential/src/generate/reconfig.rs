@@ -47,9 +47,10 @@ impl ScriptRng {
     /// valid reconfig requests, because those would then succeed.
     pub(super) fn pick_credentials(&mut self) -> &'static [u8] {
         let user = self.choose(USER_CREDENTIALS);
-        match self.reconfigures && user.starts_with(b"super:secret") {
-            true => b"u2:p2",
-            false => user,
+        if self.reconfigures && user.starts_with(b"super:secret") {
+            b"u2:p2"
+        } else {
+            user
         }
     }
 

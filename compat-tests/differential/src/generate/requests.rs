@@ -170,9 +170,10 @@ impl ScriptRng {
 
     /// Returns a path that is likely, but not certain, to have a watch.
     fn generate_watch_path_field(&mut self) -> RequestField {
-        match self.percent_chance(40) {
-            true => text_field("path", "/a"),
-            false => self.generate_path_field(),
+        if self.percent_chance(40) {
+            text_field("path", "/a")
+        } else {
+            self.generate_path_field()
         }
     }
 
@@ -193,9 +194,10 @@ impl ScriptRng {
     fn generate_multi_body(&mut self, opcodes: &[(u32, i32)]) -> Vec<RequestField> {
         let count = self.choose_weighted(&[(1, 0), (3, 1), (5, 2), (5, 3), (3, 4), (1, 6)]);
         // Excluded::MultiUnderQuota
-        let count = match self.has_quota && opcodes == MULTI_OPCODES {
-            true => count.min(1),
-            false => count,
+        let count = if self.has_quota && opcodes == MULTI_OPCODES {
+            count.min(1)
+        } else {
+            count
         };
         let mut records = Vec::new();
         for _ in 0..count {

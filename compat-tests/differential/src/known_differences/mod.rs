@@ -389,9 +389,10 @@ impl IntentionalDifference {
         match self.reference {
             ReferenceBehavior::RespondsIfStandalone(_) if 1 < servers => ReferenceBehavior::NotSent,
             ReferenceBehavior::RespondsBefore(since, theirs) => {
-                match ApacheVersion::reference() < since {
-                    true => ReferenceBehavior::Responds(theirs),
-                    false => ReferenceBehavior::Nondeterministic,
+                if ApacheVersion::reference() < since {
+                    ReferenceBehavior::Responds(theirs)
+                } else {
+                    ReferenceBehavior::Nondeterministic
                 }
             }
             reference => reference,

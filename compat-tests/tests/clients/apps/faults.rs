@@ -116,9 +116,10 @@ fn kill_and_await_expiry(run: &mut ScenarioRun, name: &str) -> String {
     run.measure_stall();
     let line = run.processes.kill(name);
     run.retry_until_ok(|run| {
-        match servers::ephemeral_owners(&run.ensemble)?.is_superset(&before) {
-            true => Err(format!("no session of {name} has expired yet")),
-            false => Ok(()),
+        if servers::ephemeral_owners(&run.ensemble)?.is_superset(&before) {
+            Err(format!("no session of {name} has expired yet"))
+        } else {
+            Ok(())
         }
     });
     run.wait_for_connected_sessions();

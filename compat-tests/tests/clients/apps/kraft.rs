@@ -93,9 +93,12 @@ fn check_dual_write(run: &mut ScenarioRun) {
     };
     let before = topics(run);
     run.trigger_zookeeper_operation();
-    run.retry_until_ok(|run| match before.len() < topics(run).len() {
-        true => Ok(()),
-        false => Err(format!("ZooKeeper has only the topics {before:?}")),
+    run.retry_until_ok(|run| {
+        if before.len() < topics(run).len() {
+            Ok(())
+        } else {
+            Err(format!("ZooKeeper has only the topics {before:?}"))
+        }
     });
     run.steps
         .report_step("the controller has written it to ZooKeeper too");

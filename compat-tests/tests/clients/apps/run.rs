@@ -89,9 +89,12 @@ impl ScenarioRun {
 
     #[track_caller]
     pub(crate) fn wait_for_log(&mut self, name: &str, text: &str) {
-        self.retry_until_ok(|run| match run.processes.read_log(name).contains(text) {
-            true => Ok(()),
-            false => Err(format!("{name} has not logged {text:?}")),
+        self.retry_until_ok(|run| {
+            if run.processes.read_log(name).contains(text) {
+                Ok(())
+            } else {
+                Err(format!("{name} has not logged {text:?}"))
+            }
         });
     }
 

@@ -43,9 +43,10 @@ pub(crate) fn ephemeral_owners(ensemble: &Ensemble) -> Result<SessionIds, String
         .filter(|(line, next)| line.starts_with("0x") && next.starts_with("\t/"))
         .map(|(line, _)| line.trim_end_matches(':').to_owned())
         .collect();
-    match owners.is_empty() {
-        true => Err(format!("no ephemeral znodes in {dump}")),
-        false => Ok(owners),
+    if owners.is_empty() {
+        Err(format!("no ephemeral znodes in {dump}"))
+    } else {
+        Ok(owners)
     }
 }
 

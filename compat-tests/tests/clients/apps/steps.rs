@@ -68,9 +68,10 @@ impl StepReporter {
             table,
             ..
         } = self.row;
-        let mut cells = vec![match has_passed {
-            true => self.done.to_string(),
-            false => format!("FAILED after {}", self.done),
+        let mut cells = vec![if has_passed {
+            self.done.to_string()
+        } else {
+            format!("FAILED after {}", self.done)
         }];
         cells.extend(self.measurements.clone());
         if *table == ResultTable::Moves {

@@ -26,11 +26,12 @@ pub(crate) fn require_full_suite() -> Result<(), SkipReason> {
 pub(crate) fn require_download(name: &str) -> Result<PathBuf, SkipReason> {
     require_full_suite()?;
     let directory = cache::cache_dir().join(name);
-    match directory.join(".stamp").exists() {
-        true => Ok(directory),
-        false => Err(SkipReason(format!(
+    if directory.join(".stamp").exists() {
+        Ok(directory)
+    } else {
+        Err(SkipReason(format!(
             "no {name} in the cache directory: run compat-tests/fetch.sh clickhouse"
-        ))),
+        )))
     }
 }
 

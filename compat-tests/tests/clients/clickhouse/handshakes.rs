@@ -63,9 +63,10 @@ pub(crate) struct ExtendedClient {
 
 impl ExtendedClient {
     pub(crate) fn connect(server: &Server, protocol: Protocol) -> Self {
-        let (version, flags) = match protocol.xid_64 {
-            true => (11, vec![u8::from(protocol.compression)]),
-            false => (10, vec![]),
+        let (version, flags) = if protocol.xid_64 {
+            (11, vec![u8::from(protocol.compression)])
+        } else {
+            (10, vec![])
         };
         let (stream, echoed, session) = handshake(server, version, &flags);
         assert!(echoed == version && session != 0, "{echoed}, {session}");
@@ -73,9 +74,10 @@ impl ExtendedClient {
     }
 
     pub(crate) fn send(&mut self, xid: i64, opcode: i32, body: &JuteWriter) {
-        let header = match self.protocol.xid_64 {
-            true => JuteWriter::new().write_long(xid),
-            false => JuteWriter::new().write_int(xid.try_into().expect("a 32-bit xid")),
+        let header = if self.protocol.xid_64 {
+            JuteWriter::new().write_long(xid)
+        } else {
+            JuteWriter::new().write_int(xid.try_into().expect("a 32-bit xid"))
         };
         let mut bytes = header.write_int(opcode).write_raw(&body.0).into_frame();
         if self.protocol.compression {
@@ -119,9 +121,10 @@ impl ExtendedClient {
         }
         assert_eq!(frame.len(), 4 + length(&frame), "a block spans two frames");
         let mut fields = JuteReader(&frame[4..]);
-        let received = match self.protocol.xid_64 {
-            true => fields.read_long(),
-            false => fields.read_int().into(),
+        let received = if self.protocol.xid_64 {
+            fields.read_long()
+        } else {
+            fields.read_int().into()
         };
         let _zxid = fields.read_long();
         assert_eq!((received, fields.read_int()), (xid, error));
@@ -142,9 +145,10 @@ pub(crate) fn extended_handshakes_carry_a_session() -> Result<(), SkipReason> {
     rand::rng().fill(&mut value[..600_000]);
     for protocol in [COMPRESSED, XID_64, COMPRESSED_XID_64] {
         let mut client = ExtendedClient::connect(&server, protocol);
-        let (first, close) = match protocol.xid_64 {
-            true => ((1 << 32) - 4, i64::MAX),
-            false => (1, i32::MAX.into()),
+        let (first, close) = if protocol.xid_64 {
+            ((1 << 32) - 4, i64::MAX)
+        } else {
+            (1, i32::MAX.into())
         };
         let auth = JuteWriter::new().write_int(0).write_string("digest");
         client.send(-4, op::AUTH, &auth.write_string("ann:secret"));

@@ -86,12 +86,11 @@ fn count_requests(protocol: Protocol, extensions: bool) -> Result<[u64; 3], Skip
     let drop = clickhouse.run("DROP TABLE db.replicated SYNC").requests;
     assert!(admin().get("/tables/replicated").is_none());
 
-    let transaction = match extensions {
-        true => run_transactions(&mut clickhouse).to_string(),
-        false => {
-            clickhouse.assert_fails("BEGIN TRANSACTION", "SUPPORT_IS_DISABLED");
-            "rejected".to_owned()
-        }
+    let transaction = if extensions {
+        run_transactions(&mut clickhouse).to_string()
+    } else {
+        clickhouse.assert_fails("BEGIN TRANSACTION", "SUPPORT_IS_DISABLED");
+        "rejected".to_owned()
     };
     assert_eq!(clickhouse.session_count(), 1);
     let counts = [insert, scan.requests, delete, create, drop];

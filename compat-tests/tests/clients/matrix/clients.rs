@@ -79,9 +79,10 @@ pub(crate) fn all_clients() -> Vec<ClientLibrary> {
                 let jars = cache::server_jars(version)?;
                 prepare_java_program(home, "java".into(), &jars, "Plain")
             });
-            match version == ApacheVersion::reference() {
-                true => client.include_in_quick_run(),
-                false => client,
+            if version == ApacheVersion::reference() {
+                client.include_in_quick_run()
+            } else {
+                client
             }
         })
         .collect();

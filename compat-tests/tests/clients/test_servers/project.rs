@@ -167,12 +167,13 @@ pub(crate) fn library_source_path(relative_path: &str) -> PathBuf {
 /// Returns the directory of the tools that `fetch.sh` downloaded for a language.
 pub(crate) fn tools_dir(language: &str) -> Result<PathBuf, SkipReason> {
     let dir = cache::cache_dir().join("test-servers").join(language);
-    match dir.join(".stamp").exists() {
-        true => Ok(dir),
-        false => Err(SkipReason(format!(
+    if dir.join(".stamp").exists() {
+        Ok(dir)
+    } else {
+        Err(SkipReason(format!(
             "{} is missing or incomplete: run compat-tests/fetch.sh",
             dir.display()
-        ))),
+        )))
     }
 }
 

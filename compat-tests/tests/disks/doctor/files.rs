@@ -102,9 +102,10 @@ impl DataDirFixture {
             id
         });
         let found: BTreeSet<_> = found.collect();
-        match found.is_empty() {
-            true => assert_eq!((text.code, &*text.out, &*text.err), (Some(0), "", "")),
-            false => assert!([Some(3), Some(4)].contains(&text.code), "{text:?}"),
+        if found.is_empty() {
+            assert_eq!((text.code, &*text.out, &*text.err), (Some(0), "", ""))
+        } else {
+            assert!([Some(3), Some(4)].contains(&text.code), "{text:?}")
         }
         found
     }
@@ -143,12 +144,11 @@ fn read_all_files(data: &DataDirFixture) -> BTreeSet<(PathBuf, Vec<u8>)> {
     while let Some(dir) = dirs.pop() {
         for entry in fs::read_dir(dir).expect("list the directory") {
             let path = entry.expect("readable").path();
-            match path.is_dir() {
-                true => dirs.push(path),
-                false => {
-                    let content = fs::read(&path).expect("read the file");
-                    found.insert((path, content));
-                }
+            if path.is_dir() {
+                dirs.push(path);
+            } else {
+                let content = fs::read(&path).expect("read the file");
+                found.insert((path, content));
             }
         }
     }

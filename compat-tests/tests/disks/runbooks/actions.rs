@@ -127,9 +127,10 @@ impl SequenceGenerator {
         let stopping = self.started.extract_if(.., |sid| members.contains(sid));
         let stopping: Vec<ServerId> = stopping.collect();
         if !stopping.is_empty() {
-            self.actions.push(match self.random.random() {
-                true => OperatorAction::Stop(stopping),
-                false => OperatorAction::Kill(stopping),
+            self.actions.push(if self.random.random() {
+                OperatorAction::Stop(stopping)
+            } else {
+                OperatorAction::Kill(stopping)
             });
         }
     }

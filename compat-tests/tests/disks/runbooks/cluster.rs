@@ -105,9 +105,10 @@ impl RunbookCluster {
     pub(crate) fn back_up_member(&self, sid: ServerId, name: &str) -> DataDirs {
         let source = self.data_dirs(sid);
         let data = self.scratch_path(&format!("{name}-{sid}/data"));
-        let logs = match source.data == source.logs {
-            true => data.clone(),
-            false => data.with_file_name("logs"),
+        let logs = if source.data == source.logs {
+            data.clone()
+        } else {
+            data.with_file_name("logs")
         };
         let backup = DataDirs { data, logs };
         backup.replace_with(&source);
@@ -127,11 +128,13 @@ impl RunbookCluster {
         for other in self.ensemble.server_ids() {
             let key = format!("server.{other}");
             let line = self.ensemble.server_line(other).to_owned();
-            self.ensemble
-                .update_setup(sid, |setup| match voters.contains(&other) {
-                    true => setup.with_config(&key, &line),
-                    false => setup.without_config(&key),
-                });
+            self.ensemble.update_setup(sid, |setup| {
+                if voters.contains(&other) {
+                    setup.with_config(&key, &line)
+                } else {
+                    setup.without_config(&key)
+                }
+            });
         }
     }
 
@@ -346,9 +349,10 @@ impl RunbookCluster {
             let incomplete = letters.iter_mut().filter(|letter| **letter == missing);
             incomplete.for_each(char::make_ascii_uppercase);
         }
-        match letters.is_empty() {
-            true => "0".to_owned(),
-            false => letters.into_iter().collect(),
+        if letters.is_empty() {
+            "0".to_owned()
+        } else {
+            letters.into_iter().collect()
         }
     }
 

@@ -166,9 +166,10 @@ impl fmt::Display for Schedule {
             Fault::Kill(target) => write!(f, "{target:?}: kill")?,
             Fault::KillWithoutDns => write!(f, "Leader: kill without DNS")?,
         }
-        match self.sync_delay.is_zero() {
-            true => Ok(()),
-            false => write!(f, ", syncs of {:?}", self.sync_delay),
+        if self.sync_delay.is_zero() {
+            Ok(())
+        } else {
+            write!(f, ", syncs of {:?}", self.sync_delay)
         }
     }
 }

@@ -153,9 +153,10 @@ impl Caller {
         &self,
         server: &RunningServer<'_>,
     ) -> impl Iterator<Item = Box<dyn Stream>> {
-        let source = match self.is_proxied && server.configuration.trusts_proxy() {
-            true => REMOTE_ADDRESS,
-            false => self.source,
+        let source = if self.is_proxied && server.configuration.trusts_proxy() {
+            REMOTE_ADDRESS
+        } else {
+            self.source
         };
         let with_certificate = (self.security != TransportSecurity::Plaintext)
             .then_some((&server.secure, self.security));

@@ -103,9 +103,10 @@ fn check_disclosure(
         .filter(|secret| matches!(route.rule, DisclosureRule::ClientPort(it) if it.contains(&secret.class)))
         .map(|secret| &secret.text)
         .collect();
-    match withheld.is_empty() || may_be_stricter {
-        true => Ok(()),
-        false => Err(format!("withholds {withheld:?}")),
+    if withheld.is_empty() || may_be_stricter {
+        Ok(())
+    } else {
+        Err(format!("withholds {withheld:?}"))
     }
 }
 

@@ -296,9 +296,12 @@ impl RouteCase {
                     .collect();
             }
         };
-        let request = |input| match self.is_post {
-            true => (route.to_owned(), Some(input)),
-            false => (format!("{route}?{input}"), None),
+        let request = |input| {
+            if self.is_post {
+                (route.to_owned(), Some(input))
+            } else {
+                (format!("{route}?{input}"), None)
+            }
         };
         caller.send_http_requests(server, port, &inputs.map(request).collect::<Vec<_>>())
     }

@@ -152,9 +152,12 @@ impl Kdc {
     /// `extra_settings` are added after the default settings.
     pub(crate) fn write_krb5_conf(&self, realm: &str, extra_settings: &str) -> String {
         let uses_dns = self.uses_dns;
-        let realms = ALL_REALMS.map(|realm| match uses_dns {
-            true => String::new(),
-            false => format!("{realm} = {{\nkdc = {}\n}}\n", self.address()),
+        let realms = ALL_REALMS.map(|realm| {
+            if uses_dns {
+                String::new()
+            } else {
+                format!("{realm} = {{\nkdc = {}\n}}\n", self.address())
+            }
         });
         let text = format!(
             "[libdefaults]\ndefault_realm = {realm}\ndns_lookup_kdc = {uses_dns}\ndns_lookup_realm = false\n\

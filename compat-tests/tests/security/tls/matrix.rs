@@ -226,9 +226,10 @@ pub(crate) fn check_c_client() -> Result<(), SkipReason> {
         let (is_ok, printed) = run_and_capture_output(command);
         assert!(is_ok, "{printed}");
         let is_in = printed.lines().any(|line| line == "start: ok");
-        let expected: &[&str] = match is_in {
-            true => &["create: ok", "get: the same", "delete: ok", "close: ok"],
-            false => &["start: nothing"],
+        let expected: &[&str] = if is_in {
+            &["create: ok", "get: the same", "delete: ok", "close: ok"]
+        } else {
+            &["start: nothing"]
         };
         for expected in expected {
             assert!(printed.lines().any(|line| line == *expected), "{printed}");

@@ -38,9 +38,10 @@ impl BlockHeader {
         let total = compressed.saturating_add(CHECKSUM_BYTES);
         let is_valid = plain <= MAX_PLAIN_BYTES
             && (HEADER_BYTES..=HEADER_BYTES + get_maximum_output_size(plain)).contains(&total);
-        match is_valid {
-            true => Ok(Some(Self { total, plain })),
-            false => Err(CodecError::BlockSize { compressed, plain }),
+        if is_valid {
+            Ok(Some(Self { total, plain }))
+        } else {
+            Err(CodecError::BlockSize { compressed, plain })
         }
     }
 

@@ -64,9 +64,10 @@ impl Codec {
         if !self.is_established {
             return Err(CodecError::EarlyRequest);
         }
-        let queue = match self.encoding.compression {
-            true => &mut self.compressed,
-            false => &mut self.plain,
+        let queue = if self.encoding.compression {
+            &mut self.compressed
+        } else {
+            &mut self.plain
         };
         queue.tail().extend_from_slice(bytes);
         self.has_requests = true;
@@ -183,9 +184,10 @@ impl Codec {
             }
             let is_complete = self.responses.is_at_frame_end();
             if is_complete || input.is_empty() {
-                match self.encoding.compression && self.is_established {
-                    true => compress_block(&part, self.output.tail()),
-                    false => self.output.tail().extend_from_slice(&part),
+                if self.encoding.compression && self.is_established {
+                    compress_block(&part, self.output.tail())
+                } else {
+                    self.output.tail().extend_from_slice(&part)
                 }
                 part.clear();
                 self.is_established |= is_complete;

@@ -30,9 +30,10 @@ pub struct Encoding {
 impl Encoding {
     /// Returns the protocol version that the connect response must carry.
     pub(crate) fn version(self) -> i32 {
-        match self.xid_64 {
-            true => VERSION_XID_64,
-            false => VERSION_COMPRESSION,
+        if self.xid_64 {
+            VERSION_XID_64
+        } else {
+            VERSION_COMPRESSION
         }
     }
 }

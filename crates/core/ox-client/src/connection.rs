@@ -250,9 +250,10 @@ async fn write_or_flush(
     writer: &mut (impl AsyncWrite + Unpin),
     output: &mut BytesMut,
 ) -> io::Result<bool> {
-    match output.is_empty() {
-        true => writer.flush().await.map(|()| true),
-        false => writer.write_buf(output).await.map(|_| false),
+    if output.is_empty() {
+        writer.flush().await.map(|()| true)
+    } else {
+        writer.write_buf(output).await.map(|_| false)
     }
 }
 

@@ -252,12 +252,13 @@ fn decode_connect_response(input: &mut BytesMut) -> Result<Option<ConnectRespons
     let mut frames = FrameSplitter::new(input, MAX_RESPONSE_SIZE);
     let invalid_response = |_| {
         let kind = io::ErrorKind::InvalidData;
-        Error::Connect(match is_tls_alert {
-            true => io::Error::new(
+        Error::Connect(if is_tls_alert {
+            io::Error::new(
                 kind,
                 "the server requires TLS, but the connection is plaintext",
-            ),
-            false => kind.into(),
+            )
+        } else {
+            kind.into()
         })
     };
     let Some(frame) = frames.next_frame().map_err(invalid_response)? else {

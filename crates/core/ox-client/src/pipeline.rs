@@ -86,9 +86,10 @@ impl Pipeline {
                     Err(error) => return Err(error),
                 }
             }
-            let interest = match self.output.is_empty() {
-                true => Interest::READABLE,
-                false => Interest::READABLE | Interest::WRITABLE,
+            let interest = if self.output.is_empty() {
+                Interest::READABLE
+            } else {
+                Interest::READABLE | Interest::WRITABLE
             };
             if self.stream.ready(interest).await?.is_readable() {
                 self.input.reserve(READ_BUFFER_SIZE);

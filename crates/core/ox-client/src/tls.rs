@@ -85,9 +85,10 @@ pub struct TlsError {
 pub fn describe_handshake_error(error: &HandshakeError) -> String {
     let mut out = String::new();
     for c in error.to_string().chars() {
-        match c.is_control() {
-            true => out.extend(c.escape_default()),
-            false => out.push(c),
+        if c.is_control() {
+            out.extend(c.escape_default())
+        } else {
+            out.push(c)
         }
     }
     if let HandshakeError::Io(cause) = error

@@ -38,9 +38,10 @@ impl AuditSettings {
                 Self::AUDIT_LOGGER_CLASSES[0],
             );
         }
-        let directory = match directory.is_empty() {
-            true => keys::LOG_DIR.default_value(),
-            false => directory.into(),
+        let directory = if directory.is_empty() {
+            keys::LOG_DIR.default_value()
+        } else {
+            directory.into()
         };
         Some(Self { directory })
     }

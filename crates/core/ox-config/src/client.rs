@@ -103,9 +103,12 @@ impl ClientConfig {
             let location = format!("{store}location");
             settings.contains_key(&location)
         });
-        let applies = |flag: &&SystemProperty| match flag.name.starts_with(TRUST_STORE_PREFIX) {
-            true => !named[1],
-            false => named == [false, false],
+        let applies = |flag: &&SystemProperty| {
+            if flag.name.starts_with(TRUST_STORE_PREFIX) {
+                !named[1]
+            } else {
+                named == [false, false]
+            }
         };
         let server_stores = sources.server_stores.iter().filter(applies);
         settings.extend(server_stores.cloned().map(flags::to_setting_entry));
@@ -115,9 +118,10 @@ impl ClientConfig {
 
         check_socket_class(&mut reader);
         let secure = is_secure(&mut reader);
-        let tls = match sources.secure.unwrap_or(secure) {
-            true => tls::build_tls_connector(&mut reader, purpose, key_file),
-            false => None,
+        let tls = if sources.secure.unwrap_or(secure) {
+            tls::build_tls_connector(&mut reader, purpose, key_file)
+        } else {
+            None
         };
         let sasl = match purpose {
             ConnectionPurpose::Session => sasl::read_sasl_identity(&mut reader),
@@ -139,13 +143,14 @@ impl ClientConfig {
             add_prefix(&mut warning.key);
         }
         let (problems, warnings) = (reader.problems, reader.warnings);
-        match problems.is_empty() {
-            true => Ok(Self {
+        if problems.is_empty() {
+            Ok(Self {
                 tls,
                 sasl,
                 warnings,
-            }),
-            false => Err(ConfigErrors { problems, warnings }),
+            })
+        } else {
+            Err(ConfigErrors { problems, warnings })
         }
     }
 }

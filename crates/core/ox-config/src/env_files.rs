@@ -62,9 +62,10 @@ impl EnvFiles {
         let loaded_for = variables.value_or_empty(EnvironmentVariables::LOADED_FOR);
         // The scripts of 0.2 and earlier export these, even if they are empty.
         let mut exported = FLAG_VARIABLES.iter().chain(&["ZOOCFGDIR", "ZOO_LOG_DIR"]);
-        let is_loaded = match loaded_for.is_empty() {
-            true => exported.all(|name| std::env::var_os(name).is_some()),
-            false => is_same_file(loaded_for.as_ref(), config),
+        let is_loaded = if loaded_for.is_empty() {
+            exported.all(|name| std::env::var_os(name).is_some())
+        } else {
+            is_same_file(loaded_for.as_ref(), config)
         };
         if is_loaded || !config.is_file() {
             return Self::default();
@@ -258,9 +259,10 @@ impl EnvFiles {
                 detail.as_deref().unwrap_or_default(),
                 EnvironmentVariables::LOADED_FOR
             );
-            match is_error {
-                true => reader.report_error(problem.origin.clone(), "", text, ""),
-                false => reader.report_warning(problem.origin.clone(), "", text),
+            if is_error {
+                reader.report_error(problem.origin.clone(), "", text, "")
+            } else {
+                reader.report_warning(problem.origin.clone(), "", text)
             }
         }
     }

@@ -99,10 +99,11 @@ impl FourLetterCommand {
 
     /// Returns the response for a command that cannot run while the server is not serving.
     pub fn not_serving_response(self) -> &'static str {
-        match self == Self::Hash {
+        if self == Self::Hash {
             // Apache ZooKeeper omits the newline for `hash`.
-            true => NOT_SERVING_RESPONSE.trim_ascii_end(),
-            false => NOT_SERVING_RESPONSE,
+            NOT_SERVING_RESPONSE.trim_ascii_end()
+        } else {
+            NOT_SERVING_RESPONSE
         }
     }
 }

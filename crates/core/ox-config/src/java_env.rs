@@ -266,12 +266,13 @@ impl ScriptParser<'_> {
         let is_set = variables.assigned.contains_key(name) || std::env::var_os(name).is_some();
         // Appending to an unset variable is the usual way to build a list of flags.
         let is_optional = name == self.target || FLAG_VARIABLES.contains(&name);
-        let value = match variables.marks_unset && !is_set && !is_optional {
-            true => format!(
+        let value = if variables.marks_unset && !is_set && !is_optional {
+            format!(
                 "{UNSET_DELIMITER}{name}={}{UNSET_DELIMITER}",
                 self.file_name()
-            ),
-            false => variables.value_or_empty(name),
+            )
+        } else {
+            variables.value_or_empty(name)
         };
         self.expanded_bytes += value.len();
         if self.expanded_bytes > MAX_EXPANDED_BYTES {

@@ -14,9 +14,10 @@ pub(crate) fn check_entry(entry: &PropertyEntry) -> Vec<String> {
         latin1: _,
         continuation_line: swallowed,
     } = entry;
-    let shown = match is_secret(key) {
-        true => String::new(),
-        false => format!(" (\"{value}\")"),
+    let shown = if is_secret(key) {
+        String::new()
+    } else {
+        format!(" (\"{value}\")")
     };
     let mut warnings = Vec::new();
     for (text, part) in [(key, "key"), (value, "value")] {

@@ -177,8 +177,9 @@ pub(crate) fn resolve_bind_address(
 
 /// Returns the address families to bind. With `preferIPv4Stack`, no port is reachable over IPv6.
 pub(crate) fn read_address_families(reader: &mut ConfigReader) -> AddressFamilies {
-    match reader.is_true(keys::PREFER_IPV4_STACK) {
-        true => AddressFamilies::Ipv4,
-        false => AddressFamilies::Both,
+    if reader.is_true(keys::PREFER_IPV4_STACK) {
+        AddressFamilies::Ipv4
+    } else {
+        AddressFamilies::Both
     }
 }

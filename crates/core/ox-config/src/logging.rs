@@ -185,9 +185,10 @@ fn warn_about_file_appenders(reader: &mut ConfigReader) {
         let Some(Ok(file)) = path.is_file().then(|| text::read(&path)) else {
             continue;
         };
-        let asks_for_file = match path.extension().is_some_and(|it| it == "xml") {
-            true => has_xml_file_appender(&String::from_utf8_lossy(&file.bytes)),
-            false => has_log4j_file_appender(&file.bytes, reader.system_properties()),
+        let asks_for_file = if path.extension().is_some_and(|it| it == "xml") {
+            has_xml_file_appender(&String::from_utf8_lossy(&file.bytes))
+        } else {
+            has_log4j_file_appender(&file.bytes, reader.system_properties())
         };
         if asks_for_file {
             let text = "no effect: the file appender is ignored, and the log goes to standard \

@@ -55,9 +55,10 @@ struct EscapingWriter<'a, 'b>(&'a mut fmt::Formatter<'b>);
 impl fmt::Write for EscapingWriter<'_, '_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for c in text.chars() {
-            match c.is_control() || lint::describe_lookalike_char(c).is_some() {
-                true => write!(self.0, "\\u{:04X}", u32::from(c))?,
-                false => self.0.write_char(c)?,
+            if c.is_control() || lint::describe_lookalike_char(c).is_some() {
+                write!(self.0, "\\u{:04X}", u32::from(c))?
+            } else {
+                self.0.write_char(c)?
             }
         }
         Ok(())

@@ -56,9 +56,10 @@ impl RedactedSettings {
     /// Returns the value of `key` in the configuration file, redacted if it is a secret.
     pub fn file_value(&self, key: &str) -> Option<&str> {
         let value = self.values.get(key)?;
-        Some(match is_secret(key) {
-            true => REDACTED_PLACEHOLDER,
-            false => value.reveal(),
+        Some(if is_secret(key) {
+            REDACTED_PLACEHOLDER
+        } else {
+            value.reveal()
         })
     }
 

@@ -78,9 +78,12 @@ impl SaslSettings {
             keys::ENFORCE_AUTH_SCHEMES,
         ] {
             let required = reader.read_setting(key);
-            let requires_sasl = |value: &str| match key == keys::ENFORCE_AUTH_SCHEMES {
-                true => value.split(',').any(|scheme| scheme.trim() == "sasl"),
-                false => value.eq_ignore_ascii_case("true"),
+            let requires_sasl = |value: &str| {
+                if key == keys::ENFORCE_AUTH_SCHEMES {
+                    value.split(',').any(|scheme| scheme.trim() == "sasl")
+                } else {
+                    value.eq_ignore_ascii_case("true")
+                }
             };
             if let Some(RawSetting { value, origin }) = required
                 && requires_sasl(&value)
@@ -138,9 +141,10 @@ fn warn_if_sasl_is_optional(reader: &mut ConfigReader) {
 fn read_any_sasl_user(reader: &mut ConfigReader, is_scheme_enabled: bool) -> Option<String> {
     let key = keys::LET_ANY_SASL_USER_DO_X;
     let RawSetting { value, origin } = reader.read_setting(key)?;
-    let text = match is_scheme_enabled {
-        true => format!("every SASL-authenticated client gets the ACL permissions of {value}"),
-        false => "no effect: the sasl scheme is not enabled".to_owned(),
+    let text = if is_scheme_enabled {
+        format!("every SASL-authenticated client gets the ACL permissions of {value}")
+    } else {
+        "no effect: the sasl scheme is not enabled".to_owned()
     };
     reader.report_warning(origin, key, text);
     Some(value)
@@ -326,9 +330,10 @@ fn check_misspelled_login_context_key(
         return;
     };
     let text = format!("no effect: the correct key is {correct_key}; using the section {section}");
-    match value == section || value::is_empty_or_false(&value) {
-        true => reader.report_warning(origin, key, text),
-        false => reader.report_error(origin, key, text, "unset"),
+    if value == section || value::is_empty_or_false(&value) {
+        reader.report_warning(origin, key, text)
+    } else {
+        reader.report_error(origin, key, text, "unset")
     }
 }
 

@@ -69,13 +69,15 @@ impl SecurityScan {
             unlocated = unlocated.or(found);
         }
         for word in find_sourced_files(&script).map(expand) {
-            match word.starts_with('/') && !word.contains(['$', '`', '*']) {
-                // The shell's startup files source others in loops.
-                true if is_shell_startup_file(&word) => {
+            if word.starts_with('/') && !word.contains(['$', '`', '*']) {
+                if is_shell_startup_file(&word) {
+                    // The shell's startup files source others in loops.
                     self.scan_file(word.as_ref(), conf_dir);
+                } else {
+                    unlocated = unlocated.or(self.scan_file(word.as_ref(), conf_dir));
                 }
-                true => unlocated = unlocated.or(self.scan_file(word.as_ref(), conf_dir)),
-                false => _ = unlocated.get_or_insert(word),
+            } else {
+                _ = unlocated.get_or_insert(word);
             }
         }
         unlocated

@@ -239,9 +239,10 @@ fn reject_misspelled_security_key(
     let Some(intended) = intended.filter(|_| !is_empty_or_false(value)) else {
         return false;
     };
-    let reason = match *intended == keys::ANY_SERVER {
-        true => "unknown key that resembles a server.N line; ignoring it would drop this member",
-        false => "unknown key that resembles a security setting; ignoring it would weaken security",
+    let reason = if *intended == keys::ANY_SERVER {
+        "unknown key that resembles a server.N line; ignoring it would drop this member"
+    } else {
+        "unknown key that resembles a security setting; ignoring it would weaken security"
     };
     let allowed = format!("{intended}, spelled exactly");
     reader.report_error(origin.clone(), key_as_written, reason, &allowed);

@@ -12,10 +12,11 @@
     reason = "`from_utf8` costs about 100 more instructions per path, which is 5% of a read"
 )]
 pub fn decode(bytes: &[u8]) -> String {
-    match is_ascii(bytes) {
+    if is_ascii(bytes) {
         // SAFETY: ASCII is valid UTF-8.
-        true => unsafe { std::str::from_utf8_unchecked(bytes) }.to_owned(),
-        false => decode_lossy(bytes),
+        unsafe { std::str::from_utf8_unchecked(bytes) }.to_owned()
+    } else {
+        decode_lossy(bytes)
     }
 }
 

@@ -89,9 +89,10 @@ pub fn render_scrape_response(
 
 /// Returns the Prometheus name of a metric that `mntr` reports. Oxkeeper's own keep their prefix.
 pub(crate) fn exported_name(name: String) -> String {
-    match name.starts_with("ext_") {
-        true => format!("zk_{name}"),
-        false => name,
+    if name.starts_with("ext_") {
+        format!("zk_{name}")
+    } else {
+        name
     }
 }
 
@@ -166,9 +167,10 @@ fn write_process_metrics(out: &mut ExpositionWriter, usage: &ProcessUsage) {
     ];
     for (name, labels, value, help) in rows {
         let Some(value) = value else { continue };
-        let kind = match name.ends_with("_total") {
-            true => "counter",
-            false => "gauge",
+        let kind = if name.ends_with("_total") {
+            "counter"
+        } else {
+            "gauge"
         };
         out.write_header(name, kind, help);
         out.write_sample(name, labels, value);

@@ -69,9 +69,10 @@ pub fn resolve_host_blocking(
         }
     }
     addresses.sort_by_key(SocketAddr::is_ipv6);
-    match addresses.is_empty() {
-        false => Ok(addresses),
-        true => Err(unknown("no IPv4 address".to_owned())),
+    if addresses.is_empty() {
+        Err(unknown("no IPv4 address".to_owned()))
+    } else {
+        Ok(addresses)
     }
 }
 

@@ -228,9 +228,10 @@ impl ExtendedWrite {
 
     /// Decodes the body of a request with the opcode `code`.
     pub fn decode(code: i32, input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match code == OpCode::Multi.code() {
-            true => decode_multi(input, WriteOp::decode).map(Self::Multi),
-            false => WriteOp::decode(code, input).map(Self::Single),
+        if code == OpCode::Multi.code() {
+            decode_multi(input, WriteOp::decode).map(Self::Multi)
+        } else {
+            WriteOp::decode(code, input).map(Self::Single)
         }
     }
 }
@@ -397,9 +398,10 @@ impl ExtendedRead {
 
     /// Decodes the body of a request with the opcode `code`.
     pub fn decode(code: i32, input: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        match code == OpCode::MultiRead.code() {
-            true => decode_multi(input, ReadOp::decode).map(Self::Multi),
-            false => ReadOp::decode(code, input).map(Self::Single),
+        if code == OpCode::MultiRead.code() {
+            decode_multi(input, ReadOp::decode).map(Self::Multi)
+        } else {
+            ReadOp::decode(code, input).map(Self::Single)
         }
     }
 }

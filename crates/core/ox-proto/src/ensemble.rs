@@ -101,9 +101,10 @@ impl EnsembleConfig {
 
     /// Returns a member's voting weight. A member with weight 0 is never elected.
     pub fn voting_weight(&self, server: ServerId) -> i64 {
-        match self.groups.is_empty() {
-            true => 1,
-            false => self.weights.get(&server).copied().unwrap_or(1),
+        if self.groups.is_empty() {
+            1
+        } else {
+            self.weights.get(&server).copied().unwrap_or(1)
         }
     }
 }
@@ -122,9 +123,10 @@ impl fmt::Display for MemberRole {
 impl fmt::Display for PeerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (host, quorum, election) = (&self.host, self.quorum_port, self.election_port);
-        match host.contains(':') {
-            true => write!(f, "[{host}]:{quorum}:{election}"),
-            false => write!(f, "{host}:{quorum}:{election}"),
+        if host.contains(':') {
+            write!(f, "[{host}]:{quorum}:{election}")
+        } else {
+            write!(f, "{host}:{quorum}:{election}")
         }
     }
 }
@@ -151,9 +153,10 @@ impl fmt::Display for EnsembleMember {
 /// Formats the address as `host:port`.
 impl fmt::Display for ClientAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
         }
     }
 }

@@ -46,9 +46,10 @@ impl Endpoint {
 impl fmt::Display for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { host, port } = self;
-        match host.contains(':') {
-            true => write!(f, "[{host}]:{port}"),
-            false => write!(f, "{host}:{port}"),
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
         }
     }
 }
@@ -146,12 +147,13 @@ impl InitialMessage {
     /// Encodes the message with all addresses if `multi_address` is set, and otherwise with only
     /// the first.
     pub fn to_bytes(&self, multi_address: bool) -> Vec<u8> {
-        let (version, addresses) = match multi_address {
-            true => (Self::MULTI_ADDRESS_VERSION, &self.addresses[..]),
-            false => (
+        let (version, addresses) = if multi_address {
+            (Self::MULTI_ADDRESS_VERSION, &self.addresses[..])
+        } else {
+            (
                 Self::SINGLE_ADDRESS_VERSION,
                 self.addresses.get(..1).unwrap_or_default(),
-            ),
+            )
         };
         let addresses: Vec<_> = addresses.iter().map(Endpoint::to_string).collect();
         let mut out = Vec::new();

@@ -28,9 +28,10 @@ pub fn is_valid(path: &str) -> bool {
     let Some(names) = path.strip_prefix('/') else {
         return false;
     };
-    match is_plain(path.as_bytes()) {
-        true => !names.ends_with('/'),
-        false => has_valid_names(names),
+    if is_plain(path.as_bytes()) {
+        !names.ends_with('/')
+    } else {
+        has_valid_names(names)
     }
 }
 

@@ -112,9 +112,10 @@ impl EnsembleNames {
             (Some(names), client_ensemble_name) => {
                 let is_ours = std::str::from_utf8(client_ensemble_name)
                     .is_ok_and(|client_ensemble_name| names.contains(client_ensemble_name));
-                match is_ours {
-                    true => EnsembleNameCheck::Ours,
-                    false => EnsembleNameCheck::Foreign,
+                if is_ours {
+                    EnsembleNameCheck::Ours
+                } else {
+                    EnsembleNameCheck::Foreign
                 }
             }
         }

@@ -24,9 +24,10 @@ pub fn recover_command(dirs: &DataDirs) -> String {
     // Without the flag, missing logs would be indistinguishable from an omitted `dataLogDir`.
     let has_logs = LogSpan::from_dirs(dirs).is_ok_and(|logs| logs.is_some());
     let has_snapshots = ox_txnlog::list_snapshots(dirs).is_ok_and(|found| !found.is_empty());
-    match data == logs && has_logs && has_snapshots {
-        true => format!("oxkeeper recover {data} --yes"),
-        false => format!("oxkeeper recover {data} --data-log-dir {logs} --yes"),
+    if data == logs && has_logs && has_snapshots {
+        format!("oxkeeper recover {data} --yes")
+    } else {
+        format!("oxkeeper recover {data} --data-log-dir {logs} --yes")
     }
 }
 
@@ -83,17 +84,18 @@ pub(crate) fn recovery_advice_for_error(
                 .to_owned()
         }
         Ok(Some(logs)) if error.is_missing_snapshot() && settings.member.is_none() => {
-            match logs.starts_at_first_txn() {
-                true => format!(
+            if logs.starts_at_first_txn() {
+                format!(
                     "The logs begin with the first transaction: if no snapshot can be \
                      restored, start once with snapshot.trust.empty=true, or run: {}",
                     recover_command(dirs)
-                ),
-                false => format!(
+                )
+            } else {
+                format!(
                     "The logs begin with zxid {}, and earlier writes are only in the \
                      snapshots: restore the snapshots or a backup",
                     logs.oldest
-                ),
+                )
             }
         }
         Ok(Some(logs)) if error.is_missing_snapshot() && logs.oldest.counter() == 1 && is_from_apache => {

@@ -139,9 +139,10 @@ impl ReplayState {
             _ => {}
         }
         digests.record_digest(header.zxid, tree.digest());
-        match tree.options().digest {
-            true => self.check.on_applied(record, &self.state, continuity),
-            false => Ok(()),
+        if tree.options().digest {
+            self.check.on_applied(record, &self.state, continuity)
+        } else {
+            Ok(())
         }
     }
 }

@@ -80,10 +80,13 @@ pub(crate) fn compare_members(
     let is_lagging = known.version > 0
         && 2 * known.voters().filter(|id| shared.contains(id)).count() >= known.voters().count()
         && !stored.members.keys().any(has_moved);
-    match is_subset(stored, known) || is_subset(known, stored) {
-        true => ConfigOrigin::Own,
-        false if !is_reconfigured => ConfigOrigin::Foreign,
-        false if is_lagging => ConfigOrigin::Unconfirmed,
-        false => ConfigOrigin::Uncertain,
+    if is_subset(stored, known) || is_subset(known, stored) {
+        ConfigOrigin::Own
+    } else if !is_reconfigured {
+        ConfigOrigin::Foreign
+    } else if is_lagging {
+        ConfigOrigin::Unconfirmed
+    } else {
+        ConfigOrigin::Uncertain
     }
 }

@@ -172,18 +172,20 @@ impl DigestCheck {
         let lost = MissingRecords { expected, found };
         let is_anchored = !matches!(self.status, DigestStatus::Unknown)
             || boundary.is_some_and(|it| it.skips_snapshot_end);
-        self.status = match is_anchored && !is_explained {
-            true => DigestStatus::Differs(DigestMismatch {
+        self.status = if is_anchored && !is_explained {
+            DigestStatus::Differs(DigestMismatch {
                 zxid,
                 boundary,
                 follows_match: matches!(self.status, DigestStatus::MatchesLeader),
                 lost,
-            }),
-            false => DigestStatus::Inconclusive,
+            })
+        } else {
+            DigestStatus::Inconclusive
         };
-        match is_doubtful && !is_explained {
-            true => Err(lost),
-            false => Ok(()),
+        if is_doubtful && !is_explained {
+            Err(lost)
+        } else {
+            Ok(())
         }
     }
 

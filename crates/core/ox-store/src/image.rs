@@ -84,9 +84,10 @@ impl IncrementalSnapshot {
             .image
             .write_chunk(&database.tree, max_znodes, &mut self.bytes);
         (self.last, self.digest) = (database.tree.last_zxid(), database.tree.digest());
-        match more {
-            true => SnapshotProgress::More,
-            false => SnapshotProgress::Complete,
+        if more {
+            SnapshotProgress::More
+        } else {
+            SnapshotProgress::Complete
         }
     }
 

@@ -177,8 +177,9 @@ fn check_legacy_quarantine(dirs: &DataDirs) -> Result<(), StartError> {
             ));
         }
     }
-    match commands.is_empty() {
-        true => Ok(()),
-        false => Err(StartError::LegacyQuarantine(commands.join("; "))),
+    if commands.is_empty() {
+        Ok(())
+    } else {
+        Err(StartError::LegacyQuarantine(commands.join("; ")))
     }
 }

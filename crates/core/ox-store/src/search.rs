@@ -58,9 +58,10 @@ fn find_log_range(
             None => return Ok(None),
         }
     }
-    Ok(Some(match before == zxid {
-        true => LogSearchResult::Found,
-        false => LogSearchResult::Between { before, after },
+    Ok(Some(if before == zxid {
+        LogSearchResult::Found
+    } else {
+        LogSearchResult::Between { before, after }
     }))
 }
 

@@ -260,9 +260,10 @@ fn start_member(
     let is_new = found.snapshot.is_none() && facts.tip.zxid == Zxid::ZERO;
     let is_new = is_new && metadata.state == DataState::Healthy && !is_initialized;
     let may_begin = !is_new || member.may_start_empty && !implies_snapshot(&metadata);
-    let epochs = match may_begin {
-        true => EpochFiles::open(dirs).load(facts.tip.zxid)?,
-        false => load_epochs_for_empty_server(dirs)?,
+    let epochs = if may_begin {
+        EpochFiles::open(dirs).load(facts.tip.zxid)?
+    } else {
+        load_epochs_for_empty_server(dirs)?
     };
     if !may_begin && member.may_start_empty {
         tracing::error!(
@@ -444,9 +445,10 @@ fn start_in_repair_mode(
     survey: &DataDirInspection,
 ) -> Result<(StartedStore, LoadStats), StartError> {
     let metadata = next_metadata(survey.stored.record.metadata, RecoveryEvent::Quarantined);
-    let entry = match survey.is_repairing() {
-        true => resume_repair(dirs, metadata)?,
-        false => begin_repair(dirs, metadata, false)?,
+    let entry = if survey.is_repairing() {
+        resume_repair(dirs, metadata)?
+    } else {
+        begin_repair(dirs, metadata, false)?
     };
     let found = load_database(dirs, settings)?;
     let epochs = match load_epochs_for_empty_server(dirs) {

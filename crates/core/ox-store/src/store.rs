@@ -152,9 +152,10 @@ impl DiskStore {
 
     fn record_shutdown(&self) -> Result<(), IoFailure> {
         let metadata = meta::read(&self.dirs)?.record.metadata;
-        match metadata.state.is_complete() && detect_missing_log(&self.dirs)?.is_none() {
-            true => meta::write(&self.dirs, metadata, self.last),
-            false => Ok(()),
+        if metadata.state.is_complete() && detect_missing_log(&self.dirs)?.is_none() {
+            meta::write(&self.dirs, metadata, self.last)
+        } else {
+            Ok(())
         }
     }
 

@@ -122,13 +122,13 @@ fn classify_proposal_file(stored: &StoredConfig, files: &ConfigFiles) -> ConfigO
         Some(base) => base.version < active.version,
         None => active.version > 0 && !shared_members(&stored.config, active).is_empty(),
     };
-    match is_own {
-        true => ConfigOrigin::Own,
+    if is_own {
+        ConfigOrigin::Own
+    } else if stored.base.is_none() && active.version == 0 {
         // Apache ZooKeeper ignores the file without a dynamic configuration, so it may be a leftover.
-        false if stored.base.is_none() && active.version == 0 => {
-            compare_addresses(&stored.config, active)
-        }
-        false => classify_file(stored, files),
+        compare_addresses(&stored.config, active)
+    } else {
+        classify_file(stored, files)
     }
 }
 

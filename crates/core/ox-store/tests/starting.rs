@@ -164,9 +164,10 @@ fn corruption_is_reported_with_its_position_and_files_are_unchanged() {
         ("acceptedEpoch", "acceptedEpoch"),
     ] {
         let member = TestMember::with_history();
-        match name.contains("Epoch") {
-            true => fs::write(member.data_file_path(name), "x1").unwrap(),
-            false => corrupt_first_record(&member.data_file_path(name)),
+        if name.contains("Epoch") {
+            fs::write(member.data_file_path(name), "x1").unwrap()
+        } else {
+            corrupt_first_record(&member.data_file_path(name))
         }
         let before = (
             member.list_file_names(),

@@ -105,9 +105,10 @@ impl DataTree {
     ) -> Result<Option<Stat>, ErrorCode> {
         match txn {
             Txn::Create(create) | Txn::Create2(create) => {
-                let owner = match create.ephemeral {
-                    true => header.client_id.0,
-                    false => 0,
+                let owner = if create.ephemeral {
+                    header.client_id.0
+                } else {
+                    0
                 };
                 let creation = CreateArgs {
                     path: &create.path,

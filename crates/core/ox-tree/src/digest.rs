@@ -21,9 +21,10 @@ static EMPTY_HASHER: LazyLock<Hasher> = LazyLock::new(Hasher::new);
 /// Computes the digest of one znode. The digest is 0 for znodes below `/zookeeper/`, because their
 /// content differs between servers.
 pub fn node_digest(path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> i64 {
-    match is_excluded_from_digest(path) {
-        true => 0,
-        false => compute_digest(path, data, stat).into(),
+    if is_excluded_from_digest(path) {
+        0
+    } else {
+        compute_digest(path, data, stat).into()
     }
 }
 

@@ -453,9 +453,10 @@ impl DataTree {
             None => QuotaValue::Missing,
         };
         QuotaState {
-            limits: match self.has_quota(quota_root) {
-                true => value(limits_path(quota_root)),
-                false => QuotaValue::Missing,
+            limits: if self.has_quota(quota_root) {
+                value(limits_path(quota_root))
+            } else {
+                QuotaValue::Missing
             },
             usage: value(stats_path(quota_root)),
         }

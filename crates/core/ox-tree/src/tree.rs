@@ -109,9 +109,10 @@ impl DataTree {
         let Some(parent) = self.resolve_path(path::parent_path(path)) else {
             return;
         };
-        let (acl, aversion) = match path == path::CONFIG_PATH {
-            true => (self.acls.intern_acl(&[Acl::world(Acl::READ)]), -1),
-            false => (OPEN_ACL_NUMBER, 0),
+        let (acl, aversion) = if path == path::CONFIG_PATH {
+            (self.acls.intern_acl(&[Acl::world(Acl::READ)]), -1)
+        } else {
+            (OPEN_ACL_NUMBER, 0)
         };
         let stat = StatPersisted {
             aversion,

@@ -166,9 +166,10 @@ pub(crate) fn create_dir_durably(disk: &dyn Disk, dir: &Path) -> Result<(), IoFa
     disk.create_dirs(dir).io_context("create", dir)?;
     for parent in dir.ancestors().skip(1).take(missing) {
         // A relative path of one element has an empty parent.
-        let parent = match parent.as_os_str().is_empty() {
-            true => Path::new("."),
-            false => parent,
+        let parent = if parent.as_os_str().is_empty() {
+            Path::new(".")
+        } else {
+            parent
         };
         disk.sync_dir(parent).io_context("sync", parent)?;
     }

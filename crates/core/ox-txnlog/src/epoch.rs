@@ -167,12 +167,12 @@ impl EpochFiles {
         if stored_accepted != Some(accepted) {
             self.replace_epoch_file(EpochKind::Accepted, accepted)?;
         }
-        match stored_current == Some(current) {
-            // Only the announcement distinguishes a leader's records of epoch 0 from local writes.
-            true if current == 0 && last_zxid > Zxid::ZERO => {}
-            // No data of the announced epoch was received, so discard the announcement.
-            true => self.remove_pending_epoch_file()?,
-            false => self.replace_epoch_file(EpochKind::Current, current)?,
+        if stored_current != Some(current) {
+            self.replace_epoch_file(EpochKind::Current, current)?;
+        } else if current != 0 || last_zxid <= Zxid::ZERO {
+            // No data of the announced epoch was received, so discard the announcement. In epoch 0
+            // it is kept, because only it distinguishes a leader's records from local writes.
+            self.remove_pending_epoch_file()?;
         }
         if let Some(marker) = update_marker {
             self.disk.remove(&marker).io_context("delete", &marker)?;

@@ -140,16 +140,18 @@ fn detect_replaced_log(
         return Ok(None);
     }
     let path = dirs.log.join(&own.log);
-    let instead = match logs.iter().any(|&(_, zxid)| zxid == first) {
-        true => match read_first_record_checksum(&*dirs.disk, &path)? {
+    let instead = if logs.iter().any(|&(_, zxid)| zxid == first) {
+        match read_first_record_checksum(&*dirs.disk, &path)? {
             Some(checksum) if checksum != i64::from(own.first_checksum) => {
                 LogReplacementKind::ForeignLogWithSameName
             }
             _ => return Ok(None),
-        },
+        }
+    } else if there.is_none() {
         // Without a marker in the log directory, Apache ZooKeeper may have written these logs here.
-        false if there.is_none() => return Ok(None),
-        false => LogReplacementKind::ForeignLogs,
+        return Ok(None);
+    } else {
+        LogReplacementKind::ForeignLogs
     };
     Ok(Some(MissingLog {
         path,

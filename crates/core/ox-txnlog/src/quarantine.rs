@@ -123,9 +123,10 @@ pub fn preserve_records_after(
     let mut is_used = false;
     let newest = found.last().map(|&(_, first)| first);
     let logs = found.split_off(first.saturating_sub(1));
-    let reason = match superseded::may_have_writes_after(dirs, &logs, zxid)? {
-        true => reason,
-        false => QuarantineReason::Superseded,
+    let reason = if superseded::may_have_writes_after(dirs, &logs, zxid)? {
+        reason
+    } else {
+        QuarantineReason::Superseded
     };
     let entry = QuarantineEntry::with_next_number(dirs, reason)?;
     for (path, first) in logs {
@@ -148,9 +149,10 @@ pub fn preserve_records_after(
             is_used = true;
         }
     }
-    match is_used {
-        true => entry.sync_dirs_and_log_warning(&format!("the history after zxid {zxid}")),
-        false => Ok(()),
+    if is_used {
+        entry.sync_dirs_and_log_warning(&format!("the history after zxid {zxid}"))
+    } else {
+        Ok(())
     }
 }
 
@@ -214,9 +216,10 @@ impl QuarantineEntry {
         };
         let mut own = dirs.clone();
         own.snap = inside(&dirs.snap);
-        own.log = match dirs.are_separate() {
-            true => inside(&dirs.log),
-            false => own.snap.clone(),
+        own.log = if dirs.are_separate() {
+            inside(&dirs.log)
+        } else {
+            own.snap.clone()
         };
         Self {
             number,
@@ -296,9 +299,10 @@ impl QuarantineEntry {
             }
             disk.sync_dir(from).io_context("sync", from)?;
         }
-        match disk.is_dir(&self.dirs.snap) {
-            true => self.sync_dirs_and_log_warning("the files of an interrupted repair"),
-            false => Ok(()),
+        if disk.is_dir(&self.dirs.snap) {
+            self.sync_dirs_and_log_warning("the files of an interrupted repair")
+        } else {
+            Ok(())
         }
     }
 

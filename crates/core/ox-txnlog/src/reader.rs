@@ -282,9 +282,10 @@ impl LogReader {
             }
             Ok(())
         };
-        match start_offset < self.offset {
-            true => write().io_context("write", &self.path),
-            false => Ok(()),
+        if start_offset < self.offset {
+            write().io_context("write", &self.path)
+        } else {
+            Ok(())
         }
     }
 

@@ -165,9 +165,10 @@ pub fn set_mode_if_supported(file: &File, mode: u32) -> io::Result<()> {
 /// the new group gets the same permissions as other users.
 fn mode_for_new_file(mode: u32, group_preserved: bool) -> u32 {
     let mode = mode & 0o777;
-    match group_preserved {
-        true => mode,
-        false => mode & (0o707 | (mode & 0o007) << 3),
+    if group_preserved {
+        mode
+    } else {
+        mode & (0o707 | (mode & 0o007) << 3)
     }
 }
 

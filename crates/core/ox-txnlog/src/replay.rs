@@ -336,9 +336,10 @@ impl LogReplayer<'_> {
     ) -> Result<(), ReplayError> {
         let opened = LogReader::open(self.disk, path.clone(), self.options.max_record)?;
         let mut reader = opened.map_err(|found| ReplayError::NotALog { path, found })?;
-        let first = match self.options.stop_at_corruption {
-            true => None,
-            false => reader.path.file_name().and_then(parse_log_name),
+        let first = if self.options.stop_at_corruption {
+            None
+        } else {
+            reader.path.file_name().and_then(parse_log_name)
         };
         let begin = reader.offset;
         let mut offset = begin;
@@ -469,9 +470,10 @@ impl LogReplayer<'_> {
         let is_doubtful = begins_epoch
             && !self.options.stop_at_corruption
             && self.unexplained.iter().any(|tail| tail.is_ours);
-        let before = match is_doubtful {
-            true => LogContinuity::PossibleGap,
-            false => LogContinuity::Contiguous,
+        let before = if is_doubtful {
+            LogContinuity::PossibleGap
+        } else {
+            LogContinuity::Contiguous
         };
         // `unexplained` has an entry for each log that has ended since the previous record.
         if begins_epoch || self.spans.is_empty() || !self.unexplained.is_empty() {

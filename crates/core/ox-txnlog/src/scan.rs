@@ -61,9 +61,10 @@ pub(crate) fn has_unwritten_region(file: &dyn DiskFile, start: u64, end: u64) ->
     let mut boundary = start;
     while boundary < end {
         boundary = (boundary + 1).next_multiple_of(COPY_ALIGNMENT_BYTES);
-        let from = match boundary < end {
-            true => boundary.saturating_sub(MIN_ZERO_RUN_BYTES).max(start),
-            false => end - 1,
+        let from = if boundary < end {
+            boundary.saturating_sub(MIN_ZERO_RUN_BYTES).max(start)
+        } else {
+            end - 1
         };
         let mut piece = vec![0; usize::try_from(boundary - from).map_err(io::Error::other)?];
         let length = read_fully_at(file, &mut piece, from)?;

@@ -266,9 +266,10 @@ impl LogSegment {
     /// Allocates space up to `allocated_len`. Returns false if the file system does not support
     /// preallocation.
     fn preallocate_to(&mut self, allocated_len: u64) -> io::Result<bool> {
-        let grown = match self.allocates {
-            true => (self.file).allocate(self.allocated, allocated_len - self.allocated),
-            false => Ok(false),
+        let grown = if self.allocates {
+            (self.file).allocate(self.allocated, allocated_len - self.allocated)
+        } else {
+            Ok(false)
         };
         if grown.as_ref().is_err_and(is_out_of_space) {
             // Part of the range may have been allocated despite the error.

@@ -207,9 +207,10 @@ fn split_logs_at_truncation_point(
     if let Some((path, offset)) = first_removed {
         let place = logs.iter().position(|log| log.path == path);
         let place = place.expect("the record is in a log that was read");
-        (kept, length) = match offset <= HEADER_LENGTH as u64 {
-            true => (place, u64::MAX),
-            false => (place + 1, offset),
+        (kept, length) = if offset <= HEADER_LENGTH as u64 {
+            (place, u64::MAX)
+        } else {
+            (place + 1, offset)
         };
     }
     let above = logs.split_off(kept);

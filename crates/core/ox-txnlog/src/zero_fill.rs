@@ -134,9 +134,10 @@ impl ZeroFillState {
     /// Returns the offset of the next range to zero-fill, or `None` if no zero-filling is needed
     /// now.
     fn next_zero_fill_offset(&self) -> Option<u64> {
-        let start = match self.claimed > self.zeroed {
-            true => (self.claimed + RESUME_DISTANCE_BYTES).next_multiple_of(ZERO_FILL_STEP_BYTES),
-            false => self.zeroed,
+        let start = if self.claimed > self.zeroed {
+            (self.claimed + RESUME_DISTANCE_BYTES).next_multiple_of(ZERO_FILL_STEP_BYTES)
+        } else {
+            self.zeroed
         };
         let fits = start + ZERO_FILL_STEP_BYTES <= self.allocated
             && start < self.claimed + LOOKAHEAD_BYTES;
@@ -256,9 +257,12 @@ impl SharedState {
                 self.stepped.notify_one();
                 return;
             }
-            let ready = zeroed.and_then(|()| match has_small_batches {
-                true => direct.prefetch_pages(start),
-                false => Ok(()),
+            let ready = zeroed.and_then(|()| {
+                if has_small_batches {
+                    direct.prefetch_pages(start)
+                } else {
+                    Ok(())
+                }
             });
             if let Err(error) = ready {
                 // The log continues in uninitialized space.

@@ -109,9 +109,10 @@ impl TestLearner {
                 let kept = self.records.len().saturating_sub(records);
                 let record = self.records[..kept].last();
                 let to = record.map_or(self.snapshots[0], |(zxid, _)| *zxid);
-                self.truncate_to(match epoch_begin {
-                    true => Zxid::new(to.epoch(), 0),
-                    false => to,
+                self.truncate_to(if epoch_begin {
+                    Zxid::new(to.epoch(), 0)
+                } else {
+                    to
                 });
             }
             StorageOperation::Install { distance } => {
@@ -131,9 +132,10 @@ impl TestLearner {
 
     fn append_records(&mut self, records: usize, new_epoch: bool) {
         for record in 0..records {
-            let zxid = match new_epoch && record == 0 {
-                true => self.last_zxid().next_epoch().unwrap(),
-                false => self.last_zxid().next().unwrap(),
+            let zxid = if new_epoch && record == 0 {
+                self.last_zxid().next_epoch().unwrap()
+            } else {
+                self.last_zxid().next().unwrap()
             };
             self.written += 1;
             let payload = build_payload(zxid, self.written);

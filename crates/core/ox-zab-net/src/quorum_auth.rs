@@ -123,9 +123,10 @@ pub(crate) async fn identify_incoming(
         let user = timeout_at(deadline, run_server_exchange(auth, stream)).await??;
         return Ok((Vec::new(), Some(user)));
     }
-    match auth.required {
-        true => Err(AuthError::Missing.into()),
-        false => Ok((first, None)),
+    if auth.required {
+        Err(AuthError::Missing.into())
+    } else {
+        Ok((first, None))
     }
 }
 
@@ -140,9 +141,10 @@ async fn run_server_exchange(
     let limit = auth.acceptor.max_token_len();
     let (user, token) = loop {
         // The first packet's magic number has already been read.
-        let packet = match is_first {
-            true => AuthPacket::read_after_magic(stream, limit).await?,
-            false => AuthPacket::read(stream, limit).await?,
+        let packet = if is_first {
+            AuthPacket::read_after_magic(stream, limit).await?
+        } else {
+            AuthPacket::read(stream, limit).await?
         };
         is_first = false;
         match exchange.evaluate_token(&auth.acceptor, &packet.token, auth.nonce) {
@@ -151,9 +153,10 @@ async fn run_server_exchange(
             }
             Ok(SaslReply::Granted { user, token }) => break (user, token),
             Ok(SaslReply::KerberosGranted { user, principal }) => {
-                match auth.hosts.is_authorized(&principal).await {
-                    true => break (user, Vec::new()),
-                    false => return reject_peer(stream, AuthError::Unauthorized(principal)).await,
+                if auth.hosts.is_authorized(&principal).await {
+                    break (user, Vec::new());
+                } else {
+                    return reject_peer(stream, AuthError::Unauthorized(principal)).await;
                 }
             }
             Err(refusal) => return reject_peer(stream, AuthError::Refused(refusal)).await,

@@ -65,9 +65,10 @@ impl ServerContext {
     pub fn check_stores_snapshots(&self) -> Result<(), &'static str> {
         let ensemble = self.config.ensemble.as_ref();
         let is_log_optional = ensemble.is_some_and(|it| !it.settings.learner.observer_sync);
-        match is_log_optional && self.status.lock().mode == Some(ServerMode::Observer) {
-            true => Err("an observer with syncEnabled=false does not store snapshots"),
-            false => Ok(()),
+        if is_log_optional && self.status.lock().mode == Some(ServerMode::Observer) {
+            Err("an observer with syncEnabled=false does not store snapshots")
+        } else {
+            Ok(())
         }
     }
 

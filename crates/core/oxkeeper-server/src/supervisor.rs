@@ -185,9 +185,10 @@ impl ServerSupervisor {
         .await;
         if !has_failed() {
             let database = self.storage.database.read();
-            match database.is_discarded() {
-                true => tracing::info!("stopped during a snapshot transfer"),
-                false => tracing::info!("stopped at zxid {}", database.tree.last_zxid()),
+            if database.is_discarded() {
+                tracing::info!("stopped during a snapshot transfer")
+            } else {
+                tracing::info!("stopped at zxid {}", database.tree.last_zxid())
             }
         }
     }

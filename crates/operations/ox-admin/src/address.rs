@@ -13,9 +13,10 @@ pub(crate) fn is_wildcard(host: &str) -> bool {
 /// Returns `host:port` for a listening address, with `member_host` in place of a wildcard.
 pub(crate) fn reachable_address(host: &str, port: u16, member_host: &str) -> String {
     let endpoint = |host: &str| Endpoint::new(host.trim_matches(['[', ']']), port);
-    match host.is_empty() || is_wildcard(host) {
-        true => endpoint(member_host).to_string(),
-        false => endpoint(host).to_string(),
+    if host.is_empty() || is_wildcard(host) {
+        endpoint(member_host).to_string()
+    } else {
+        endpoint(host).to_string()
     }
 }
 

@@ -43,9 +43,10 @@ impl DataDirectory {
     /// Returns the directory to use. Only the official image's are volumes unless the user mounts
     /// others.
     fn selected(&self) -> &Path {
-        match has_data(&self.confluent) || (self.is_mounted && !has_data(&self.official)) {
-            true => &self.confluent,
-            false => &self.official,
+        if has_data(&self.confluent) || (self.is_mounted && !has_data(&self.official)) {
+            &self.confluent
+        } else {
+            &self.official
         }
     }
 }
@@ -98,9 +99,10 @@ impl ConfluentPaths {
     /// Returns the `dataLogDir`, which is the `dataDir` if only that contains logs.
     fn selected_log_dir(&self) -> &Path {
         let (data, data_log) = (self.data.selected(), self.data_log.selected());
-        match files::has_logs(data) && !has_data(data_log) {
-            true => data,
-            false => data_log,
+        if files::has_logs(data) && !has_data(data_log) {
+            data
+        } else {
+            data_log
         }
     }
 

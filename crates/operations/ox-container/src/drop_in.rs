@@ -388,12 +388,12 @@ impl ContainerContents {
         let needs_other_image = (environment.is_set("ZOO_SERVERS")
             || enabled_security_var(environment).is_some())
             && environment.setting("ZOOKEEPER_SERVERS").is_none();
-        match self.confluent_data {
-            true => has_port || !has_other_data,
-            false if needs_other_image => false,
-            false => {
-                has_port && (!has_other_settings || (self.confluent_volume && !has_other_data))
-            }
+        if self.confluent_data {
+            has_port || !has_other_data
+        } else if needs_other_image {
+            false
+        } else {
+            has_port && (!has_other_settings || (self.confluent_volume && !has_other_data))
         }
     }
 

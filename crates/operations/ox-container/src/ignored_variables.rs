@@ -78,9 +78,10 @@ impl IgnoredVariables {
     ) -> Self {
         let (mut critical, mut other) = (Vec::new(), Vec::new());
         for (name, value) in variables {
-            match !in_effect.has_run && in_effect.is_changed_by(name, value.trim()) {
-                true => critical.push(name.escape_debug().to_string()),
-                false => other.push(name.escape_debug().to_string()),
+            if !in_effect.has_run && in_effect.is_changed_by(name, value.trim()) {
+                critical.push(name.escape_debug().to_string())
+            } else {
+                other.push(name.escape_debug().to_string())
             }
         }
         Self { critical, other }
@@ -95,13 +96,14 @@ impl IgnoredVariables {
     }
 
     pub(super) fn reject_critical(&self, image: &str, advice: &str) -> Result<(), StartupError> {
-        match self.critical.is_empty() {
-            true => Ok(()),
-            false => Err(StartupError::Invalid(format!(
+        if self.critical.is_empty() {
+            Ok(())
+        } else {
+            Err(StartupError::Invalid(format!(
                 "cannot ignore a membership, storage or security setting that has no effect in \
                  {image}: {}. {advice}",
                 self.critical.join(", ")
-            ))),
+            )))
         }
     }
 

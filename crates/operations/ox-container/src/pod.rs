@@ -289,9 +289,10 @@ impl PodSupervisor<'_> {
         let stored = self.store.membership();
         let status = scaling::describe_state(self.ordinal, stored, wanted, false);
         // Even beyond `replicaCount`, a pod may be a member that the others need for a quorum.
-        let wanted = match self.ordinal < self.store.on_volume().size {
-            true => wanted.max(self.ordinal + 1),
-            false => wanted,
+        let wanted = if self.ordinal < self.store.on_volume().size {
+            wanted.max(self.ordinal + 1)
+        } else {
+            wanted
         };
         let settings = match scaling::plan_start(self.ordinal, stored, wanted) {
             StartPlan::Wait => return Ok(status),

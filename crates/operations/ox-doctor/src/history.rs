@@ -122,9 +122,10 @@ impl fmt::Display for LostTransactions {
                         "{count} transactions, from {first} ({from}) to {last} ({to})"
                     )?,
                 }
-                match may_be_more {
-                    true => write!(f, ", and {}", self.describe_unreadable_transactions()),
-                    false => Ok(()),
+                if may_be_more {
+                    write!(f, ", and {}", self.describe_unreadable_transactions())
+                } else {
+                    Ok(())
                 }
             }
         }
@@ -262,9 +263,10 @@ impl LogHistory {
                 LogItem::NotALog(kind) => {
                     let is_incomplete_log =
                         matches!(kind, FileKind::Empty | FileKind::Zeros | FileKind::Log);
-                    let reason = match is_incomplete_log {
-                        true => "the file is empty".to_owned(),
-                        false => format!("the file is {kind}"),
+                    let reason = if is_incomplete_log {
+                        "the file is empty".to_owned()
+                    } else {
+                        format!("the file is {kind}")
                     };
                     scan.record_corruption(&mut log, 0, reason, is_incomplete_log);
                 }

@@ -86,9 +86,12 @@ impl DiagnosticReport {
 
 /// Escapes terminal control characters.
 fn escape_controls(text: &str) -> String {
-    let escape = |c: char| match is_unsafe_to_display(c) {
-        true => c.escape_unicode().to_string(),
-        false => c.to_string(),
+    let escape = |c: char| {
+        if is_unsafe_to_display(c) {
+            c.escape_unicode().to_string()
+        } else {
+            c.to_string()
+        }
     };
     text.chars().map(escape).collect()
 }

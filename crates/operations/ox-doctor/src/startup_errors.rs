@@ -76,9 +76,10 @@ pub fn snapshot_fault_id(error: &SnapshotError) -> Id {
         SnapshotError::NoneValid { rejected, .. } => {
             let mut ids = rejected.iter().map(snapshot_fault_id);
             let first = ids.next().unwrap_or(Id::Log4);
-            match ids.all(|id| id == first) {
-                true => first,
-                false => Id::Log4,
+            if ids.all(|id| id == first) {
+                first
+            } else {
+                Id::Log4
             }
         }
         SnapshotError::Magic { .. }

@@ -60,9 +60,10 @@ impl Console {
 
     /// Prints a line to stdout in every mode.
     pub(crate) fn print_line(&self, line: &str) {
-        match self.stdout_is_terminal {
-            true => self.write(format!("{}\n", escape_message(line)).as_bytes()),
-            false => self.write(format!("{line}\n").as_bytes()),
+        if self.stdout_is_terminal {
+            self.write(format!("{}\n", escape_message(line)).as_bytes())
+        } else {
+            self.write(format!("{line}\n").as_bytes())
         }
     }
 

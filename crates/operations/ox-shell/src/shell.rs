@@ -210,9 +210,10 @@ impl Shell {
                 if self.jaas_section_missing {
                     self.print_state("AuthFailed");
                 }
-                self.print_state(match read_only {
-                    true => "ConnectedReadOnly",
-                    false => "SyncConnected",
+                self.print_state(if read_only {
+                    "ConnectedReadOnly"
+                } else {
+                    "SyncConnected"
                 });
             }
             SessionEvent::ConnectFailed(error) => {

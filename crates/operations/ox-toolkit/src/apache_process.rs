@@ -121,9 +121,10 @@ fn used_dirs(process: &JavaProcess) -> Vec<(u64, u64)> {
         .filter_map(|dir| id(&dir.join(VERSION_DIR_NAME)))
         .collect();
     // A log in another directory shows that the file has been edited since the server started.
-    match open.iter().all(|dir| configured.contains(dir)) {
-        true => configured,
-        false => open,
+    if open.iter().all(|dir| configured.contains(dir)) {
+        configured
+    } else {
+        open
     }
 }
 

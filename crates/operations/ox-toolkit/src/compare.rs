@@ -171,9 +171,10 @@ pub fn differing_fields(
         // Long values are abbreviated, which may hide the difference.
         let shown = |node: &ZnodeView<'_>| format_znode_data(node.data).to_string();
         let (l, r) = (shown(left), shown(right));
-        match l == r {
-            true => add("data", l, format!("{r} (differs beyond the part shown)")),
-            false => add("data", l, r),
+        if l == r {
+            add("data", l, format!("{r} (differs beyond the part shown)"))
+        } else {
+            add("data", l, r)
         }
     }
     let acl = |node: &ZnodeView<'_>| format_acl_entries(node.acl).to_string();

@@ -88,10 +88,13 @@ impl StoredZnode {
             SourceKind::ZooKeeper => (znode.sequence, znode.acl),
             // Keeper does not reveal its counter. Its cversion is an upper bound, also for data that
             // was converted from ZooKeeper, where ZooKeeper's formula would be too low.
-            SourceKind::ClickHouseKeeper => match znode.acl.is_empty() {
-                true => (stat.cversion, vec![Acl::world(Acl::ALL)]),
-                false => (stat.cversion, znode.acl),
-            },
+            SourceKind::ClickHouseKeeper => {
+                if znode.acl.is_empty() {
+                    (stat.cversion, vec![Acl::world(Acl::ALL)])
+                } else {
+                    (stat.cversion, znode.acl)
+                }
+            }
         };
         let problem = if !path::is_valid(&znode.path) {
             "ZooKeeper does not allow this name; rename or delete the znode"
@@ -122,9 +125,10 @@ impl StoredZnode {
 
     /// Returns `/zookeeper` or one of its children, as a new server has it.
     pub fn built_in(path: &str) -> Self {
-        let (perms, aversion) = match path == path::CONFIG_PATH {
-            true => (Acl::READ, -1),
-            false => (Acl::ALL, 0),
+        let (perms, aversion) = if path == path::CONFIG_PATH {
+            (Acl::READ, -1)
+        } else {
+            (Acl::ALL, 0)
         };
         Self {
             path: path.to_owned(),
@@ -139,9 +143,10 @@ impl StoredZnode {
 
     fn encode(&self, acl_number: i64) -> Vec<u8> {
         let mut record = Vec::new();
-        match self.path == path::ROOT_PATH {
-            true => String::new().encode(&mut record),
-            false => self.path.encode(&mut record),
+        if self.path == path::ROOT_PATH {
+            String::new().encode(&mut record)
+        } else {
+            self.path.encode(&mut record)
         }
         self.data.encode(&mut record);
         acl_number.encode(&mut record);
@@ -239,9 +244,10 @@ impl ZnodeSpool {
 }
 
 fn acl_number(acls: &HashMap<Vec<Acl>, i64>, acl: &[Acl]) -> Option<i64> {
-    match acl == [Acl::world(Acl::ALL)] {
-        true => Some(OPEN_ACL_NUMBER),
-        false => acls.get(acl).copied(),
+    if acl == [Acl::world(Acl::ALL)] {
+        Some(OPEN_ACL_NUMBER)
+    } else {
+        acls.get(acl).copied()
     }
 }
 

@@ -157,9 +157,10 @@ impl DataDirListing {
     /// Fails if there are snapshots but no transaction logs, because newer transactions may be
     /// stored in a separate log directory.
     pub fn require_latest_state(&self) -> Result<(), DirectoryError> {
-        match self.is_unused_since_restore() {
-            true => Ok(()),
-            false => self.require_logs(),
+        if self.is_unused_since_restore() {
+            Ok(())
+        } else {
+            self.require_logs()
         }
     }
 
@@ -184,9 +185,10 @@ impl DataDirListing {
         let existing = absolute.ancestors().find_map(|dir| dir.canonicalize().ok());
         let mut found = self.version_dirs.iter().map(|version_dir| {
             // The parent of `version-2` also belongs to the server.
-            match version_dir.ends_with(VERSION_DIR_NAME) {
-                true => version_dir.parent().unwrap_or(version_dir),
-                false => version_dir,
+            if version_dir.ends_with(VERSION_DIR_NAME) {
+                version_dir.parent().unwrap_or(version_dir)
+            } else {
+                version_dir
             }
         });
         let found = found.find(|version_dir| {

@@ -67,14 +67,15 @@ impl<'a, W: Write> LogDumper<'a, W> {
                     self.print_corruption(path, torn)?;
                 }
                 let records = std::mem::take(&mut self.records);
-                match self.json {
-                    true => Ok(()),
-                    false => writeln!(
+                if self.json {
+                    Ok(())
+                } else {
+                    writeln!(
                         self.out,
                         "# {}: end of log after {}",
                         format_location(path, *offset),
                         crate::text::format_count(records, "record")
-                    ),
+                    )
                 }
             }
             LogItem::NotALog(kind) => {
@@ -90,9 +91,10 @@ impl<'a, W: Write> LogDumper<'a, W> {
         if !self.filter.matches(record) {
             return Ok(());
         }
-        match self.json {
-            true => write_json_line(self.out, &json::JsonRecord::new(path, offset, record)),
-            false => writeln!(self.out, "{}", describe::describe_record(record)),
+        if self.json {
+            write_json_line(self.out, &json::JsonRecord::new(path, offset, record))
+        } else {
+            writeln!(self.out, "{}", describe::describe_record(record))
         }
     }
 
@@ -106,9 +108,10 @@ impl<'a, W: Write> LogDumper<'a, W> {
         } else if !lacks_epoch_start(before, next_zxid) {
             return Ok(());
         }
-        let text = match before < next_zxid {
-            true => format!("the records between {before} and {next_zxid} are missing"),
-            false => format!("zxid {next_zxid} is out of order after {before}"),
+        let text = if before < next_zxid {
+            format!("the records between {before} and {next_zxid} are missing")
+        } else {
+            format!("zxid {next_zxid} is out of order after {before}")
         };
         self.print_problem(path, offset, &text)
     }
@@ -150,9 +153,10 @@ impl<'a, W: Write> LogDumper<'a, W> {
 
     /// Prints a problem that does not belong to a single record, such as a zxid gap.
     fn print_problem(&mut self, path: &Path, offset: u64, text: &str) -> io::Result<()> {
-        match self.json {
-            true => write_json_line(self.out, &json::JsonLogProblem::new(path, offset, text)),
-            false => writeln!(self.out, "# {}: {text}", format_location(path, offset)),
+        if self.json {
+            write_json_line(self.out, &json::JsonLogProblem::new(path, offset, text))
+        } else {
+            writeln!(self.out, "# {}: {text}", format_location(path, offset))
         }
     }
 }

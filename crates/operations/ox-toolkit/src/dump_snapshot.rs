@@ -43,14 +43,20 @@ fn print_snapshot_item(
     let is_wanted =
         |path: &str| paths.is_empty() || paths.iter().any(|top| is_within_subtree(path, top));
     match item {
-        SnapshotItem::Session { id, timeout_ms } if paths.is_empty() => match json {
-            true => write_json_line(out, &json::JsonSession::new(*id, *timeout_ms)),
-            false => writeln!(out, "session {id}, timeout {timeout_ms} ms"),
-        },
-        SnapshotItem::Znode(znode) if is_wanted(&znode.path) => match json {
-            true => write_json_line(out, &json::JsonZnode::new(znode)),
-            false => writeln!(out, "{}", describe_znode(znode)),
-        },
+        SnapshotItem::Session { id, timeout_ms } if paths.is_empty() => {
+            if json {
+                write_json_line(out, &json::JsonSession::new(*id, *timeout_ms))
+            } else {
+                writeln!(out, "session {id}, timeout {timeout_ms} ms")
+            }
+        }
+        SnapshotItem::Znode(znode) if is_wanted(&znode.path) => {
+            if json {
+                write_json_line(out, &json::JsonZnode::new(znode))
+            } else {
+                writeln!(out, "{}", describe_znode(znode))
+            }
+        }
         SnapshotItem::Session { .. } | SnapshotItem::Znode(_) => Ok(()),
     }
 }
@@ -68,12 +74,13 @@ fn print_summary(
         Ok(tail) => tail,
         Err(error) => {
             let path = &file.path;
-            match json {
-                true => write_json_line(
+            if json {
+                write_json_line(
                     out,
                     &json::JsonSnapshotError::new(path, znode_count, &error),
-                )?,
-                false => writeln!(out, "# {error}; readable znodes: {znode_count}")?,
+                )?
+            } else {
+                writeln!(out, "# {error}; readable znodes: {znode_count}")?
             }
             return Ok(ToolOutcome::Bad);
         }

@@ -145,12 +145,13 @@ fn split_archive_path(path: &Path) -> Option<(&Path, &Path)> {
 
 impl Disk for ArchiveAwareFs {
     fn list(&self, dir: &Path) -> io::Result<Vec<OsString>> {
-        let (backup, below) = match dir.is_file() {
-            true => (dir, Path::new("")),
-            false => match split_archive_path(dir) {
+        let (backup, below) = if dir.is_file() {
+            (dir, Path::new(""))
+        } else {
+            match split_archive_path(dir) {
                 Some(split) => split,
                 None => return RealDisk.list(dir),
-            },
+            }
         };
         let mut names: Vec<OsString> = Vec::new();
         for member in list_archive_members(backup)? {

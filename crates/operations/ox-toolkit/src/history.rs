@@ -49,9 +49,10 @@ pub struct HistoryScope {
 
 impl HistoryScope {
     pub fn contains_path(&self, path: &str) -> bool {
-        match self.is_recursive {
-            true => is_within_subtree(path, &self.path),
-            false => path == self.path,
+        if self.is_recursive {
+            is_within_subtree(path, &self.path)
+        } else {
+            path == self.path
         }
     }
 }
@@ -272,9 +273,10 @@ impl HistoryTracker<'_> {
             return Ok(());
         };
         let made = |data: &Option<Bytes>, acl: &[Acl], is_ephemeral| {
-            let owner = match is_ephemeral {
-                true => Some(header.client_id),
-                false => None,
+            let owner = if is_ephemeral {
+                Some(header.client_id)
+            } else {
+                None
             };
             (
                 ChangeKind::Created,

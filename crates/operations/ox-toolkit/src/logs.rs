@@ -115,9 +115,10 @@ impl LogFilesCursor {
             FileKind::Directory => Self::open_in_directory(path, start_position),
             FileKind::Log => Ok(Self::open_file(path.to_path_buf(), None)?),
             found => {
-                let logs = match has_log_file_name(path) {
-                    true => Some(Self::open_file(path.to_path_buf(), None)?),
-                    false => None,
+                let logs = if has_log_file_name(path) {
+                    Some(Self::open_file(path.to_path_buf(), None)?)
+                } else {
+                    None
                 };
                 // A killed server can leave such files behind; treat them as empty logs.
                 let is_begun = matches!(found, FileKind::Empty | FileKind::Zeros);
@@ -204,10 +205,7 @@ impl LogFilesCursor {
         loop {
             // A newer log is created only after this one is complete, so check for it before
             // reading.
-            let next_log = match self.at_end {
-                true => self.next_log()?,
-                false => None,
-            };
+            let next_log = if self.at_end { self.next_log()? } else { None };
             let Some(log) = &mut self.log else {
                 if !self.at_end {
                     self.at_end = true;

@@ -186,9 +186,10 @@ impl<'a> RecordCursor<'a> {
     fn accept_record(&mut self, record: TxnRecord) -> Option<RecordEntry> {
         let zxid = record.header.zxid;
         self.corruption = None;
-        let is_old = match self.started {
-            true => self.last == Some(zxid) || self.is_duplicate(&record.header),
-            false => self.last >= Some(zxid),
+        let is_old = if self.started {
+            self.last == Some(zxid) || self.is_duplicate(&record.header)
+        } else {
+            self.last >= Some(zxid)
         };
         if is_old {
             self.damage = None;
@@ -204,9 +205,10 @@ impl<'a> RecordCursor<'a> {
         let before = match (last, damage, self.describe_hidden_gap(last, zxid)) {
             (Some(last), damage, _) if is_gap(Some(last), zxid) => {
                 let why = damage.map_or_else(String::new, |damage| format!(" ({damage})"));
-                LogContinuity::Missing(match last < zxid {
-                    true => format!("the records between {last} and {zxid} are missing{why}"),
-                    false => format!("zxid {zxid} is out of order after {last}{why}"),
+                LogContinuity::Missing(if last < zxid {
+                    format!("the records between {last} and {zxid} are missing{why}")
+                } else {
+                    format!("zxid {zxid} is out of order after {last}{why}")
                 })
             }
             (_, _, Some(why)) => LogContinuity::Missing(why),

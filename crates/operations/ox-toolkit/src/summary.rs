@@ -93,9 +93,10 @@ impl SubtreeSummary {
                 ephemerals,
             } = size;
             let path = escape_for_display(path);
-            match is_terminal {
-                true => writeln!(out, "{znodes:>12} {bytes:>15} {ephemerals:>12}  {path}")?,
-                false => writeln!(out, "{znodes}\t{bytes}\t{ephemerals}\t{path}")?,
+            if is_terminal {
+                writeln!(out, "{znodes:>12} {bytes:>15} {ephemerals:>12}  {path}")?
+            } else {
+                writeln!(out, "{znodes}\t{bytes}\t{ephemerals}\t{path}")?
             }
         }
         Ok(())

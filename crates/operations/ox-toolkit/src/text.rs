@@ -62,9 +62,10 @@ pub fn format_znode_data(data: Option<&[u8]>) -> impl fmt::Display {
                 data.len() > MAX_SHOWN_LEN / 2
             }
         };
-        match is_long {
-            true => write!(f, "... ({} bytes)", data.len()),
-            false => Ok(()),
+        if is_long {
+            write!(f, "... ({} bytes)", data.len())
+        } else {
+            Ok(())
         }
     })
 }

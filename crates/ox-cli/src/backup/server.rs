@@ -146,9 +146,10 @@ async fn fetch_incremental_transactions(
         let zxid = record.header.zxid;
         if last.is_none() && zxid == known {
             last = Some(known);
-            return match base_manifest.matches_last_txn(&record) {
-                true => Ok(()),
-                false => Err(BackupError::DifferentHistory(known).into()),
+            return if base_manifest.matches_last_txn(&record) {
+                Ok(())
+            } else {
+                Err(BackupError::DifferentHistory(known).into())
             };
         }
         if !last.is_some_and(|last| zxid.follows(last) && !lacks_epoch_start(last, zxid)) {
@@ -169,13 +170,14 @@ async fn fetch_incremental_transactions(
         SyncOutcome::Behind(last) => *last,
         SyncOutcome::State(past) => past.tree.last_zxid(),
     };
-    match last < known {
-        true => Err(BackupError::Behind {
+    if last < known {
+        Err(BackupError::Behind {
             before: known,
             last,
         }
-        .into()),
-        false => Ok(received),
+        .into())
+    } else {
+        Ok(received)
     }
 }
 

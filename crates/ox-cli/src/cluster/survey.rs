@@ -49,9 +49,10 @@ pub(super) async fn survey_members(target: Target) -> Result<(ClusterStatus, Vec
             let reason = failure.as_ref().map(|it| &it.message);
             warnings.extend(reason.map(|reason| format!("using four-letter words: {reason}")));
             let is_standalone = member.role == Some(Role::Standalone);
-            let membership = match is_standalone {
-                true => None,
-                false => discover_membership(&target, member).await,
+            let membership = if is_standalone {
+                None
+            } else {
+                discover_membership(&target, member).await
             };
             let Some((id, config)) = membership else {
                 let mut status = ClusterStatus::default();
@@ -397,9 +398,12 @@ fn parse_srvr(response: &str) -> MemberStatus {
     };
     let version = field("Zookeeper version").and_then(|text| text.split(',').next());
     // Apache ZooKeeper appends a commit hash.
-    let version = version.map(|text| match text.contains("oxkeeper") {
-        true => text,
-        false => text.split('-').next().unwrap_or(text),
+    let version = version.map(|text| {
+        if text.contains("oxkeeper") {
+            text
+        } else {
+            text.split('-').next().unwrap_or(text)
+        }
     });
     let connections = field("Connections").and_then(|count| count.parse::<u64>().ok());
     MemberStatus {

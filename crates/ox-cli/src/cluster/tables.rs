@@ -136,13 +136,10 @@ pub(super) fn format_top(top: &TopReport) -> String {
     });
     let paths = top.paths.iter();
     let paths = paths.map(|it| [it.path.clone(), format!("{:.0}%", it.share * 100.0)]);
-    let path_note = match top.requests_per_second < MIN_RATE_FOR_PATH_SHARES
-        && !top.paths.is_empty()
-    {
-        true => {
-            "The request rate is low: these shares reflect few samples, or load that has ended.\n"
-        }
-        false => "",
+    let path_note = if top.requests_per_second < MIN_RATE_FOR_PATH_SHARES && !top.paths.is_empty() {
+        "The request rate is low: these shares reflect few samples, or load that has ended.\n"
+    } else {
+        ""
     };
     let subtrees = top.subtrees.iter();
     let subtrees = subtrees.map(|it| {
@@ -195,9 +192,10 @@ fn format_table<const N: usize>(
 }
 
 fn format_omission(listed: usize, total: usize) -> String {
-    match listed < total {
-        true => format!("Listed {listed} of {total}; raise --limit to see more.\n"),
-        false => String::new(),
+    if listed < total {
+        format!("Listed {listed} of {total}; raise --limit to see more.\n")
+    } else {
+        String::new()
     }
 }
 

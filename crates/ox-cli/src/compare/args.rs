@@ -38,9 +38,10 @@ impl CompareArgs {
     }
 
     pub(super) fn scope(&self) -> ComparisonScope {
-        match self.ignore_stat {
-            true => ComparisonScope::Contents,
-            false => ComparisonScope::Everything,
+        if self.ignore_stat {
+            ComparisonScope::Contents
+        } else {
+            ComparisonScope::Everything
         }
     }
 }

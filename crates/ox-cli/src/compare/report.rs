@@ -41,9 +41,10 @@ impl Report {
         let first = difference.fields.first();
         self.stat_differences +=
             usize::from(first.is_some_and(|it| !["data", "acl", "type"].contains(&it.name)));
-        ignore_broken_pipe(match self.json {
-            true => write_json_line(&mut self.out, difference),
-            false => writeln!(self.out, "{difference}"),
+        ignore_broken_pipe(if self.json {
+            write_json_line(&mut self.out, difference)
+        } else {
+            writeln!(self.out, "{difference}")
         })
     }
 
@@ -64,8 +65,8 @@ impl Report {
         };
         print_warnings(&self.warnings);
         let zxid = self.zxid.map(|zxid| zxid.to_string());
-        ignore_broken_pipe(match self.json {
-            true => write_json_line(
+        ignore_broken_pipe(if self.json {
+            write_json_line(
                 &mut self.out,
                 &json!({
                     "verdict": verdict,
@@ -76,20 +77,19 @@ impl Report {
                     "notes": self.notes,
                     "warnings": self.warnings,
                 }),
-            ),
-            false => {
-                if self.skipped_reserved > 0 {
-                    let znodes = format_count(self.skipped_reserved, "reserved znode");
-                    self.notes.push(format!("Skipped {znodes} in /zookeeper."));
-                }
-                let notes: String = self.notes.iter().map(|note| format!("{note}\n")).collect();
-                let at = zxid.map_or(String::new(), |zxid| format!(" at zxid {zxid}"));
-                writeln!(
-                    self.out,
-                    "{}{verdict}{at}: {detail}",
-                    escape_message(&notes)
-                )
+            )
+        } else {
+            if self.skipped_reserved > 0 {
+                let znodes = format_count(self.skipped_reserved, "reserved znode");
+                self.notes.push(format!("Skipped {znodes} in /zookeeper."));
             }
+            let notes: String = self.notes.iter().map(|note| format!("{note}\n")).collect();
+            let at = zxid.map_or(String::new(), |zxid| format!(" at zxid {zxid}"));
+            writeln!(
+                self.out,
+                "{}{verdict}{at}: {detail}",
+                escape_message(&notes)
+            )
         })?;
         ignore_broken_pipe(self.out.flush())?;
         Ok(ExitCode::from(code))

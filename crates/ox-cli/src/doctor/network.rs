@@ -158,11 +158,12 @@ impl Network for TcpNetwork {
             let _ = client.close().await;
             let data = config.map_err(io::Error::other)?.data.unwrap_or_default();
             let text = String::from_utf8_lossy(&data).into_owned();
-            match is_own_membership(&text, server, &srvr, self.words.tls.is_some()).await {
-                true => Ok(text),
-                false => Err(io::Error::other(
+            if is_own_membership(&text, server, &srvr, self.words.tls.is_some()).await {
+                Ok(text)
+            } else {
+                Err(io::Error::other(
                     "/zookeeper/config does not list this server",
-                )),
+                ))
             }
         })
     }

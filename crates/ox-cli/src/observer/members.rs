@@ -79,14 +79,15 @@ pub(crate) fn read_membership(
         return Ok(None);
     }
     let runtime = tokio::runtime::Builder::new_current_thread().build()?;
-    match runtime.block_on(is_own_membership(&znode, server, &srvr, tls.is_some())) {
-        true => Ok(Some(znode)),
-        false => Err(format!(
+    if runtime.block_on(is_own_membership(&znode, server, &srvr, tls.is_some())) {
+        Ok(Some(znode))
+    } else {
+        Err(format!(
             "{server} is not listed in its own /zookeeper/config, which may have been copied from \
              another ensemble. Pass a member's zoo.cfg or its own address, or add conf to \
              4lw.commands.whitelist"
         )
-        .into()),
+        .into())
     }
 }
 

@@ -133,9 +133,10 @@ fn describe_log_volume(advances: &[SequenceCounterUpdate]) -> Option<String> {
         .iter()
         .map(SequenceCounterUpdate::estimated_log_bytes);
     let megabytes = sizes.reduce(usize::saturating_add)?.div_ceil(1_000_000);
-    let advice = match LARGE_LOG_MEGABYTES < megabytes {
-        true => ". oxkeeper copy and oxkeeper restore --to keep them without this cost",
-        false => "",
+    let advice = if LARGE_LOG_MEGABYTES < megabytes {
+        ". oxkeeper copy and oxkeeper restore --to keep them without this cost"
+    } else {
+        ""
     };
     Some(format!(
         "raising the sequence counters adds up to about {megabytes} MB to each member's transaction log{advice}"
@@ -258,17 +259,19 @@ impl ChangeApplier<'_> {
     }
 
     fn print_change(&mut self, change: impl Display) -> io::Result<()> {
-        match self.json {
-            true => self.print_line(format_json(&json!({"change": change.to_string()}))),
-            false => self.print_line(change),
+        if self.json {
+            self.print_line(format_json(&json!({"change": change.to_string()})))
+        } else {
+            self.print_line(change)
         }
     }
 
     fn print_line(&mut self, line: impl Display) -> io::Result<()> {
         let written = writeln!(self.out, "{line}");
-        match self.confirmed {
-            true => ignore_broken_pipe(written),
-            false => written,
+        if self.confirmed {
+            ignore_broken_pipe(written)
+        } else {
+            written
         }
     }
 

@@ -59,9 +59,10 @@ impl OutputState {
         let refill = now.saturating_duration_since(self.refilled_at) / BUDGET_REFILL_DIVISOR;
         self.wait_budget = (self.wait_budget + refill).min(MAX_WAIT_BUDGET);
         self.refilled_at = now;
-        match self.is_blocked {
-            true => Duration::ZERO,
-            false => self.wait_budget.min(MAX_WAIT),
+        if self.is_blocked {
+            Duration::ZERO
+        } else {
+            self.wait_budget.min(MAX_WAIT)
         }
     }
 }

@@ -143,11 +143,10 @@ pub(super) fn check_member(
         Err(errors) => {
             add_config_warnings(&errors.warnings, &mut report);
             for problem in &errors.problems {
-                let remedy = match problem.key.contains("authProvider") {
-                    true => {
-                        "Oxkeeper cannot load Java plugins; move the clients and ACLs to a built-in scheme"
-                    }
-                    false => "correct or remove the setting, and run this check again",
+                let remedy = if problem.key.contains("authProvider") {
+                    "Oxkeeper cannot load Java plugins; move the clients and ACLs to a built-in scheme"
+                } else {
+                    "correct or remove the setting, and run this check again"
                 };
                 report.add_setting_blocker(problem, remedy);
             }

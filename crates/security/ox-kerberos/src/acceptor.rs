@@ -102,9 +102,10 @@ impl KerberosAcceptor {
             next_out: normalize_sequence_number(authenticator.seq_number),
             next_in: normalize_sequence_number(authenticator.seq_number),
         };
-        let proof = match context::parse_mutual_auth_flag(authenticator.cksum.as_ref())? {
-            true => Some(build_ap_rep(&mut context, &authenticator, &session_key)?),
-            false => None,
+        let proof = if context::parse_mutual_auth_flag(authenticator.cksum.as_ref())? {
+            Some(build_ap_rep(&mut context, &authenticator, &session_key)?)
+        } else {
+            None
         };
         Ok(AuthenticatedClient {
             client,

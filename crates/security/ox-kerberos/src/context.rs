@@ -179,9 +179,10 @@ impl SecurityContext {
         } else {
             0
         };
-        match from_acceptor {
-            true => (flags | WRAP_FLAG_SENT_BY_ACCEPTOR, KeyUsage::AcceptorWrap),
-            false => (flags, KeyUsage::InitiatorWrap),
+        if from_acceptor {
+            (flags | WRAP_FLAG_SENT_BY_ACCEPTOR, KeyUsage::AcceptorWrap)
+        } else {
+            (flags, KeyUsage::InitiatorWrap)
         }
     }
 

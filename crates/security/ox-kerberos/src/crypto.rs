@@ -239,11 +239,11 @@ impl KerberosKey {
             self.derive_key(usage, INTEGRITY_KEY_DERIVATION_BYTE),
             self.kind.checksum_length(),
         );
-        match self.kind.is_sha1() {
-            true => self.kind.compute_truncated_hmac(&key, &[plaintext], length),
-            false => self
-                .kind
-                .compute_truncated_hmac(&key, &[&[0; BLOCK_LEN], encrypted], length),
+        if self.kind.is_sha1() {
+            self.kind.compute_truncated_hmac(&key, &[plaintext], length)
+        } else {
+            self.kind
+                .compute_truncated_hmac(&key, &[&[0; BLOCK_LEN], encrypted], length)
         }
     }
 

@@ -36,9 +36,10 @@ impl Principal {
             .or_else(|| Some((text, default_realm?)))
             .ok_or_else(|| invalid("has no realm, and krb5.conf has no default_realm"))?;
         let principal = Self::from_bytes(name.split('/').map(str::as_bytes), realm.as_bytes())?;
-        match principal.has_supported_format() {
-            true => Ok(principal),
-            false => Err(invalid("is not of the form name[/host][@REALM]")),
+        if principal.has_supported_format() {
+            Ok(principal)
+        } else {
+            Err(invalid("is not of the form name[/host][@REALM]"))
         }
     }
 
@@ -58,9 +59,10 @@ impl Principal {
         };
         let realm = text(realm)?;
         let parts: Vec<_> = parts.into_iter().map(text).collect::<Result<_, _>>()?;
-        match parts.is_empty() {
-            true => Err(invalid("name is empty")),
-            false => Ok(Self { parts, realm }),
+        if parts.is_empty() {
+            Err(invalid("name is empty"))
+        } else {
+            Ok(Self { parts, realm })
         }
     }
 

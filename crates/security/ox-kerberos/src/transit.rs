@@ -97,9 +97,10 @@ impl CrossRealmPaths {
         for name in names.split(',') {
             // A trailing dot abbreviates the previous name. As in the JDK, X.500 names, escapes and
             // omitted ranges are rejected.
-            realm = match name.ends_with('.') {
-                true => format!("{name}{realm}"),
-                false => name.to_owned(),
+            realm = if name.ends_with('.') {
+                format!("{name}{realm}")
+            } else {
+                name.to_owned()
             };
             let is_plain = !name.is_empty() && !name.contains(['/', '\\', ' ']);
             if !is_plain || realm.ends_with('.') || !allowed.contains(&realm.as_str()) {

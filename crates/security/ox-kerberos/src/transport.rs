@@ -103,9 +103,10 @@ async fn send_udp(kdc: &str, request: &[u8]) -> io::Result<Vec<u8>> {
         .await?
         .min_by_key(|address| address.is_ipv6());
     let address = address.ok_or(io::ErrorKind::NotFound)?;
-    let own: IpAddr = match address.is_ipv6() {
-        true => Ipv6Addr::UNSPECIFIED.into(),
-        false => Ipv4Addr::UNSPECIFIED.into(),
+    let own: IpAddr = if address.is_ipv6() {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
     };
     let socket = UdpSocket::bind((own, 0)).await?;
     socket.connect(address).await?;

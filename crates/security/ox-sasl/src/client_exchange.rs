@@ -66,9 +66,10 @@ impl SaslCredentials {
                 service,
                 is_canonical,
             } => {
-                let host = match *is_canonical && service.contains(HOST_PLACEHOLDER) {
-                    true => canonical_host(host).await,
-                    false => host.to_owned(),
+                let host = if *is_canonical && service.contains(HOST_PLACEHOLDER) {
+                    canonical_host(host).await
+                } else {
+                    host.to_owned()
                 };
                 let service =
                     service.replace(HOST_PLACEHOLDER, &host.trim_end_matches('.').to_lowercase());

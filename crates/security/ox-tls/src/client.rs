@@ -77,9 +77,10 @@ impl TlsClient {
                 build_key_set(entries, store, &provider, |_| Ok(()))
             })
             .transpose()?;
-        let weak = match settings.refuse_weak {
-            true => WeakCertificatePolicy::Refused,
-            false => WeakCertificatePolicy::Accepted(Arc::default()),
+        let weak = if settings.refuse_weak {
+            WeakCertificatePolicy::Refused
+        } else {
+            WeakCertificatePolicy::Accepted(Arc::default())
         };
         let store = settings.trust_store.as_ref();
         let crls = load_crls(settings.crls.as_deref())?;

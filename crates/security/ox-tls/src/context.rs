@@ -202,9 +202,10 @@ impl TlsConfigs {
             Some(store) => load_keys(store, Role::Client)?,
             None => Arc::clone(&keys),
         };
-        let weak = match settings.refuse_weak {
-            true => WeakCertificatePolicy::Refused,
-            false => WeakCertificatePolicy::Accepted(Arc::clone(weakness_log)),
+        let weak = if settings.refuse_weak {
+            WeakCertificatePolicy::Refused
+        } else {
+            WeakCertificatePolicy::Accepted(Arc::clone(weakness_log))
         };
         let crls = load_crls(settings.crls.as_deref())?;
         let load = |store| {
@@ -392,9 +393,10 @@ fn list_chain_weaknesses(chain: &[CertificateDer<'_>]) -> Vec<String> {
     parsed
         .filter_map(|(_, one)| {
             // Peers ignore the signature of a self-signed certificate.
-            let basis = match one.subject() == one.issuer() {
-                true => TrustBasis::Trusted,
-                false => TrustBasis::Signed,
+            let basis = if one.subject() == one.issuer() {
+                TrustBasis::Trusted
+            } else {
+                TrustBasis::Signed
             };
             weak::describe_weaknesses(&one, basis, ASN1Time::now())
         })
@@ -418,12 +420,11 @@ fn refuse_weak_chain(
 
 fn load_system_certificates() -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let found = rustls_native_certs::load_native_certs();
-    match found.certs.is_empty() {
-        false => Ok(found.certs),
-        true => {
-            let errors: Vec<_> = found.errors.iter().map(ToString::to_string).collect();
-            Err(LoadError::System(errors.join(", ")))
-        }
+    if found.certs.is_empty() {
+        let errors: Vec<_> = found.errors.iter().map(ToString::to_string).collect();
+        Err(LoadError::System(errors.join(", ")))
+    } else {
+        Ok(found.certs)
     }
 }
 

@@ -199,8 +199,9 @@ pub fn verify_peer_address(
     rules: HostVerificationRules,
 ) -> Result<(), HandshakeError> {
     let ip = peer.ip().to_canonical().to_string();
-    match host::matches_certificate(leaf, &ip, rules) {
-        true => Ok(()),
-        false => Err(host_mismatch_error(leaf, ip)),
+    if host::matches_certificate(leaf, &ip, rules) {
+        Ok(())
+    } else {
+        Err(host_mismatch_error(leaf, ip))
     }
 }

@@ -107,9 +107,10 @@ impl StoreFile {
                     trusted.into_iter().chain(own).collect()
                 }
             };
-            match trusted.is_empty() {
-                true => Err(StoreErrorKind::Missing("trusted certificate")),
-                false => Ok(trusted),
+            if trusted.is_empty() {
+                Err(StoreErrorKind::Missing("trusted certificate"))
+            } else {
+                Ok(trusted)
             }
         })
     }
@@ -150,9 +151,10 @@ pub(crate) fn split_crls(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreErrorKind> {
         [0x30, ..] => vec![bytes.to_vec()],
         text => pem::sections_with_labels(text, &["X509 CRL"])?,
     };
-    match lists.is_empty() {
-        true => Err(StoreErrorKind::Missing("CRL")),
-        false => Ok(lists),
+    if lists.is_empty() {
+        Err(StoreErrorKind::Missing("CRL"))
+    } else {
+        Ok(lists)
     }
 }
 

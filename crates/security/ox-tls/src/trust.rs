@@ -152,9 +152,10 @@ impl TrustVerifier {
         let now = now.and_then(|now| ASN1Time::from_timestamp(now).ok());
         let now = now.ok_or(Error::FailedToGetCurrentTime)?;
         for (position, certificate) in path.iter().enumerate() {
-            let basis = match position + 1 == path.len() {
-                true => TrustBasis::Trusted,
-                false => TrustBasis::Signed,
+            let basis = if position + 1 == path.len() {
+                TrustBasis::Trusted
+            } else {
+                TrustBasis::Signed
             };
             let Some(weakness) = describe_weaknesses(&certificate.x509, basis, now) else {
                 continue;
@@ -238,9 +239,10 @@ fn verify_with_pss_key(
 }
 
 fn to_signature_verification_result(is_valid: bool) -> Result<HandshakeSignatureValid, Error> {
-    match is_valid {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+    if is_valid {
+        Ok(HandshakeSignatureValid::assertion())
+    } else {
+        Err(CertificateError::BadSignature.into())
     }
 }
 

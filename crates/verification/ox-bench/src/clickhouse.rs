@@ -126,9 +126,10 @@ impl Replica {
             }
             OpCode::Create => {
                 let mode = self.random.choose(&CREATE_MODES);
-                let path = match mode.is_sequential() {
-                    true => format!("{}/queue-", self.queue),
-                    false => self.entry_path(self.entries.end),
+                let path = if mode.is_sequential() {
+                    format!("{}/queue-", self.queue)
+                } else {
+                    self.entry_path(self.entries.end)
                 };
                 self.entries.end += 1;
                 let request = CreateRequest {

@@ -140,9 +140,10 @@ fn start_ensemble(
     }
     let mut servers = Vec::new();
     for index in (0..VOTERS).rev().chain(VOTERS..dirs.len()) {
-        let view = match index == leader {
-            true => peer_ports,
-            false => &learner_ports,
+        let view = if index == leader {
+            peer_ports
+        } else {
+            &learner_ports
         };
         let lines = format_server_lines(view, VOTERS) + settings;
         dirs[index].write_myid(index + 1)?;

@@ -86,9 +86,10 @@ fn measure_rows(
 ) -> Result<Vec<RowSamples>, Error> {
     let count = contenders.len();
     let is_used = |contender: &&Contender| rows.iter().any(|&row| contender.supports(row));
-    let batch_size = match has_descriptors_for(rows[0], contenders.iter().filter(is_used).count()) {
-        true => count,
-        false => 1,
+    let batch_size = if has_descriptors_for(rows[0], contenders.iter().filter(is_used).count()) {
+        count
+    } else {
+        1
     };
     let mut measured = vec![vec![Vec::new(); count]; rows.len()];
     for first in (0..count).step_by(batch_size) {
@@ -145,9 +146,12 @@ fn print_row(row: Row, samples: &RowSamples, contenders: &[Contender]) {
         .collect();
     let cells = |metric: Metric| {
         let value = format_number(metric.median_value(&samples[0]));
-        let ratio = move |theirs: &&[BenchmarkSample]| match theirs.is_empty() {
-            true => NO_VALUE.to_owned(),
-            false => format_ratio(metric.median_ratio(&samples[0], theirs)),
+        let ratio = move |theirs: &&[BenchmarkSample]| {
+            if theirs.is_empty() {
+                NO_VALUE.to_owned()
+            } else {
+                format_ratio(metric.median_ratio(&samples[0], theirs))
+            }
         };
         once(value).chain(others.iter().map(ratio))
     };

@@ -63,16 +63,18 @@ impl Contender {
             return Ok(true);
         }
         // A new JVM has most of the request path to compile, and improves in steps.
-        let (limit, max_without_gain) = match std::mem::replace(&mut self.has_warmed_up, true) {
-            true => (plan.warm_up, 2),
-            false => (plan.warm_up * 4, 8),
+        let (limit, max_without_gain) = if std::mem::replace(&mut self.has_warmed_up, true) {
+            (plan.warm_up, 2)
+        } else {
+            (plan.warm_up * 4, 8)
         };
         let (started, mut best, mut without_gain) = (Instant::now(), 0.0, 0);
         while without_gain < max_without_gain && started.elapsed() < limit {
             let rate = Metric::PerCpuSecond.value(&self.run_round(plan, row, plan.measure)?);
-            without_gain = match rate > best * WARM_UP_GAIN {
-                true => 0,
-                false => without_gain + 1,
+            without_gain = if rate > best * WARM_UP_GAIN {
+                0
+            } else {
+                without_gain + 1
             };
             best = f64::max(best, rate);
         }

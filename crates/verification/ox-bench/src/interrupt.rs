@@ -36,9 +36,10 @@ pub(crate) fn install_handler() -> io::Result<()> {
 
 /// Returns an error if a signal was received.
 pub(crate) fn check() -> Result<(), Error> {
-    match INTERRUPTED.load(Ordering::Relaxed) {
-        true => Err(Error::Other("interrupted".into())),
-        false => Ok(()),
+    if INTERRUPTED.load(Ordering::Relaxed) {
+        Err(Error::Other("interrupted".into()))
+    } else {
+        Ok(())
     }
 }
 

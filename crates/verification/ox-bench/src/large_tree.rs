@@ -175,9 +175,12 @@ fn measure(
     seed: &Path,
     znodes: u64,
 ) -> Result<Measurements, Error> {
-    let used_bytes = |server: &ServerProcess| match spec.is_oxkeeper() {
-        true => server.memory_bytes("RssAnon"),
-        false => server.live_heap_bytes(),
+    let used_bytes = |server: &ServerProcess| {
+        if spec.is_oxkeeper() {
+            server.memory_bytes("RssAnon")
+        } else {
+            server.live_heap_bytes()
+        }
     };
     let new_dir = || ServerDir::new(spec, &plan.data_dir);
     let (empty, dirs) = (new_dir()?, [new_dir()?, new_dir()?]);

@@ -17,9 +17,10 @@ pub(crate) fn render_svg_chart(title: &str, bars: &[ChartBar]) -> String {
     let values = bars.iter().flat_map(|bar| [Some(bar.ours), bar.floor]);
     let scale = MAX_BAR_WIDTH / values.flatten().fold(1.0, f64::max);
     let height = ROW_HEIGHT * (bars.len() + 2);
-    let floors = match bars.iter().any(|bar| bar.floor.is_some()) {
-        true => "; the floor is grey",
-        false => "",
+    let floors = if bars.iter().any(|bar| bar.floor.is_some()) {
+        "; the floor is grey"
+    } else {
+        ""
     };
     let mut lines = vec![
         format!(

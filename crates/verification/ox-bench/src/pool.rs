@@ -152,12 +152,13 @@ impl ConnectionPool {
         &mut self,
         on_message: impl FnMut(usize, &mut Connection, Message, Instant),
     ) -> Result<(), Error> {
-        match self.receive_within(RESPONSE_TIMEOUT, on_message)? {
-            true => Ok(()),
-            false => Err(Error::Other(format!(
+        if self.receive_within(RESPONSE_TIMEOUT, on_message)? {
+            Ok(())
+        } else {
+            Err(Error::Other(format!(
                 "no response within {} s",
                 RESPONSE_TIMEOUT.as_secs()
-            ))),
+            )))
         }
     }
 

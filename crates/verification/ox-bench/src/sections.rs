@@ -88,9 +88,10 @@ pub(crate) fn tls() -> Table {
 }
 
 pub(crate) fn ensemble(has_selection: bool) -> Table {
-    let microbenchmarks = match has_selection {
-        true => &MICROBENCHMARKS[..],
-        false => &ENSEMBLE_MICROBENCHMARKS,
+    let microbenchmarks = if has_selection {
+        &MICROBENCHMARKS[..]
+    } else {
+        &ENSEMBLE_MICROBENCHMARKS
     };
     let rows = [
         unpipelined_rows(&[1000]),

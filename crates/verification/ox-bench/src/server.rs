@@ -322,9 +322,10 @@ impl ServerProcess {
                 .output();
             let output = output.map_err(Error::io("running jcmd"))?;
             let text = String::from_utf8_lossy(&output.stdout).into_owned();
-            match output.status.success() {
-                true => Ok(text),
-                false => Err(Error::Other(format!("jcmd {command} failed: {text}"))),
+            if output.status.success() {
+                Ok(text)
+            } else {
+                Err(Error::Other(format!("jcmd {command} failed: {text}")))
             }
         };
         jcmd("GC.run")?;

@@ -190,13 +190,14 @@ impl From<Workload> for Row {
 impl Row {
     pub(crate) fn name(self) -> String {
         let name = self.workload.name();
-        match self.concurrency == self.workload.default_concurrency() {
-            true => name.into(),
-            false => format!(
+        if self.concurrency == self.workload.default_concurrency() {
+            name.into()
+        } else {
+            format!(
                 "{name}, {} x {}",
                 format_number(self.concurrency.connections as f64),
                 self.concurrency.outstanding
-            ),
+            )
         }
     }
 }

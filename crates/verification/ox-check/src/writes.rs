@@ -165,9 +165,10 @@ fn predict_create<S: State>(
         .node(parent_path_for_create(path))
         .ok_or(error::NO_NODE)?;
     check_permission(identities, parent, PERM_CREATE)?;
-    let path = match mode.is_sequential() {
-        true => sequential_name(path, parent.cversion).into(),
-        false => path.clone(),
+    let path = if mode.is_sequential() {
+        sequential_name(path, parent.cversion).into()
+    } else {
+        path.clone()
     };
     if !is_valid_path(&path) {
         return Err(error::BAD_ARGUMENTS);
@@ -215,9 +216,10 @@ fn check_permission(
     node: &ModelNode,
     perm: i32,
 ) -> Result<(), i32> {
-    match identities.is_allowed(&node.acl, perm) {
-        true => Ok(()),
-        false => Err(error::NO_AUTH),
+    if identities.is_allowed(&node.acl, perm) {
+        Ok(())
+    } else {
+        Err(error::NO_AUTH)
     }
 }
 

@@ -159,10 +159,10 @@ impl Repository {
                 if file_name(&path).starts_with('.') || excluded.contains(&path) {
                     continue;
                 }
-                match entry.file_type().unwrap().is_dir() {
-                    true => dirs.push(path),
-                    false if predicate(&path) => found.push(path),
-                    false => {}
+                if entry.file_type().unwrap().is_dir() {
+                    dirs.push(path)
+                } else if predicate(&path) {
+                    found.push(path);
                 }
             }
         }
@@ -345,11 +345,12 @@ fn parse_cited_chapters(mut rest: &str) -> impl Iterator<Item = &str> {
     let mut first = true;
     std::iter::from_fn(move || {
         let separators = [", ", " and ", " to ", ",\n", " and\n", " to\n"];
-        let after = match std::mem::take(&mut first) {
-            true => rest.strip_prefix([' ', '\n'])?,
-            false => separators
+        let after = if std::mem::take(&mut first) {
+            rest.strip_prefix([' ', '\n'])?
+        } else {
+            separators
                 .iter()
-                .find_map(|separator| rest.strip_prefix(separator))?,
+                .find_map(|separator| rest.strip_prefix(separator))?
         };
         let after = after.trim_start_matches([' ', '/', '!', '#', '\n']);
         let end = after

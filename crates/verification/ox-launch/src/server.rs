@@ -88,9 +88,10 @@ impl Server {
     /// Sends a four-letter word to a server that may still be starting.
     pub fn probe_four_letter_word(&self, word: &str) -> io::Result<String> {
         let stream = TcpStream::connect_timeout(&self.address, PROBE_TIMEOUT)?;
-        let text = match self.has_responded.load(Ordering::Relaxed) {
-            true => exchange(stream, word, RESPONSE_TIMEOUT)?,
-            false => exchange(stream, word, PROBE_TIMEOUT)?,
+        let text = if self.has_responded.load(Ordering::Relaxed) {
+            exchange(stream, word, RESPONSE_TIMEOUT)?
+        } else {
+            exchange(stream, word, PROBE_TIMEOUT)?
         };
         self.has_responded.store(true, Ordering::Relaxed);
         Ok(text)

@@ -61,9 +61,10 @@ struct TraceSubscriber;
 
 impl Subscriber for TraceSubscriber {
     fn register_callsite(&self, metadata: &'static Metadata<'static>) -> Interest {
-        match metadata.is_event() && *metadata.level() <= Level::INFO {
-            true => Interest::sometimes(),
-            false => Interest::never(),
+        if metadata.is_event() && *metadata.level() <= Level::INFO {
+            Interest::sometimes()
+        } else {
+            Interest::never()
         }
     }
 

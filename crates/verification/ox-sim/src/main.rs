@@ -105,9 +105,10 @@ fn main() -> ExitCode {
             plan,
             small,
         } => {
-            let generated = match small {
-                true => generate_small_plan(seed),
-                false => generate_plan(seed),
+            let generated = if small {
+                generate_small_plan(seed)
+            } else {
+                generate_plan(seed)
             };
             if plan {
                 println!("{}", RegressionCase::new(generated));
@@ -166,10 +167,7 @@ fn minimize_plan(
 }
 
 fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
-    let outcome = match trace {
-        true => run_traced(plan),
-        false => run(plan),
-    };
+    let outcome = if trace { run_traced(plan) } else { run(plan) };
     for line in &outcome.trace {
         println!("{line}");
     }
@@ -336,8 +334,9 @@ fn run_seeds(
         "{} passed, {failed} failed, 0 skipped",
         totals.passed + small.passed
     );
-    match failed == 0 && is_canary_detected {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    if failed == 0 && is_canary_detected {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     }
 }

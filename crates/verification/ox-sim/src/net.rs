@@ -160,9 +160,10 @@ impl SimNetwork {
         let one = self
             .random
             .next_in_range(self.delays.least, self.delays.most);
-        match self.random.chance_permille(self.delays.delayed_permille) {
-            true => one * 100,
-            false => one,
+        if self.random.chance_permille(self.delays.delayed_permille) {
+            one * 100
+        } else {
+            one
         }
     }
 

@@ -109,9 +109,10 @@ impl RegressionCase {
                 return Ok(false);
             }
         }
-        Ok(match self.reaches.is_empty() {
-            true => self.mutant.is_some() || run(plan).failure.is_some(),
-            false => self.has_required_trace_lines(&run_traced(plan).trace),
+        Ok(if self.reaches.is_empty() {
+            self.mutant.is_some() || run(plan).failure.is_some()
+        } else {
+            self.has_required_trace_lines(&run_traced(plan).trace)
         })
     }
 

@@ -39,9 +39,10 @@ fn shrink_list<T>(
             let end = (start + size).min(select_list(plan).len());
             let mut smaller = plan.clone();
             select_list(&mut smaller).drain(start..end);
-            match reproduces(&smaller) {
-                true => *plan = smaller,
-                false => start = end,
+            if reproduces(&smaller) {
+                *plan = smaller;
+            } else {
+                start = end;
             }
         }
         size /= 2;

@@ -49,9 +49,10 @@ impl Program {
     /// Returns the name of each test in the program, and its name in the workspace, which starts
     /// with a suite or a crate's directory.
     pub(crate) fn list_tests(&self) -> Result<Vec<(String, String)>, String> {
-        let arguments: &[&str] = match self.is_suite {
-            true => &[LIST_FLAG],
-            false => &["--list", "--format=terse"],
+        let arguments: &[&str] = if self.is_suite {
+            &[LIST_FLAG]
+        } else {
+            &["--list", "--format=terse"]
         };
         let error = |error: &str| format!("cannot list {}: {error}", self.path.display());
         let mut command = Command::new(&self.path);
@@ -63,18 +64,22 @@ impl Program {
         let package = self.dir.file_name().unwrap_or_default().display();
         let listing = String::from_utf8_lossy(&output.stdout);
         let tests = listing.lines().filter_map(|it| it.strip_suffix(": test"));
-        let names = tests.map(|test| match self.is_suite {
-            true => (test.to_owned(), test.to_owned()),
-            false => (test.to_owned(), format!("{package}::{test}")),
+        let names = tests.map(|test| {
+            if self.is_suite {
+                (test.to_owned(), test.to_owned())
+            } else {
+                (test.to_owned(), format!("{package}::{test}"))
+            }
         });
         Ok(names.collect())
     }
 
     /// Returns the arguments that run one test.
     pub(crate) fn arguments<'a>(&self, test: &'a str) -> Vec<&'a str> {
-        match self.is_suite {
-            true => vec![RUN_FLAG, test],
-            false => vec!["--exact", "--nocapture", "--color=never", test],
+        if self.is_suite {
+            vec![RUN_FLAG, test]
+        } else {
+            vec!["--exact", "--nocapture", "--color=never", test]
         }
     }
 }

@@ -244,12 +244,11 @@ fn read_dynamic_config_lines(
         if is_member_key(key) {
             return true;
         }
-        let (reason, allowed) = match keys::VERSION.has_name(key) {
-            true => ("dynamic file shouldn't have version inside".to_owned(), ""),
-            false => {
-                let reason = format!("Unrecognised parameter: {key}");
-                (reason, "server.N, group.N, weight.N")
-            }
+        let (reason, allowed) = if keys::VERSION.has_name(key) {
+            ("dynamic file shouldn't have version inside".to_owned(), "")
+        } else {
+            let reason = format!("Unrecognised parameter: {key}");
+            (reason, "server.N, group.N, weight.N")
         };
         reader.report_error(origin.clone(), key, reason, allowed);
         false

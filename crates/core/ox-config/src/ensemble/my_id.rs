@@ -42,12 +42,12 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
         return Some(ServerId(id));
     }
     // Apache ZooKeeper prints "null" for an empty file.
-    let reason = match text.is_empty() {
-        true => "serverid null is not a number: the file is empty".to_owned(),
-        false if first.trim_matches(is_padding).is_empty() => {
-            format!("serverid {first} is not a number: its first line is blank")
-        }
-        false => format!("serverid {first} is not a number"),
+    let reason = if text.is_empty() {
+        "serverid null is not a number: the file is empty".to_owned()
+    } else if first.trim_matches(is_padding).is_empty() {
+        format!("serverid {first} is not a number: its first line is blank")
+    } else {
+        format!("serverid {first} is not a number")
     };
     reader.report_error(SettingOrigin::File(path), "", reason, allowed);
     None

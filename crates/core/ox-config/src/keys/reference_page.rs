@@ -27,9 +27,10 @@ pub(crate) fn render_reference_page() -> String {
 }
 
 fn render_table_row(section: &KeySection, key: &Key) -> String {
-    let prefixes = match section.client_only {
-        true => &["zookeeper."],
-        false => section.prefixes,
+    let prefixes = if section.client_only {
+        &["zookeeper."]
+    } else {
+        section.prefixes
     };
     let names = prefixes.iter().map(|prefix| format!("`{prefix}{key}`"));
     let names = Vec::from_iter(names).join("<br>");

@@ -23,9 +23,10 @@ pub enum SaslIdentity {
 
 /// Returns the client's SASL identity, and reports an error if the configured login is unusable.
 pub(crate) fn read_sasl_identity(reader: &mut ConfigReader) -> SaslIdentity {
-    match reader.read_bool(keys::SASL_CLIENT) {
-        true => read(reader).unwrap_or_default(),
-        false => SaslIdentity::None,
+    if reader.read_bool(keys::SASL_CLIENT) {
+        read(reader).unwrap_or_default()
+    } else {
+        SaslIdentity::None
     }
 }
 

@@ -116,11 +116,12 @@ fn property_lookup(reader: &ConfigReader) -> impl Fn(&str) -> Option<String> + u
 
 fn read_file_with_size_limit(path: &Path) -> std::io::Result<Vec<u8>> {
     let bytes = text::read(path)?.bytes;
-    match bytes.len() <= MAX_FILE_BYTES {
-        true => Ok(bytes),
-        false => Err(std::io::Error::other(format!(
+    if bytes.len() <= MAX_FILE_BYTES {
+        Ok(bytes)
+    } else {
+        Err(std::io::Error::other(format!(
             "the file is larger than {MAX_FILE_BYTES} bytes"
-        ))),
+        )))
     }
 }
 

@@ -156,9 +156,10 @@ fn find_krb5_config_files(list: &str) -> Result<Vec<&Path>, BoxError> {
         .map(Path::new)
         .filter(|path| path.exists())
         .collect();
-    match paths.is_empty() {
-        true => Err(format!("KRB5_CONFIG={list} does not list any existing file").into()),
-        false => Ok(paths),
+    if paths.is_empty() {
+        Err(format!("KRB5_CONFIG={list} does not list any existing file").into())
+    } else {
+        Ok(paths)
     }
 }
 

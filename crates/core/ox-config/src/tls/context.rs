@@ -28,9 +28,10 @@ pub(super) fn read_tls_settings(
     let keys = &profile.keys;
     let is_on = enabled_by.is_some();
     let problems = reader.problems.len();
-    let reload = match profile.is_quorum {
-        true => reader.read_strict_bool(profile.reload),
-        false => reader.read_bool(profile.reload),
+    let reload = if profile.is_quorum {
+        reader.read_strict_bool(profile.reload)
+    } else {
+        reader.read_bool(profile.reload)
     };
     reader.read_setting(keys.provider);
     reader.read_number::<i64>(keys.detection);
@@ -207,9 +208,10 @@ fn store_kind(
         ),
         other => format!("unknown store type: {other}"),
     };
-    let allowed = match kind.is_empty() {
-        true => format!(".jks, .p12, .pem, or an explicit {}", keys.kind),
-        false => STORE_TYPES.to_owned(),
+    let allowed = if kind.is_empty() {
+        format!(".jks, .p12, .pem, or an explicit {}", keys.kind)
+    } else {
+        STORE_TYPES.to_owned()
     };
     reader.report_error(origin, key, reason, &allowed);
     None
@@ -347,9 +349,10 @@ fn warn_about_unused_stores(reader: &mut ConfigReader, profile: &ListenerTlsProf
         keys.server_trust_store.location,
         keys.crl_location,
     ] {
-        let text = match profile.is_quorum {
-            true => "no effect without sslQuorum=true or portUnification=true in an ensemble",
-            false => "no effect without secureClientPort or client.portUnification=true",
+        let text = if profile.is_quorum {
+            "no effect without sslQuorum=true or portUnification=true in an ensemble"
+        } else {
+            "no effect without secureClientPort or client.portUnification=true"
         };
         reader.warn_if_set(key, text);
     }

@@ -107,9 +107,10 @@ fn own_hosts(ensemble: &EnsembleSettings) -> Vec<&str> {
     let line = ensemble.members.members.get(&ensemble.id);
     let addresses = line.into_iter().flat_map(|line| &line.addresses);
     let hosts: Vec<_> = addresses.map(|address| address.host.as_str()).collect();
-    match hosts.iter().any(|host| is_wildcard(host)) {
-        true => Vec::new(),
-        false => hosts,
+    if hosts.iter().any(|host| is_wildcard(host)) {
+        Vec::new()
+    } else {
+        hosts
     }
 }
 

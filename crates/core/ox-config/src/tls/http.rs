@@ -51,9 +51,10 @@ pub(crate) fn read_admin_server_tls(
             return None;
         }
     };
-    let client_auth = match needs_certificate {
-        true => ClientAuth::Need,
-        false => ClientAuth::None,
+    let client_auth = if needs_certificate {
+        ClientAuth::Need
+    } else {
+        ClientAuth::None
     };
     let refuse_weak = reader.read_strict_bool(keys::REFUSE_WEAK_CERTIFICATES);
     let settings = read_tls_settings(reader, &ADMIN_SERVER_PROFILE, refuse_weak, Some(enabled_by))?;

@@ -109,9 +109,10 @@ fn write_snapshot(
     let mut file = SnapshotWriter::create(dirs, name, SnapshotCompression::None).unwrap();
     file.write(&bytes).unwrap();
     let last = tree.last_zxid();
-    match is_received {
-        true => file.install(Zxid::ZERO, 0, name).unwrap(),
-        false => file.finish(last, tree.digest(), last).unwrap(),
+    if is_received {
+        file.install(Zxid::ZERO, 0, name).unwrap()
+    } else {
+        file.finish(last, tree.digest(), last).unwrap()
     };
 }
 

@@ -61,9 +61,10 @@ impl<'a> NodeRef<'a> {
 impl DataTree {
     #[deprecated(since = "0.3.0", note = "use `digest_of`")]
     pub fn digest_prefix_of(&self, path: &str, data: Option<&[u8]>) -> DigestPrefix {
-        match self.options.digest {
-            true => DigestPrefix::new(path, data),
-            false => DigestPrefix { crc: None },
+        if self.options.digest {
+            DigestPrefix::new(path, data)
+        } else {
+            DigestPrefix { crc: None }
         }
     }
 

@@ -16,9 +16,10 @@ impl DataTree {
     /// Returns the contribution to the tree digest of a znode with this content.
     #[inline]
     pub fn digest_of(&self, path: &str, data: Option<&[u8]>, stat: &StatPersisted) -> u32 {
-        match self.is_in_digest(path) {
-            true => digest::compute_digest(path, data, stat),
-            false => 0,
+        if self.is_in_digest(path) {
+            digest::compute_digest(path, data, stat)
+        } else {
+            0
         }
     }
 
@@ -60,9 +61,10 @@ impl DataTree {
             return self.digest_of(path::ROOT_PATH, view.data(), &stat);
         }
         let parent = self.parent_path(id);
-        match self.is_in_digest(parent) && parent != path::ZOOKEEPER_PATH {
-            true => digest::compute_leaf_digest(parent, view.znode.blob.name_and_data(), &stat),
-            false => 0,
+        if self.is_in_digest(parent) && parent != path::ZOOKEEPER_PATH {
+            digest::compute_leaf_digest(parent, view.znode.blob.name_and_data(), &stat)
+        } else {
+            0
         }
     }
 }

@@ -307,9 +307,10 @@ impl DataTree {
 /// Returns a path's contribution to the data size, which Apache ZooKeeper counts in UTF-16 code
 /// units. Valid paths contain no surrogate pairs.
 fn path_size(path: &str) -> usize {
-    match ox_jute::is_ascii(path.as_bytes()) {
-        true => path.len(),
-        false => path.chars().count(),
+    if ox_jute::is_ascii(path.as_bytes()) {
+        path.len()
+    } else {
+        path.chars().count()
     }
 }
 

@@ -85,9 +85,10 @@ impl<'a> NodeRef<'a> {
             Some(directory) => (directory.cversion, directory.pzxid),
             None => (0, node.czxid),
         };
-        let aversion = match node.acl.has_aversion() {
-            true => tree.stored_aversion(id),
-            false => 0,
+        let aversion = if node.acl.has_aversion() {
+            tree.stored_aversion(id)
+        } else {
+            0
         };
         let (mzxid, mtime) = match modification {
             Some(modification) => (modification.zxid, modification.time),

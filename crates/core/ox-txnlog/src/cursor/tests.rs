@@ -108,19 +108,19 @@ fn torn_record_stops_the_cursor_unless_the_next_log_is_contiguous() {
         bytes[offsets[3] - 1] = 0;
         fs::write(&path, bytes).unwrap();
         assert_cursor_reads(&test_dir, 1, &[1, 2]);
-        let next = match next_epoch {
+        let next = if next_epoch {
             // Record 3 may have been a valid one.
-            true => Zxid::new(1, 1).0,
-            false => 3,
+            Zxid::new(1, 1).0
+        } else {
+            3
         };
         test_dir.write_records(&build_payloads(&[next]));
-        match next_epoch {
-            true => assert_cursor_reads(&test_dir, 1, &[1, 2]),
-            false => {
-                let next_epoch = Zxid::new(1, 1).0;
-                test_dir.write_records(&build_payloads(&[next_epoch]));
-                assert_cursor_reads(&test_dir, 1, &[1, 2, 3, next_epoch]);
-            }
+        if next_epoch {
+            assert_cursor_reads(&test_dir, 1, &[1, 2]);
+        } else {
+            let next_epoch = Zxid::new(1, 1).0;
+            test_dir.write_records(&build_payloads(&[next_epoch]));
+            assert_cursor_reads(&test_dir, 1, &[1, 2, 3, next_epoch]);
         }
     }
 }

@@ -91,9 +91,10 @@ impl<'a> SnapshotStream<'a> {
                 Box::new(input.io_context("decompress", path)?)
             }
         };
-        let input: Box<dyn Read> = match length < READ_AHEAD_THRESHOLD {
-            true => input,
-            false => Box::new(ReadAhead::new(input).io_context("start reading", path)?),
+        let input: Box<dyn Read> = if length < READ_AHEAD_THRESHOLD {
+            input
+        } else {
+            Box::new(ReadAhead::new(input).io_context("start reading", path)?)
         };
         Ok(Self {
             path,

@@ -48,9 +48,10 @@ pub fn snapshots_ahead_of_copied_logs(dirs: &DataDirs) -> Result<Vec<SnapshotFil
     let is_first =
         base.zxid.counter() == 0 && base.zxid < logs.oldest && logs.starts_at_first_txn();
     let start = if is_first { logs.oldest } else { base.zxid };
-    match fuzzy::logs_cover_range(dirs, start, end)? && verify_snapshot(dirs.disk(), base).is_ok() {
-        true => Ok(ahead),
-        false => Ok(Vec::new()),
+    if fuzzy::logs_cover_range(dirs, start, end)? && verify_snapshot(dirs.disk(), base).is_ok() {
+        Ok(ahead)
+    } else {
+        Ok(Vec::new())
     }
 }
 

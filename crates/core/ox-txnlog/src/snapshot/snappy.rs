@@ -115,9 +115,10 @@ impl<R: Read> Read for SnappyReader<R> {
 }
 
 fn check_magic(header: &[u8; STREAM_HEADER.len()]) -> io::Result<()> {
-    match header.starts_with(&STREAM_MAGIC) {
-        true => Ok(()),
-        false => Err(invalid_data("not a snappy-java stream".to_owned())),
+    if header.starts_with(&STREAM_MAGIC) {
+        Ok(())
+    } else {
+        Err(invalid_data("not a snappy-java stream".to_owned()))
     }
 }
 

@@ -94,9 +94,10 @@ async fn accept_handshake(
         Ok(incoming) => return Some(incoming),
         Err(error) => error,
     };
-    match is_health_check {
-        true => tracing::debug!(%from, "election connection closed before its handshake"),
-        false => tracing::warn!(%from, %error, "election handshake failed"),
+    if is_health_check {
+        tracing::debug!(%from, "election connection closed before its handshake")
+    } else {
+        tracing::warn!(%from, %error, "election handshake failed")
     }
     None
 }

@@ -151,9 +151,10 @@ pub(super) async fn read_message(
     };
     let mut message = Vec::new();
     let whole = reader.take(length as u64).read_to_end(&mut message).await? == length;
-    match whole {
-        true => Ok(Some(message)),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    if whole {
+        Ok(Some(message))
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 

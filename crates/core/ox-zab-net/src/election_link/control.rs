@@ -249,9 +249,10 @@ async fn read_bytes(stream: &mut (impl AsyncRead + Unpin), limit: usize) -> io::
         return Err(invalid_data(reason));
     }
     let mut bytes = Vec::new();
-    match stream.take(length).read_to_end(&mut bytes).await? as u64 == length {
-        true => Ok(bytes),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    if stream.take(length).read_to_end(&mut bytes).await? as u64 == length {
+        Ok(bytes)
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 

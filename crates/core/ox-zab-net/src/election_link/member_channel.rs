@@ -133,9 +133,10 @@ impl MemberChannel {
         let mesh = mesh.ok_or(MemberCallError::NotRunning)?;
         let call = async {
             let _permit = self.outgoing.acquire().await;
-            match to == mesh.settings.server {
-                true => (self.handle(to, request).await).map_err(MemberCallError::Refused),
-                false => self.call_remote(&mesh, to, request).await,
+            if to == mesh.settings.server {
+                (self.handle(to, request).await).map_err(MemberCallError::Refused)
+            } else {
+                self.call_remote(&mesh, to, request).await
             }
         };
         let call = tokio::time::timeout(timeout, call);

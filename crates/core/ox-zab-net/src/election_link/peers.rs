@@ -217,9 +217,10 @@ impl PeerTable {
     /// a non-member, the `dialed` hosts are used.
     pub fn hosts_for_authentication(&self, server: ServerId, dialed: &[Endpoint]) -> Vec<String> {
         let configured = self.configured_addresses(server);
-        let endpoints = match configured.is_empty() {
-            true => dialed,
-            false => &configured,
+        let endpoints = if configured.is_empty() {
+            dialed
+        } else {
+            &configured
         };
         endpoints
             .iter()

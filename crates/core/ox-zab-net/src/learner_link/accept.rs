@@ -147,9 +147,10 @@ async fn accept_handshake<E>(
         Ok(Err(error)) => error,
         Err(late) => late.into(),
     };
-    match is_health_check {
-        true => tracing::debug!(%from, "learner connection closed before its handshake"),
-        false => tracing::warn!(%from, %error, "learner handshake failed"),
+    if is_health_check {
+        tracing::debug!(%from, "learner connection closed before its handshake")
+    } else {
+        tracing::warn!(%from, %error, "learner handshake failed")
     }
     None
 }

@@ -136,9 +136,10 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
             decoder.buffer_mut().reserve(SNAPSHOT_READ_BUFFER_SIZE);
         }
         if read_with_timeout(shared, &mut reader, decoder.buffer_mut()).await? == 0 {
-            return match decoder.is_at_packet_boundary() {
-                true => Err(CloseReason::Ended),
-                false => Err(CloseReason::Broken(io::ErrorKind::UnexpectedEof.into())),
+            return if decoder.is_at_packet_boundary() {
+                Err(CloseReason::Ended)
+            } else {
+                Err(CloseReason::Broken(io::ErrorKind::UnexpectedEof.into()))
             };
         }
     }
@@ -176,9 +177,10 @@ async fn run_decode_step(
         let step = decoder.decode_next();
         (decoder, step)
     };
-    match slow {
-        true => run_blocking(step).await,
-        false => step(),
+    if slow {
+        run_blocking(step).await
+    } else {
+        step()
     }
 }
 

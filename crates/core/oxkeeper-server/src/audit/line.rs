@@ -55,9 +55,10 @@ enum AuditResult {
 
 impl AuditResult {
     fn from_success(succeeded: bool) -> Self {
-        match succeeded {
-            true => Self::Success,
-            false => Self::Failure,
+        if succeeded {
+            Self::Success
+        } else {
+            Self::Failure
         }
     }
 }

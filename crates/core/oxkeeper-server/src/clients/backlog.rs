@@ -99,9 +99,10 @@ impl ClientMemoryBudget {
     }
 
     fn admission_limit(&self, may_be_stalled: bool) -> usize {
-        match may_be_stalled {
-            true => self.limit / 2,
-            false => self.limit,
+        if may_be_stalled {
+            self.limit / 2
+        } else {
+            self.limit
         }
     }
 

@@ -275,9 +275,10 @@ impl ClientHandle {
             if !std::mem::replace(&mut is_registered, true) {
                 self.close_waker.register(cx.waker());
             }
-            match self.is_closing() {
-                true => Poll::Ready(None),
-                false => future.as_mut().poll(cx).map(Some),
+            if self.is_closing() {
+                Poll::Ready(None)
+            } else {
+                future.as_mut().poll(cx).map(Some)
             }
         })
     }
@@ -309,9 +310,10 @@ impl ClientHandle {
             return Poll::Ready(());
         }
         self.waker.register(cx.waker());
-        match take() {
-            true => Poll::Ready(()),
-            false => Poll::Pending,
+        if take() {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
         }
     }
 

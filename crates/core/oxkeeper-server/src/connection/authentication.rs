@@ -106,9 +106,10 @@ impl Authenticator {
     fn verify_credentials(&self, packet: &AuthPacket) -> AuthOutcome {
         let scheme = packet.scheme.as_deref();
         if AuthSettings::is_certificate_scheme(scheme) {
-            return match self.certificate_ids.is_empty() {
-                true => AuthOutcome::Failed,
-                false => AuthOutcome::Granted(self.certificate_ids.clone()),
+            return if self.certificate_ids.is_empty() {
+                AuthOutcome::Failed
+            } else {
+                AuthOutcome::Granted(self.certificate_ids.clone())
             };
         }
         if scheme == Some(ox_config::AuthSettings::RECONFIG_SCHEME) {
@@ -230,9 +231,10 @@ impl Authenticator {
             self.send_sasl_reply(xid, ErrorCode::Ok, None);
             return Ok(AuthDecision::Unchanged);
         }
-        let error = match is_required {
-            true => ErrorCode::SessionClosedRequireSaslAuth,
-            false => ErrorCode::AuthFailed,
+        let error = if is_required {
+            ErrorCode::SessionClosedRequireSaslAuth
+        } else {
+            ErrorCode::AuthFailed
         };
         self.send_sasl_reply(xid, error, None);
         self.client.close();

@@ -118,9 +118,10 @@ async fn build_response(
                 ),
                 None => four_letter_command.not_serving_response().to_owned(),
             };
-            match context.current_config().extensions().mntr_data_state {
-                true => values + &data_state::format_mntr_lines(&status.data),
-                false => values,
+            if context.current_config().extensions().mntr_data_state {
+                values + &data_state::format_mntr_lines(&status.data)
+            } else {
+                values
             }
         }
         FourLetterCommand::Conf => {

@@ -126,10 +126,11 @@ impl ClientConnection {
         if READ_BUFFER_SIZE < requests + self.outgoing.len() {
             self.memory.large_buffers_used_at = Some(Instant::now());
         }
-        let unsent = match self.is_writing() {
-            true => (self.outgoing.capacity() + self.client.unaccounted_bytes())
-                .saturating_sub(self.memory.large_response_bytes()),
-            false => 0,
+        let unsent = if self.is_writing() {
+            (self.outgoing.capacity() + self.client.unaccounted_bytes())
+                .saturating_sub(self.memory.large_response_bytes())
+        } else {
+            0
         };
         let bytes =
             requests + unsent + self.memory.reserved_for_request + self.expected_response_bytes();
@@ -195,9 +196,10 @@ impl ClientConnection {
         }
         self.memory.waits_for_room = self.memory.large_read.is_none();
         // A waiting connection keeps the block that it has already decompressed.
-        self.memory.reserved_for_request = match self.memory.waits_for_room {
-            true => self.socket.large_block_bytes(),
-            false => 0,
+        self.memory.reserved_for_request = if self.memory.waits_for_room {
+            self.socket.large_block_bytes()
+        } else {
+            0
         };
         self.update_memory_usage();
         !self.memory.waits_for_room

@@ -348,9 +348,10 @@ impl ClientConnection {
             if writing && MAX_BYTES_PER_SEND < self.outgoing.len() {
                 tokio::task::yield_now().await;
             }
-            let is_readable = match writing || self.memory.needs_periodic_checks() {
-                true => Box::pin(self.wait_and_check_memory(reading)).await?,
-                false => poll_fn(|cx| self.poll_activity(cx, reading)).await?,
+            let is_readable = if writing || self.memory.needs_periodic_checks() {
+                Box::pin(self.wait_and_check_memory(reading)).await?
+            } else {
+                poll_fn(|cx| self.poll_activity(cx, reading)).await?
             };
             if is_readable {
                 let mut limit = FREE_READ_BYTES;
@@ -386,9 +387,10 @@ impl ClientConnection {
                         self.context.touch_session(&self.client);
                     }
                     let (partial, bytes) = (self.protocol.partial_packet(), &scratch[..count]);
-                    match large_read::completes_large_request(partial, count) {
-                        true => large_read::run_blocking(|| self.decode_received_bytes(bytes))?,
-                        false => self.decode_received_bytes(bytes)?,
+                    if large_read::completes_large_request(partial, count) {
+                        large_read::run_blocking(|| self.decode_received_bytes(bytes))?
+                    } else {
+                        self.decode_received_bytes(bytes)?
                     }
                     Ok(count)
                 }

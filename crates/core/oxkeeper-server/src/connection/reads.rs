@@ -46,9 +46,10 @@ impl ClientConnection {
             client: self.client.id,
             session,
             auth: &context.security.auth,
-            max_response_size: match has_room {
-                true => self.protocol.max_unreserved_response(),
-                false => READ_BUFFER_SIZE,
+            max_response_size: if has_room {
+                self.protocol.max_unreserved_response()
+            } else {
+                READ_BUFFER_SIZE
             },
         };
         let mut pause = self.lock_and_queue_responses(reads, &context, reader);
@@ -75,17 +76,18 @@ impl ClientConnection {
         context: &ServerContext,
         reader: ReadContext<'_>,
     ) -> ReadStopReason {
-        match reads.change_watches {
-            true => self.queue_responses(
+        if reads.change_watches {
+            self.queue_responses(
                 reads,
                 DatabaseAccess::Exclusive(&mut context.storage.database.write()),
                 reader,
-            ),
-            false => self.queue_responses(
+            )
+        } else {
+            self.queue_responses(
                 reads,
                 DatabaseAccess::Shared(&context.storage.database.read()),
                 reader,
-            ),
+            )
         }
     }
 

@@ -245,9 +245,10 @@ impl TlsSocket {
 
     /// Reads and decrypts available records. Returns 0 at the end of the stream.
     fn read_records(&mut self) -> io::Result<usize> {
-        let count = match self.is_broken {
-            true => 0,
-            false => self.tls.read_tls(&mut SocketReader(&self.tcp))?,
+        let count = if self.is_broken {
+            0
+        } else {
+            self.tls.read_tls(&mut SocketReader(&self.tcp))?
         };
         if let Err(error) = self.tls.process_new_packets() {
             // Send the alert if possible. The connection closes either way.

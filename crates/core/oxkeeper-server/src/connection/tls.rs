@@ -34,9 +34,10 @@ pub(crate) async fn accept_connection(
     context: &ServerContext,
 ) -> Option<AcceptedConnection> {
     let plain = |tcp| {
-        match client.address.ip().is_loopback() {
-            true => context.metrics.non_mtls_local_conn_count.add(1),
-            false => context.metrics.non_mtls_remote_conn_count.add(1),
+        if client.address.ip().is_loopback() {
+            context.metrics.non_mtls_local_conn_count.add(1)
+        } else {
+            context.metrics.non_mtls_remote_conn_count.add(1)
         }
         Some(AcceptedConnection {
             socket: ClientSocket::Plain(tcp),

@@ -114,9 +114,10 @@ impl<'a> ResponseCounter<'a> {
             return;
         }
         let micros = u64::try_from(latency_micros).unwrap_or(0);
-        match write {
-            true => self.metrics.record_writes(micros, responses),
-            false => self.metrics.record_reads(micros, responses),
+        if write {
+            self.metrics.record_writes(micros, responses)
+        } else {
+            self.metrics.record_reads(micros, responses)
         }
     }
 }

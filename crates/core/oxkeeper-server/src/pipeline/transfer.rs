@@ -37,9 +37,10 @@ impl PendingTransfer {
             TransferTarget::Server(server) => leader == server,
             TransferTarget::Any | TransferTarget::AnyBeforeShutdown => leader != own,
         };
-        Some(match is_wanted {
-            true => Ok(leader),
-            false => Err(TransferError::OtherElected(leader)),
+        Some(if is_wanted {
+            Ok(leader)
+        } else {
+            Err(TransferError::OtherElected(leader))
         })
     }
 }

@@ -460,12 +460,13 @@ impl QuorumTransport {
     /// Sets whether this server is a follower that is serving clients. Observers may connect to it
     /// only in that state.
     pub(crate) fn set_following(&mut self, is_following: bool) {
-        self.serves_observers = match is_following && !self.observer_endpoints.is_empty() {
-            true => Some(
+        self.serves_observers = if is_following && !self.observer_endpoints.is_empty() {
+            Some(
                 self.learner
                     .serve_observers(self.observer_endpoints.clone()),
-            ),
-            false => None,
+            )
+        } else {
+            None
         };
     }
 
@@ -530,9 +531,10 @@ fn endpoints_to_bind(
 ) -> Vec<Endpoint> {
     let mut endpoints = Vec::new();
     for address in &local_member.addresses {
-        let host = match listen_on_all_ips {
-            true => "::".to_owned(),
-            false => address.host.clone(),
+        let host = if listen_on_all_ips {
+            "::".to_owned()
+        } else {
+            address.host.clone()
         };
         let endpoint = Endpoint::new(host, port(address));
         if !endpoints.contains(&endpoint) {

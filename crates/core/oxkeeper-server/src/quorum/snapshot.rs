@@ -35,11 +35,12 @@ impl SnapshotSender {
 impl Source for SnapshotSender {
     fn read_next_chunk(&mut self, out: &mut Vec<u8>) -> io::Result<bool> {
         let database = self.storage.database.read();
-        match self.image.append_chunk(&database, ZNODES_PER_CHUNK, out) {
-            true => Ok(self.image.has_more_chunks()),
-            false => Err(io::Error::other(
+        if self.image.append_chunk(&database, ZNODES_PER_CHUNK, out) {
+            Ok(self.image.has_more_chunks())
+        } else {
+            Err(io::Error::other(
                 "the database was replaced during the snapshot transfer",
-            )),
+            ))
         }
     }
 }

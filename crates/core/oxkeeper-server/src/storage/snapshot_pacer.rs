@@ -84,11 +84,16 @@ impl SnapshotPacer {
             (self.is_heavy, self.window_start, self.window_weight) = (is_heavy, now, 0);
         }
         let lag = last_zxid.0.saturating_sub(self.start_zxid.0);
-        match self.is_heavy {
-            true if MAX_TXNS_DURING_SNAPSHOT <= lag => Pace::Lagging,
-            true => Pace::HeavyWrites,
-            false if IDLE_THRESHOLD <= now - self.last_write => Pace::Idle,
-            false => Pace::LightWrites,
+        if self.is_heavy {
+            if MAX_TXNS_DURING_SNAPSHOT <= lag {
+                Pace::Lagging
+            } else {
+                Pace::HeavyWrites
+            }
+        } else if IDLE_THRESHOLD <= now - self.last_write {
+            Pace::Idle
+        } else {
+            Pace::LightWrites
         }
     }
 }

@@ -30,9 +30,10 @@ pub(super) fn require_root_permissions(
     else {
         return Err(refused(StatusCode::UNAUTHORIZED, "Not authenticated"));
     };
-    match has_all_permissions(context, &ids) {
-        true => Ok(()),
-        false => Err(refused(StatusCode::FORBIDDEN, "Not authorized")),
+    if has_all_permissions(context, &ids) {
+        Ok(())
+    } else {
+        Err(refused(StatusCode::FORBIDDEN, "Not authorized"))
     }
 }
 

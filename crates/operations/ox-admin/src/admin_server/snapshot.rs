@@ -66,13 +66,14 @@ pub(super) async fn handle_snapshot_command(
         return Err(unavailable(error));
     };
     let (zxid, size, file) = opened.map_err(|error| failed(&error))?;
-    let mut response = match is_streaming(query) {
-        false => summary,
-        true => HttpResponse {
+    let mut response = if is_streaming(query) {
+        HttpResponse {
             content: ResponseContent::File(file, permit),
             content_type: "application/octet-stream",
             ..summary
-        },
+        }
+    } else {
+        summary
     };
     for (name, value) in [
         (LAST_ZXID_HEADER, zxid.to_string()),

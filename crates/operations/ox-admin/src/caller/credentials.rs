@@ -40,9 +40,10 @@ impl<'a> RequestCredentials<'a> {
         let settings = context.config.admin_server.as_ref();
         let trusts_proxy = settings.is_some_and(|settings| settings.behind_proxy);
         let mut credentials = Self::from_metrics_request(remote_client, headers);
-        credentials.address = match credentials.is_forwarded && trusts_proxy {
-            true => forwarded_address(headers),
-            false => Some(remote_client.address.ip().to_canonical()),
+        credentials.address = if credentials.is_forwarded && trusts_proxy {
+            forwarded_address(headers)
+        } else {
+            Some(remote_client.address.ip().to_canonical())
         };
         credentials
     }

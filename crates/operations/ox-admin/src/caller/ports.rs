@@ -57,13 +57,17 @@ fn check_listener_access(
     if has_certificate || !candidates().any(|listener| listener.needs_certificate) {
         return Ok(());
     }
-    let is_reachable = |address: IpAddr| match origin.is_forwarded {
-        true => address.is_unspecified(),
-        false => address.is_unspecified() || address == origin.local || is_same_host,
+    let is_reachable = |address: IpAddr| {
+        if origin.is_forwarded {
+            address.is_unspecified()
+        } else {
+            address.is_unspecified() || address == origin.local || is_same_host
+        }
     };
-    match candidates().any(|it| !it.needs_certificate && is_reachable(it.address)) {
-        true => Ok(()),
-        false => Err(AdmissionError::MissingCertificate),
+    if candidates().any(|it| !it.needs_certificate && is_reachable(it.address)) {
+        Ok(())
+    } else {
+        Err(AdmissionError::MissingCertificate)
     }
 }
 

@@ -176,9 +176,10 @@ async fn read_frame(stream: &mut (impl AsyncRead + Unpin), limit: u32) -> io::Re
     }
     let mut frame = Vec::new();
     stream.take(length.into()).read_to_end(&mut frame).await?;
-    match frame.len() == length as usize {
-        true => Ok(frame),
-        false => Err(closed()),
+    if frame.len() == length as usize {
+        Ok(frame)
+    } else {
+        Err(closed())
     }
 }
 

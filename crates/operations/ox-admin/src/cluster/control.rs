@@ -102,9 +102,10 @@ impl ClusterService {
         let command: Command = serde_json::from_slice(text)
             .map_err(|error| Rejection::Failed(format!("unsupported control request: {error}")))?;
         let has_token = self.token.is_valid_proof(proof, &request.challenge, text);
-        let verdict = match has_token {
-            true => Ok(()),
-            false => self.check_identities(request, &command),
+        let verdict = if has_token {
+            Ok(())
+        } else {
+            self.check_identities(request, &command)
         };
         let is_privileged = has_token || is_superuser(&request.ids);
         let outcome = match &verdict {
@@ -117,13 +118,14 @@ impl ClusterService {
         let Some((operation, target)) = command.audited_change() else {
             return outcome;
         };
-        let user = match has_token {
-            true => TOKEN_USER.to_owned(),
-            false => AuditClient {
+        let user = if has_token {
+            TOKEN_USER.to_owned()
+        } else {
+            AuditClient {
                 client: ClientId(0),
                 ids: Arc::clone(&request.ids),
             }
-            .user_names(),
+            .user_names()
         };
         let client = request.address;
         let entry = AdminAuditEntry {

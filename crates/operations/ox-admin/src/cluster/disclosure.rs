@@ -76,9 +76,10 @@ pub(crate) fn may_read_membership(context: &ServerContext, ids: &[Id]) -> Option
     }
     let is_current = context.config.ensemble.is_none() || context.status.lock().serves;
     let database = context.storage.database.read();
-    let acl = match is_current && !database.is_discarded() {
-        true => database.tree.get_node(path::CONFIG_PATH)?.acl(),
-        false => database.known_config_acl()?,
+    let acl = if is_current && !database.is_discarded() {
+        database.tree.get_node(path::CONFIG_PATH)?.acl()
+    } else {
+        database.known_config_acl()?
     };
     Some(context.security.auth.has_permission(acl, Acl::READ, ids))
 }

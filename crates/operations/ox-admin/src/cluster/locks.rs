@@ -96,9 +96,10 @@ impl ClusterService {
         let owners = scan.first.values().filter_map(|claim| (*claim)?.owner);
         let owners: Vec<_> = owners.collect();
         let redacted = caller.is_some_and(|it| !it.is_privileged(&self.context));
-        let connections = match redacted || owners.is_empty() {
-            true => Default::default(),
-            false => self.find_connections(Some(&owners)).await,
+        let connections = if redacted || owners.is_empty() {
+            Default::default()
+        } else {
+            self.find_connections(Some(&owners)).await
         };
         let names = scan.first.keys().map(|(_, name)| name);
         let holders = names.take_while(|name| is_reader(name)).count().max(1);

@@ -191,9 +191,10 @@ impl MemberStatus {
         if self.digest_agrees == Some(false) {
             self.add_problem("its tree digest differs from the other members'; see 'oxkeeper doctor explain DIV-1'");
         }
-        self.health = match self.problems.is_empty() {
-            true => Health::Healthy,
-            false => Health::Degraded,
+        self.health = if self.problems.is_empty() {
+            Health::Healthy
+        } else {
+            Health::Degraded
         };
     }
 
@@ -246,9 +247,10 @@ impl ClusterStatus {
         };
         let is_standalone = matches!(&self.members[..], [it] if it.role == Some(Role::Standalone));
         let may_have_quorum = tolerance(|it| it.health != Health::Unavailable).is_some();
-        self.failures_tolerated = match is_standalone {
-            true => Some(0),
-            false => tolerance(MemberStatus::is_serving),
+        self.failures_tolerated = if is_standalone {
+            Some(0)
+        } else {
+            tolerance(MemberStatus::is_serving)
         };
         self.health = match self.failures_tolerated {
             Some(_) if healthy == self.members.len() => Health::Healthy,
@@ -281,13 +283,14 @@ impl ClusterStatus {
 /// Returns how many of the voters in `up` may fail in the worst case without loss of the quorum, or
 /// `None` if they are not a quorum.
 fn failures_tolerated(config: &EnsembleConfig, up: &BTreeSet<ServerId>) -> Option<usize> {
-    let groups: Vec<Vec<ServerId>> = match config.groups.is_empty() {
-        true => vec![config.voters().collect()],
-        false => config
+    let groups: Vec<Vec<ServerId>> = if config.groups.is_empty() {
+        vec![config.voters().collect()]
+    } else {
+        config
             .groups
             .values()
             .map(|it| it.iter().copied().collect())
-            .collect(),
+            .collect()
     };
     let weight = |id: &ServerId| i128::from(config.voting_weight(*id));
     // For each group that counts, the fewest failures that leave it without a majority.

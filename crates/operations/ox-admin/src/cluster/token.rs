@@ -100,9 +100,12 @@ impl TokenFile {
     /// of failures is logged.
     pub(super) async fn ensure_written(&mut self) {
         let (token, path, is_written) = (self.token.clone(), self.path.clone(), self.is_written);
-        let written = spawn_blocking(move || match is_written && path.exists() {
-            true => Ok(()),
-            false => token.write(&path),
+        let written = spawn_blocking(move || {
+            if is_written && path.exists() {
+                Ok(())
+            } else {
+                token.write(&path)
+            }
         });
         let written = written.await;
         match written.unwrap_or_else(|error| Err(error.into())) {

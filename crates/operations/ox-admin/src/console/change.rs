@@ -105,12 +105,13 @@ async fn apply_write(
             kind,
             private,
         } => {
-            let acl = match private {
-                true => Acl {
+            let acl = if private {
+                Acl {
                     perms: Acl::ALL,
                     id: Id::new("auth", ""),
-                },
-                false => Acl::world(Acl::ALL),
+                }
+            } else {
+                Acl::world(Acl::ALL)
             };
             let (op, mode) = match kind {
                 ZnodeKind::Persistent => (OpCode::Create, CreateMode::Persistent),

@@ -91,9 +91,10 @@ pub(super) async fn handle_history_request(
         .run_blocking(move || read_visible_history(filter, path))
         .await?;
     read.map_err(|error| {
-        let reason = match may_see_errors {
-            true => error.to_string(),
-            false => INCOMPLETE_HISTORY_MESSAGE.to_owned(),
+        let reason = if may_see_errors {
+            error.to_string()
+        } else {
+            INCOMPLETE_HISTORY_MESSAGE.to_owned()
         };
         ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, reason)
     })
@@ -249,10 +250,12 @@ impl HistorySink for HistoryAclFilter {
         // The missing records may include a setACL or a deletion.
         self.release_changes_of_current_znode();
         let notes = &mut self.visible.notes;
-        match self.caller.bypasses_acls(&self.context) {
-            true if notes.len() < MAX_CHANGES => notes.push(text.to_owned()),
-            false if notes.is_empty() => notes.push(INCOMPLETE_HISTORY_MESSAGE.to_owned()),
-            true | false => {}
+        if self.caller.bypasses_acls(&self.context) {
+            if notes.len() < MAX_CHANGES {
+                notes.push(text.to_owned());
+            }
+        } else if notes.is_empty() {
+            notes.push(INCOMPLETE_HISTORY_MESSAGE.to_owned());
         }
         Ok(())
     }

@@ -34,15 +34,16 @@ pub(super) fn require_same_origin(
         return Err(cross_origin_error());
     }
     let name = strip_port(host);
-    match is_trusted_host(name, &known_hosts(context)) {
-        true => Ok(()),
-        false => Err(ApiError::new(
+    if is_trusted_host(name, &known_hosts(context)) {
+        Ok(())
+    } else {
+        Err(ApiError::new(
             StatusCode::FORBIDDEN,
             format!(
                 "Host \"{name}\" is not a known name of this server. Open the console by IP \
                  address or by the host name in zoo.cfg"
             ),
-        )),
+        ))
     }
 }
 

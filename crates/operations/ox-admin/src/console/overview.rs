@@ -118,9 +118,10 @@ pub(super) async fn build_server_overview(
         caller.is_some_and(|it| may_read_membership(context, it.ids()).unwrap_or(is_privileged));
     let shows_metrics =
         is_privileged || caller.is_some() && !HiddenFields::from_whitelist(context).metrics;
-    let cluster = match shows_members && query.get("local").is_none() {
-        true => Some(console.cluster.collect_status(is_privileged).await),
-        false => None,
+    let cluster = if shows_members && query.get("local").is_none() {
+        Some(console.cluster.collect_status(is_privileged).await)
+    } else {
+        None
     };
     let status = context.status.lock().clone();
     let id = context.config.ensemble.as_ref().map(|ensemble| ensemble.id);

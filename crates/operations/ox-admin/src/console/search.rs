@@ -103,9 +103,10 @@ fn search_subtree(
         let start = end.saturating_sub(SCAN_BATCH_SIZE);
         let mut parents = Vec::new();
         for (name, child) in node.children_in_range(start..end) {
-            let matches = match is_path_search {
-                true => contains_ignore_case(&path::join_child(&parent.path, name), substring),
-                false => contains_ignore_case(name, substring),
+            let matches = if is_path_search {
+                contains_ignore_case(&path::join_child(&parent.path, name), substring)
+            } else {
+                contains_ignore_case(name, substring)
             };
             // The count of unreadable znodes must not reveal which of them are leaves.
             let may_have_children =

@@ -40,9 +40,10 @@ pub(super) async fn list_sessions(
 
 fn require_privileged(console: &ConsoleState, caller: &Caller) -> Result<(), ApiError> {
     let reason = "Only a superuser may see sessions, unless admin.consolePublicDetails=true";
-    match caller.is_privileged(&console.context) {
-        true => Ok(()),
-        false => Err(ApiError::new(StatusCode::FORBIDDEN, reason)),
+    if caller.is_privileged(&console.context) {
+        Ok(())
+    } else {
+        Err(ApiError::new(StatusCode::FORBIDDEN, reason))
     }
 }
 

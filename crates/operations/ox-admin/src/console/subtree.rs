@@ -90,9 +90,10 @@ pub(super) async fn preview_subtree(
             if shallowest.len() > MAX_PREVIEW_PATHS {
                 shallowest.pop_last();
             }
-            match started.elapsed() < PREVIEW_TIMEOUT {
-                true => ControlFlow::Continue(()),
-                false => ControlFlow::Break(()),
+            if started.elapsed() < PREVIEW_TIMEOUT {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
             }
         })?;
         preview.is_complete = flow.is_continue();

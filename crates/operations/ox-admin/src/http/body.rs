@@ -56,14 +56,13 @@ impl ResponseBody {
             ResponseContent::Text(text) => text,
             ResponseContent::File(file, permit) => return Some(Self::from_file(file, permit)),
         };
-        let permit = match text.len() <= CHUNK_SIZE {
-            true => None,
-            false => {
-                let size = u32::try_from(text.len() >> 10)
-                    .unwrap_or(capacity)
-                    .min(capacity);
-                Some(Arc::clone(budget).try_acquire_many_owned(size).ok()?)
-            }
+        let permit = if text.len() <= CHUNK_SIZE {
+            None
+        } else {
+            let size = u32::try_from(text.len() >> 10)
+                .unwrap_or(capacity)
+                .min(capacity);
+            Some(Arc::clone(budget).try_acquire_many_owned(size).ok()?)
         };
         Some(Self {
             permit,

@@ -64,9 +64,10 @@ impl Formatter for ZooKeeperFormatter {
 
     fn end_object<W: ?Sized + Write>(&mut self, out: &mut W) -> io::Result<()> {
         self.depth -= 1;
-        match self.has_field {
-            true => self.begin_line(out)?,
-            false => out.write_all(b" ")?,
+        if self.has_field {
+            self.begin_line(out)?
+        } else {
+            out.write_all(b" ")?
         }
         out.write_all(b"}")
     }

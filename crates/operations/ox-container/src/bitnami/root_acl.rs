@@ -27,9 +27,10 @@ const TOP_LEVEL_ZNODES: [&str; 3] = ["/", "/zookeeper", "/zookeeper/quota"];
 const RETRY_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(1));
 
 fn server_users(environment: &Environment) -> Result<Vec<(String, String)>, StartupError> {
-    match environment.is_enabled("ZOO_ENABLE_AUTH")? {
-        true => jaas::parse_user_credentials(environment, "ZOO_SERVER"),
-        false => Ok(Vec::new()),
+    if environment.is_enabled("ZOO_ENABLE_AUTH")? {
+        jaas::parse_user_credentials(environment, "ZOO_SERVER")
+    } else {
+        Ok(Vec::new())
     }
 }
 
@@ -47,13 +48,14 @@ pub(super) fn write_pending_marker(
     environment: &Environment,
     data_dir: &Path,
 ) -> Result<(), StartupError> {
-    match server_users(environment)?.is_empty() {
-        true => Ok(()),
-        false => files::write_atomic(
+    if server_users(environment)?.is_empty() {
+        Ok(())
+    } else {
+        files::write_atomic(
             &data_dir.join(ACL_PENDING_MARKER_FILE),
             "",
             files::PUBLIC_FILE_MODE,
-        ),
+        )
     }
 }
 

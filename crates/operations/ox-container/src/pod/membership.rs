@@ -68,9 +68,10 @@ impl PodAddresses {
     pub(super) fn server_setting(&self, ordinal: u8) -> (String, String) {
         let (host, ports) = (self.host_name(ordinal), &self.server_ports);
         let key = format!("server.{}", self.server_id(ordinal));
-        match self.has_client_address {
-            true => (key, format!("{host}:{ports}")),
-            false => (key, format!("{host}:{ports};{}", self.client_port)),
+        if self.has_client_address {
+            (key, format!("{host}:{ports}"))
+        } else {
+            (key, format!("{host}:{ports};{}", self.client_port))
         }
     }
 

@@ -52,10 +52,11 @@ impl Pod0Report {
     ) -> Self {
         let (host, port) = (addresses.host_name(0), addresses.client_port);
         let lookup = lookup_host((&*host, port));
-        let found = match is_suspended {
+        let found = if is_suspended {
             // The result may end the suspension, however long it takes.
-            true => Some(lookup.await),
-            false => timeout(STEP_TIMEOUT, lookup).await.ok(),
+            Some(lookup.await)
+        } else {
+            timeout(STEP_TIMEOUT, lookup).await.ok()
         };
         let resolved: Option<Vec<_>> =
             found.map(|found| found.into_iter().flatten().map(|it| it.ip()).collect());

@@ -82,9 +82,10 @@ impl MembershipStore {
 
     /// Returns the membership to act on.
     pub(super) fn membership(&self) -> Membership {
-        match self.is_suspended {
-            true => Membership::UNKNOWN,
-            false => self.membership,
+        if self.is_suspended {
+            Membership::UNKNOWN
+        } else {
+            self.membership
         }
     }
 
@@ -109,9 +110,10 @@ impl MembershipStore {
 
     /// Writes the membership with which a server starts, unless it is suspended.
     pub(super) fn persist(&mut self) -> Result<(), StartupError> {
-        match self.is_suspended {
-            true => Ok(()),
-            false => self.store(self.membership),
+        if self.is_suspended {
+            Ok(())
+        } else {
+            self.store(self.membership)
         }
     }
 

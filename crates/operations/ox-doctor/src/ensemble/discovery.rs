@@ -213,9 +213,10 @@ fn resolve_client_endpoint(
         None => (Endpoint::new(host, known_endpoint.port), true),
         Some(client) => {
             let at = Endpoint::new(client.host.clone(), client.port);
-            match at.is_wildcard() {
-                true => (Endpoint::new(host, client.port), false),
-                false => (at, false),
+            if at.is_wildcard() {
+                (Endpoint::new(host, client.port), false)
+            } else {
+                (at, false)
             }
         }
     }

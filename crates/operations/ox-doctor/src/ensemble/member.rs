@@ -141,9 +141,10 @@ impl QueriedMember {
             || data.is_some()
             || srvr.as_ref().is_ok_and(|text| text.contains("oxkeeper"));
         let connections = parse_metric(&mntr, "num_alive_connections");
-        let cons = match connections.is_some_and(|count: f64| count > MAX_CONNECTIONS_TO_LIST) {
-            true => Err(QueryError::Skipped),
-            false => more("cons"),
+        let cons = if connections.is_some_and(|count: f64| count > MAX_CONNECTIONS_TO_LIST) {
+            Err(QueryError::Skipped)
+        } else {
+            more("cons")
         };
         let (hash, gtmk) = (more("hash"), more("gtmk"));
         let config = match (&srvr, &conf) {

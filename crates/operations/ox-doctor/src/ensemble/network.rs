@@ -63,17 +63,15 @@ fn find_unreachable_ports(
             Err(QueryError::Unreachable(why) | QueryError::NotZooKeeper(why)) => why,
             _ => continue,
         };
-        let text = match member.is_guess {
+        let text = if member.is_guess {
             // The member may use a different client port.
-            true => {
-                let text =
-                    "the server.N line has no client port, and the guessed port is unreachable";
-                report
-                    .unchecked
-                    .push(format!("{}: {text}: {why}", member.name()));
-                continue;
-            }
-            false => format!("the client port is unreachable: {why}"),
+            let text = "the server.N line has no client port, and the guessed port is unreachable";
+            report
+                .unchecked
+                .push(format!("{}: {text}: {why}", member.name()));
+            continue;
+        } else {
+            format!("the client port is unreachable: {why}")
         };
         let found = Finding::new_problem(Id::Net1, text);
         unreachable.push(found.with_server(member.at.to_string()));

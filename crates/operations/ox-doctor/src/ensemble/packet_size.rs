@@ -37,9 +37,10 @@ impl LargeZnode {
     }
 
     fn describe(&self) -> String {
-        match self.estimated_response_bytes() == self.data_bytes {
-            true => format!("{} ({} bytes of data)", self.path, self.data_bytes),
-            false => format!("{} ({} children)", self.path, self.children),
+        if self.estimated_response_bytes() == self.data_bytes {
+            format!("{} ({} bytes of data)", self.path, self.data_bytes)
+        } else {
+            format!("{} ({} children)", self.path, self.children)
         }
     }
 }

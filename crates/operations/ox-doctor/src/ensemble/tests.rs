@@ -138,9 +138,10 @@ impl Network for FakeNetwork {
     }
 
     fn connect(&self, to: &Endpoint) -> io::Result<()> {
-        match self.closed.contains(&to.port) {
-            true => Err(ErrorKind::ConnectionRefused.into()),
-            false => Ok(()),
+        if self.closed.contains(&to.port) {
+            Err(ErrorKind::ConnectionRefused.into())
+        } else {
+            Ok(())
         }
     }
 

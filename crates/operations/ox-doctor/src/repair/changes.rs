@@ -108,9 +108,10 @@ impl FileChanges {
         let entry = QuarantineEntry::with_next_number(dirs, QuarantineReason::Doctor)?;
         entry.create_directories()?;
         for path in old {
-            let dir = match path.parent() == Some(&dirs.snap) {
-                true => &entry.dirs.snap,
-                false => &entry.dirs.log,
+            let dir = if path.parent() == Some(&dirs.snap) {
+                &entry.dirs.snap
+            } else {
+                &entry.dirs.log
             };
             link_or_copy(path, &dir.join(path.file_name().unwrap_or_default()))?;
         }
@@ -173,9 +174,10 @@ impl FileWrite {
             FileContent::Records { of, .. } => of.as_path(),
             FileContent::Bytes(_) => directory,
         };
-        let file = match like.is_dir() {
-            true => RealDisk.open(&temporary, OpenMode::Replace),
-            false => RealDisk.create_with_permissions_of(&temporary, like),
+        let file = if like.is_dir() {
+            RealDisk.open(&temporary, OpenMode::Replace)
+        } else {
+            RealDisk.create_with_permissions_of(&temporary, like)
         };
         let mut new = FileWriter {
             file: file.io_context("create", &temporary)?,
@@ -208,9 +210,10 @@ impl FileWriter<'_> {
     fn push(&mut self, bytes: &[u8]) -> Result<(), IoFailure> {
         const BUFFER_SIZE: usize = 256 << 10;
         self.buffer.extend_from_slice(bytes);
-        match self.buffer.len() >= BUFFER_SIZE {
-            true => self.flush(),
-            false => Ok(()),
+        if self.buffer.len() >= BUFFER_SIZE {
+            self.flush()
+        } else {
+            Ok(())
         }
     }
 

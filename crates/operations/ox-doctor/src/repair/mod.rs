@@ -119,9 +119,10 @@ pub(crate) fn open_data_dirs(
     use_real_disk: bool,
 ) -> Result<DataDirs, RepairError> {
     let (data, logs) = (&server_dirs.data_dir, &server_dirs.data_log_dir);
-    let opened = match use_real_disk {
-        true => DataDirs::open_on_disk(Arc::new(RealDisk), data, logs, false),
-        false => DataDirs::open_on_disk(Arc::new(DryRunDisk), data, logs, false),
+    let opened = if use_real_disk {
+        DataDirs::open_on_disk(Arc::new(RealDisk), data, logs, false)
+    } else {
+        DataDirs::open_on_disk(Arc::new(DryRunDisk), data, logs, false)
     };
     opened.map_err(|error| match error {
         DirError::Io(failure) => RepairError::Io(failure),

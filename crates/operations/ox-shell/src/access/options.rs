@@ -117,8 +117,9 @@ fn read_digest_file(path: &Path) -> Result<Vec<Bytes>, String> {
         }
         credentials.push(Bytes::copy_from_slice(line.as_bytes()));
     }
-    match credentials.is_empty() {
-        true => Err(format!("{shown}: empty; expected user:password")),
-        false => Ok(credentials),
+    if credentials.is_empty() {
+        Err(format!("{shown}: empty; expected user:password"))
+    } else {
+        Ok(credentials)
     }
 }

@@ -103,9 +103,10 @@ impl SubtreeCopy<'_> {
             };
             if is_ephemeral(stat) {
                 let text = format!("{} is ephemeral and was not copied", znode.path);
-                match is_root {
-                    true => return Err(CommandError::Message(text)),
-                    false => self.console.print_warning(&text),
+                if is_root {
+                    return Err(CommandError::Message(text));
+                } else {
+                    self.console.print_warning(&text)
                 }
                 continue;
             }
@@ -227,9 +228,10 @@ impl ZnodeCopier {
             }
         };
         let read_target = async {
-            match self.overwrite {
-                true => client.exists(target, false).await,
-                false => Ok(None),
+            if self.overwrite {
+                client.exists(target, false).await
+            } else {
+                Ok(None)
             }
         };
         let (node, acl, existing) = tokio::join!(client.data(source, false), read_acl, read_target);

@@ -17,9 +17,10 @@ pub(super) async fn run_config(shell: &mut Shell, parsed: &ParsedCommandLine) ->
         .await
         .map_err(CommandError::for_path(path::CONFIG_PATH))?;
     let text = node_data_to_string(&node);
-    let text = match parsed.has_option("c") {
-        true => format_client_config(&text),
-        false => text,
+    let text = if parsed.has_option("c") {
+        format_client_config(&text)
+    } else {
+        text
     };
     print_config(shell, &text, &node);
     if parsed.has_option("s") {

@@ -106,9 +106,10 @@ pub(super) async fn run_tree(shell: &mut Shell, parsed: &ParsedCommandLine) -> C
         let mut line = match znode.depth {
             0 => znode.path.clone(),
             depth => {
-                let (branch, indent) = match znode.is_last_sibling {
-                    true => ("└── ", "    "),
-                    false => ("├── ", "│   "),
+                let (branch, indent) = if znode.is_last_sibling {
+                    ("└── ", "    ")
+                } else {
+                    ("├── ", "│   ")
                 };
                 indents.truncate(depth - 1);
                 let line = indents.concat() + branch + path::name(&znode.path);

@@ -280,9 +280,10 @@ async fn warn_if_exceeded(
 
 /// Prints a warning that zkCli prints to stdout. The scripting modes print it to stderr.
 fn print_quota_warning(shell: &Shell, text: &str) {
-    match shell.console.is_scripting() {
-        true => shell.console.print_warning(text),
-        false => shell.console.print_line(text),
+    if shell.console.is_scripting() {
+        shell.console.print_warning(text)
+    } else {
+        shell.console.print_line(text)
     }
 }
 

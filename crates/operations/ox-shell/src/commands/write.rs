@@ -26,9 +26,10 @@ pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) ->
         None => vec![Acl::world(Acl::ALL)],
     };
     // The server appends a sequence number, so the path may end with a slash.
-    match mode.is_sequential() {
-        true => paths::validate_path(&format!("{path}1"))?,
-        false => paths::validate_path(path)?,
+    if mode.is_sequential() {
+        paths::validate_path(&format!("{path}1"))?
+    } else {
+        paths::validate_path(path)?
     }
     if acl.is_empty() {
         return Err(report_invalid_acl(shell, None));
@@ -101,9 +102,10 @@ fn parse_create_mode(parsed: &ParsedCommandLine) -> Result<(CreateMode, i64), Co
             "ttl must be positive and cannot be larger than: {MAX_TTL_MS}"
         )));
     }
-    let mode = match sequential {
-        true => CreateMode::PersistentSequentialWithTtl,
-        false => CreateMode::PersistentWithTtl,
+    let mode = if sequential {
+        CreateMode::PersistentSequentialWithTtl
+    } else {
+        CreateMode::PersistentWithTtl
     };
     Ok((mode, ttl))
 }
@@ -112,11 +114,12 @@ pub(super) async fn run_set(shell: &mut Shell, parsed: &ParsedCommandLine) -> Co
     let [path, data, ..] = &parsed.args[..] else {
         return Err(CommandError::Usage);
     };
-    let data = match parsed.has_option("b") {
-        true => STANDARD.decode(data).map_err(|error| {
+    let data = if parsed.has_option("b") {
+        STANDARD.decode(data).map_err(|error| {
             CommandError::Message(format!("-b requires base64-encoded data: {error}"))
-        })?,
-        false => data.clone().into_bytes(),
+        })?
+    } else {
+        data.clone().into_bytes()
     };
     let version = parse_version_option(parsed)?;
     paths::validate_path(path)?;

@@ -152,17 +152,15 @@ fn sha256_of_range(file: &File, start: u64, length: u64) -> io::Result<String> {
 }
 
 fn check_padding(file: &File, start: u64, end: u64) -> io::Result<()> {
-    for_each_chunk(
-        file,
-        start,
-        end,
-        &mut |piece| match piece.iter().all(|byte| *byte == 0) {
-            true => Ok(()),
-            false => Err(invalid_data(format!(
+    for_each_chunk(file, start, end, &mut |piece| {
+        if piece.iter().all(|byte| *byte == 0) {
+            Ok(())
+        } else {
+            Err(invalid_data(format!(
                 "unexpected data between offsets {start} and {end}"
-            ))),
-        },
-    )
+            )))
+        }
+    })
 }
 
 fn for_each_chunk(
@@ -244,9 +242,10 @@ impl fmt::Display for RestorableRange {
             None => zxid.to_string(),
         };
         let (from, to) = (parse_timestamp(self.from), parse_timestamp(self.to));
-        match self.from.0 == self.to.0 {
-            true => write!(f, "The state at {to} can be restored."),
-            false => write!(f, "Any state from {from} to {to} can be restored."),
+        if self.from.0 == self.to.0 {
+            write!(f, "The state at {to} can be restored.")
+        } else {
+            write!(f, "Any state from {from} to {to} can be restored.")
         }
     }
 }

@@ -183,12 +183,13 @@ fn next_path<R: BufRead>(lines: &mut LineReader<R>) -> Result<Option<String>, Re
 
 fn read_path(line: &str) -> Result<String, String> {
     let path = unescape_text(line.trim_end())?;
-    match path::is_valid(&path) {
-        true => Ok(path),
-        false => Err(format!(
+    if path::is_valid(&path) {
+        Ok(path)
+    } else {
+        Err(format!(
             "{} is not a valid znode path",
             escape_for_display(&path)
-        )),
+        ))
     }
 }
 

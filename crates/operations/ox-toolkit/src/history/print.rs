@@ -108,9 +108,10 @@ impl<W: Write> HistorySink for HistoryPrinter<'_, W> {
 
     fn on_gap_warning(&mut self, text: &str) -> Result<(), CallerError> {
         self.is_complete = false;
-        match self.json {
-            true => write_json_line(self.out, &JsonNote { note: text })?,
-            false => writeln!(self.out, "# {}", escape_for_display(text))?,
+        if self.json {
+            write_json_line(self.out, &JsonNote { note: text })?
+        } else {
+            writeln!(self.out, "# {}", escape_for_display(text))?
         }
         Ok(())
     }

@@ -35,13 +35,14 @@ fn read_history_lines(
     let text = String::from_utf8(out).unwrap();
     let short = |line: &str| {
         let mut parts = line.split("  ");
-        match line.starts_with('#') {
-            true => line.to_owned(),
-            false => format!(
+        if line.starts_with('#') {
+            line.to_owned()
+        } else {
+            format!(
                 "{} {}",
                 parts.next().unwrap(),
                 parts.skip(2).collect::<Vec<_>>().join(" ")
-            ),
+            )
         }
     };
     (text.lines().map(short).collect(), is_complete)

@@ -74,9 +74,10 @@ pub(super) fn run(arguments: &[String], out: &mut EscapingStdout) -> ToolResult 
         debug: parsed.has_option("d"),
         interactive: parsed.has_option("i"),
     };
-    match comparison.interactive {
-        true => comparison.run_interactive()?,
-        false => comparison.compare_all_levels()?,
+    if comparison.interactive {
+        comparison.run_interactive()?
+    } else {
+        comparison.compare_all_levels()?
     }
     comparison.out.print_line("All layers compared.")?;
     Ok(0)
@@ -327,9 +328,10 @@ impl SnapshotComparison<'_> {
     }
 
     fn print_debug(&mut self, text: &str) -> io::Result<()> {
-        match self.debug {
-            true => self.out.print_line(text),
-            false => Ok(()),
+        if self.debug {
+            self.out.print_line(text)
+        } else {
+            Ok(())
         }
     }
 
@@ -370,9 +372,10 @@ impl SnapshotComparison<'_> {
     }
 
     fn print_if_debug_or_interactive(&mut self, text: &str) -> io::Result<()> {
-        match self.debug || self.interactive {
-            true => self.out.print_line(text),
-            false => Ok(()),
+        if self.debug || self.interactive {
+            self.out.print_line(text)
+        } else {
+            Ok(())
         }
     }
 }

@@ -56,9 +56,10 @@ pub(super) fn run(arguments: &[String], out: &mut EscapingStdout) -> ToolResult 
         return Ok(2);
     }
     let state = load_snapshot_state(path)?;
-    match json {
-        true => print_json(&state.tree, out)?,
-        false => print_snapshot_details(state, with_data, out)?,
+    if json {
+        print_json(&state.tree, out)?
+    } else {
+        print_snapshot_details(state, with_data, out)?
     }
     Ok(0)
 }
@@ -93,9 +94,10 @@ fn print_snapshot_details(
 fn format_znode(path: &str, node: &NodeRef<'_>, with_data: bool, zone: &TimeZone) -> String {
     let stat = node.stat_persisted();
     let data = node.data().unwrap_or_default();
-    let data = match with_data {
-        true => format!("data = {}", STANDARD.encode(data)),
-        false => format!("dataLength = {}", data.len()),
+    let data = if with_data {
+        format!("data = {}", STANDARD.encode(data))
+    } else {
+        format!("dataLength = {}", data.len())
     };
     format!(
         "----\n{path}\n  cZxid = {:#016x}\n  ctime = {}\n  mZxid = {:#016x}\n  mtime = {}\n  \

@@ -52,9 +52,10 @@ pub(super) fn format_txn_record(payload: &[u8], zone: &TimeZone) -> Result<Strin
         header.op.name(),
         format_transaction(&record.txn, payload)?
     );
-    Ok(match text.ends_with('\n') {
-        true => text,
-        false => text + "\n",
+    Ok(if text.ends_with('\n') {
+        text
+    } else {
+        text + "\n"
     })
 }
 

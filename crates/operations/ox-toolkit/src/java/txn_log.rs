@@ -180,9 +180,10 @@ fn dump_log(path: &Path, mode: ToolMode, out: &mut EscapingStdout) -> ToolResult
                     .skip_corrupt_region(EntryDefect::EndByte(0))?
                     .salvaged
                     .is_some();
-                let printed = match payload_intact {
-                    true => entries.print_valid_entry(&payload),
-                    false => entries.print_corrupt_entry(&payload).map(|_| ()),
+                let printed = if payload_intact {
+                    entries.print_valid_entry(&payload)
+                } else {
+                    entries.print_corrupt_entry(&payload).map(|_| ())
                 };
                 printed.map_err(|why| format_error_at_offset(path, offset, &why))?;
                 entries.out.out.flush()?;
@@ -341,10 +342,10 @@ fn chop_log(path: &Path, zxid: Zxid, out: &mut EscapingStdout) -> ToolResult {
 }
 
 fn describe_gap(previous_zxid: Zxid, next_zxid: Zxid) -> Option<String> {
-    let kind = match next_zxid.epoch() == previous_zxid.epoch() {
-        true if next_zxid.0 != previous_zxid.0 + 1 => "intra",
-        false if next_zxid.counter() != 1 => "inter",
-        _ => return None,
+    let kind = if next_zxid.epoch() == previous_zxid.epoch() {
+        (next_zxid.0 != previous_zxid.0 + 1).then_some("intra")?
+    } else {
+        (next_zxid.counter() != 1).then_some("inter")?
     };
     let (previous_zxid, next_zxid) = (previous_zxid.0, next_zxid.0);
     Some(format!(

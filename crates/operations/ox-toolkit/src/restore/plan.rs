@@ -189,9 +189,10 @@ impl RestorePlan {
             return None;
         }
         let counter = current.as_ref().map(|current| current.sequence);
-        let recorded = match is_within_subtree(&desired.path, &self.top) {
-            true => desired.sequence,
-            false => 0,
+        let recorded = if is_within_subtree(&desired.path, &self.top) {
+            desired.sequence
+        } else {
+            0
         };
         self.sequences.visit_znode(&desired.path, counter, recorded);
         if desired.kind == OwnerKind::Container {

@@ -313,15 +313,16 @@ impl RebuiltState {
         if let ([], Some(&(_, first))) = (&directory.snapshots[..], directory.logs.first()) {
             return Err(RestoreError::NoSnapshot { first });
         }
-        Err(match reasons.is_empty() {
-            true => RestoreError::TooEarly {
+        Err(if reasons.is_empty() {
+            RestoreError::TooEarly {
                 until: target_zxid,
                 oldest,
-            },
-            false => RestoreError::Unreadable {
+            }
+        } else {
+            RestoreError::Unreadable {
                 until: target_zxid,
                 reasons,
-            },
+            }
         })
     }
 

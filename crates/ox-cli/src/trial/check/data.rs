@@ -144,15 +144,16 @@ fn report_missing_transactions(
         loaded.max(Zxid::ZERO)
     );
     let ensemble = config.ensemble.as_ref();
-    match progress.is_observer && ensemble.is_some_and(|it| !it.settings.learner.observer_sync) {
-        true => report.add_warning(
+    if progress.is_observer && ensemble.is_some_and(|it| !it.settings.learner.observer_sync) {
+        report.add_warning(
             what,
             "none, because an observer with syncEnabled=false writes no log",
-        ),
-        false => report.add_blocker(
+        )
+    } else {
+        report.add_blocker(
             what,
             "set dataDir and dataLogDir to the running server's directories",
-        ),
+        )
     }
 }
 
@@ -167,12 +168,13 @@ fn startup_remedy(config: &Config, error: &ServeError) -> String {
     match (error, logs.filter(starts_an_epoch)) {
         (LoadError::TtlNodes(_), _) => TTL_REMEDY.to_owned(),
         (LoadError::Snapshot(SnapshotError::LogsWithoutSnapshot { .. }), Some(logs)) => {
-            match logs.starts_at_first_txn() || config.ensemble.is_none() {
-                true => format!(
+            if logs.starts_at_first_txn() || config.ensemble.is_none() {
+                format!(
                     "if the data comes from ZooKeeper 3.4, start once with \
                      snapshot.trust.empty=true; otherwise {general}"
-                ),
-                false => LATER_EPOCH_ADVICE.to_owned(),
+                )
+            } else {
+                LATER_EPOCH_ADVICE.to_owned()
             }
         }
         _ => general,
@@ -235,10 +237,11 @@ fn check_acl_schemes(
             continue;
         };
         let remedy = format!("set authProvider.{scheme}=org.apache.zookeeper.server.auth.{class}");
-        match has_same_providers {
+        if has_same_providers {
             // The running server lacks the scheme too, so no client loses access.
-            true => report.add_warning(what, remedy),
-            false => report.add_blocker(what, remedy),
+            report.add_warning(what, remedy)
+        } else {
+            report.add_blocker(what, remedy)
         }
     }
 }

@@ -131,12 +131,13 @@ pub(super) fn check(
             "Oxkeeper may fail or serve less securely without properties that only the running \
              JVM has: {names}"
         );
-        match needs_shell {
-            true => report.add_blocker(
+        if needs_shell {
+            report.add_blocker(
                 what,
                 format!("{JVM_ONLY_REMEDY}. If a shell computes them, {UNKNOWN_REMEDY}"),
-            ),
-            false => report.add_blocker(what, JVM_ONLY_REMEDY),
+            )
+        } else {
+            report.add_blocker(what, JVM_ONLY_REMEDY)
         }
     }
     let is_argument = |flag: &&SystemProperty| flag.origin == SettingOrigin::Arguments;

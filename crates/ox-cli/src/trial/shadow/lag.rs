@@ -25,13 +25,14 @@ pub(super) struct Lag {
 
 impl Lag {
     pub(super) fn check_limits(self) -> Result<(), String> {
-        match self.ms <= MAX_LAG_MS && self.backlog_bytes <= MAX_BACKLOG_BYTES {
-            true => Ok(()),
-            false => Err(format!(
+        if self.ms <= MAX_LAG_MS && self.backlog_bytes <= MAX_BACKLOG_BYTES {
+            Ok(())
+        } else {
+            Err(format!(
                 "the shadow is {} ms and about {} behind the leader; check its CPU, disk and network",
                 self.ms,
                 HumanBytes(self.backlog_bytes)
-            )),
+            ))
         }
     }
 }

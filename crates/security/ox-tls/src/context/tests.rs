@@ -340,9 +340,10 @@ async fn member_certificate_must_match_source_address() {
             .unwrap();
         acceptor.checks_source = true;
         let (_, accepted) = run_handshake(&peer, &["localhost"], &acceptor).await;
-        match matches_source {
-            true => drop(accepted.unwrap()),
-            false => assert_fails_with(accepted, "does not match its source address 127.0.0.1"),
+        if matches_source {
+            drop(accepted.unwrap())
+        } else {
+            assert_fails_with(accepted, "does not match its source address 127.0.0.1")
         }
     }
 }
@@ -424,9 +425,10 @@ async fn missing_client_certificate_is_accepted_unless_required() {
         });
         anonymous.context = Arc::new(context);
         let (_, accepted) = run_handshake(&anonymous, &["localhost"], &acceptor).await;
-        match gets_in {
-            true => drop(accepted.unwrap()),
-            false => assert_fails_with(accepted, "required client certificate"),
+        if gets_in {
+            drop(accepted.unwrap())
+        } else {
+            assert_fails_with(accepted, "required client certificate")
         }
     }
 }

@@ -100,9 +100,10 @@ fn decrypt_key(
         }
     }
     let hash = Sha1::new().chain_update(password).chain_update(&*key);
-    match bool::from(hash.finalize().as_slice().ct_eq(check)) {
-        true => Ok(PrivatePkcs8KeyDer::from(key.to_vec()).into()),
-        false => Err(StoreErrorKind::Password),
+    if bool::from(hash.finalize().as_slice().ct_eq(check)) {
+        Ok(PrivatePkcs8KeyDer::from(key.to_vec()).into())
+    } else {
+        Err(StoreErrorKind::Password)
     }
 }
 

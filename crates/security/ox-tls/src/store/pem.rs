@@ -18,9 +18,10 @@ use crate::Secret;
 pub(super) fn parse_key_entry(bytes: &[u8], password: &Secret) -> Result<KeyEntry, StoreErrorKind> {
     let key = parse_private_key(bytes, password)?;
     let chain = parse_certificates(bytes)?;
-    match chain.is_empty() {
-        true => Err(StoreErrorKind::Missing("certificate for its key")),
-        false => Ok(KeyEntry { key, chain }),
+    if chain.is_empty() {
+        Err(StoreErrorKind::Missing("certificate for its key"))
+    } else {
+        Ok(KeyEntry { key, chain })
     }
 }
 

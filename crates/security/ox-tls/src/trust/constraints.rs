@@ -193,9 +193,10 @@ fn is_within_subtree(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<b
 /// all subdomains; any other constraint matches exactly one host.
 fn matches_host_constraint(host: &str, base: &str) -> bool {
     let (host, base) = (host.as_bytes(), base.as_bytes());
-    let start = match base.starts_with(b".") {
-        true => host.len().saturating_sub(base.len()),
-        false => 0,
+    let start = if base.starts_with(b".") {
+        host.len().saturating_sub(base.len())
+    } else {
+        0
     };
     host[start..].eq_ignore_ascii_case(base)
 }

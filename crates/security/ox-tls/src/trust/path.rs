@@ -90,9 +90,10 @@ impl<'s, 'a> PathSearch<'s, 'a> {
                 continue;
             }
             path.push(issuer);
-            let is_valid = match is_anchor {
-                true => self.is_valid(path),
-                false => self.extend_path(path, issuer)?,
+            let is_valid = if is_anchor {
+                self.is_valid(path)
+            } else {
+                self.extend_path(path, issuer)?
             };
             if is_valid {
                 return Ok(true);

@@ -43,9 +43,10 @@ pub(super) fn check_policies(
     }
     state.intersect_policies(leaf, false)?;
     state.update_policy_constraint_counters(leaf);
-    match state.explicit == 0 && state.expected.is_empty() {
-        true => Err(leaf.rejection_error("lacks a certificate policy that its CA requires")),
-        false => Ok(()),
+    if state.explicit == 0 && state.expected.is_empty() {
+        Err(leaf.rejection_error("lacks a certificate policy that its CA requires"))
+    } else {
+        Ok(())
     }
 }
 

@@ -122,11 +122,10 @@ impl ConnectionState {
         let (before, log) = (floor.log.last_zxid(), &mut floor.log);
         while let Some(frame) = frames.next_frame().map_err(io::Error::other)? {
             let start = start_frame(out);
-            match std::mem::replace(&mut self.has_session, true) {
-                true => {
-                    self.is_closing = write_reply(frame, log, out)? == Some(OpCode::CloseSession)
-                }
-                false => write_connect_response(frame, log, out)?,
+            if std::mem::replace(&mut self.has_session, true) {
+                self.is_closing = write_reply(frame, log, out)? == Some(OpCode::CloseSession)
+            } else {
+                write_connect_response(frame, log, out)?
             }
             end_frame(out, start);
         }

@@ -84,9 +84,10 @@ pub(super) fn run_event_loop(listener: &TcpListener, mut floor: Floor) -> io::Re
                 let key = usize::try_from(completed.user_data()).map_err(io::Error::other)?;
                 let Connection { state, buffer, .. } = &mut connections[key];
                 let count = usize::try_from(completed.result()).unwrap_or(0);
-                match state.output.is_empty() {
-                    true => has_writes |= state.on_receive(&buffer[..count], &mut floor)?,
-                    false => drop(state.output.drain(..count)),
+                if state.output.is_empty() {
+                    has_writes |= state.on_receive(&buffer[..count], &mut floor)?;
+                } else {
+                    drop(state.output.drain(..count));
                 }
                 if count == buffer.len() {
                     buffer.resize(READ_SIZE, 0);

@@ -109,9 +109,10 @@ fn check_logged_change(expected: &ExpectedResult, change: &TxnChange) -> Result<
         (ExpectedResult::Change(expected), found) => is_same_change(expected, found),
         (ExpectedResult::Error(_) | ExpectedResult::FailedPart(..), _) => false,
     };
-    match fits {
-        true => Ok(()),
-        false => Err(format!("logged as {change:?}, expected {expected:?}")),
+    if fits {
+        Ok(())
+    } else {
+        Err(format!("logged as {change:?}, expected {expected:?}"))
     }
 }
 
@@ -154,12 +155,13 @@ fn check_response(write: &Operation, txn: &Txn, stats: &[Option<Stat>]) -> Resul
     }
     match (&txn.change, &write.outcome) {
         (TxnChange::Multi(parts), outcome) if matches!(write.request, Request::Extended { .. }) => {
-            match parts
+            if parts
                 .last()
                 .is_some_and(|own| outcome_matches(own, outcome, None))
             {
-                true => Ok(()),
-                false => Err(format!("{parts:?} has the response {outcome:?}")),
+                Ok(())
+            } else {
+                Err(format!("{parts:?} has the response {outcome:?}"))
             }
         }
         (TxnChange::Multi(parts), RequestOutcome::Ok(Response::Multi(outcomes))) => {

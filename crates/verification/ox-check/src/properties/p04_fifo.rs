@@ -243,9 +243,10 @@ mod tests {
         for is_undecodable in [true, false] {
             let mut builder = HistoryBuilder::new();
             let a = builder.connect(1);
-            let request = match is_undecodable {
-                true => Request::OtherWrite,
-                false => create_request("/x"),
+            let request = if is_undecodable {
+                Request::OtherWrite
+            } else {
+                create_request("/x")
             };
             let (delayed, xid) = (builder.send(a, request), builder.xid);
             let at = builder.advance_clock(1);

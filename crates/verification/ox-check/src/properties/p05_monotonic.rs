@@ -73,9 +73,10 @@ fn check_read_matches_allowed_state(
     let first = context.txn_count_up_to(min_zxid).min(at_reply);
     let last = (at_reply + 1).min(context.txns.len());
     let mut window = (first..=last).rev();
-    match window.any(|count| reads::check_read_result(context, operation, count).is_ok()) {
-        true => Ok(()),
-        false => exact,
+    if window.any(|count| reads::check_read_result(context, operation, count).is_ok()) {
+        Ok(())
+    } else {
+        exact
     }
 }
 

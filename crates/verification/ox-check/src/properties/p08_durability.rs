@@ -27,9 +27,10 @@ fn check_merged_log(context: &CheckContext<'_>, report: &mut CheckReport) {
         if zxid <= before {
             violation(format!("merged log: {zxid:#x} after {before:#x}"));
         }
-        let next = match epoch_of_zxid(before) == epoch_of_zxid(zxid) {
-            true => before + 1,
-            false => (epoch_of_zxid(zxid) << 32) + 1,
+        let next = if epoch_of_zxid(before) == epoch_of_zxid(zxid) {
+            before + 1
+        } else {
+            (epoch_of_zxid(zxid) << 32) + 1
         };
         if context.options.errors_in_log && zxid != next && before < zxid {
             violation(format!(

@@ -36,9 +36,10 @@ pub(crate) fn check_multi_atomicity(context: &CheckContext<'_>, report: &mut Che
         }
         let first = context.txn_count_up_to(multi);
         let last = context.txn_count_up_to(read.zxid);
-        let last = match context.options.exact_reads {
-            true => last,
-            false => (last + 1).min(context.txns.len()),
+        let last = if context.options.exact_reads {
+            last
+        } else {
+            (last + 1).min(context.txns.len())
         };
         let complete = (first..=last)
             .rev()

@@ -81,9 +81,10 @@ fn check_reads_after_close(context: &CheckContext<'_>, report: &mut CheckReport)
     let mut seen: BTreeMap<i64, i64> = BTreeMap::new();
     for (id, operation) in &context.replies {
         let seen = seen.entry(operation.session).or_default();
-        let known = match context.options.exact_reads {
-            true => operation.zxid,
-            false => *seen,
+        let known = if context.options.exact_reads {
+            operation.zxid
+        } else {
+            *seen
         };
         *seen = operation.zxid.max(*seen);
         if operation.request.is_write() {

@@ -209,9 +209,10 @@ impl StatChecker {
             mtime,
             version: int(sets - 1),
             cversion: int(changes),
-            aversion: match self.exact {
-                true => acls,
-                false => stat.aversion.clamp(0, acls.max(0) + 1),
+            aversion: if self.exact {
+                acls
+            } else {
+                stat.aversion.clamp(0, acls.max(0) + 1)
             },
             ephemeral_owner: incarnation.owner,
             data_length: int(bytes),

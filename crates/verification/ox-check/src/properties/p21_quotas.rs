@@ -102,11 +102,12 @@ fn check_usage(context: &CheckContext<'_>, read: &Operation) -> Result<(), Strin
         parse_quota_field(data, "bytes"),
     );
     let (znodes, bytes) = subtree_usage(context, path, count);
-    match reported == (Some(znodes), Some(bytes)) {
-        true => Ok(()),
-        false => Err(format!(
+    if reported == (Some(znodes), Some(bytes)) {
+        Ok(())
+    } else {
+        Err(format!(
             "{path} reports the usage {reported:?}, but has {znodes} znodes and {bytes} bytes"
-        )),
+        ))
     }
 }
 

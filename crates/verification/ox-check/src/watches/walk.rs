@@ -217,9 +217,10 @@ impl<'a> ConnectionChecker<'a> {
                     let node = self.context.model.node_at(path, count);
                     node.is_none_or(|node| identities.is_allowed(&node.acl, PERM_READ))
                 };
-                let receives = match exact {
-                    true => may_receive(count),
-                    false => [before, count, last].into_iter().all(may_receive),
+                let receives = if exact {
+                    may_receive(count)
+                } else {
+                    [before, count, last].into_iter().all(may_receive)
                 };
                 match expectation {
                     Some(kind) if certain && receives => expected.push((kind, Arc::clone(path))),

@@ -31,16 +31,18 @@ pub(super) fn predict(
         ExtendedWrite::CheckNotExists { version } => {
             let Some(node) = node else { return unchanged };
             check_permission(identities, node, PERM_READ)?;
-            match version == -1 || version == node.version {
-                true => Err(error::NODE_EXISTS),
-                false => unchanged,
+            if version == -1 || version == node.version {
+                Err(error::NODE_EXISTS)
+            } else {
+                unchanged
             }
         }
         ExtendedWrite::CheckStat { version, stat } => {
             attempt(Request::Check { path, version }, &[])?;
-            match node.is_some_and(|node| stat_matches(&stat, &node.to_stat())) {
-                true => unchanged,
-                false => Err(error::BAD_VERSION),
+            if node.is_some_and(|node| stat_matches(&stat, &node.to_stat())) {
+                unchanged
+            } else {
+                Err(error::BAD_VERSION)
             }
         }
         ExtendedWrite::CreateIfNotExists { mode, .. } if mode.is_sequential() => {

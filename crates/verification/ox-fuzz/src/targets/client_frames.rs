@@ -214,9 +214,10 @@ impl StandaloneServer {
         };
         loop {
             while let Some(reads) = connection.next_read_batch(0) {
-                let access = match reads.change_watches {
-                    true => DatabaseAccess::Exclusive(&mut self.database),
-                    false => DatabaseAccess::Shared(&self.database),
+                let access = if reads.change_watches {
+                    DatabaseAccess::Exclusive(&mut self.database)
+                } else {
+                    DatabaseAccess::Shared(&self.database)
                 };
                 let responses = &mut self.responses;
                 let mut out = Vec::new();

@@ -66,12 +66,10 @@ fn run(bytes: &[u8]) {
 
 fn decode_stream(is_from_leader: bool, stream: &[u8], chunk_size: usize) -> DecodedStream {
     let loader = SnapshotTreeLoader::new(HASH_SEED, TREE_OPTIONS).with_max_length(MAX_RECORD_BYTES);
-    let mut inbound = match is_from_leader {
-        true => InboundDecoder::from_leader(
-            MAX_RECORD_BYTES,
-            Box::new(SnapshotLoaderSink(Some(loader))),
-        ),
-        false => InboundDecoder::from_learner(MAX_RECORD_BYTES, Vec::new()),
+    let mut inbound = if is_from_leader {
+        InboundDecoder::from_leader(MAX_RECORD_BYTES, Box::new(SnapshotLoaderSink(Some(loader))))
+    } else {
+        InboundDecoder::from_learner(MAX_RECORD_BYTES, Vec::new())
     };
     let mut out = DecodedStream::default();
     for chunk_size in stream.chunks(chunk_size) {

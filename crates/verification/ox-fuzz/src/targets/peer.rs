@@ -383,9 +383,10 @@ fn make_disk_completion(request: DiskRequest, peer: &Peer) -> DiskCompletion {
 
 fn new_member() -> Peer {
     let member = |id: i64| EnsembleMember {
-        role: match id <= VOTER_COUNT {
-            true => MemberRole::Participant,
-            false => MemberRole::Observer,
+        role: if id <= VOTER_COUNT {
+            MemberRole::Participant
+        } else {
+            MemberRole::Observer
         },
         addresses: vec![PeerAddress {
             host: "127.0.0.1".to_owned(),

@@ -46,10 +46,13 @@ fn opcode_for(request: &Request) -> i32 {
             ExtendedWrite::CheckStat { .. } => clickhouse::CHECK_STAT,
             ExtendedWrite::TryRemove { .. } => clickhouse::TRY_REMOVE,
         },
-        Request::FilteredList { stats, data, .. } => match *stats || *data {
-            true => clickhouse::LIST_WITH_STATS_AND_DATA,
-            false => clickhouse::FILTERED_LIST,
-        },
+        Request::FilteredList { stats, data, .. } => {
+            if *stats || *data {
+                clickhouse::LIST_WITH_STATS_AND_DATA
+            } else {
+                clickhouse::FILTERED_LIST
+            }
+        }
         Request::ListRecursive { .. } => clickhouse::LIST_RECURSIVE,
         _ => panic!("no simulated client sends {request:?}"),
     }

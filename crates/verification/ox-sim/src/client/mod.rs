@@ -422,9 +422,10 @@ impl SimClient {
             && let Some(next) = self.sent.front()
         {
             env.trace.record_line(env.now, || {
-                let kind = match next.request.is_write() {
-                    true => "write",
-                    false => "read",
+                let kind = if next.request.is_write() {
+                    "write"
+                } else {
+                    "read"
                 };
                 format!(
                     "client {}: sync returns with a {kind} in flight",

@@ -128,9 +128,10 @@ impl DiskImage {
 
     /// Returns an error if power has been lost or if `generation` belongs to a previous process.
     pub(super) fn check_access(&self, generation: u64) -> io::Result<()> {
-        match self.has_lost_power || generation != self.generation {
-            true => Err(io::Error::other("simulated power loss")),
-            false => Ok(()),
+        if self.has_lost_power || generation != self.generation {
+            Err(io::Error::other("simulated power loss"))
+        } else {
+            Ok(())
         }
     }
 
@@ -140,12 +141,11 @@ impl DiskImage {
         self.check_access(generation)?;
         let remaining = self.reads_before_error;
         self.reads_before_error = remaining.and_then(|count| count.checked_sub(1));
-        match remaining == Some(0) {
-            true => {
-                self.count_fault("failed read");
-                Err(io::Error::from_raw_os_error(5))
-            }
-            false => Ok(()),
+        if remaining == Some(0) {
+            self.count_fault("failed read");
+            Err(io::Error::from_raw_os_error(5))
+        } else {
+            Ok(())
         }
     }
 
@@ -165,24 +165,22 @@ impl DiskImage {
     /// also fails if the disk is full.
     pub(super) fn begin_modification_requiring_space(&mut self, generation: u64) -> io::Result<()> {
         self.begin_modification(generation)?;
-        match self.is_full {
-            true => {
-                self.count_fault("disk full");
-                Err(io::ErrorKind::StorageFull.into())
-            }
-            false => Ok(()),
+        if self.is_full {
+            self.count_fault("disk full");
+            Err(io::ErrorKind::StorageFull.into())
+        } else {
+            Ok(())
         }
     }
 
     /// Checks whether a file may be written.
     pub(super) fn check_writable(&mut self, path: &Path) -> io::Result<()> {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        match self.is_config_read_only && name.starts_with("zoo.cfg") {
-            true => {
-                self.count_fault("read-only configuration");
-                Err(io::ErrorKind::ReadOnlyFilesystem.into())
-            }
-            false => Ok(()),
+        if self.is_config_read_only && name.starts_with("zoo.cfg") {
+            self.count_fault("read-only configuration");
+            Err(io::ErrorKind::ReadOnlyFilesystem.into())
+        } else {
+            Ok(())
         }
     }
 
@@ -256,9 +254,10 @@ impl DiskImage {
             return Ok(());
         }
         for op in std::mem::take(&mut self.pending) {
-            match op.affects_directory(dir) {
-                true => op.apply_to(&mut self.durable_names),
-                false => self.pending.push(op),
+            if op.affects_directory(dir) {
+                op.apply_to(&mut self.durable_names)
+            } else {
+                self.pending.push(op)
             }
         }
         Ok(())

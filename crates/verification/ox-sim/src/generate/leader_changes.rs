@@ -27,9 +27,10 @@ pub(super) fn add_leader_changes(random: &mut SeededRng, plan: &mut SimulationPl
             let within = *random.choose(&[10_000, 100_000, 400_000]);
             let at = at + random.next_in_range(100, within);
             let target = FaultTarget::Node(random.next_below(plan.setup.voters));
-            match random.chance_percent(50) {
-                true => add_fault(plan, at, at + within, InjectedFault::Kill(target)),
-                false => add_leader_fault(random, plan, at),
+            if random.chance_percent(50) {
+                add_fault(plan, at, at + within, InjectedFault::Kill(target))
+            } else {
+                add_leader_fault(random, plan, at)
             }
         }
     }
@@ -95,11 +96,12 @@ fn add_session_move(random: &mut SeededRng, plan: &mut SimulationPlan, change_at
         data: data.to_owned(),
         mode: ZnodeMode::EphemeralSequential,
     };
-    let next = match random.chance_percent(50) {
-        true => create("current"),
-        false => ClientOp::Sync {
+    let next = if random.chance_percent(50) {
+        create("current")
+    } else {
+        ClientOp::Sync {
             path: "/".to_owned(),
-        },
+        }
     };
     let sent_at = at + random.next_in_range(-plan.setup.latency.1, 1000);
     for (at, op) in [

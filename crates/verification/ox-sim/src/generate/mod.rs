@@ -62,9 +62,10 @@ pub fn generate_plan(seed: u64) -> SimulationPlan {
         end,
     ));
     list.sort_by_key(|timed| timed.at);
-    let drill = match !is_changing && operator.chance_percent(60) {
-        true => operator_errors::generate_recovery_scenario(&mut operator, &setup),
-        false => Vec::new(),
+    let drill = if !is_changing && operator.chance_percent(60) {
+        operator_errors::generate_recovery_scenario(&mut operator, &setup)
+    } else {
+        Vec::new()
     };
     let mut plan = SimulationPlan {
         seed,
@@ -169,9 +170,10 @@ fn generate_operation(
     }
     let path = |random: &mut SeededRng| {
         let one = random.next_below(path_count);
-        match random.chance_percent(30) {
-            true => format!("/n{one}/c{}", random.next_below(3)),
-            false => format!("/n{one}"),
+        if random.chance_percent(30) {
+            format!("/n{one}/c{}", random.next_below(3))
+        } else {
+            format!("/n{one}")
         }
     };
     let mode = |random: &mut SeededRng| {
@@ -183,13 +185,17 @@ fn generate_operation(
             ZnodeMode::EphemeralSequential,
         ])
     };
-    let version = |random: &mut SeededRng| match random.chance_percent(70) {
-        true => -1,
-        false => i32::try_from(random.next_below(4)).expect("small"),
+    let version = |random: &mut SeededRng| {
+        if random.chance_percent(70) {
+            -1
+        } else {
+            i32::try_from(random.next_below(4)).expect("small")
+        }
     };
-    let data = match random.chance_percent(3) {
-        true => "x".repeat(random.next_below(6000)),
-        false => format!("d{number}"),
+    let data = if random.chance_percent(3) {
+        "x".repeat(random.next_below(6000))
+    } else {
+        format!("d{number}")
     };
     match kind {
         0 => ClientOp::Create {
@@ -313,13 +319,14 @@ fn generate_fault(random: &mut SeededRng, setup: &EnsembleSetup, kind: usize) ->
         }
         4 => InjectedFault::Disk(target_node, DiskFault::SyncError),
         5 => InjectedFault::Disk(target_node, DiskFault::Full),
-        6 => match random.chance_percent(50) {
-            true => InjectedFault::Disk(target_node, DiskFault::WriteBack),
-            false => {
+        6 => {
+            if random.chance_percent(50) {
+                InjectedFault::Disk(target_node, DiskFault::WriteBack)
+            } else {
                 let reads = u32::try_from(random.next_below(24)).expect("small");
                 InjectedFault::Disk(target_node, DiskFault::ReadError(reads))
             }
-        },
+        }
         7 => InjectedFault::SlowDisk(target_node),
         8 => InjectedFault::Pause(target_node),
         9 => {
@@ -390,9 +397,10 @@ fn generate_reconfigurations(
             (random.next_below(servers), part)
         });
         let parts = parts.collect();
-        let by = match random.chance_percent(60) {
-            true => FaultTarget::Leader,
-            false => generate_fault_target(random, setup),
+        let by = if random.chance_percent(60) {
+            FaultTarget::Leader
+        } else {
+            generate_fault_target(random, setup)
         };
         let fault = InjectedFault::Reconfig { by, parts };
         let until = at;

@@ -122,9 +122,10 @@ pub(super) fn generate_recovery_scenario(
         }
         for _ in 0..random.next_below(servers + 1) {
             let node_index = random.next_below(servers);
-            list.push(match random.chance_percent(15) {
-                true => RecoveryScenarioAction::Repair(node_index),
-                false => RecoveryScenarioAction::Start(node_index),
+            list.push(if random.chance_percent(15) {
+                RecoveryScenarioAction::Repair(node_index)
+            } else {
+                RecoveryScenarioAction::Start(node_index)
             });
             let longest = *random.choose(&[50_000, 1_000_000, 4_000_000]);
             list.push(RecoveryScenarioAction::Wait(
@@ -178,9 +179,10 @@ fn generate_operator_error(
         0..=2 => OperatorError::Wipe,
         3..=4 => OperatorError::Foreign {
             has_id: random.chance_percent(60),
-            epoch: match random.chance_percent(50) {
-                true => 1 + small(random, 6),
-                false => 1000 + small(random, 60_000),
+            epoch: if random.chance_percent(50) {
+                1 + small(random, 6)
+            } else {
+                1000 + small(random, 60_000)
             },
             entries: 1 + small(random, 40),
         },

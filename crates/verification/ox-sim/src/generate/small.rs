@@ -75,9 +75,10 @@ fn generate_faults(random: &mut SeededRng, servers: usize) -> Vec<ScheduledFault
             list.push(ScheduledFault { at, until, fault });
         };
         let node = random.next_below(servers);
-        let target = match random.chance_percent(45) {
-            true => FaultTarget::LeaderOr(node),
-            false => FaultTarget::Node(node),
+        let target = if random.chance_percent(45) {
+            FaultTarget::LeaderOr(node)
+        } else {
+            FaultTarget::Node(node)
         };
         let downtime = random.next_in_range(20_000, 800_000);
         let partition_time = random.next_in_range(10_000, 2 * mean_interval);

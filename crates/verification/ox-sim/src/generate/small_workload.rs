@@ -42,9 +42,10 @@ pub(super) fn generate_workload(random: &mut SeededRng, setup: &EnsembleSetup) -
                 9..=28 => add(at, client, ClientOp::Ping),
                 step => {
                     for _ in 0..*random.choose(&[1, 1, 1, 2, 3, 5]) {
-                        match uses_clickhouse && random.chance_percent(50) {
-                            true => add(at, client, clickhouse_request(random)),
-                            false => add(at, client, request(random)),
+                        if uses_clickhouse && random.chance_percent(50) {
+                            add(at, client, clickhouse_request(random))
+                        } else {
+                            add(at, client, request(random))
                         }
                     }
                     if 98 <= step {
@@ -147,9 +148,10 @@ fn clickhouse_request(random: &mut SeededRng) -> ClientOp {
         4..=6 => {
             let mut ops = vec![clickhouse_write(random)];
             for _ in 0..count {
-                let op = match random.chance_percent(80) {
-                    true => clickhouse_write(random),
-                    false => write(random),
+                let op = if random.chance_percent(80) {
+                    clickhouse_write(random)
+                } else {
+                    write(random)
                 };
                 ops.insert(random.next_below(ops.len() + 1), op);
             }
@@ -192,16 +194,17 @@ fn clickhouse_write(random: &mut SeededRng) -> ClientOp {
 }
 
 fn clickhouse_list(random: &mut SeededRng) -> ClientOp {
-    let op = match random.chance_percent(25) {
-        true => ClickHouseOp::ListRecursive {
+    let op = if random.chance_percent(25) {
+        ClickHouseOp::ListRecursive {
             limit: *random.choose(&[0, 2, 100, 100]),
-        },
-        false => ClickHouseOp::FilteredList {
+        }
+    } else {
+        ClickHouseOp::FilteredList {
             watch: random.chance_percent(50),
             ephemeral: *random.choose(&[None, Some(false), Some(true)]),
             stats: random.chance_percent(40),
             data: random.chance_percent(40),
-        },
+        }
     };
     ClientOp::ClickHouse(directory(random), op)
 }

@@ -189,9 +189,10 @@ impl ZabInvariantChecker {
 
     /// Returns whether the ensemble tolerates the loss of this server's newest log.
     pub(crate) fn tolerates_log_loss(&self, node_index: NodeIndex) -> bool {
-        match self.views[node_index].is_copy {
-            true => self.tolerates_silent_loss(node_index),
-            false => self.tolerates_detected_loss(node_index),
+        if self.views[node_index].is_copy {
+            self.tolerates_silent_loss(node_index)
+        } else {
+            self.tolerates_detected_loss(node_index)
         }
     }
 

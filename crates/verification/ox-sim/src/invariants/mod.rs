@@ -576,15 +576,15 @@ impl ZabInvariantChecker {
             ));
         }
         let newest = self.last_delivered();
-        let fresh: Vec<Zxid> = match newest < last {
-            true => self
-                .proposals
+        let fresh: Vec<Zxid> = if newest < last {
+            self.proposals
                 .range(..=last)
                 .rev()
                 .map(|(zxid, _)| *zxid)
                 .take_while(|zxid| newest < *zxid)
-                .collect(),
-            false => Vec::new(),
+                .collect()
+        } else {
+            Vec::new()
         };
         for zxid in fresh.into_iter().rev() {
             if !self.views[node_index].log.contains(&zxid) {

@@ -230,11 +230,10 @@ impl ClientConnections {
         };
         let connection = self.connections.get_mut(slot_for_client(client));
         let connection = connection.and_then(Option::take);
-        match connection.is_some_and(|connection| connection.has_connect_request) {
-            true => inputs.push(CoreInput::Disconnected { client }),
-            false => {
-                self.connections.remove(slot_for_client(client));
-            }
+        if connection.is_some_and(|connection| connection.has_connect_request) {
+            inputs.push(CoreInput::Disconnected { client });
+        } else {
+            self.connections.remove(slot_for_client(client));
         }
     }
 
@@ -380,9 +379,10 @@ impl ClientConnection {
         while !self.is_closing
             && let Some(reads) = self.protocol.next_read_batch(self.in_core)
         {
-            let access = match reads.change_watches {
-                true => DatabaseAccess::Exclusive(database),
-                false => DatabaseAccess::Shared(database),
+            let access = if reads.change_watches {
+                DatabaseAccess::Exclusive(database)
+            } else {
+                DatabaseAccess::Shared(database)
             };
             let mut out = Vec::new();
             let all = &mut |_: &_, _: &_| true;

@@ -233,9 +233,10 @@ impl QuorumLinks {
             return;
         };
         let due = it.last_activity + self.clock.to_virtual_micros(it.read_timeout_ms);
-        match env.now < due {
-            true => self.schedule_read_timeout(env, link),
-            false => self.close_and_notify(env, link, inputs),
+        if env.now < due {
+            self.schedule_read_timeout(env, link)
+        } else {
+            self.close_and_notify(env, link, inputs)
         }
     }
 
@@ -486,9 +487,10 @@ impl QuorumLinks {
         let mut out = Vec::new();
         let goes_on = match it.out.front_mut() {
             Some(OutboundItem::State(image)) => {
-                match image.append_chunk(database, ZNODES_PER_CHUNK, &mut out) {
-                    true => Ok(image.has_more_chunks()),
-                    false => Err(()),
+                if image.append_chunk(database, ZNODES_PER_CHUNK, &mut out) {
+                    Ok(image.has_more_chunks())
+                } else {
+                    Err(())
                 }
             }
             Some(OutboundItem::Log(segments)) => {

@@ -114,13 +114,12 @@ impl SimNode {
             env.invariants.on_server_stopped(self.node_index);
         }
         for (conn, side) in env.net.connections_of_machine(self.node_index) {
-            match self.is_powered {
-                true => {
-                    env.net
-                        .send(env.now, conn, side, TcpSegment::Reset, &mut env.queue);
-                    env.net.drop_silently(conn, side);
-                }
-                false => env.net.drop_silently(conn, side),
+            if self.is_powered {
+                env.net
+                    .send(env.now, conn, side, TcpSegment::Reset, &mut env.queue);
+                env.net.drop_silently(conn, side);
+            } else {
+                env.net.drop_silently(conn, side);
             }
         }
         self.disk.attach_to_new_process();

@@ -508,9 +508,10 @@ impl ServerProcess {
         let Some(mut image) = self.snapshot.take() else {
             return;
         };
-        let znodes = match env.setup.preset.is_full() {
-            true => ZNODES_PER_CHUNK,
-            false => 1 + env.disk.next_below(5),
+        let znodes = if env.setup.preset.is_full() {
+            ZNODES_PER_CHUNK
+        } else {
+            1 + env.disk.next_below(5)
         };
         let progress = match self.snapshot_end {
             Some(_) => Ok(SnapshotProgress::Complete),

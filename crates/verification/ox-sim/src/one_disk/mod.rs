@@ -179,9 +179,10 @@ impl SingleDiskSim {
         // After a power failure the sync marker may be stale, so corruption can look like the loss
         // of unsynced data.
         if has_power && self.random.chance_percent(5) {
-            let begins = match self.random.chance_percent(70) {
-                true => self.newest_log(),
-                false => Some("snapshot.".to_owned()),
+            let begins = if self.random.chance_percent(70) {
+                self.newest_log()
+            } else {
+                Some("snapshot.".to_owned())
             };
             let rot = begins.and_then(|begins| {
                 self.disk
@@ -214,9 +215,10 @@ impl SingleDiskSim {
         let dirs = DataDirs::open_on_disk(disk, dir, dir, true).map_err(|e| exited(&e))?;
         let lock = dirs.lock_and_clean_up().map_err(|e| exited(&e))?;
         let started = start_store(&dirs, &self.settings).map_err(|error| {
-            match self.has_corruption && !self.disk.has_lost_power() {
-                true => StepError::Violation(String::new()),
-                false => exited(&error),
+            if self.has_corruption && !self.disk.has_lost_power() {
+                StepError::Violation(String::new())
+            } else {
+                exited(&error)
             }
         })?;
         let epochs = started.epochs.expect("ensemble members have epochs");

@@ -98,9 +98,10 @@ impl ExpectedHistory {
         latest_state: &mut Database,
     ) {
         let last = self.last_zxid_at(self.entries.len());
-        let zxid = match last.epoch() == epoch {
-            true => Zxid(last.0 + 1),
-            false => Zxid::new(epoch, 1),
+        let zxid = if last.epoch() == epoch {
+            Zxid(last.0 + 1)
+        } else {
+            Zxid::new(epoch, 1)
         };
         let session = SessionId(random.next_in_range(1, 3));
         let txn = generate_txn(random, session, latest_state);
@@ -159,9 +160,10 @@ fn generate_txn(random: &mut SeededRng, session: SessionId, latest_state: &Datab
 
 fn generate_change(random: &mut SeededRng, session: SessionId, tree: &DataTree) -> Txn {
     let directory = format!("/d{}", random.next_below(3));
-    let path = match random.chance_percent(60) {
-        true => format!("{directory}/n{}", random.next_below(8)),
-        false => directory,
+    let path = if random.chance_percent(60) {
+        format!("{directory}/n{}", random.next_below(8))
+    } else {
+        directory
     };
     let parent = ox_proto::path::parent_path(&path);
     let Some(parent) = tree.get_node(parent) else {
@@ -205,9 +207,10 @@ fn generate_create(
         path,
         parent_cversion: stored + 1,
     };
-    match random.chance_percent(50) {
-        true => Txn::Create(create),
-        false => Txn::Create2(create),
+    if random.chance_percent(50) {
+        Txn::Create(create)
+    } else {
+        Txn::Create2(create)
     }
 }
 
@@ -222,9 +225,10 @@ fn generate_acl(random: &mut SeededRng) -> Vec<Acl> {
         perms: Acl::READ,
         id: Id::new("digest", format!("u{}:h", random.next_below(3))),
     };
-    match random.chance_percent(70) {
-        true => vec![Acl::world(Acl::ALL)],
-        false => vec![own],
+    if random.chance_percent(70) {
+        vec![Acl::world(Acl::ALL)]
+    } else {
+        vec![own]
     }
 }
 
@@ -258,8 +262,9 @@ pub(super) fn compare_databases(actual: &Database, expected: &Database) -> Resul
         }
         paths.extend(names.iter().map(|name| format!("{path}/{name}")));
     }
-    match actual.tree.digest() == expected.tree.digest() {
-        true => Ok(()),
-        false => differs("digest", &actual.tree.digest(), &expected.tree.digest()),
+    if actual.tree.digest() == expected.tree.digest() {
+        Ok(())
+    } else {
+        differs("digest", &actual.tree.digest(), &expected.tree.digest())
     }
 }

@@ -37,10 +37,11 @@ impl Simulation {
             FaultTarget::Follower => in_mode(ServerMode::Follower),
             FaultTarget::ServerOf(client) => vec![self.clients[client].server()],
         };
-        match node_indexes.is_empty() {
-            true => None,
-            false => Some(*self.choice.choose(&node_indexes))
-                .filter(|node_index| *node_index < self.nodes.len()),
+        if node_indexes.is_empty() {
+            None
+        } else {
+            Some(*self.choice.choose(&node_indexes))
+                .filter(|node_index| *node_index < self.nodes.len())
         }
     }
 
@@ -256,12 +257,12 @@ impl Simulation {
             let is_same_config =
                 self.skipping_syncs_since[&node_index] == self.env.invariants.config_version();
             let loss = OperatorError::Corrupt(CorruptionKind::Zeros, String::new());
-            match self.is_tolerated(node_index, &loss) && is_same_config {
-                true => self
-                    .env
+            if self.is_tolerated(node_index, &loss) && is_same_config {
+                self.env
                     .invariants
-                    .record_data_loss(node_index, DataLoss::Corrupt),
-                false => self.nodes[node_index].disk.perform_skipped_syncs(),
+                    .record_data_loss(node_index, DataLoss::Corrupt)
+            } else {
+                self.nodes[node_index].disk.perform_skipped_syncs()
             }
         }
         self.env.count_fault("power loss");

@@ -33,9 +33,10 @@ impl Simulation {
                 ox_proto::Txn::CreateSession(_) | ox_proto::Txn::CloseSession(_)
             );
             let by_operator = !is_session && self.env.operators.contains(&record.header.client_id);
-            let (session, cxid) = match by_operator {
-                true => (0, 0),
-                false => (record.header.client_id.0, record.header.cxid),
+            let (session, cxid) = if by_operator {
+                (0, 0)
+            } else {
+                (record.header.client_id.0, record.header.cxid)
             };
             self.history.record_txn(Txn {
                 zxid: zxid.0,
@@ -75,12 +76,13 @@ impl Simulation {
             // writes are possible after a session moves between them, as in Apache ZooKeeper.
             report.counts.remove(&ConsistencyProperty::Fifo);
         }
-        match report.is_ok() {
-            true => Ok(()),
-            false => Err(format!(
+        if report.is_ok() {
+            Ok(())
+        } else {
+            Err(format!(
                 "{report}{}",
                 self.describe_violating_operations(&report)
-            )),
+            ))
         }
     }
 
@@ -166,9 +168,10 @@ fn to_check_change(txn: &ox_proto::Txn) -> TxnChange {
             path: txn.path.as_str().into(),
             data: data(&txn.data),
             acl: to_acl_entries(&txn.acl),
-            kind: match txn.ephemeral {
-                true => NodeKind::Ephemeral,
-                false => NodeKind::Persistent,
+            kind: if txn.ephemeral {
+                NodeKind::Ephemeral
+            } else {
+                NodeKind::Persistent
             },
             parent_cversion: txn.parent_cversion,
         },

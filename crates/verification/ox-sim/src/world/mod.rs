@@ -505,16 +505,15 @@ impl Simulation {
             .process
             .as_ref()
             .is_some_and(|process| process.is_listening_on(port));
-        let result = match listens {
-            false => DialResult::Refused,
-            true => {
-                let owner = endpoint_owner_for(dialer);
-                let acceptor = (EndpointOwner::Server(node.process_id()), to);
-                let conn = env.net.connect(env.now, port, (owner, from), acceptor);
-                env.net.delay_until(conn, 0, back);
-                self.nodes[to].on_accept(env, conn, port, from);
-                DialResult::Connected(conn)
-            }
+        let result = if listens {
+            let owner = endpoint_owner_for(dialer);
+            let acceptor = (EndpointOwner::Server(node.process_id()), to);
+            let conn = env.net.connect(env.now, port, (owner, from), acceptor);
+            env.net.delay_until(conn, 0, back);
+            self.nodes[to].on_accept(env, conn, port, from);
+            DialResult::Connected(conn)
+        } else {
+            DialResult::Refused
         };
         env.net.dials[dial_index].result = Some(result);
         env.queue.push(back, SimEvent::Dialed { dial: dial_index });
@@ -678,9 +677,12 @@ fn endpoint_owner_for(dialer: ConnectionInitiator) -> EndpointOwner {
 }
 
 fn build_ensemble_config(voters: usize, observers: usize) -> EnsembleConfig {
-    let role = |node_index: usize| match node_index < voters {
-        true => MemberRole::Participant,
-        false => MemberRole::Observer,
+    let role = |node_index: usize| {
+        if node_index < voters {
+            MemberRole::Participant
+        } else {
+            MemberRole::Observer
+        }
     };
     let members = (0..voters + observers).map(|node_index| {
         (

@@ -162,9 +162,10 @@ impl Simulation {
                     self.describe_state()
                 ));
             }
-            return match is_corrupt {
-                true => Ok(()),
-                false => self.check_marker_znodes_exist_on_servers(held),
+            return if is_corrupt {
+                Ok(())
+            } else {
+                self.check_marker_znodes_exist_on_servers(held)
             };
         }
         Err(format!(

@@ -54,12 +54,13 @@ fn check_request(request: &ReconfigRequest, rules: ReconfigRules, expected: Resu
         .map(|config| {
             assert_eq!(config.version, 9);
             let members = config.members.iter();
-            let texts = members.map(
-                |(id, member)| match member.role == MemberRole::Participant {
-                    true => id.0.to_string(),
-                    false => format!("({})", id.0),
-                },
-            );
+            let texts = members.map(|(id, member)| {
+                if member.role == MemberRole::Participant {
+                    id.0.to_string()
+                } else {
+                    format!("({})", id.0)
+                }
+            });
             texts.collect::<Vec<_>>().join(" ")
         })
         .map_err(|error| error.error_code().code());

@@ -62,9 +62,10 @@ fn close_is_not_reported_unless_the_replacement_failed() {
         let vote = Bytes::from_static(&LOOKING_VOTE);
         let dials = [0, 1, 2, 3].map(|it| peers.replace_if_silent(HIGHER_ID, &vote, at(it)));
         assert_eq!(dials.map(|it| it.is_some()), [false, false, true, false]);
-        match has_failed {
-            true => peers.cancel_replacement(HIGHER_ID),
-            false => peers.on_dial_back_requested(HIGHER_ID, at(3)),
+        if has_failed {
+            peers.cancel_replacement(HIGHER_ID)
+        } else {
+            peers.on_dial_back_requested(HIGHER_ID, at(3))
         }
         peers.on_dial_failed(HIGHER_ID);
         assert_eq!(peers.on_closed(HIGHER_ID, old.number, at(60)), has_failed);

@@ -75,9 +75,10 @@ fn captured_streams_decode_in_any_chunking() {
     for stream in &streams {
         let bytes = golden::skip_sasl_packets(&stream.bytes);
         for pieces in golden::generate_chunk_splits(bytes) {
-            let mut inbound = match stream.from_dialer {
-                true => InboundDecoder::from_learner(MAX_PACKET_LENGTH, Vec::new()),
-                false => new_leader_stream_decoder(),
+            let mut inbound = if stream.from_dialer {
+                InboundDecoder::from_learner(MAX_PACKET_LENGTH, Vec::new())
+            } else {
+                new_leader_stream_decoder()
             };
             let mut written = Vec::new();
             for piece in pieces {

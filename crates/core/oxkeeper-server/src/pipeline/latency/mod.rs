@@ -244,9 +244,10 @@ impl WriteLatencyTracker {
             return;
         }
         let zxid = zxid_of_reply(frame);
-        let times = match response.write {
-            true => self.write_stage_durations(client, response, zxid, now),
-            false => None,
+        let times = if response.write {
+            self.write_stage_durations(client, response, zxid, now)
+        } else {
+            None
         };
         if let Some(times) = &times
             && !self.is_measured

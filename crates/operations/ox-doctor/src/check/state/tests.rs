@@ -390,9 +390,10 @@ fn unreadable_snapshot_is_fatal_only_if_it_is_newer_than_the_logs() {
     // Reading a directory or a dangling link fails with an operating system error, even for root.
     for (counter, is_link, refuses) in [(9, false, false), (10, false, true), (10, true, true)] {
         let data = DataDirFixture::new(MEMBER_LAYOUT, &[]);
-        match is_link {
-            true => std::os::unix::fs::symlink("missing", data.snapshot_path(counter)).unwrap(),
-            false => fs::create_dir(data.snapshot_path(counter)).unwrap(),
+        if is_link {
+            std::os::unix::fs::symlink("missing", data.snapshot_path(counter)).unwrap()
+        } else {
+            fs::create_dir(data.snapshot_path(counter)).unwrap()
         }
         let report = data.run_doctor();
         let predicted = has_problem(&report, "The server refuses to start");

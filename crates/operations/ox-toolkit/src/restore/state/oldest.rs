@@ -31,9 +31,10 @@ impl RebuiltState {
             }
         }
         let first = directory.logs.first().map_or(Zxid::ZERO, |&(_, zxid)| zxid);
-        Err(match reasons.is_empty() {
-            true => RestoreError::NoSnapshot { first },
-            false => RestoreError::NoneContinued { reasons },
+        Err(if reasons.is_empty() {
+            RestoreError::NoSnapshot { first }
+        } else {
+            RestoreError::NoneContinued { reasons }
         })
     }
 }
