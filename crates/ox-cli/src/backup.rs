@@ -25,7 +25,7 @@ use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::doctor::load_server_config;
-use crate::observer::supervise_if_init;
+use crate::init_supervisor::supervise_if_init;
 use crate::output::{ignore_broken_pipe, print_warnings};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::ignore_chroot;

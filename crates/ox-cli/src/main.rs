@@ -20,12 +20,13 @@ mod export;
 mod four_letter_word;
 mod history;
 mod import;
+mod init_supervisor;
 mod java_toolkit;
 mod jvm_properties;
 mod log;
 mod manuals;
+mod membership;
 mod memory_budget;
-mod observer;
 mod output;
 #[cfg(panic = "unwind")]
 mod panics;

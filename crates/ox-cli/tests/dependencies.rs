@@ -6,10 +6,11 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Each crate, with the crates that it must not depend on, even transitively.
-const FORBIDDEN: [(&str, &[&str]); 3] = [
+const FORBIDDEN: [(&str, &[&str]); 4] = [
     ("ox-config", &["ox-replica", "ox-store", "ox-zab-net"]),
     ("ox-doctor", &["ox-replica"]),
     ("ox-container", &["ox-shell"]),
+    ("ox-observer", &["ox-admin", "ox-doctor", "ox-shell"]),
 ];
 
 /// Returns the manifest of each crate in the workspace, by name.

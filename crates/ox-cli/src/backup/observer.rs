@@ -1,10 +1,9 @@
 //! Fetches the state of a running ensemble by joining as a temporary observer.
 
+use ox_observer::{BACKUP_ID, LeaderConnection, LeaderEvent, VotingMembers};
 use ox_proto::{OpCode, TxnRecord, Zxid};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
-
-use crate::observer::{BACKUP_ID, LeaderConnection, LeaderEvent, VotingMembers};
 
 /// The outcome of synchronizing with the leader.
 pub(super) enum SyncOutcome {

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use ox_config::Config;
+use ox_observer::VotingMembers;
 use ox_proto::{Endpoint, TxnHeader, TxnRecord, Zxid, path};
 use ox_toolkit::backup::{
     BackupArchiveWriter, BackupDestination, BackupError, BackupManifest, BackupOutcome,
@@ -14,7 +15,7 @@ use ox_txnlog::{CallerError, shell_quote};
 use super::observer::{SourceLeader, SyncOutcome, sync_from_leader};
 use crate::access::ServerTarget;
 use crate::four_letter_word::{query, select_server};
-use crate::observer::{VotingMembers, read_membership};
+use crate::membership::read_membership;
 use crate::remote_tree::background_runtime;
 
 /// A running ensemble to back up.

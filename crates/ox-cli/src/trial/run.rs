@@ -52,7 +52,7 @@ pub(crate) struct RunArgs {
 }
 
 pub(super) fn run(arguments: RunArgs) -> ExitCode {
-    if let Some(code) = crate::observer::supervise_if_init() {
+    if let Some(code) = crate::init_supervisor::supervise_if_init() {
         return code;
     }
     output::run(|out| {

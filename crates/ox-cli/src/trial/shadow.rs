@@ -1,18 +1,12 @@
 //! `oxkeeper trial shadow`: follows a running ensemble, and verifies and stores its transactions.
-//!
-//! Invariant: the shadow has no election code, listens on no port, and reaches the quorum port only
-//! through [`crate::observer`], so no reconfiguration can give it a vote or a client.
 
-mod follow;
-mod lag;
-mod replica;
 mod report;
-mod store;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_config::{Config, ConnectionPurpose};
+use ox_observer::{ProgressSink, Shadow, VotingMembers, prepare_shadow_dir};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio_util::sync::CancellationToken;
@@ -21,11 +15,11 @@ use super::stop::stop_on_signal;
 use crate::access::{ClientOptions, ServerTarget, TargetKind, locate_servers};
 use crate::doctor::load_server_config;
 use crate::four_letter_word::{query, select_server};
+use crate::membership::read_membership;
 use crate::memory_budget::run_within_memory_budget;
-use crate::observer::{VotingMembers, read_membership};
 use crate::output::{self, ignore_broken_pipe};
+use crate::progress::ProgressIndicator;
 use crate::remote_tree::{background_runtime, ignore_chroot};
-use follow::Shadow;
 
 pub(super) use report::Report;
 
@@ -45,17 +39,17 @@ pub(crate) struct ShadowArgs {
 }
 
 pub(super) fn run(arguments: ShadowArgs) -> ExitCode {
-    if let Some(code) = crate::observer::supervise_if_init() {
+    if let Some(code) = crate::init_supervisor::supervise_if_init() {
         return code;
     }
     output::run(|out| {
         let json = arguments.json;
         let (report, ended) = run_within_memory_budget(move || shadow(&arguments))?;
-        if report.has_synchronized() {
+        if report.stats.has_synchronized() {
             ignore_broken_pipe(report.print(json, ended.is_err(), out))?;
         }
         ended?;
-        match (report.has_synchronized(), report.mismatches) {
+        match (report.stats.has_synchronized(), report.stats.mismatches) {
             (false, _) => Err("stopped before the first synchronization had finished".into()),
             (true, 0) => Ok(ExitCode::SUCCESS),
             (true, _) => Ok(ExitCode::from(3)),
@@ -69,24 +63,42 @@ fn shadow(arguments: &ShadowArgs) -> Result<(Report, Result<(), CallerError>), C
     let config = (TargetKind::of(name) == TargetKind::Config)
         .then(|| load_server_config(name.as_ref(), options))
         .transpose()?;
-    store::prepare_dir(&arguments.data_dir, config.as_deref())?;
+    prepare_shadow_dir(&arguments.data_dir, config.as_deref())?;
     let voters = find_voters(name, config.as_deref(), options)?;
     let server_version = query_version(name, options);
     background_runtime()?.block_on(async {
-        let shadow = Shadow::new(voters, Some(&arguments.data_dir), stop_on_signal()?);
-        let (mut report, ended) = shadow.run().await;
+        let (mut report, ended) =
+            follow(voters, Some(&arguments.data_dir), stop_on_signal()?).await;
         report.server_version = server_version;
         Ok((report, ended.map(drop)))
     })
 }
 
-/// Follows the ensemble until `stop` without writing files. Also returns the final state, if the
-/// shadow was synchronized.
-pub(super) async fn follow_in_memory(
+/// Follows the ensemble until `stop`, and stores its data in `dir`, if given. Also returns the
+/// final state, if the shadow was synchronized.
+pub(super) async fn follow(
     voters: VotingMembers,
+    dir: Option<&Path>,
     stop: CancellationToken,
 ) -> (Report, Result<Option<RebuiltState>, CallerError>) {
-    Shadow::new(voters, None, stop).run().await
+    let progress = ProgressIndicator::show("connecting");
+    let (stats, ended) = Shadow::new(voters, dir, stop, &progress).run().await;
+    let report = Report {
+        stats,
+        finished: jiff::Timestamp::now(),
+        server_version: None,
+    };
+    (report, ended)
+}
+
+impl ProgressSink for ProgressIndicator {
+    fn print_line(&self, line: &str) {
+        Self::print_line(self, line);
+    }
+
+    fn set_message(&self, message: String) {
+        Self::set_message(self, message);
+    }
 }
 
 pub(super) fn query_version(target: &str, options: &ClientOptions) -> Option<String> {

@@ -160,38 +160,40 @@ impl Assessment {
     }
 
     fn assess_shadow(&mut self, shadow: &shadow::Report) {
-        if let Some(zxid) = shadow.first_mismatch {
+        if let Some(zxid) = shadow.stats.first_mismatch {
             self.differences.push(Finding::new(
                 format!(
                     "Oxkeeper's tree did not match the leader's digest after {}, starting at zxid {zxid}",
-                    format_count(shadow.mismatches, "transaction")
+                    format_count(shadow.stats.mismatches, "transaction")
                 ),
                 "run 'oxkeeper trial shadow', and compare its directory with each member's zoo.cfg",
             ));
         } else {
             self.missing_evidence.extend(shadow.find_missing_evidence());
         }
-        if shadow.verified > 0 {
+        if shadow.stats.verified > 0 {
             self.verified.push(format!(
                 "Oxkeeper's tree matched the leader's digest after {} of {}, including {} to znodes",
-                shadow.verified,
-                format_count(shadow.transactions, "transaction"),
-                format_count(shadow.verified_writes, "write")
+                shadow.stats.verified,
+                format_count(shadow.stats.transactions, "transaction"),
+                format_count(shadow.stats.verified_writes, "write")
             ));
         }
-        if let count @ 1.. = shadow.transactions - shadow.verified - shadow.mismatches {
+        if let count @ 1.. =
+            shadow.stats.transactions - shadow.stats.verified - shadow.stats.mismatches
+        {
             self.not_verified.push(Finding::new(
                 format!("the digests of {}", format_count(count, "transaction")),
                 "none, if they are few. No digest can be compared during the initial \
                  synchronization, for a failed request, or after a known Apache ZooKeeper digest bug",
             ));
         }
-        if shadow.disconnects > 0 {
+        if shadow.stats.disconnects > 0 {
             self.warnings.push(Finding::new(
                 format!(
                     "the shadow lost the leader {}, and saw {}",
-                    format_count(shadow.disconnects, "time"),
-                    format_count(shadow.leader_changes, "leader change")
+                    format_count(shadow.stats.disconnects, "time"),
+                    format_count(shadow.stats.leader_changes, "leader change")
                 ),
                 "look for the cause in the leader's log, unless you restarted members",
             ));

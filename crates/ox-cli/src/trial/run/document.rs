@@ -40,7 +40,7 @@ pub(super) fn to_json(evidence: &Evidence, assessment: &Assessment) -> Value {
         })),
         "memory": {
             "apacheBytes": evidence.apache_memory,
-            "shadowBytes": shadow.and_then(|shadow| shadow.peak_memory_bytes),
+            "shadowBytes": shadow.and_then(|shadow| shadow.stats.peak_memory_bytes),
             "treeBytes": data.map(|data| data.tree_bytes),
             "recommendedBytes": data.map(|data| data.recommended_bytes),
         },

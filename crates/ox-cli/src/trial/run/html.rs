@@ -87,13 +87,16 @@ fn add_overview(page: &mut Page, evidence: &Evidence) {
         ),
     ];
     if let Some(shadow) = &evidence.shadow {
-        let (seconds, planned) = (shadow.duration.as_secs_f64(), evidence.planned.as_secs());
-        let applied = format_count(shadow.transactions, "transaction");
+        let (seconds, planned) = (
+            shadow.stats.duration.as_secs_f64(),
+            evidence.planned.as_secs(),
+        );
+        let applied = format_count(shadow.stats.transactions, "transaction");
         rows.push((
             "Shadow",
             format!("{applied} in {seconds:.0} s ({planned} s planned)"),
         ));
-        if shadow.transactions > 0 {
+        if shadow.stats.transactions > 0 {
             rows.push(("Shadow's lag", shadow.describe_lag()));
         }
     }
@@ -169,7 +172,7 @@ fn add_memory(page: &mut Page, evidence: &Evidence) {
             evidence
                 .shadow
                 .as_ref()
-                .and_then(|shadow| shadow.peak_memory_bytes),
+                .and_then(|shadow| shadow.stats.peak_memory_bytes),
             "Peak resident memory with the same tree, but without clients or a transaction log.",
         ),
     ];

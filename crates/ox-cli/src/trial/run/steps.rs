@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ox_config::Config;
+use ox_observer::VotingMembers;
 use ox_proto::{Endpoint, EnsembleConfig};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
@@ -18,8 +19,8 @@ use super::evidence::Evidence;
 use super::members::{Member, Survey};
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::four_letter_word::select_server;
+use crate::membership::read_membership;
 use crate::memory_budget::{memory_budget, run_with_limit};
-use crate::observer::{VotingMembers, read_membership};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{background_runtime, ignore_chroot};
 use crate::trial::check::{self, Finding};
@@ -225,10 +226,10 @@ impl Trial {
             timer.cancel();
         });
         let (report, ended) = run_with_limit(self.memory_limit, move || {
-            Ok(background_runtime()?.block_on(shadow::follow_in_memory(voters, stop)))
+            Ok(background_runtime()?.block_on(shadow::follow(voters, None, stop)))
         })?;
-        let was_following = report.was_following;
-        evidence.shadow = Some(report).filter(shadow::Report::has_synchronized);
+        let was_following = report.stats.was_following;
+        evidence.shadow = Some(report).filter(|report| report.stats.has_synchronized());
         evidence.was_interrupted = self.stop.is_cancelled();
         self.stop = self.runtime.block_on(async { stop_on_signal() })?;
         let failure = match ended {

@@ -11,14 +11,14 @@ use ox_zab_net::LinkEvent;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::members::VotingMembers;
+use crate::members::VotingMembers;
 
 /// How long this process may be frozen or blocked while the leader queues for it.
-pub(super) const MAX_STALL: Duration = Duration::from_secs(30);
+pub(crate) const MAX_STALL: Duration = Duration::from_secs(30);
 
 /// Returns the time in which the first `bytes` of a snapshot must arrive: two minutes, and one
 /// second for each MiB.
-pub(super) fn snapshot_time_limit(bytes: u64) -> Duration {
+pub(crate) fn snapshot_time_limit(bytes: u64) -> Duration {
     Duration::from_secs(120 + (bytes >> 20))
 }
 
@@ -26,7 +26,7 @@ pub(super) fn snapshot_time_limit(bytes: u64) -> Duration {
 /// [`MAX_STALL`]. The receiver must not run on the runtime's worker thread.
 ///
 /// Killing the process would not do: a thread that waits for a hung disk keeps the socket open.
-pub(super) fn disconnect_on_stall(
+pub(crate) fn disconnect_on_stall(
     mut events: mpsc::Receiver<LinkEvent>,
 ) -> mpsc::Receiver<LinkEvent> {
     let (sender, relayed) = mpsc::channel(events.max_capacity());
@@ -49,7 +49,7 @@ pub(super) fn disconnect_on_stall(
 
 impl VotingMembers {
     /// Describes the failures whose cost to an Apache ZooKeeper leader this process cannot limit.
-    pub(crate) fn unenforced_limits(&self) -> Vec<String> {
+    pub fn unenforced_limits(&self) -> Vec<String> {
         let has_tls = self.credentials.tls.is_some();
         let (when, remedy) = if has_tls {
             (

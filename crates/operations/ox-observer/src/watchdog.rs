@@ -6,19 +6,19 @@ use std::io;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use super::limits::MAX_STALL;
+use crate::limits::MAX_STALL;
 
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A kill timer that its own thread renews, so that slow work does not trigger it. Dropping it
 /// cancels the timer.
-pub(super) struct FreezeWatchdog {
+pub(crate) struct FreezeWatchdog {
     _cancel: mpsc::Sender<()>,
 }
 
 impl FreezeWatchdog {
     /// Starts the watchdog. It has no effect on a system without kill timers.
-    pub(super) fn start() -> io::Result<Self> {
+    pub(crate) fn start() -> io::Result<Self> {
         let (cancel, cancelled) = mpsc::channel();
         let (starting, started) = mpsc::channel::<()>();
         std::thread::Builder::new().spawn(move || {

@@ -24,7 +24,7 @@ const SNAPSHOT_EVERY_BYTES: u64 = 1 << 30;
 const ZNODES_PER_CHUNK: usize = 5000;
 
 /// Creates `dir`, or checks that it is empty. It must be outside every server's directories.
-pub(super) fn prepare_dir(dir: &Path, member: Option<&Config>) -> Result<(), CallerError> {
+pub fn prepare_shadow_dir(dir: &Path, member: Option<&Config>) -> Result<(), CallerError> {
     if let Some(enclosing) = find_server_dir(dir, member).io_context("find", dir)? {
         return Err(format!(
             "{} is within the data directory {}; pass a --data-dir elsewhere, preferably on \

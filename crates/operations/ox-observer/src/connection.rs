@@ -5,11 +5,6 @@
 //! ID is negative, so it does not collide with a member's. It has no accepted epoch and its ACKEPOCH
 //! is empty, so it cannot influence an election. Source: quorum.md 4, 6.3, 6.4 and 14.10.
 
-mod limits;
-mod members;
-mod supervisor;
-mod watchdog;
-
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -25,10 +20,9 @@ use ox_zab_net::{
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
-use limits::{MAX_STALL, disconnect_on_stall, snapshot_time_limit};
-pub(crate) use members::{VotingMembers, read_membership};
-pub(crate) use supervisor::supervise_if_init;
-use watchdog::FreezeWatchdog;
+use crate::limits::{MAX_STALL, disconnect_on_stall, snapshot_time_limit};
+use crate::members::VotingMembers;
+use crate::watchdog::FreezeWatchdog;
 
 /// The timeout for reads from the leader, which may be busy synchronizing other learners.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
@@ -44,13 +38,13 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The server ID that all backups share.
-pub(crate) const BACKUP_ID: ServerId = ServerId(-999_998);
+pub const BACKUP_ID: ServerId = ServerId(-999_998);
 
 /// The server ID that all shadows share.
 pub(crate) const SHADOW_ID: ServerId = ServerId(-999_999);
 
 /// What the leader sends after the handshake.
-pub(crate) enum LeaderEvent {
+pub enum LeaderEvent {
     /// The transactions after the requested zxid follow.
     Diff,
     /// The leader's log ends at this zxid, which is before the requested one.
@@ -67,10 +61,14 @@ pub(crate) enum LeaderEvent {
     Ping(Zxid),
 }
 
-pub(crate) struct LeaderConnection {
+/// A connection to the leader's quorum port.
+///
+/// To protect an Apache ZooKeeper leader, it kills this process if the process is frozen while
+/// that leader cannot drop it.
+pub struct LeaderConnection {
     /// The leader's ID and address.
-    pub(crate) name: String,
-    pub(crate) epoch: u32,
+    pub name: String,
+    pub epoch: u32,
     link: QuorumLink,
     transport: LearnerTransport<LinkEvent>,
     incoming: mpsc::Receiver<LinkEvent>,
@@ -93,7 +91,7 @@ impl LeaderConnection {
     /// Apache ZooKeeper keeps metrics for each ID until it restarts, and accepts several learners
     /// with one ID, so it gets `shared_id`. Oxkeeper closes the other connections of an ID at
     /// ACKEPOCH, so it gets a random one.
-    pub(crate) async fn open(
+    pub async fn open(
         voters: &VotingMembers,
         shared_id: ServerId,
         after: Zxid,
@@ -215,7 +213,7 @@ impl LeaderConnection {
     }
 
     /// Waits for the next event. This is cancel safe.
-    pub(crate) async fn next(&mut self) -> Result<LeaderEvent, CallerError> {
+    pub async fn next(&mut self) -> Result<LeaderEvent, CallerError> {
         loop {
             if let Some(event) = self.try_next()? {
                 return Ok(event);
@@ -236,7 +234,7 @@ impl LeaderConnection {
     }
 
     /// Returns the next event if it has already arrived.
-    pub(crate) fn try_next(&mut self) -> Result<Option<LeaderEvent>, CallerError> {
+    pub fn try_next(&mut self) -> Result<Option<LeaderEvent>, CallerError> {
         loop {
             let event = match self.packets.pop_front() {
                 Some(packet) => self.on_packet(&packet)?,
@@ -251,16 +249,16 @@ impl LeaderConnection {
         }
     }
 
-    pub(crate) fn acknowledge_new_leader(&self) {
+    pub fn acknowledge_new_leader(&self) {
         send(&self.link, PacketType::Ack, Zxid::new(self.epoch, 0), None);
     }
 
     /// Answers a ping, without touching any session.
-    pub(crate) fn answer_ping(&self, zxid: Zxid) {
+    pub fn answer_ping(&self, zxid: Zxid) {
         send(&self.link, PacketType::Ping, zxid, Some(&[]));
     }
 
-    pub(crate) async fn close(self) {
+    pub async fn close(self) {
         drop((self.link, self.incoming));
         self.transport.shutdown().await;
     }

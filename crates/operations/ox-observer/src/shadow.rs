@@ -3,6 +3,11 @@
 //! Invariants: pings are answered by the loop that applies and syncs transactions, so the leader
 //! drops a shadow that hangs. The number of failures that burden the leader is limited.
 
+mod lag;
+mod replica;
+mod stats;
+mod store;
+
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -13,11 +18,13 @@ use tokio::task::yield_now;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use super::lag::LagTracker;
-use super::replica::Replica;
-use super::report::Report;
-use crate::observer::{LeaderConnection, LeaderEvent, SHADOW_ID, VotingMembers};
-use crate::progress::ProgressIndicator;
+use crate::connection::{LeaderConnection, LeaderEvent, SHADOW_ID};
+use crate::members::VotingMembers;
+use lag::LagTracker;
+use replica::Replica;
+
+pub use stats::ShadowStats;
+pub use store::prepare_shadow_dir;
 
 /// The time allowed for a synchronization, during which the leader queues all new transactions.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(120);
@@ -32,18 +39,28 @@ const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of events that share one sync of the log.
 const MAX_BATCH_EVENTS: usize = 1000;
 
-pub(super) struct Shadow<'a> {
+/// Receives a shadow's progress messages.
+pub trait ProgressSink {
+    /// Reports an event.
+    fn print_line(&self, line: &str);
+
+    /// Replaces the description of the current activity.
+    fn set_message(&self, message: String);
+}
+
+/// A copy of an ensemble's tree, which applies and verifies each committed transaction.
+pub struct Shadow<'a> {
     voters: VotingMembers,
     /// Where the data is stored. Without a directory, it is kept only in memory.
     dir: Option<&'a Path>,
     stop: CancellationToken,
-    progress: ProgressIndicator,
+    progress: &'a dyn ProgressSink,
     replica: Option<Replica>,
     /// The lag on the current connection, once it is synchronized.
     lag: Option<LagTracker>,
     /// The epoch of the last leader that synchronized the shadow.
     epoch: Option<u32>,
-    report: Report,
+    stats: ShadowStats,
 }
 
 /// The reason why a connection ended.
@@ -57,34 +74,37 @@ enum Failure {
 }
 
 impl<'a> Shadow<'a> {
-    pub(super) fn new(
+    /// Creates a shadow that stores its data in `dir`, or only in memory. The directory must have
+    /// passed [`prepare_shadow_dir`].
+    pub fn new(
         voters: VotingMembers,
         dir: Option<&'a Path>,
         stop: CancellationToken,
+        progress: &'a dyn ProgressSink,
     ) -> Self {
         Self {
             voters,
             dir,
             stop,
-            progress: ProgressIndicator::show("connecting"),
+            progress,
             replica: None,
             lag: None,
             epoch: None,
-            report: Report::default(),
+            stats: ShadowStats::default(),
         }
     }
 
     /// Follows the ensemble until it is stopped or fails. Also returns the state, if it is consistent.
-    pub(super) async fn run(mut self) -> (Report, Result<Option<RebuiltState>, CallerError>) {
+    pub async fn run(mut self) -> (ShadowStats, Result<Option<RebuiltState>, CallerError>) {
         for limit in self.voters.unenforced_limits() {
             self.progress.print_line(&format!("note: {limit}"));
         }
         let started = Instant::now();
         let ended = self.follow_leaders().await;
-        self.report.was_following = self.lag.is_some();
-        self.report.finish(started.elapsed());
+        self.stats.was_following = self.lag.is_some();
+        self.stats.finish(started.elapsed());
         let closed = self.replica.map(Replica::close).transpose();
-        (self.report, ended.and(closed))
+        (self.stats, ended.and(closed))
     }
 
     async fn follow_leaders(&mut self) -> Result<(), CallerError> {
@@ -120,7 +140,7 @@ impl<'a> Shadow<'a> {
                     self.progress.print_line(&format!("disconnected: {error}"));
                 }
             }
-            self.report.disconnects += u64::from(self.lag.take().is_some());
+            self.stats.disconnects += u64::from(self.lag.take().is_some());
             self.progress.set_message("reconnecting".into());
             stop.run_until_cancelled(sleep(RECONNECT_DELAY)).await;
         }
@@ -128,14 +148,14 @@ impl<'a> Shadow<'a> {
 
     /// Follows one leader until the shadow is stopped.
     async fn follow(&mut self, leader: &mut LeaderConnection) -> Result<(), Failure> {
-        let (connected, snapshots) = (Instant::now(), self.report.snapshots);
+        let (connected, snapshots) = (Instant::now(), self.stats.snapshots);
         let (mut shown, mut printed) = (connected, connected);
         self.progress
             .set_message(format!("synchronizing with {}", leader.name));
         while !self.stop.is_cancelled() {
             match self.process_batch(leader).await {
                 Err(Failure::Lost(error))
-                    if self.lag.is_none() && snapshots < self.report.snapshots =>
+                    if self.lag.is_none() && snapshots < self.stats.snapshots =>
                 {
                     return Err(Failure::Costly(error));
                 }
@@ -150,11 +170,11 @@ impl<'a> Shadow<'a> {
             }
             if self.lag.is_some() && shown.elapsed() >= INDICATOR_INTERVAL {
                 shown = Instant::now();
-                self.report.sample_memory();
-                self.progress.set_message(self.report.describe_progress());
+                self.stats.sample_memory();
+                self.progress.set_message(self.stats.describe_progress());
                 if printed.elapsed() >= PROGRESS_LINE_INTERVAL {
                     printed = shown;
-                    self.progress.print_line(&self.report.describe_progress());
+                    self.progress.print_line(&self.stats.describe_progress());
                 }
             }
         }
@@ -200,7 +220,7 @@ impl<'a> Shadow<'a> {
             }
             LeaderEvent::SnapshotStarted => {
                 self.replica = None;
-                self.report.snapshots += 1;
+                self.stats.snapshots += 1;
             }
             LeaderEvent::Snapshot(state) => self.replica = Some(Replica::new(*state)),
             LeaderEvent::Committed(record, bytes) => {
@@ -227,8 +247,8 @@ impl<'a> Shadow<'a> {
                 .map_err(Failure::Fatal)?;
         }
         let previous = self.epoch.replace(leader.epoch);
-        self.report.leader_changes += u64::from(previous.is_some_and(|it| it != leader.epoch));
-        self.report.zxid = Some(replica.zxid());
+        self.stats.leader_changes += u64::from(previous.is_some_and(|it| it != leader.epoch));
+        self.stats.zxid = Some(replica.zxid());
         self.lag = Some(LagTracker::default());
         self.progress.print_line(&format!(
             "following {} from zxid {}",
@@ -265,8 +285,8 @@ impl<'a> Shadow<'a> {
                 .print_line(&format!("digest verification resumed at zxid {zxid}")),
             _ => {}
         }
-        self.report.record_transaction(record, matches_digest);
-        if self.report.first_mismatch == Some(zxid) {
+        self.stats.record_transaction(record, matches_digest);
+        if self.stats.first_mismatch == Some(zxid) {
             self.progress
                 .print_line(&format!("digest mismatch at zxid {zxid}"));
         }
@@ -282,7 +302,7 @@ impl<'a> Shadow<'a> {
             return Ok(());
         };
         let lag = tracker.on_transaction(record.header.time, bytes, Instant::now());
-        self.report.record_lag(lag);
+        self.stats.record_lag(lag);
         lag.check_limits()
             .map_err(|why| Failure::Costly(why.into()))
     }
