@@ -15,7 +15,6 @@ use ox_state::Database;
 use ox_tree::TreeFingerprint;
 use ox_zab::{Peer, TransferError, TransferTarget};
 
-use crate::event_context::lease::QuorumLease;
 use crate::event_context::{EventContext, PendingTxn};
 use crate::input::{CoreCounters, CoreInput, CurrentTime};
 use crate::output::{CoreOutput, OutputQueue};
@@ -23,6 +22,7 @@ use crate::roles::hold::ConnectionHold;
 use crate::roles::leaderless::LeaderlessRole;
 use crate::roles::server_role::ServerRole;
 use crate::sessions::clients::{ClientTable, compute_first_session_id};
+use crate::sessions::lease::QuorumLease;
 use crate::sessions::local::LocalSessionTracker;
 use crate::settings::CoreSettings;
 use crate::workload::Workload;

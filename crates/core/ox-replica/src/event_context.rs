@@ -1,6 +1,6 @@
 //! The context for processing one event, and the client operations common to all roles.
 
-pub(crate) mod lease;
+mod lease;
 mod session_order;
 
 use std::collections::VecDeque;
@@ -13,7 +13,6 @@ use ox_state::Database;
 use ox_tree::TreeFingerprint;
 use ox_zab::Peer;
 
-use self::lease::QuorumLease;
 use crate::input::{CloseReason, CoreCounters, CurrentTime};
 use crate::output::OutputQueue;
 use crate::protocol::request::ClientRequest;
@@ -21,6 +20,7 @@ use crate::protocol::request::ResponseInfo;
 use crate::reads::context::ReadContext;
 use crate::reads::serve::closes_connection;
 use crate::sessions::clients::ClientTable;
+use crate::sessions::lease::QuorumLease;
 use crate::sessions::local::LocalSessionTracker;
 use crate::settings::CoreSettings;
 use crate::workload::Workload;
@@ -171,9 +171,9 @@ impl EventContext<'_> {
         state.session = Some(session);
         state.request = None;
         let timeout_ms = state.timeout_ms;
-        self.lease.watch(state);
         self.clients.attach_session(session, client);
-        self.publish_lease(client);
+        self.lease.on_established(client, timeout_ms);
+        self.perform_lease_outputs();
         if self.clients.draining.has_session(session) {
             self.effects.push_pause(client, true);
         }
@@ -273,6 +273,7 @@ impl EventContext<'_> {
         self.database.watches.remove_client(client);
         self.database.identities.remove(&client);
         let Some(state) = self.clients.find_client(client) else {
+            self.lease.on_released(client);
             self.effects.push_release(client);
             return;
         };
@@ -288,6 +289,7 @@ impl EventContext<'_> {
     pub(crate) fn release_client_if_closed_and_idle(&mut self, client: ClientId) {
         self.resume_successor(client);
         if self.clients.remove_if_closed_and_idle(client) {
+            self.lease.on_released(client);
             self.effects.push_release(client);
         }
     }

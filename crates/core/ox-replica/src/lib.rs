@@ -27,7 +27,6 @@ pub use connection::{
     ReceiveStats,
 };
 pub use core::{Core, TrackedSessions};
-pub use event_context::lease::SessionLease;
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
 pub use output::CoreOutput;
 pub use output::batch::TxnBatch;
@@ -43,6 +42,7 @@ pub use protocol::request::{ClientRequest, RequestPayload, RequestRejection, Res
 pub use reads::context::{DatabaseAccess, ReadContext};
 pub use reads::large_read::{LargeRead, LargeReadProgress};
 pub use reads::listing::{ListingProgress, ListingResponse};
+pub use sessions::lease::SessionLease;
 pub use settings::{CoreSettings, ReaperSettings};
 pub use workload::Workload;
 pub use writes::audit::{AuditClient, AuditEntry, AuditedOperation};

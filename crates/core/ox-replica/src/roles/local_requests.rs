@@ -47,9 +47,8 @@ impl SessionUpgrade {
                 tracing::info!(session = %session, "Upgrading session");
                 if let Some(client) = context.clients.connection_of(session) {
                     context.clients.get(client).was_upgraded = true;
-                    // The activity of a local session was not urgent.
-                    context.record_activity(session, context.now.monotonic_ms);
-                    context.publish_lease(client);
+                    context.lease.on_upgraded(context.now.monotonic_ms, client);
+                    context.perform_lease_outputs();
                 }
                 Self::First(timeout_ms)
             }

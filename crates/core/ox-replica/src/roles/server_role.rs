@@ -252,7 +252,10 @@ impl ServerRole {
                 Self::Leader(leading) => leading.on_synced(context),
                 Self::Learner(learning) => learning.on_sync_response(context),
             },
-            CoreAction::Confirmed => context.on_probe_answered(),
+            CoreAction::Confirmed => {
+                context.lease.on_probe_answered();
+                context.perform_lease_outputs();
+            }
             CoreAction::SessionMoved(session) => context.on_move_notice(session),
             CoreAction::Revalidated { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
@@ -329,7 +332,7 @@ impl ServerRole {
         if let Self::Leader(leading) = self {
             leading.renew_session(session, timeout_ms, now);
         }
-        context.lease.probe_by(now);
+        context.lease.on_resumed(now);
         self.on_requests(context, client, requests);
     }
 
@@ -513,7 +516,7 @@ impl ServerRole {
             local_requests::expire_local_sessions(context);
         }
         context.close_overdue_connections();
-        if context.is_probe_due() {
+        if context.lease.is_probe_due(now) {
             if let Self::Learner(learning) = self {
                 learning.report_active_sessions(context);
             }

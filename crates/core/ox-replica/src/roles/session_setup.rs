@@ -12,7 +12,7 @@ use crate::event_context::{EventContext, PendingConnect};
 use crate::roles::leaderless::LeaderlessRole;
 use crate::roles::server_role::ServerRole;
 use crate::sessions::client_queue::ClientQueue;
-use crate::sessions::clients::{ClientState, SessionActivity};
+use crate::sessions::clients::ClientState;
 
 impl ServerRole {
     /// Handles a connect request.
@@ -40,7 +40,6 @@ impl ServerRole {
                 ..request
             }),
             waits_until: None,
-            activity: SessionActivity::default(),
             was_upgraded: false,
             close_on_leader_change: None,
         };
@@ -93,10 +92,15 @@ impl ServerRole {
         }
         let needs_lease = context.settings.session_leases && !context.peer.is_standalone();
         if matches!(self, Self::ReadOnly(_)) || !needs_lease {
-            context.clients.get(client).activity = SessionActivity::default();
+            context.lease.on_released(client);
         } else {
             let original_timeout_ms = context.database.sessions.get(&request.session_id);
-            context.start_lease(client, original_timeout_ms.copied());
+            context.lease.on_connecting(
+                context.now.monotonic_ms,
+                client,
+                context.clients.get(client).timeout_ms,
+                original_timeout_ms.copied(),
+            );
         }
         let read_only = request.read_only.map(|_| matches!(self, Self::ReadOnly(_)));
         let pending_connect = |session| PendingConnect {

@@ -38,7 +38,6 @@ pub(crate) struct ClientState {
     /// The time at which a pending connect request stops waiting for a leader to be elected, in
     /// milliseconds on the monotonic clock.
     pub(crate) waits_until: Option<MonotonicMs>,
-    pub(crate) activity: SessionActivity,
     /// Whether this connection has asked to upgrade its local session to a global one.
     pub(crate) was_upgraded: bool,
     /// Why the connection cannot be kept across a leader change, if it cannot.
@@ -277,19 +276,6 @@ fn next_session_id(session: SessionId) -> SessionId {
         i64::MIN => SessionId(i64::MIN + 1),
         next => SessionId(next),
     }
-}
-
-/// The activity of one connection's session.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct SessionActivity {
-    pub(crate) latest: MonotonicMs,
-    /// The latest activity that a leader is known to have received.
-    pub(crate) confirmed: MonotonicMs,
-    /// Whether the connection is listed in `QuorumLease::unprobed`.
-    pub(crate) is_listed: bool,
-    /// The timeout with which the session was created, which a new leader uses. `None` if the
-    /// connection needs no lease, because the server is read-only or leases are disabled.
-    pub(crate) original_timeout_ms: Option<i32>,
 }
 
 /// The connections that have left their session with requests in flight.
