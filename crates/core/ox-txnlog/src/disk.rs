@@ -86,6 +86,13 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// one warning and always succeeds.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Any + Send + Sync>>>;
 
+    /// Returns whether a running server may append to the logs while they are replayed. This is
+    /// false for the server itself, which owns its directories.
+    #[doc(hidden)]
+    fn may_have_concurrent_writer(&self) -> bool {
+        false
+    }
+
     /// Opens a file for direct I/O, which is used to zero-fill preallocated log space in advance.
     /// Returns `None` if direct I/O is unsupported; the log also works without it.
     fn open_direct(&self, path: &Path) -> Option<DirectFile> {

@@ -145,6 +145,12 @@ impl LogFile {
         })
     }
 
+    /// Returns whether the record that was just skipped at `offset` still has `defect`. If not, a
+    /// running server was writing it, and [`Self::next_record`] reads it again.
+    pub fn confirm_defect(&mut self, offset: u64, defect: EntryDefect) -> Result<bool, IoFailure> {
+        self.reader.confirm_defect(offset, defect)
+    }
+
     /// Returns the offset of the next valid record. Also returns the corrupt record's payload if
     /// that record ends exactly at this offset.
     fn find_next_valid_record(&self) -> Result<(Option<u64>, Option<Vec<u8>>), IoFailure> {

@@ -121,7 +121,8 @@ impl LogReader {
                 .take((HEADER_LENGTH + LENGTH_OFFSET) as u64)
                 .read_to_end(&mut start)?;
             input.seek(SeekFrom::Start(HEADER_LENGTH as u64))?;
-            Ok((input, length, start))
+            // A running server may have written the header after the length was read.
+            Ok((input, length.max(start.len() as u64), start))
         };
         let (input, length, start) = open().io_context("read", &path)?;
         if start.len() < HEADER_LENGTH {
@@ -212,6 +213,27 @@ impl LogReader {
         self.length = go().io_context("read", &self.path)?.max(offset);
         self.offset = offset;
         Ok(())
+    }
+
+    /// Reads the entry at `offset` again, and returns whether it still has `defect`. If so, the
+    /// position is unchanged. Otherwise the entry was being written, and the position is `offset`.
+    ///
+    /// Call this after searching for later records: they prove corruption only if the entry is still
+    /// invalid once they exist.
+    pub(crate) fn confirm_defect(
+        &mut self,
+        offset: u64,
+        defect: EntryDefect,
+    ) -> Result<bool, IoFailure> {
+        // A short record has a valid checksum, so it was written completely.
+        if defect == EntryDefect::Short {
+            return Ok(true);
+        }
+        let position = self.offset;
+        self.seek_to(offset)?;
+        let is_confirmed = self.next()? == Err(defect);
+        self.seek_to(if is_confirmed { position } else { offset })?;
+        Ok(is_confirmed)
     }
 
     /// Returns the underlying file, for positional reads.

@@ -377,6 +377,9 @@ impl LogReplayer<'_> {
             || is_partial && synced.is_some()
             || is_half_copied && reader.is_from_oxkeeper;
         if damage.is_fatal_in_apache() && !may_be_torn {
+            if is_newest && self.was_being_written(&reader.path, offset, damage)? {
+                return Ok(());
+            }
             return Err(ReplayError::Corrupt {
                 path: reader.path,
                 offset,
@@ -393,6 +396,24 @@ impl LogReplayer<'_> {
             is_half_copied,
         });
         Ok(())
+    }
+
+    /// Returns whether a running server has changed an entry since it was read with `defect`. That
+    /// entry was then the end of the log, rather than corruption.
+    fn was_being_written(
+        &self,
+        path: &Path,
+        offset: u64,
+        defect: EntryDefect,
+    ) -> Result<bool, ReplayError> {
+        if !self.disk.may_have_concurrent_writer() {
+            return Ok(false);
+        }
+        let opened = LogReader::open(self.disk, path.to_path_buf(), self.options.max_record)?;
+        let Ok(mut reader) = opened else {
+            return Ok(false);
+        };
+        Ok(!reader.confirm_defect(offset, defect)?)
     }
 
     /// Returns the offset up to which a log is known to be synced.
@@ -565,6 +586,9 @@ impl LogReplayer<'_> {
             let start = (tail.offset + 1).max(nonzero.saturating_sub(7));
             let later = find_last_record(&*file, start, self.last, self.options.max_record);
             if let Some((offset, zxid)) = later.io_context("read", path)? {
+                if self.was_being_written(path, tail.offset, tail.damage)? {
+                    return Ok(TailAction::default());
+                }
                 let is_torn = match tail.synced {
                     // The length reaches beyond the end of the file, and over a valid record.
                     Some(_) if tail.damage == EntryDefect::Truncated => false,

@@ -53,6 +53,10 @@ impl Disk for DryRunDisk {
     fn lock(&self, _: &Path) -> io::Result<Option<Box<dyn Any + Send + Sync>>> {
         Ok(Some(Box::new(())))
     }
+
+    fn may_have_concurrent_writer(&self) -> bool {
+        true
+    }
 }
 
 /// A file opened during a dry run. Holds the real file if it was opened for reading, and `None` if
@@ -97,5 +101,86 @@ impl DiskFile for DryRunFile {
 
     fn map(&self, _: u64, _: u64) -> io::Result<Box<dyn Window>> {
         Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use ox_proto::Zxid;
+    use ox_txnlog::{DataDirs, ReplayError, ReplayOptions, ReplaySummary, push_entry, replay_logs};
+
+    use super::*;
+
+    /// Encodes a log of `count` createSession transactions, as Apache ZooKeeper would.
+    fn encode_log(count: i64) -> Vec<u8> {
+        let mut log = [&b"ZKLG"[..], &2_i32.to_be_bytes(), &[0; 8]].concat();
+        for zxid in 1..=count {
+            let (session_and_cxid, time) = ([1; 12], [1; 8]);
+            let (op, timeout) = ((-10_i32).to_be_bytes(), 4000_i32.to_be_bytes());
+            let fields = [
+                &session_and_cxid[..],
+                &zxid.to_be_bytes(),
+                &time,
+                &op,
+                &timeout,
+            ];
+            push_entry(&fields.concat(), &mut log);
+        }
+        log
+    }
+
+    /// Replays a log that changes from `before` to `after` once the reader has buffered it.
+    fn replay(disk: impl Disk, before: &[u8], after: &[u8]) -> Result<ReplaySummary, ReplayError> {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir(root.path().join("version-2")).unwrap();
+        let dirs = DataDirs::open_on_disk(Arc::new(disk), root.path(), root.path(), false).unwrap();
+        let path = dirs.log.join("log.1");
+        fs::write(&path, before).unwrap();
+        replay_logs(
+            &dirs,
+            Zxid::ZERO,
+            &ReplayOptions::default(),
+            &mut |_, _, _| Ok(fs::write(&path, after)?),
+        )
+    }
+
+    #[test]
+    fn growing_log_ends_at_the_record_that_was_being_written() {
+        let complete = encode_log(3);
+        let (second, third) = (encode_log(1).len(), encode_log(2).len());
+        for written in second..third {
+            let mut preallocated = complete[..written].to_vec();
+            preallocated.resize(4096, 0);
+            // A record that spans two reads can have a stale start and a valid end.
+            let mut stale = complete.clone();
+            stale[written.min(third - 2)..third - 1].fill(0);
+            for partial in [&complete[..written], &preallocated, &stale] {
+                let replayed = replay(DryRunDisk, partial, &complete).unwrap();
+                assert_eq!(replayed.last, Zxid(1));
+                assert!(replayed.warnings.is_empty(), "{written}: {replayed:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn corruption_in_a_growing_log_is_reported() {
+        let (second, third) = (encode_log(1).len(), encode_log(2).len());
+        // The length, the payload and the end-of-record byte.
+        for offset in [second + 9, second + 20, third - 1] {
+            let mut corrupt = encode_log(3);
+            corrupt[offset] ^= 1;
+            let replayed = replay(DryRunDisk, &corrupt[..third], &corrupt);
+            assert!(matches!(replayed, Err(ReplayError::Corrupt { .. })));
+        }
+    }
+
+    #[test]
+    fn server_rejects_a_log_that_grows_during_startup() {
+        let complete = encode_log(3);
+        let replayed = replay(RealDisk, &complete[..encode_log(2).len() - 1], &complete);
+        assert!(matches!(replayed, Err(ReplayError::Corrupt { .. })));
     }
 }

@@ -110,6 +110,17 @@ pub(crate) fn contains_running_server_logs(version_dirs: &[PathBuf]) -> Option<b
     })
 }
 
+/// Returns whether a JVM is known to have `log` open for writing.
+pub(crate) fn is_written_by_jvm(log: &Path) -> bool {
+    let (Some(id), Some(processes)) = (file_id(log), list_jvms()) else {
+        return false;
+    };
+    processes.iter().any(|process| {
+        let mut files = process.writable_files.iter();
+        files.any(|file| file_id(&process.resolve(file)) == Some(id))
+    })
+}
+
 /// Returns the IDs of the `version-2` directories that a JVM uses.
 fn used_dirs(process: &JavaProcess) -> Vec<(u64, u64)> {
     let id = |dir: &Path| file_id(&process.resolve(dir));

@@ -8,7 +8,11 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ox_txnlog::{IoContext, IoFailure};
+use ox_txnlog::{
+    EntryDefect, IoContext, IoFailure, RealDisk, list_log_files, read_durable_log_position,
+};
+
+use crate::apache_process::is_written_by_jvm;
 
 /// The lock file held by a running Oxkeeper server.
 pub const LOCK_FILE_NAME: &str = "oxkeeper.lock";
@@ -27,7 +31,7 @@ pub fn may_have_active_writer(dir: &Path) -> bool {
     /// How long a transaction log must remain unmodified to be considered inactive, meaning that no
     /// server is writing to it.
     const INACTIVITY_THRESHOLD: Duration = Duration::from_secs(10);
-    let logs = ox_txnlog::list_log_files(&ox_txnlog::RealDisk, dir).unwrap_or_default();
+    let logs = list_log_files(&RealDisk, dir).unwrap_or_default();
     let changed = logs
         .last()
         .and_then(|(path, _)| path.metadata().ok()?.modified().ok());
@@ -36,6 +40,49 @@ pub fn may_have_active_writer(dir: &Path) -> bool {
         || age.is_some_and(|age| age < INACTIVITY_THRESHOLD)
         // If the search fails, an incomplete record is reported rather than excused.
         || matches!(find_process_using_dir(dir), Ok(Some(_)))
+}
+
+/// Returns whether a running server may still be appending the invalid record at `offset`, which
+/// no valid record follows.
+pub(crate) fn is_append_in_progress(log: &Path, offset: u64, defect: EntryDefect) -> bool {
+    let is_incomplete = matches!(
+        defect,
+        EntryDefect::Truncated | EntryDefect::NoLength | EntryDefect::EndByte(0)
+    );
+    is_incomplete && synced_length(log).is_none_or(|synced| synced <= offset) && is_active_log(log)
+}
+
+/// Returns whether a running Oxkeeper server may still be writing a batch at `offset`. It writes
+/// the length of the first record last, so valid records can already follow.
+pub fn is_batch_in_progress(log: &Path, offset: u64, defect: EntryDefect) -> bool {
+    defect == EntryDefect::NoLength
+        && synced_length(log).is_some_and(|synced| synced <= offset)
+        && is_active_log(log)
+}
+
+/// Returns the durable length of a log, if the sync marker refers to it.
+fn synced_length(log: &Path) -> Option<u64> {
+    let position = read_durable_log_position(&RealDisk, log.parent()?).ok()??;
+    log.ends_with(&position.log).then_some(position.offset)
+}
+
+/// Returns whether `log` is known to be the newest log of a server in another process.
+fn is_active_log(log: &Path) -> bool {
+    let Ok(log) = log.canonicalize() else {
+        return false;
+    };
+    let dir = log.parent().unwrap_or(&log);
+    let logs = list_log_files(&RealDisk, dir).unwrap_or_default();
+    if logs.last().is_none_or(|(newest, _)| *newest != log) {
+        return false;
+    }
+    if is_locked(dir) {
+        // During a repair, this process holds the lock itself.
+        let holder = find_open_file(dir, &|file| file == Path::new(LOCK_FILE_NAME));
+        matches!(holder, Ok(Some(_)))
+    } else {
+        is_written_by_jvm(&log)
+    }
 }
 
 /// Finds another process that has a file in the directory open, and returns its PID and the file's

@@ -11,6 +11,7 @@ use ox_jute::{DecodeError, Jute};
 use ox_proto::{FileHeader, TxnRecord, Zxid};
 use ox_txnlog::{Disk, EntryDefect, IoContext, IoFailure, LogFile, list_log_files, parse_log_name};
 
+use crate::directory_in_use::{is_append_in_progress, is_batch_in_progress};
 use crate::file_type::{FileKind, PathError};
 use crate::files::ArchiveAwareFs;
 
@@ -56,7 +57,7 @@ pub enum LogItem {
         /// The offset just past the last record.
         offset: u64,
         /// The partially written record at the end of the file, if any. Unused preallocated space
-        /// is not treated as a partial record.
+        /// is not treated as a partial record, and neither is one that a running server is writing.
         torn: Option<CorruptRegion>,
     },
     /// A file that is named like a transaction log but has a different file type.
@@ -159,7 +160,11 @@ impl LogFilesCursor {
             Err(_) => {
                 let log = LogFile::open_without_header(&ArchiveAwareFs, path.clone())?;
                 let offset = log.as_ref().map(LogFile::offset);
-                (log, offset)
+                // A running server may have written the header and the first records meanwhile.
+                match LogFile::open(&ArchiveAwareFs, path.clone())? {
+                    Ok(log) => (Some(log), None),
+                    Err(_) => (log, offset),
+                }
             }
         };
         Ok(Self {
@@ -208,8 +213,14 @@ impl LogFilesCursor {
             let next_log = if self.at_end { self.next_log()? } else { None };
             let Some(log) = &mut self.log else {
                 if !self.at_end {
+                    let kind = FileKind::detect(&self.path)?;
+                    // A running server creates a log before it writes the header.
+                    self.log = LogFile::open(&ArchiveAwareFs, self.path.clone())?.ok();
+                    if self.log.is_some() {
+                        continue;
+                    }
                     self.at_end = true;
-                    return Ok(Some(LogItem::NotALog(FileKind::detect(&self.path)?)));
+                    return Ok(Some(LogItem::NotALog(kind)));
                 }
                 match next_log {
                     Some(path) => self.advance_to(path)?,
@@ -221,7 +232,9 @@ impl LogFilesCursor {
             match log.next_record()? {
                 Ok(_) => return Ok(Some(decode_log_item(log, offset))),
                 Err(damage) if !self.at_end => {
-                    let found = read_corrupt_item(log, damage)?;
+                    let Some(found) = read_corrupt_item(log, damage)? else {
+                        continue;
+                    };
                     self.at_end = matches!(found, LogItem::End { .. });
                     return Ok(Some(found));
                 }
@@ -280,21 +293,27 @@ fn decode_log_item(log: &LogFile, offset: u64) -> LogItem {
     }
 }
 
-fn read_corrupt_item(log: &mut LogFile, defect: EntryDefect) -> Result<LogItem, IoFailure> {
+/// Describes the invalid record at the current offset. Returns `None` if a running server has
+/// changed it meanwhile, so that it must be read again.
+fn read_corrupt_item(log: &mut LogFile, defect: EntryDefect) -> Result<Option<LogItem>, IoFailure> {
     let offset = log.offset();
     let is_unused = match defect {
         EntryDefect::End => true,
         EntryDefect::Zeros => log.is_at_end()?,
         _ => false,
     };
-    if is_unused {
-        return Ok(LogItem::End { offset, torn: None });
+    if is_unused || is_batch_in_progress(log.path(), offset, defect) {
+        return Ok(Some(LogItem::End { offset, torn: None }));
     }
     let stored = match defect {
         EntryDefect::Checksum | EntryDefect::EndByte(_) => Some(log.payload().to_vec()),
         _ => None,
     };
     let passed = log.skip_corrupt_region(defect)?;
+    let is_in_progress = passed.next.is_none() && is_append_in_progress(log.path(), offset, defect);
+    if !log.confirm_defect(offset, defect)? {
+        return Ok(None);
+    }
     let region = CorruptRegion {
         offset,
         why: CorruptionKind::Damage(defect),
@@ -302,13 +321,13 @@ fn read_corrupt_item(log: &mut LogFile, defect: EntryDefect) -> Result<LogItem, 
         payload: passed.salvaged.or(stored),
         next: passed.next,
     };
-    Ok(match region.next {
+    Ok(Some(match region.next {
         Some(_) => LogItem::Corrupt(region),
         None => LogItem::End {
             offset,
-            torn: Some(region),
+            torn: (!is_in_progress).then_some(region),
         },
-    })
+    }))
 }
 
 /// Formats a file and an offset for use in messages.

@@ -5,7 +5,6 @@
 
 mod canary;
 mod data;
-mod frozen_logs;
 mod host;
 mod jvm;
 mod properties;

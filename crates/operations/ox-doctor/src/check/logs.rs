@@ -71,9 +71,19 @@ fn is_synced_data_corrupt(dirs: &DataDirs, after_zxid: Zxid, error_offset: u64) 
     )
 }
 
-/// Returns whether a second read finds the log torn at the same place. A running server can fill
-/// the gap after the first read has seen it, and before that read looks for later records.
+/// Returns whether a second read finds the log torn at the same place. A running server may have been
+/// writing a batch there.
 fn is_still_torn(dirs: &DataDirs, after_zxid: Zxid, warning: &ReplayWarning) -> bool {
+    if let ReplayWarning::TornTail {
+        path,
+        offset,
+        damage,
+        ..
+    } = warning
+        && directory_in_use::is_batch_in_progress(path, *offset, *damage)
+    {
+        return false;
+    }
     let place = |warning: &ReplayWarning| match warning {
         ReplayWarning::TornTail { path, offset, .. } => Some((path.clone(), *offset)),
         ReplayWarning::EmptyLog(_) => None,

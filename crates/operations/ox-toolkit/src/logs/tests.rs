@@ -1,4 +1,5 @@
 use std::fs;
+use std::process::{Command, Stdio};
 
 use ox_txnlog::push_entry;
 
@@ -140,4 +141,70 @@ fn log_that_is_purged_while_reading_is_skipped() {
     }
     fs::remove_file(path(3)).unwrap();
     assert_eq!(describe_log_items(&mut logs), ". 4 .");
+}
+
+#[test]
+fn record_completed_during_the_read_is_not_corrupt() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("log.1");
+    let complete = encode_log_file([1, 2, 3]);
+    let second = 16 + entry_length();
+    for written in second + 1..second + entry_length() {
+        for length in [written, 4096] {
+            let mut partial = complete[..written].to_vec();
+            partial.resize(length, 0);
+            fs::write(&path, partial).unwrap();
+            let mut logs = LogFilesCursor::open(&path).unwrap();
+            // Reading the first record buffers the partial one.
+            logs.next_item().unwrap();
+            fs::write(&path, &complete).unwrap();
+            assert_eq!(describe_log_items(&mut logs), "2 3 .", "{written}/{length}");
+        }
+    }
+}
+
+#[test]
+fn header_written_after_opening_is_read() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("log.1");
+    fs::write(&path, b"").unwrap();
+    let mut logs = LogFilesCursor::open(&path).unwrap();
+    fs::write(&path, encode_log_file([1])).unwrap();
+    assert_eq!(describe_log_items(&mut logs), "1 .");
+}
+
+#[test]
+fn only_an_unsynced_write_of_a_running_server_ends_the_log() {
+    let root = tempfile::tempdir().unwrap();
+    let dirs = ox_txnlog::DataDirs::open(root.path(), root.path(), true).unwrap();
+    let path = dirs.log.join("log.1");
+    fs::write(&path, encode_log_file([1, 2])).unwrap();
+    // The replay marks both records as synced.
+    let options = ox_txnlog::ReplayOptions::default();
+    ox_txnlog::replay_logs(&dirs, Zxid::ZERO, &options, &mut |_, _, _| Ok(())).unwrap();
+    let describe_defects = |index: usize| {
+        let start = 16 + index * entry_length();
+        let complete = encode_log_file([1, 2, 3, 4]);
+        let (mut no_length, mut flipped) = (complete.clone(), complete.clone());
+        no_length[start + 8..start + 12].fill(0);
+        flipped[start + 20] ^= 1;
+        [complete[..start + 20].to_vec(), no_length, flipped].map(|bytes| {
+            fs::write(&path, bytes).unwrap();
+            describe_log_items(&mut LogFilesCursor::open(&path).unwrap())
+        })
+    };
+    assert_eq!(describe_defects(2), ["1 2 ~", "1 2 ! 4 .", "1 2 ! 4 ."]);
+
+    let lock = fs::File::create(dirs.log.join(crate::directory_in_use::LOCK_FILE_NAME)).unwrap();
+    lock.lock().unwrap();
+    // This process holds the lock until its input is closed.
+    let mut server = Command::new("cat")
+        .stdin(Stdio::piped())
+        .stdout(lock)
+        .spawn()
+        .unwrap();
+    let (synced, unsynced) = (describe_defects(1), describe_defects(2));
+    server.wait().unwrap();
+    assert_eq!(synced, ["1 ~", "1 ! 3 4 .", "1 ! 3 4 ."]);
+    assert_eq!(unsynced, ["1 2 .", "1 2 .", "1 2 ! 4 ."]);
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ox_config::Config;
+use ox_doctor::DryRunDisk;
 use ox_proto::{DataState, Zxid, path};
 use ox_server::ServeError;
 use ox_store::{LATER_EPOCH_ADVICE, LoadError, StartError, StartedStore, describe_data_state};
@@ -15,7 +16,6 @@ use ox_toolkit::text::{escape_for_display, format_count};
 use ox_tree::DataTree;
 use ox_txnlog::{CallerError, DataDirs, SnapshotError};
 
-use super::frozen_logs::FrozenLogs;
 use super::host;
 use super::report::{DataSummary, Report};
 use super::source::Progress;
@@ -48,7 +48,7 @@ pub(super) fn check(
     };
     let (data, logs) = (locate(&config.data_dir)?, locate(&config.data_log_dir)?);
     let load = || {
-        let dirs = DataDirs::open_on_disk(Arc::new(FrozenLogs::default()), &data, &logs, false)?;
+        let dirs = DataDirs::open_on_disk(Arc::new(DryRunDisk), &data, &logs, false)?;
         ox_server::dry_run_startup(config, &dirs)
     };
     let find_lead = |started: &StartedStore| {
