@@ -1,20 +1,17 @@
 //! The protocol state of one client connection, without I/O.
 //!
-//! A driver feeds in received bytes, serves reads from the database, and passes all other requests
-//! to the core ([`Core`](crate::Core)):
-//!
-//! 1. Call [`ConnectionState::connect_request`] until the handshake has arrived.
-//! 2. Once the session is established, call [`ConnectionState::decode_received_bytes`] whenever
-//!    [`ConnectionState::wants_input`] is true.
-//! 3. After that, and after each response from the core, call
-//!    [`ConnectionState::next_read_batch`], [`ConnectionState::serve_reads`] and
-//!    [`ConnectionState::take_requests_for_core`], in that order.
+//! A driver calls [`ConnectionState::connect_request`] until the handshake has arrived. Once the
+//! session is established, a [`ConnectionFlow`](flow::ConnectionFlow) tells it when to feed in received
+//! bytes, serve reads from the database, and pass other requests to the [`Core`](crate::Core).
 //!
 //! Invariant: responses are in request order. A read is served here only while the core
 //! has no requests from this client; reads that follow a write are passed on with it.
 //! Source: `NIOServerCnxn.java`; client-protocol.md 1, 2 and 12.
 
 mod clickhouse;
+pub(crate) mod driver;
+pub(crate) mod flow;
+pub(crate) mod flow_limits;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,6 +24,7 @@ use ox_proto::{
 use ox_state::Database;
 
 use self::clickhouse::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
+use self::flow_limits::{FlowLimits, HIGH_WATER_MARK_BYTES};
 use crate::auth::AuthSettings;
 use crate::protocol::clickhouse::ClickHouseExtensions;
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
@@ -41,17 +39,6 @@ const PREFETCHED_READS: usize = 64;
 
 /// The maximum size of a connect request in bytes.
 pub const MAX_CONNECT_REQUEST_BYTES: usize = 64 << 10;
-
-/// The number of unsent bytes at which the server stops processing a client's requests.
-pub const HIGH_WATER_MARK_BYTES: usize = 512 << 10;
-
-/// The maximum number of requests that one client may have in flight in the core.
-const MAX_REQUESTS_IN_FLIGHT: usize = 1024;
-
-/// The maximum number of reads that one client may have in flight in the core. It is
-/// limited because each response can be as large as a znode's data, and all responses are built at
-/// once.
-const MAX_READS_IN_FLIGHT: usize = 16;
 
 /// The capacity up to which an empty request queue is freed. With many connections, a new queue is
 /// more likely to be in the CPU cache.
@@ -161,6 +148,7 @@ pub enum ReadStopReason {
 #[derive(Debug)]
 pub struct ConnectionState {
     limits: PacketLimits,
+    flow_limits: &'static FlowLimits,
     /// Whether this server may have to forward writes to a leader. If so, the original bytes of
     /// each write request must be kept.
     forwards: bool,
@@ -186,6 +174,7 @@ impl ConnectionState {
     pub fn new(limits: PacketLimits, forwards: bool, ids: Arc<[Id]>) -> Self {
         Self {
             limits,
+            flow_limits: &FlowLimits::DEFAULT,
             forwards,
             ids,
             partial: Vec::new(),
@@ -196,6 +185,11 @@ impl ConnectionState {
             is_refused: false,
             clickhouse: None,
         }
+    }
+
+    /// Replaces [`FlowLimits::DEFAULT`].
+    pub fn set_flow_limits(&mut self, limits: &'static FlowLimits) {
+        self.flow_limits = limits;
     }
 
     /// Lets the client use ClickHouse's extensions. `extensions` must be a clone of the value in the
@@ -511,16 +505,6 @@ impl ConnectionState {
         }
     }
 
-    /// Returns whether the server should read more from the client's socket. This is the case if no
-    /// requests are queued, the client is consuming its responses, and it is below its limit of
-    /// requests in flight. `unsent_bytes` is the number of response bytes not yet sent, and
-    /// `requests_in_flight` is the number of the client's requests in flight in the core.
-    pub fn wants_input(&self, requests_in_flight: usize, unsent_bytes: usize) -> bool {
-        self.waiting.is_empty()
-            && unsent_bytes < HIGH_WATER_MARK_BYTES
-            && requests_in_flight < MAX_REQUESTS_IN_FLIGHT
-    }
-
     /// Returns the batch of reads that can be served now. Returns `None` if this client still has
     /// requests in flight in the core.
     pub fn next_read_batch(&mut self, requests_in_flight: usize) -> Option<ReadBatch> {
@@ -540,7 +524,7 @@ impl ConnectionState {
     }
 
     /// Serves `reads` and appends the responses to `out`. Stops early when the unsent output
-    /// reaches [`HIGH_WATER_MARK_BYTES`], or when the `should_continue` callback returns false. The
+    /// reaches [`FlowLimits::output_bytes`], or when the `should_continue` callback returns false. The
     /// callback receives each request and its response. Because the caller holds the database lock,
     /// a later response never reflects an older state than an earlier one.
     pub fn serve_reads(
@@ -557,7 +541,7 @@ impl ConnectionState {
         if let Some(decoder) = &mut self.clickhouse {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
-        let enough = HIGH_WATER_MARK_BYTES.min(reader.max_response_size);
+        let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
         for served in 0..reads.count {
             if enough <= out.len() {
                 break;
@@ -572,7 +556,7 @@ impl ConnectionState {
             if find_large_listing(database.as_shared(), reader, request).is_some() {
                 return ReadStopReason::LargeListing;
             }
-            if is_large_read(&database.as_shared().tree, reader.session, request) {
+            if is_large_read(database.as_shared(), reader.session, request) {
                 return ReadStopReason::LargeRead;
             }
             let start = out.len();
@@ -634,7 +618,10 @@ impl ConnectionState {
         has_response_memory: bool,
     ) -> Vec<ClientRequest> {
         let mut count = 0;
-        let room = MAX_REQUESTS_IN_FLIGHT.saturating_sub(requests_in_flight);
+        let room = self
+            .flow_limits
+            .requests_in_flight
+            .saturating_sub(requests_in_flight);
         for request in self.waiting.iter().take(room) {
             if !request.work.needs_leader() {
                 let follows_a_write = 0 < requests_in_flight || 0 < count;
@@ -642,7 +629,7 @@ impl ConnectionState {
                 let is_for_core = follows_a_write
                     && is_short
                     && has_response_memory
-                    && self.reads_in_core < MAX_READS_IN_FLIGHT;
+                    && self.reads_in_core < self.flow_limits.reads_in_flight;
                 if !is_for_core {
                     break;
                 }

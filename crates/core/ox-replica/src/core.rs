@@ -132,7 +132,7 @@ impl Core {
             lease: QuorumLease::default(),
             effects: OutputQueue::default(),
             counters: CoreCounters::default(),
-            workload: Workload::default(),
+            workload: Workload::new(database.steps.core_units),
             hash_seed,
             unchecked_events: 0,
         };
@@ -195,7 +195,7 @@ impl Core {
     /// Returns the work since the last call. The last event must be complete.
     pub fn take_workload(&mut self) -> Workload {
         debug_assert!(!self.is_input_incomplete());
-        std::mem::take(&mut self.workload)
+        self.workload.take()
     }
 
     /// Starts transferring leadership; see [`Peer::transfer_leadership`].

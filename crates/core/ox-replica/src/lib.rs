@@ -21,10 +21,14 @@ mod writes;
 
 pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
+pub use connection::driver::{ConnectionAction, ConnectionDriver};
+pub use connection::flow::ConnectionFlow;
+pub use connection::flow_limits::{
+    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, keep_alive_interval, leased_linger_timeout,
+};
 pub use connection::{
-    AuthCallback, AuthDecision, AuthRequest, ConnectionState, HIGH_WATER_MARK_BYTES,
-    MAX_CONNECT_REQUEST_BYTES, PacketLimits, ProtocolError, ReadBatch, ReadStopReason,
-    ReceiveStats,
+    AuthCallback, AuthDecision, AuthRequest, ConnectionState, MAX_CONNECT_REQUEST_BYTES,
+    PacketLimits, ProtocolError, ReadBatch, ReadStopReason, ReceiveStats,
 };
 pub use core::{Core, TrackedSessions};
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
@@ -35,7 +39,7 @@ pub use output::state_image::SyncSnapshotEncoder;
 pub use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, LocalSessions};
 pub use ox_state::{
     Database, DatabaseState, DigestLog, Limit, LimitRejections, MemoryCeiling, MultiReadLimits,
-    NamespaceCounts, NamespaceTraffic, ResourceLimits,
+    NamespaceCounts, NamespaceTraffic, ResourceLimits, StepLimits,
 };
 pub use protocol::clickhouse::{ClickHouseExtensions, ClickHouseRead, RefusalLimiter};
 pub use protocol::request::{ClientRequest, RequestPayload, RequestRejection, ResponseInfo};

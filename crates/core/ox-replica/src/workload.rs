@@ -1,10 +1,7 @@
 //! Counts the core's work, so that a driver can interrupt a long turn and report its cause.
 
-/// The number of znode changes and watches after which the core returns to its driver.
-const STEP_UNITS: usize = 4096;
-
 /// The work since the last [`Core::take_workload`](crate::Core::take_workload).
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Workload {
     /// The closeSession transactions that were applied.
@@ -15,12 +12,29 @@ pub struct Workload {
     pub watches: usize,
     /// The sum of the last two counts when the current step began.
     step_start: usize,
+    /// The increase of that sum which completes a step.
+    step_units: usize,
 }
 
 impl Workload {
+    pub(crate) fn new(step_units: usize) -> Self {
+        Self {
+            closed_sessions: 0,
+            znode_changes: 0,
+            watches: 0,
+            step_start: 0,
+            step_units,
+        }
+    }
+
+    /// Returns the counts, and resets them.
+    pub(crate) fn take(&mut self) -> Self {
+        std::mem::replace(self, Self::new(self.step_units))
+    }
+
     #[inline]
     pub(crate) fn is_step_complete(&self) -> bool {
-        STEP_UNITS <= self.znode_changes + self.watches - self.step_start
+        self.step_units <= self.znode_changes + self.watches - self.step_start
     }
 
     pub(crate) fn begin_step(&mut self) {

@@ -12,6 +12,7 @@ use ox_tree::DataTree;
 use crate::digest_log::DigestLog;
 use crate::limits::{LimitRejections, MemoryCeiling, ResourceLimits};
 use crate::state::DatabaseState;
+use crate::steps::StepLimits;
 use crate::traffic::NamespaceTraffic;
 
 /// Whether the state may be read. Every other variant is entered from `Available`, and returns to it.
@@ -51,6 +52,8 @@ pub struct Database {
     /// A further limit that follows from the memory of the process, measured with the current tree.
     pub memory_ceiling: Option<MemoryCeiling>,
     pub rejections: LimitRejections,
+    /// How large operations are divided.
+    pub steps: StepLimits,
     /// The requests that the core has handled, if per-namespace metrics are enabled.
     pub traffic: Option<NamespaceTraffic>,
 }
@@ -70,6 +73,7 @@ impl Database {
             limits: ResourceLimits::default(),
             memory_ceiling: None,
             rejections: LimitRejections::default(),
+            steps: StepLimits::default(),
             traffic: None,
         }
     }

@@ -7,10 +7,12 @@ mod database;
 mod digest_log;
 mod limits;
 mod state;
+mod steps;
 mod traffic;
 
 pub use database::Database;
 pub use digest_log::DigestLog;
 pub use limits::{Limit, LimitRejections, MemoryCeiling, MultiReadLimits, ResourceLimits};
 pub use state::DatabaseState;
+pub use steps::StepLimits;
 pub use traffic::{NamespaceCounts, NamespaceTraffic};

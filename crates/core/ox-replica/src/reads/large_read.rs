@@ -21,16 +21,11 @@ use crate::reads::encoding::{write_length, write_text};
 use crate::reads::multi_read::MultiReadCursor;
 use crate::reads::serve::matches_all_paths;
 
-/// The cost above which a read is large. It takes up to about 2 ms. The unit is one child's name.
-const LARGE_READ_COST: usize = 32 << 10;
-/// The cost of looking up a znode, or of building its path.
+/// The cost of looking up a znode, or of building its path. The unit is one child's name.
 const LOOKUP_COST: usize = 8;
 /// The cost of reading a child's ACL and stat.
 const CHILD_COST: usize = 4;
 const DATA_BYTES_PER_COST: usize = 128;
-
-const STEP_ZNODES: usize = 256;
-const STEP_BYTES: usize = 64 << 10;
 
 /// The room for headers, stats and the last operation, which may exceed the limit of a response.
 const EXTRA_CAPACITY: usize = 16 << 20;
@@ -46,21 +41,26 @@ enum Extent {
 
 /// Returns whether a request must be served by a [`LargeRead`].
 #[inline]
-pub(crate) fn is_large_read(tree: &DataTree, session: SessionId, request: &ClientRequest) -> bool {
+pub(crate) fn is_large_read(
+    database: &Database,
+    session: SessionId,
+    request: &ClientRequest,
+) -> bool {
     match &request.work {
         RequestPayload::Request(Request::Read(ReadOperation::GetEphemerals(_))) => {
-            LARGE_READ_COST < LOOKUP_COST * tree.session_ephemeral_count(session)
+            database.steps.read_cost < LOOKUP_COST * database.tree.session_ephemeral_count(session)
         }
         RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))) => {
             let extents = ops.iter().map(|op| match op {
                 MultiOp::GetChildren(_) => (op.path(), Extent::Names),
                 _ => (op.path(), Extent::Data),
             });
-            is_costly(tree, extents)
+            is_costly(database, extents)
         }
-        RequestPayload::ClickHouseRead(read) => {
-            is_costly(tree, read.ops().iter().map(|op| (op.path(), extent_of(op))))
-        }
+        RequestPayload::ClickHouseRead(read) => is_costly(
+            database,
+            read.ops().iter().map(|op| (op.path(), extent_of(op))),
+        ),
         _ => false,
     }
 }
@@ -82,16 +82,17 @@ fn extent_of(op: &ReadOp) -> Extent {
 
 #[inline(never)]
 fn is_costly<'a>(
-    tree: &DataTree,
+    database: &Database,
     mut ops: impl ExactSizeIterator<Item = (&'a str, Extent)>,
 ) -> bool {
+    let (tree, max_cost) = (&database.tree, database.steps.read_cost);
     let mut cost = LOOKUP_COST * ops.len();
     // Usually no znode is large enough to be worth a second lookup.
     let has_large_data =
-        LARGE_READ_COST / 2 < ops.len().saturating_mul(tree.max_data_len()) / DATA_BYTES_PER_COST;
+        max_cost / 2 < ops.len().saturating_mul(tree.max_data_len()) / DATA_BYTES_PER_COST;
     let child_count = |path| tree.get_node(path).map_or(0, |node| node.child_count());
     let to_usize = |number: i64| usize::try_from(number).unwrap_or(0);
-    LARGE_READ_COST < cost
+    max_cost < cost
         || ops.any(|(path, extent)| {
             cost += match extent {
                 Extent::Data if has_large_data => {
@@ -109,28 +110,26 @@ fn is_costly<'a>(
                     CHILD_COST * to_usize(tree.compute_subtree_usage(path).count)
                 }
             };
-            LARGE_READ_COST < cost
+            max_cost < cost
         })
 }
 
 /// A large read whose response is being built.
 #[derive(Debug)]
-pub struct LargeRead<'a> {
-    request: &'a ClientRequest,
-    reader: ReadContext<'a>,
+pub struct LargeRead {
     /// The generation and the zxid of the database that is being read.
     version: (u64, Zxid),
     frame_start: usize,
-    phase: Phase<'a>,
+    phase: Phase,
 }
 
 #[derive(Debug)]
-enum Phase<'a> {
-    MultiRead(&'a [MultiOp], MultiReadCursor),
-    Ephemerals(EphemeralCursor<'a>),
-    Extended(&'a crate::ClickHouseRead, ReadCursor),
+enum Phase {
+    MultiRead(MultiReadCursor),
+    Ephemerals(EphemeralCursor),
+    Extended(ReadCursor),
     /// The body of an extended read is complete, and has this error code.
-    Watches(&'a crate::ClickHouseRead, ReadCursor, ErrorCode),
+    Watches(ReadCursor, ErrorCode),
 }
 
 /// The result of [`LargeRead::step`].
@@ -146,13 +145,13 @@ pub enum LargeReadProgress {
     Changed,
 }
 
-impl<'a> LargeRead<'a> {
+impl LargeRead {
     /// Appends the start of the response to `out`. Returns `None` if the request must wait, or is of
     /// a kind for which [`ReadStopReason::LargeRead`](crate::ReadStopReason::LargeRead) is not reported.
     pub fn begin(
         database: &Database,
-        reader: ReadContext<'a>,
-        request: &'a ClientRequest,
+        reader: ReadContext<'_>,
+        request: &ClientRequest,
         out: &mut Vec<u8>,
     ) -> Option<Self> {
         if database.blocks_reads() {
@@ -166,19 +165,16 @@ impl<'a> LargeRead<'a> {
                 let prefix = list.prefix_path.as_deref().unwrap_or_default();
                 (Phase::Ephemerals(EphemeralCursor::new(prefix)), 0)
             }
-            RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))) => {
+            RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))) => {
                 let cursor = MultiReadCursor::new(out);
                 let max_bytes = database.limits.multi_read.max_bytes;
                 let limit = max_bytes.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
                 let limit = limit.min(reader.max_response_size);
-                (
-                    Phase::MultiRead(ops, cursor),
-                    limit.min(MAX_FRAME_BODY_BYTES),
-                )
+                (Phase::MultiRead(cursor), limit.min(MAX_FRAME_BODY_BYTES))
             }
             RequestPayload::ClickHouseRead(read) => {
                 let limit = read.max_response_size().min(reader.max_response_size);
-                (Phase::Extended(read, ReadCursor::new(out)), limit)
+                (Phase::Extended(ReadCursor::new(out)), limit)
             }
             _ => {
                 out.truncate(frame_start);
@@ -189,8 +185,6 @@ impl<'a> LargeRead<'a> {
         // no memory, and if the system refuses them, the buffer grows after all.
         let _ = out.try_reserve_exact(limit + EXTRA_CAPACITY);
         Some(Self {
-            request,
-            reader,
             version: (database.generation, last_zxid),
             frame_start,
             phase,
@@ -203,21 +197,33 @@ impl<'a> LargeRead<'a> {
     }
 
     /// Continues the response in the buffer in which it began.
-    pub fn step(&mut self, access: DatabaseAccess<'_>, out: &mut Vec<u8>) -> LargeReadProgress {
+    ///
+    /// # Panics
+    /// May panic unless `request` is the one with which the read began.
+    pub fn step(
+        &mut self,
+        access: DatabaseAccess<'_>,
+        reader: ReadContext<'_>,
+        request: &ClientRequest,
+        out: &mut Vec<u8>,
+    ) -> LargeReadProgress {
         let database = match &access {
             DatabaseAccess::Shared(database) => *database,
             DatabaseAccess::Exclusive(database) => &**database,
         };
-        let (tree, reader, ids) = (&database.tree, self.reader, &*self.request.ids);
+        let (tree, ids) = (&database.tree, &*request.ids);
         if self.version != (database.generation, tree.last_zxid()) {
             return LargeReadProgress::Changed;
         }
         let budget = &mut StepBudget {
-            znodes: STEP_ZNODES,
-            end: out.len() + STEP_BYTES,
+            znodes: database.steps.read_znodes,
+            end: out.len() + database.steps.read_bytes,
         };
-        let result = match &mut self.phase {
-            Phase::MultiRead(ops, cursor) => {
+        let result = match (&mut self.phase, &request.work) {
+            (
+                Phase::MultiRead(cursor),
+                RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))),
+            ) => {
                 let result = cursor.resume(database, (reader.auth, ids), ops, budget, out);
                 if reader.max_response_size < out.len() - self.frame_start {
                     out.truncate(self.frame_start);
@@ -225,8 +231,8 @@ impl<'a> LargeRead<'a> {
                 }
                 result
             }
-            Phase::Ephemerals(cursor) => cursor.resume(tree, reader.session, budget, out),
-            Phase::Extended(read, cursor) => {
+            (Phase::Ephemerals(cursor), _) => cursor.resume(tree, reader.session, budget, out),
+            (Phase::Extended(cursor), RequestPayload::ClickHouseRead(read)) => {
                 let result = read.resume(tree, (reader, ids), cursor, budget, out);
                 if reader.max_response_size < out.len() - self.frame_start {
                     out.truncate(self.frame_start);
@@ -235,12 +241,12 @@ impl<'a> LargeRead<'a> {
                 if let Some(error) = result
                     && cursor.has_watches()
                 {
-                    self.phase = Phase::Watches(read, std::mem::take(cursor), error);
+                    self.phase = Phase::Watches(std::mem::take(cursor), error);
                     return LargeReadProgress::More;
                 }
                 result
             }
-            Phase::Watches(read, cursor, error) => {
+            (Phase::Watches(cursor, error), RequestPayload::ClickHouseRead(read)) => {
                 let DatabaseAccess::Exclusive(database) = access else {
                     return LargeReadProgress::More;
                 };
@@ -248,17 +254,18 @@ impl<'a> LargeRead<'a> {
                     Some(Err(error)) => {
                         out.truncate(self.frame_start);
                         let zxid = self.version.1;
-                        reply::write_empty_response(out, self.request.xid, zxid, error);
+                        reply::write_empty_response(out, request.xid, zxid, error);
                         return LargeReadProgress::Complete;
                     }
                     added => added.map(|_| *error),
                 }
             }
+            _ => panic!("a large read must continue with its own request"),
         };
         let Some(error) = result else {
             return LargeReadProgress::More;
         };
-        let (xid, zxid) = (self.request.xid, self.version.1);
+        let (xid, zxid) = (request.xid, self.version.1);
         let (mut header, err) = (Vec::new(), error.code());
         ReplyHeader { xid, zxid, err }.encode(&mut header);
         out[self.frame_start + 4..][..header.len()].copy_from_slice(&header);
@@ -269,21 +276,21 @@ impl<'a> LargeRead<'a> {
 
 /// The progress of a getEphemerals, which first sorts the paths and then writes them.
 #[derive(Debug)]
-struct EphemeralCursor<'a> {
-    prefix: &'a str,
+struct EphemeralCursor {
+    prefix: String,
     /// The position of the next znode to visit, or `None` if all have been visited.
     position: Option<u32>,
     paths: BTreeSet<String>,
     bytes: usize,
 }
 
-impl<'a> EphemeralCursor<'a> {
-    fn new(prefix: &'a str) -> Self {
+impl EphemeralCursor {
+    fn new(prefix: &str) -> Self {
         Self {
             prefix: if matches_all_paths(prefix) {
-                ""
+                String::new()
             } else {
-                prefix
+                prefix.to_owned()
             },
             position: Some(0),
             paths: BTreeSet::new(),
@@ -299,9 +306,9 @@ impl<'a> EphemeralCursor<'a> {
         out: &mut Vec<u8>,
     ) -> Option<ErrorCode> {
         if let Some(position) = self.position {
-            self.position = tree.visit_ephemerals(session, position, STEP_ZNODES, |node| {
+            self.position = tree.visit_ephemerals(session, position, budget.znodes, |node| {
                 let path = node.path();
-                if path.starts_with(self.prefix) {
+                if path.starts_with(&self.prefix) {
                     self.bytes += 4 + path.len();
                     self.paths.insert(path);
                 }

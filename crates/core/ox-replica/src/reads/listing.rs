@@ -16,12 +16,6 @@ use crate::protocol::request::{ClientRequest, RequestPayload};
 use crate::reads::context::ReadContext;
 use crate::reads::encoding::write_length;
 
-/// The number of children above which a listing is built in steps.
-const LARGE_LISTING_CHILDREN: usize = 16 << 10;
-
-/// The number of bytes after which a step ends.
-const STEP_BYTES: usize = 64 << 10;
-
 /// The most bytes per child that are allocated in advance.
 const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
 
@@ -63,7 +57,7 @@ pub(crate) fn find_large_listing<'a, 'r>(
         return None;
     };
     let node = database.tree.get_node(&read.path)?;
-    let is_large = LARGE_LISTING_CHILDREN < node.child_count();
+    let is_large = database.steps.listing_children < node.child_count();
     (is_large && (reader.auth).has_permission(node.acl(), Acl::READ, &request.ids))
         .then_some((read, node))
 }
@@ -100,7 +94,8 @@ impl ListingResponse {
             usize::try_from(database.tree.compute_subtree_usage(&read.path).bytes).unwrap_or(0);
         let name_bytes = database.tree.subtree_size_at(&read.path)?.bytes - data_bytes;
         out.reserve(
-            (4 * count + name_bytes).min(MAX_RESERVED_BYTES_PER_CHILD * count) + STEP_BYTES,
+            (4 * count + name_bytes).min(MAX_RESERVED_BYTES_PER_CHILD * count)
+                + database.steps.read_bytes,
         );
         start_frame(out);
         ReplyHeader { xid, zxid, err: 0 }.encode(out);
@@ -117,7 +112,7 @@ impl ListingResponse {
         let Some(names) = &mut self.names else {
             return ListingProgress::Complete;
         };
-        let step_end = out.len() + STEP_BYTES;
+        let step_end = out.len() + database.steps.read_bytes;
         let has_more = database.tree.read_listing(names, |name| {
             write_length(name.len(), out);
             out.extend_from_slice(name);

@@ -181,7 +181,7 @@ impl Harness {
                 DatabaseAccess::Shared(&self.server.database)
             };
             steps += 1;
-            match read.step(access, out) {
+            match read.step(access, reader, request, out) {
                 LargeReadProgress::More => between(&mut self.server, steps),
                 progress => return (progress, steps),
             }

@@ -9,10 +9,6 @@ use std::thread::available_parallelism;
 
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The number of bytes that a connection may read without a turn. They hold at most about 500
-/// requests.
-pub(crate) const FREE_READ_BYTES: usize = 8 << 10;
-
 /// The number of turns per processor that can run between two polls for I/O.
 const TURNS_PER_PROCESSOR: usize = 4;
 

@@ -8,7 +8,6 @@ use ox_config::KeeperCommand;
 use ox_jute::{Jute as _, decode, end_frame, start_frame};
 use ox_proto::{ConnectRequest, ConnectResponse};
 
-use super::closing::LINGER_TIMEOUT;
 use super::{ClientConnection, CloseReason, new_protocol_state};
 use crate::clickhouse;
 
@@ -69,7 +68,7 @@ impl ClientConnection {
                         ConnectResponse::session_rejected(Some(false)).encode(out);
                         end_frame(out, start);
                     });
-                    self.flush_within(LINGER_TIMEOUT).await?;
+                    self.flush_within(ox_replica::LINGER_TIMEOUT).await?;
                     return Err(CloseReason::Client(format!("handshake refused: {refusal}")));
                 }
             }

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ox_replica::{ConnectionDriver as _, LINGER_TIMEOUT, leased_linger_timeout};
 use ox_session::ClientId;
 use parking_lot::RwLockWriteGuard;
 use tokio::time::timeout;
@@ -16,13 +17,6 @@ use super::shutdown::ShutdownSignal;
 use super::{ClientConnection, CloseReason, with_read_buffer};
 use crate::clients::message::CoreMessage;
 use crate::context::ServerContext;
-
-/// How long a client may take to read its remaining output, and then to close its socket.
-pub(super) const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// With a lease, each of these two waits lasts at most the session timeout divided by this value.
-/// That leaves a quarter of the timeout between the reset and the session's expiry.
-const LEASED_LINGER_DIVISOR: u32 = 24;
 
 /// How long a shutdown waits for the responses to a connection's requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -128,8 +122,9 @@ impl ClientConnection {
             .read()
             .sessions
             .get(&session)?;
-        let timeout_ms = original_ms.min(self.client.timeout_ms()).unsigned_abs();
-        Some(LINGER_TIMEOUT.min(Duration::from_millis(timeout_ms.into()) / LEASED_LINGER_DIVISOR))
+        Some(leased_linger_timeout(
+            original_ms.min(self.client.timeout_ms()),
+        ))
     }
 
     fn record_close(&self, reason: Option<&CloseReason>) {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use ox_proto::{OpCode, ReadOperation, Request};
 use ox_replica::{
-    Database, DatabaseAccess, LargeRead, LargeReadProgress, MultiReadLimits, ReadContext,
-    RequestPayload,
+    ClientRequest, ConnectionDriver as _, ConnectionFlow, Database, DatabaseAccess, LargeRead,
+    LargeReadProgress, MultiReadLimits, ReadContext, RequestPayload,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -49,7 +49,10 @@ pub(super) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
 impl ClientConnection {
     /// Builds the response to the large read at which [`Self::execute_reads`] has stopped, and leaves
     /// it in the send buffer. The read stays queued if it must wait for memory or for a leader.
-    pub(super) async fn serve_large_read(&mut self) -> Result<(), CloseReason> {
+    pub(super) async fn serve_large_read(
+        &mut self,
+        flow: &mut ConnectionFlow,
+    ) -> Result<(), CloseReason> {
         let context = Arc::clone(&self.context);
         let gate = context.clients.read_gate.enter_to_read();
         let gate = self.keep_alive_during(gate).await;
@@ -58,7 +61,7 @@ impl ClientConnection {
             return Ok(());
         }
         // Other responses may have used up the memory meanwhile.
-        let (Some(session), true) = (self.client.session_id(), self.has_memory_available()) else {
+        let (Some(session), true) = (self.client.session_id(), self.has_response_memory()) else {
             return Ok(());
         };
         let mut out = Vec::new();
@@ -100,11 +103,11 @@ impl ClientConnection {
         let mut duration = SLICE_DURATION;
         loop {
             context.touch_session(&self.client);
-            match run_slice(&mut read, database, duration, &mut out) {
+            match run_slice(&mut read, reader, request, database, duration, &mut out) {
                 LargeReadProgress::More => {}
                 LargeReadProgress::Complete => break,
                 LargeReadProgress::TooLong => {
-                    self.memory.waits_for_room = true;
+                    flow.on_memory_exhausted();
                     return Ok(());
                 }
                 LargeReadProgress::Changed => {
@@ -139,7 +142,9 @@ impl ClientConnection {
 
 /// Performs steps for about `duration`, under one acquisition of the database lock.
 fn run_slice(
-    read: &mut LargeRead<'_>,
+    read: &mut LargeRead,
+    reader: ReadContext<'_>,
+    request: &ClientRequest,
     database: &RwLock<Database>,
     duration: Duration,
     out: &mut Vec<u8>,
@@ -148,7 +153,12 @@ fn run_slice(
     if read.needs_exclusive_access() {
         let (mut database, started) = (database.write(), Instant::now());
         while progress == LargeReadProgress::More && started.elapsed() < duration {
-            progress = read.step(DatabaseAccess::Exclusive(&mut database), out);
+            progress = read.step(
+                DatabaseAccess::Exclusive(&mut database),
+                reader,
+                request,
+                out,
+            );
         }
         RwLockWriteGuard::unlock_fair(database);
     } else {
@@ -157,7 +167,7 @@ fn run_slice(
             && !read.needs_exclusive_access()
             && started.elapsed() < duration
         {
-            progress = read.step(DatabaseAccess::Shared(&database), out);
+            progress = read.step(DatabaseAccess::Shared(&database), reader, request, out);
         }
         RwLockReadGuard::unlock_fair(database);
     }

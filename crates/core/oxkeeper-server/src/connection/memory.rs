@@ -10,7 +10,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ox_replica::HIGH_WATER_MARK_BYTES;
+use ox_replica::{ConnectionDriver as _, HIGH_WATER_MARK_BYTES};
 use tokio::time::sleep;
 
 use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
@@ -59,8 +59,6 @@ pub(super) struct MemoryUsage {
     /// Whether the client may be stalled. This is true if the client has been silent since the
     /// server sent it a large response, or if it has sent only part of a large request.
     pub(super) may_be_stalled: bool,
-    /// Whether a large response or a partly received request is waiting for memory.
-    pub(super) waits_for_room: bool,
     /// The bytes reserved for a large request, from when its first byte arrives until it is
     /// submitted to the core.
     reserved_for_request: usize,
@@ -82,7 +80,6 @@ impl MemoryUsage {
         Self {
             held: MemoryReservation::new(backlog, 0),
             may_be_stalled: false,
-            waits_for_room: false,
             reserved_for_request: 0,
             large_read: None,
             upload: None,
@@ -105,10 +102,7 @@ impl MemoryUsage {
     /// Returns whether the connection must periodically check for a stalled client and unused
     /// buffers while it waits.
     pub(super) fn needs_periodic_checks(&self) -> bool {
-        self.waits_for_room
-            || self.held.bytes() > 0
-            || self.large_read.is_some()
-            || self.large_buffers_used_at.is_some()
+        self.held.bytes() > 0 || self.large_read.is_some() || self.large_buffers_used_at.is_some()
     }
 }
 
@@ -152,41 +146,31 @@ impl ClientConnection {
         2 * reads * self.context.clients.backlog.max_response_len()
     }
 
-    /// Returns whether enough memory is available for this client to start a large response or
-    /// request.
-    pub(super) fn has_memory_available(&self) -> bool {
-        self.context
-            .clients
-            .backlog
-            .has_room(self.memory.may_be_stalled)
-    }
-
-    /// Returns whether enough memory is available for the incoming request. Once a large request
+    /// Reserves memory for the incoming request, or returns false. Once a large request
     /// has been admitted, it is always received completely. Call this only after all earlier
     /// requests have been processed.
-    pub(super) fn has_room_for_request(&mut self) -> bool {
+    pub(super) fn reserve_for_request(&mut self) -> bool {
         let large_read = self.protocol.large_read_bytes();
         if large_read > 0 {
-            return self.has_room_for_large_read(large_read);
+            return self.reserve_for_large_read(large_read);
         }
         let before = self.memory.reserved_for_request;
         let needed = self.large_request_bytes() + self.socket.large_block_bytes();
         let is_long = needed > 0;
         self.memory.may_be_stalled |= is_long;
-        if !is_long || before > 0 || self.has_memory_available() {
+        if !is_long || before > 0 || self.has_response_memory() {
             self.memory.reserved_for_request = needed;
         }
         if self.memory.reserved_for_request != before {
             self.update_memory_usage();
         }
-        self.memory.waits_for_room = is_long && self.memory.reserved_for_request == 0;
-        !self.memory.waits_for_room
+        !is_long || self.memory.reserved_for_request > 0
     }
 
-    /// Like [`Self::has_room_for_request`], for a multiRead that needs `bytes` of memory. The
+    /// Like [`Self::reserve_for_request`], for a multiRead that needs `bytes` of memory. The
     /// reservation also covers its compressed blocks.
     #[cold]
-    fn has_room_for_large_read(&mut self, bytes: usize) -> bool {
+    fn reserve_for_large_read(&mut self, bytes: usize) -> bool {
         let budget = &self.context.clients.large_reads;
         // The reservation for the previous request does not admit a larger one.
         self.memory.large_read.take_if(|held| held.bytes() < bytes);
@@ -194,15 +178,15 @@ impl ClientConnection {
             self.memory.large_read = budget.try_reserve(bytes, true);
             self.memory.upload = None;
         }
-        self.memory.waits_for_room = self.memory.large_read.is_none();
+        let awaits_memory = self.memory.large_read.is_none();
         // A waiting connection keeps the block that it has already decompressed.
-        self.memory.reserved_for_request = if self.memory.waits_for_room {
+        self.memory.reserved_for_request = if awaits_memory {
             self.socket.large_block_bytes()
         } else {
             0
         };
         self.update_memory_usage();
-        !self.memory.waits_for_room
+        !awaits_memory
     }
 
     /// Waits until the budget that blocks this connection may have room.
@@ -210,7 +194,7 @@ impl ClientConnection {
         let clients = &self.context.clients;
         let (budget, may_be_stalled) = match self.protocol.has_queued_requests() {
             false if self.protocol.large_read_bytes() > 0 => (&clients.large_reads, true),
-            true if self.has_memory_available() => (&clients.large_reads, false),
+            true if self.has_response_memory() => (&clients.large_reads, false),
             _ => (&clients.backlog, self.memory.may_be_stalled),
         };
         budget.wait_for_room(may_be_stalled).await;
@@ -235,14 +219,11 @@ impl ClientConnection {
     pub(super) async fn wait_and_check_memory(
         &mut self,
         is_reading: bool,
+        awaits_memory: bool,
     ) -> Result<bool, CloseReason> {
         self.release_sent_response();
         self.check_stalled(is_reading)?;
         self.shrink_buffers();
-        if self.memory.waits_for_room {
-            // Keep the session alive while its pings are not being read.
-            self.context.touch_session(&self.client);
-        }
         let writing = self.is_writing();
         tokio::select! {
             () = self.client.wait_for_wake() => {}
@@ -251,7 +232,7 @@ impl ClientConnection {
                 return Ok(true);
             }
             ready = self.socket.writable(), if writing => ready?,
-            () = self.wait_for_room(), if self.memory.waits_for_room => {}
+            () = self.wait_for_room(), if awaits_memory => {}
             () = sleep(MEMORY_CHECK_INTERVAL) => {}
         }
         Ok(false)

@@ -10,6 +10,7 @@ mod authentication;
 mod clickhouse;
 mod closing;
 mod control;
+mod driver;
 mod first_packet;
 mod four_letter_words;
 mod identities;
@@ -25,17 +26,15 @@ mod stream;
 mod throttling;
 mod tls;
 
-use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ConnectRequest, SessionId};
 use ox_replica::{
-    AuthDecision, AuthSettings, ConnectionState, HIGH_WATER_MARK_BYTES, MAX_CONNECT_REQUEST_BYTES,
-    PacketLimits, ProtocolError, ReadStopReason,
+    AuthDecision, AuthSettings, ConnectionDriver as _, ConnectionState, FlowLimits,
+    HIGH_WATER_MARK_BYTES, PacketLimits, ProtocolError,
 };
 use ox_tls::TLS_HANDSHAKE_RECORD_TYPE;
 use tokio::net::TcpStream;
@@ -47,7 +46,6 @@ use crate::clients::client::ClientHandle;
 use crate::clients::message::CoreMessage;
 use crate::clients::outbox::SMALL_BUFFER_BYTES;
 use crate::clients::resumes::Ticket;
-use crate::clients::turns::FREE_READ_BYTES;
 use crate::context::ServerContext;
 use crate::pipeline::latency;
 use authentication::Authenticator;
@@ -58,7 +56,7 @@ use tls::AcceptedConnection;
 
 /// The buffer size for one socket read, in bytes. Any request, response or buffer above this size
 /// counts as large for memory accounting.
-const READ_BUFFER_SIZE: usize = MAX_CONNECT_REQUEST_BYTES;
+const READ_BUFFER_SIZE: usize = FlowLimits::DEFAULT.input_bytes;
 
 /// How much of a very large response is sent before other connections get their turn.
 const MAX_BYTES_PER_SEND: usize = 2 << 20;
@@ -121,8 +119,6 @@ struct ClientConnection {
     has_used_main_queue: bool,
     /// The place of the connect request in the queue of resumed sessions.
     resume_ticket: Option<Ticket>,
-    /// Whether the queued reads are waiting for the next leader, or for the end of a restore.
-    has_blocked_reads: bool,
     protocol: ConnectionState,
     authenticator: Authenticator,
     /// The send buffer, and the number of its bytes already sent.
@@ -162,7 +158,6 @@ impl ClientConnection {
             core,
             has_used_main_queue: false,
             resume_ticket: None,
-            has_blocked_reads: false,
             outgoing: Vec::new(),
             sent: 0,
             due: 0,
@@ -218,37 +213,13 @@ impl ClientConnection {
         }
         // A cut-off during the handshake could not find this connection by its session.
         self.check_not_cut_off(session)?;
-        self.decode_received_bytes(&[])?;
-        self.wait_for_predecessor().await
+        self.decode_received_bytes(&[])
     }
 
     fn check_not_cut_off(&self, session: SessionId) -> Result<(), CloseReason> {
         if self.context.clients.is_cut_off(session) {
             let reason = format!("the test has cut off session {session}");
             return Err(CloseReason::Client(reason));
-        }
-        Ok(())
-    }
-
-    /// Waits for the requests of the session's earlier connections. As in Apache ZooKeeper, the client
-    /// can authenticate meanwhile, and its pings keep the session alive.
-    async fn wait_for_predecessor(&mut self) -> Result<(), CloseReason> {
-        let mut room = READ_BUFFER_SIZE;
-        while self.client.awaits_predecessor() {
-            self.update_memory_usage();
-            self.flush().await?;
-            let is_reading = 0 < room && self.socket.large_block_bytes() == 0;
-            let activity = poll_fn(|cx| self.poll_activity(cx, is_reading));
-            let is_readable = timeout(self.keep_alive_interval(), activity)
-                .await
-                .unwrap_or(Ok(false))?;
-            if is_readable {
-                room -= self.read_available(room)?;
-            }
-            // Without room, the pings are not read.
-            if is_readable || !is_reading {
-                self.context.touch_session(&self.client);
-            }
         }
         Ok(())
     }
@@ -299,79 +270,6 @@ impl ClientConnection {
                 Err(error) => return Err(error.into()),
             }
         }
-    }
-
-    /// Processes requests until either side closes the connection.
-    async fn process_requests(&mut self) -> Result<(), CloseReason> {
-        let (client, context) = (Arc::clone(&self.client), Arc::clone(&self.context));
-        let (mut turn, mut has_backlog) = (None, false);
-        loop {
-            if self.is_rate_limited() {
-                drop(turn.take());
-                Box::pin(self.wait_for_rate_limit()).await?;
-            }
-            if let Some(reason) = self.execute_reads() {
-                drop(turn.take());
-                match reason {
-                    ReadStopReason::LargeListing => Box::pin(self.serve_large_listing()).await?,
-                    _ => Box::pin(self.serve_large_read()).await?,
-                }
-            }
-            if client.withholds_output(context.clock) {
-                drop(turn.take());
-                self.update_memory_usage();
-                Box::pin(client.wait_for_confirmation(context.clock)).await;
-                // The wait has consumed any wake-up that ended a pause.
-                self.has_blocked_reads = false;
-            }
-            let has_more = self.send()?;
-            drop(turn.take());
-            self.update_memory_usage();
-            self.submit_pending_requests().await?;
-            if client.is_closing() {
-                return Ok(());
-            }
-            let writing = self.is_writing();
-            let has_reads = self.protocol.has_queued_requests()
-                && client.outstanding_requests() == 0
-                && !self.has_blocked_reads;
-            if !writing && (has_more || has_reads && !self.memory.waits_for_room) {
-                turn = Some(Box::pin(self.wait_for_turn(&context.clients.turns)).await);
-                continue;
-            }
-            let unsent = self.outgoing.len() - self.sent + client.queued_bytes();
-            let reading = self
-                .protocol
-                .wants_input(client.outstanding_requests(), unsent)
-                && self.has_room_for_request();
-            client.set_read_paused(!reading);
-            if writing && MAX_BYTES_PER_SEND < self.outgoing.len() {
-                tokio::task::yield_now().await;
-            }
-            let is_readable = if writing || self.memory.needs_periodic_checks() {
-                Box::pin(self.wait_and_check_memory(reading)).await?
-            } else {
-                poll_fn(|cx| self.poll_activity(cx, reading)).await?
-            };
-            if is_readable {
-                let mut limit = FREE_READ_BYTES;
-                if has_backlog {
-                    turn = Some(Box::pin(self.wait_for_turn(&context.clients.turns)).await);
-                    limit = READ_BUFFER_SIZE;
-                }
-                has_backlog =
-                    self.read_available(limit)? == limit || self.socket.has_buffered_requests();
-            }
-        }
-    }
-
-    /// Polls for input if `is_reading`, and for output from the core. Returns whether
-    /// the socket is readable.
-    fn poll_activity(&self, cx: &mut Context<'_>, is_reading: bool) -> Poll<io::Result<bool>> {
-        if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
-            return Poll::Ready(ready.map(|()| true));
-        }
-        self.client.poll_wake(cx).map(|()| Ok(false))
     }
 
     /// Reads and decodes at most `limit` bytes, and returns their number.
@@ -447,28 +345,6 @@ impl ClientConnection {
         self.reject_unauthorized_reconfigs(waiting);
         self.apply_rate_limits(waiting);
         Ok(())
-    }
-
-    /// Submits writes, and the reads that follow them, to the core.
-    async fn submit_pending_requests(&mut self) -> Result<(), CloseReason> {
-        let in_core = self.client.outstanding_requests();
-        let has_room = !self.is_writing() && self.context.clients.backlog.has_room(true);
-        let requests = self.protocol.take_requests_for_core(in_core, has_room);
-        if requests.is_empty() {
-            return Ok(());
-        }
-        // The core may take a long time if the disk is slow.
-        self.context.touch_session(&self.client);
-        for request in &requests {
-            self.sampler
-                .sample_request(request, &self.context.metrics.hot_paths);
-        }
-        self.submit_requests(requests).await
-    }
-
-    /// Returns whether the connection has output that has not been sent yet.
-    fn is_writing(&self) -> bool {
-        self.sent < self.outgoing.len() || self.socket.has_unsent_data()
     }
 
     /// Sends as much queued output as the socket accepts. Returns whether more is queued.

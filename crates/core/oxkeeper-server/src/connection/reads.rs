@@ -1,16 +1,13 @@
 //! Executes read requests in the connection task, bypassing the core.
 
-use std::sync::Arc;
-
 use ox_metrics::hot_paths::RequestSampler;
 use ox_metrics::{CompletedRequest, ConnectionStats};
-use ox_proto::{ReadOperation, Request};
+use ox_proto::{ReadOperation, Request, SessionId};
 use ox_replica::{
-    ClientRequest, DatabaseAccess, HIGH_WATER_MARK_BYTES, NamespaceTraffic, ReadContext,
-    ReadStopReason, RequestPayload,
+    ClientRequest, DatabaseAccess, NamespaceTraffic, ReadContext, ReadStopReason, RequestPayload,
 };
 
-use super::{ClientConnection, READ_BUFFER_SIZE};
+use super::ClientConnection;
 use crate::clients::client::ClientHandle;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
@@ -25,48 +22,27 @@ const MAX_READ_BATCH_DURATION_MICROS: i64 = 5_000;
 const READS_PER_CLOCK_CHECK: usize = 16;
 
 impl ClientConnection {
-    /// Executes the pending reads up to the first write, under a single acquisition of the database
-    /// lock. Does nothing while earlier output is unsent or the core still has
-    /// requests from this client. Returns the reason if the next read must be served in steps.
-    pub(super) fn execute_reads(&mut self) -> Option<ReadStopReason> {
-        // The wake-up that ends a pause may have arrived while output was pending.
-        self.has_blocked_reads = false;
-        let reads = (self.protocol).next_read_batch(self.client.outstanding_requests())?;
-        // Apply backpressure to a slow reader, regardless of the size of earlier responses.
-        if self.is_writing() || HIGH_WATER_MARK_BYTES <= self.client.queued_bytes() {
-            return None;
-        }
-        let session = self.client.session_id()?;
-        let has_room = self.has_memory_available();
-        if !has_room && self.memory.waits_for_room {
-            return None;
-        }
-        let context = Arc::clone(&self.context);
+    /// Executes a batch of reads under a single acquisition of the database lock. With a `size_limit`, no
+    /// memory is reserved for a larger response.
+    pub(super) fn execute_reads(
+        &mut self,
+        context: &ServerContext,
+        session: SessionId,
+        reads: ox_replica::ReadBatch,
+        size_limit: Option<usize>,
+    ) -> ReadStopReason {
         let reader = ReadContext {
             client: self.client.id,
             session,
             auth: &context.security.auth,
-            max_response_size: if has_room {
-                self.protocol.max_unreserved_response()
-            } else {
-                READ_BUFFER_SIZE
-            },
+            max_response_size: size_limit.unwrap_or(self.protocol.max_unreserved_response()),
         };
-        let mut pause = self.lock_and_queue_responses(reads, &context, reader);
-        if pause == ReadStopReason::TooLong && has_room {
-            pause = self.queue_large_response(&context, reader);
+        match self.lock_and_queue_responses(reads, context, reader) {
+            ReadStopReason::TooLong if size_limit.is_none() => {
+                self.queue_large_response(context, reader)
+            }
+            reason => reason,
         }
-        if pause == ReadStopReason::Close {
-            self.client.close();
-        }
-        self.has_blocked_reads = pause == ReadStopReason::Blocked;
-        let is_large = matches!(
-            pause,
-            ReadStopReason::LargeListing | ReadStopReason::LargeRead
-        );
-        self.memory.waits_for_room = pause == ReadStopReason::TooLong || is_large && !has_room;
-        context.touch_session(&self.client);
-        (is_large && has_room).then_some(pause)
     }
 
     #[inline]

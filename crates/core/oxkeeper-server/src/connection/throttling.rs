@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use ox_config::RequestThrottleSettings;
 use ox_proto::{ConnectRequest, ErrorCode, OpCode, SessionId};
-use ox_replica::{ClientRequest, LocalSessions, RequestPayload, RequestRejection};
+use ox_replica::{
+    ClientRequest, LocalSessions, RequestPayload, RequestRejection, keep_alive_interval,
+};
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout;
 
@@ -76,37 +78,15 @@ impl ClientConnection {
         }
     }
 
-    /// Returns whether a rate limit is delaying received requests.
-    pub(super) fn is_rate_limited(&self) -> bool {
-        self.due > 0 && self.context.clock.elapsed_micros() < self.due
-    }
-
-    /// Waits until the delay imposed by the rate limits has elapsed. Watch events are still sent
-    /// while waiting.
-    pub(super) async fn wait_for_rate_limit(&mut self) -> Result<(), CloseReason> {
-        let client = Arc::clone(&self.client);
-        while self.is_rate_limited() {
-            self.context.metrics.request_throttle_wait_count.add(1);
-            // Keep the session alive while its pings are not being read.
-            self.context.touch_session(&self.client);
-            let left = u64::try_from(self.due - self.context.clock.elapsed_micros()).unwrap_or(0);
-            // Both the timeout and a wake-up end the wait.
-            let woken = async {
-                client.wait_for_wake().await;
-                client.wait_for_confirmation(self.context.clock).await;
-            };
-            let _ = timeout(Duration::from_micros(left), woken).await;
-            self.send_unless_withheld()?;
-            self.update_memory_usage();
-        }
-        Ok(())
-    }
-
-    fn send_unless_withheld(&mut self) -> Result<(), CloseReason> {
-        if !self.client.withholds_output(self.context.clock) {
-            self.send()?;
-        }
-        Ok(())
+    /// Waits until the delay imposed by the rate limits has elapsed, or watch events can be sent.
+    pub(super) async fn wait_for_rate_limit(&self) {
+        self.context.metrics.request_throttle_wait_count.add(1);
+        let left = u64::try_from(self.due - self.context.clock.elapsed_micros()).unwrap_or(0);
+        let woken = async {
+            self.client.wait_for_wake().await;
+            self.client.wait_for_confirmation(self.context.clock).await;
+        };
+        let _ = timeout(Duration::from_micros(left), woken).await;
     }
 
     /// Waits for a turn to process a backlog of requests.
@@ -116,18 +96,13 @@ impl ClientConnection {
 
     /// Keeps the session alive during `wait`, because its pings are not being read.
     pub(super) async fn keep_alive_during<T>(&self, wait: impl Future<Output = T>) -> T {
-        let (interval, mut wait) = (self.keep_alive_interval(), pin!(wait));
+        let (interval, mut wait) = (keep_alive_interval(self.client.timeout_ms()), pin!(wait));
         loop {
             self.context.touch_session(&self.client);
             if let Ok(result) = timeout(interval, wait.as_mut()).await {
                 return result;
             }
         }
-    }
-
-    /// Returns how often to renew the session while its pings are not being read.
-    pub(super) fn keep_alive_interval(&self) -> Duration {
-        Duration::from_millis(self.client.timeout_ms().unsigned_abs().into()) / 4
     }
 
     /// Submits requests to the core, splitting them into groups so that the limit on
@@ -157,9 +132,9 @@ impl ClientConnection {
             })
             .await?;
             requests = later;
-            if !requests.is_empty() {
+            if !requests.is_empty() && !self.client.withholds_output(context.clock) {
                 // Send the responses that the core has queued meanwhile.
-                self.send_unless_withheld()?;
+                self.send()?;
             }
         }
         Ok(())

@@ -10,10 +10,6 @@ use ox_proto::{SessionId, Zxid};
 use super::{LeaderRole, TxnRequest};
 use crate::event_context::EventContext;
 
-/// The number of znode deletions that completes a batch. Each batch waits for one log sync, so
-/// smaller batches would release locks late on a slow disk.
-const BATCH_DELETIONS: usize = 1 << 16;
-
 /// The cost of closing a session without ephemerals, in deletions.
 const SESSION_COST: usize = 16;
 
@@ -89,7 +85,7 @@ impl LeaderRole {
     /// the batch is full.
     pub(crate) fn close_batch(&mut self, context: &mut EventContext<'_>) {
         let mut deletions = 0;
-        while deletions < BATCH_DELETIONS {
+        while deletions < context.database.steps.expiry_deletions {
             let Some(session) = self.next_orphan().or_else(|| self.next_expired(context)) else {
                 return;
             };

@@ -1,0 +1,109 @@
+//! The contract between a [`ConnectionFlow`] and the code that performs its I/O.
+
+#[cfg(doc)]
+use super::flow::ConnectionFlow;
+use super::{ConnectionState, ReadBatch};
+use crate::protocol::request::ClientRequest;
+
+/// The state of a connection that its driver owns or shares with the core. No method waits.
+///
+/// The core may change that state at any time, and then wakes the connection. It also wakes every
+/// connection after a [`CoreOutput::Mode`](crate::CoreOutput::Mode). A wake-up ends one wait: the
+/// current one, or else the next.
+pub trait ConnectionDriver {
+    /// Returns the decoded requests.
+    fn protocol(&mut self) -> &mut ConnectionState;
+
+    /// Returns whether the connection must close.
+    fn is_closing(&self) -> bool;
+
+    /// Returns whether an earlier connection of the session has requests in flight.
+    fn awaits_predecessor(&self) -> bool;
+
+    /// Returns whether a rate limit delays the received requests.
+    fn is_rate_limited(&self) -> bool;
+
+    /// Returns [`SessionLease::withholds_output`](crate::SessionLease::withholds_output) for the
+    /// latest renewal, or false without a lease.
+    fn withholds_output(&self) -> bool;
+
+    /// Returns the number of submitted requests whose responses are not queued yet.
+    fn requests_in_flight(&self) -> usize;
+
+    /// Returns the size of the output that has not reached the send buffer.
+    fn queued_bytes(&self) -> usize;
+
+    /// Returns the number of unsent bytes in the send buffer.
+    fn buffered_bytes(&self) -> usize;
+
+    /// Returns whether output is waiting for the socket.
+    fn is_writing(&self) -> bool;
+
+    /// Returns whether the transport needs a reservation to decode more input.
+    fn has_large_block(&self) -> bool;
+
+    /// Returns whether there is memory for a large response.
+    fn has_response_memory(&self) -> bool;
+
+    /// Returns whether there is memory for the responses to reads that follow a write.
+    fn has_pipeline_memory(&self) -> bool;
+
+    /// Reserves memory for the partly received request. Returns false if it must wait.
+    fn reserve_request_memory(&mut self) -> bool;
+
+    /// Records that the session is active now.
+    fn renew_session(&mut self);
+
+    /// Makes [`Self::is_closing`] true, and lets no more output be queued.
+    fn begin_closing(&mut self);
+}
+
+/// What a driver must do before it polls its [`ConnectionFlow`] again. If the connection begins to
+/// close during any wait, the driver abandons the action and the flow.
+#[derive(Debug)]
+pub enum ConnectionAction {
+    /// Read and decode at most this many bytes, and call [`ConnectionFlow::on_received`].
+    Receive(usize),
+    /// Call [`ConnectionState::serve_reads`] for the output queue, and then
+    /// [`ConnectionFlow::on_reads_served`].
+    ServeReads {
+        /// The reads to serve.
+        batch: ReadBatch,
+        /// The maximum size of a response, if memory is exhausted.
+        size_limit: Option<usize>,
+    },
+    /// Move the queued output to the send buffer, and append a [`ListingResponse`](crate::ListingResponse).
+    /// Each step renews the session.
+    ServeListing,
+    /// The same for a [`LargeRead`](crate::LargeRead), during which the core must get no input. Call
+    /// [`ConnectionFlow::on_memory_exhausted`] if its response does not fit.
+    ServeLargeRead,
+    /// Pass these requests to the core.
+    Submit(Vec<ClientRequest>),
+    /// Refill the send buffer if it is empty, send what the socket accepts, and call
+    /// [`ConnectionFlow::on_sent`].
+    Send,
+    /// Send all output, and wait until the socket has accepted it.
+    Flush,
+    /// Let other connections run, and renew the session meanwhile. The turn that follows lasts until
+    /// the next send or wait.
+    AwaitTurn,
+    /// Wait until output is no longer withheld. This consumes wake-ups.
+    AwaitConfirmation,
+    /// Wait until the rate limit's delay ends, or a wake-up has come and output is not withheld.
+    AwaitRateLimit,
+    /// Wait for a wake-up, for at most the [`keep_alive_interval`](crate::keep_alive_interval).
+    AwaitPredecessor {
+        /// Whether input also ends the wait. Report it with [`ConnectionFlow::on_readable`].
+        for_input: bool,
+    },
+    /// Wait for a wake-up, or until the socket accepts more of the output that is waiting for it.
+    AwaitActivity {
+        /// Whether input also ends the wait. Report it with [`ConnectionFlow::on_readable`].
+        for_input: bool,
+        /// Whether available memory also ends the wait, which must then end periodically.
+        for_memory: bool,
+    },
+    /// Close the connection.
+    Close,
+}

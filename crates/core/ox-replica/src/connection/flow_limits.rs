@@ -1,0 +1,53 @@
+//! The sizes and times that bound one client connection.
+
+use std::time::Duration;
+
+/// The number of unsent bytes at which the server stops processing a client's requests.
+pub const HIGH_WATER_MARK_BYTES: usize = 512 << 10;
+
+/// How long a client may take to read its remaining output, and then to close its socket.
+pub const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The thresholds of a connection's backpressure. The simulator lowers them, so that a few small
+/// requests reach them.
+#[derive(Debug)]
+pub struct FlowLimits {
+    /// The number of unsent bytes at which the client's requests wait.
+    pub output_bytes: usize,
+    /// The maximum number of requests in flight in the core.
+    pub requests_in_flight: usize,
+    /// The maximum number of reads among them. Each response can be as large as a znode's data, and all
+    /// responses are built at once.
+    pub reads_in_flight: usize,
+    /// The number of bytes that may be received without waiting for a turn. The default holds at most
+    /// about 500 requests.
+    pub free_input_bytes: usize,
+    /// The number of bytes that may be received in a turn, or while the session's earlier connections
+    /// have requests in flight.
+    pub input_bytes: usize,
+    /// The size up to which a response is built although the memory for clients is exhausted.
+    pub small_response_bytes: usize,
+}
+
+impl FlowLimits {
+    /// The server's limits.
+    pub const DEFAULT: Self = Self {
+        output_bytes: HIGH_WATER_MARK_BYTES,
+        requests_in_flight: 1024,
+        reads_in_flight: 16,
+        free_input_bytes: 8 << 10,
+        input_bytes: 64 << 10,
+        small_response_bytes: 64 << 10,
+    };
+}
+
+/// Returns how often a session is renewed while its pings are not being read.
+pub fn keep_alive_interval(session_timeout_ms: i32) -> Duration {
+    Duration::from_millis(session_timeout_ms.unsigned_abs().into()) / 4
+}
+
+/// Returns what replaces [`LINGER_TIMEOUT`] for a session with a lease. Two such waits leave a quarter
+/// of the timeout between the reset of the connection and the session's expiry.
+pub fn leased_linger_timeout(session_timeout_ms: i32) -> Duration {
+    LINGER_TIMEOUT.min(Duration::from_millis(session_timeout_ms.unsigned_abs().into()) / 24)
+}

@@ -1,0 +1,177 @@
+//! Performs the actions of a [`ConnectionFlow`] on a socket.
+
+use std::future::poll_fn;
+use std::io;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use ox_replica::{
+    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, keep_alive_interval,
+};
+use tokio::time::timeout;
+
+use super::{ClientConnection, CloseReason, MAX_BYTES_PER_SEND};
+
+impl ClientConnection {
+    /// Processes requests until either side closes the connection.
+    ///
+    /// The futures of rare actions are boxed, which keeps an idle connection's task small.
+    pub(super) async fn process_requests(&mut self) -> Result<(), CloseReason> {
+        let (client, context) = (Arc::clone(&self.client), Arc::clone(&self.context));
+        let session = client.session_id().expect("the session is established");
+        let (mut flow, mut turn) = (ConnectionFlow::new(self), None);
+        loop {
+            match flow.poll_action(self) {
+                ConnectionAction::Receive(limit) => {
+                    let count = self.read_available(limit)?;
+                    flow.on_received(count, self.socket.has_buffered_requests());
+                }
+                ConnectionAction::ServeReads { batch, size_limit } => {
+                    let reason = self.execute_reads(&context, session, batch, size_limit);
+                    flow.on_reads_served(self, reason);
+                }
+                ConnectionAction::ServeListing => {
+                    drop(turn.take());
+                    Box::pin(self.serve_large_listing()).await?;
+                }
+                ConnectionAction::ServeLargeRead => {
+                    drop(turn.take());
+                    Box::pin(self.serve_large_read(&mut flow)).await?;
+                }
+                ConnectionAction::Submit(requests) => {
+                    for request in &requests {
+                        self.sampler
+                            .sample_request(request, &context.metrics.hot_paths);
+                    }
+                    self.submit_requests(requests).await?;
+                }
+                ConnectionAction::Send => {
+                    flow.on_sent(self.send()?);
+                    drop(turn.take());
+                    self.update_memory_usage();
+                }
+                ConnectionAction::Flush => {
+                    self.update_memory_usage();
+                    Box::pin(self.flush()).await?;
+                }
+                ConnectionAction::AwaitTurn => {
+                    turn = Some(Box::pin(self.wait_for_turn(&context.clients.turns)).await);
+                }
+                ConnectionAction::AwaitConfirmation => {
+                    drop(turn.take());
+                    self.update_memory_usage();
+                    Box::pin(client.wait_for_confirmation(context.clock)).await;
+                }
+                ConnectionAction::AwaitRateLimit => {
+                    drop(turn.take());
+                    self.update_memory_usage();
+                    Box::pin(self.wait_for_rate_limit()).await;
+                }
+                ConnectionAction::AwaitPredecessor { for_input } => {
+                    let activity = poll_fn(|cx| self.poll_activity(cx, for_input));
+                    let interval = keep_alive_interval(client.timeout_ms());
+                    if Box::pin(timeout(interval, activity))
+                        .await
+                        .unwrap_or(Ok(false))?
+                    {
+                        flow.on_readable();
+                    }
+                }
+                ConnectionAction::AwaitActivity {
+                    for_input,
+                    for_memory,
+                } => {
+                    client.set_read_paused(!for_input);
+                    let is_writing = self.is_writing();
+                    if is_writing && MAX_BYTES_PER_SEND < self.outgoing.len() {
+                        tokio::task::yield_now().await;
+                    }
+                    let is_readable =
+                        if is_writing || for_memory || self.memory.needs_periodic_checks() {
+                            Box::pin(self.wait_and_check_memory(for_input, for_memory)).await?
+                        } else {
+                            poll_fn(|cx| self.poll_activity(cx, for_input)).await?
+                        };
+                    if is_readable {
+                        flow.on_readable();
+                    }
+                }
+                ConnectionAction::Close => return Ok(()),
+            }
+        }
+    }
+
+    /// Polls for input if `is_reading`, and for output from the core. Returns whether
+    /// the socket is readable.
+    fn poll_activity(&self, cx: &mut Context<'_>, is_reading: bool) -> Poll<io::Result<bool>> {
+        if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
+            return Poll::Ready(ready.map(|()| true));
+        }
+        self.client.poll_wake(cx).map(|()| Ok(false))
+    }
+}
+
+impl ConnectionDriver for ClientConnection {
+    fn protocol(&mut self) -> &mut ConnectionState {
+        &mut self.protocol
+    }
+
+    fn is_closing(&self) -> bool {
+        self.client.is_closing()
+    }
+
+    fn awaits_predecessor(&self) -> bool {
+        self.client.awaits_predecessor()
+    }
+
+    fn is_rate_limited(&self) -> bool {
+        self.due > 0 && self.context.clock.elapsed_micros() < self.due
+    }
+
+    fn withholds_output(&self) -> bool {
+        self.client.withholds_output(self.context.clock)
+    }
+
+    fn requests_in_flight(&self) -> usize {
+        self.client.outstanding_requests()
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.client.queued_bytes()
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.outgoing.len() - self.sent
+    }
+
+    fn is_writing(&self) -> bool {
+        self.sent < self.outgoing.len() || self.socket.has_unsent_data()
+    }
+
+    fn has_large_block(&self) -> bool {
+        self.socket.large_block_bytes() > 0
+    }
+
+    fn has_response_memory(&self) -> bool {
+        self.context
+            .clients
+            .backlog
+            .has_room(self.memory.may_be_stalled)
+    }
+
+    fn has_pipeline_memory(&self) -> bool {
+        self.context.clients.backlog.has_room(true)
+    }
+
+    fn reserve_request_memory(&mut self) -> bool {
+        self.reserve_for_request()
+    }
+
+    fn renew_session(&mut self) {
+        self.context.touch_session(&self.client);
+    }
+
+    fn begin_closing(&mut self) {
+        self.client.close();
+    }
+}
