@@ -66,6 +66,21 @@ impl IncrementalSnapshot {
         }
     }
 
+    /// Begins a copy of a snapshot that is being restored, and creates its temporary file.
+    pub(crate) fn begin_restore(
+        dirs: &DataDirs,
+        compression: SnapshotCompression,
+        database: &Database,
+    ) -> Result<Self, SnapshotError> {
+        let mut image = Self::begin(dirs, compression, database);
+        image.file = Some(SnapshotWriter::create_for_restore(
+            dirs,
+            image.zxid,
+            compression,
+        )?);
+        Ok(image)
+    }
+
     /// Returns the last applied zxid when the snapshot started.
     pub fn start_zxid(&self) -> Zxid {
         self.zxid

@@ -60,7 +60,8 @@ impl ReplacementSnapshot {
                  of the changes up to zxid {last}"
             );
         }
-        let mut image = IncrementalSnapshot::begin(dirs, settings.compression, &database);
+        let mut image = IncrementalSnapshot::begin_restore(dirs, settings.compression, &database)
+            .map_err(ReplacementError::Copy)?;
         loop {
             image
                 .write_buffered_chunk()

@@ -50,7 +50,14 @@ fn restored_snapshot_replaces_the_history_with_any_compression() {
         image.finish().unwrap();
         let replacement = ReplacementSnapshot::read(&to, &settings, &snapshot).unwrap();
         assert_eq!(replacement.last_zxid(), Zxid(9));
-        assert_eq!(list_data_file_names(&to), ["snapshot.0", "tmp.snapshot.9"]);
+        assert_eq!(
+            list_data_file_names(&to),
+            ["snapshot.0", "tmp.snapshot.restore.9"]
+        );
+        // The server abandons a snapshot of its own with the same zxid.
+        IncrementalSnapshot::begin(&to, settings.compression, &database)
+            .write_buffered_chunk()
+            .unwrap();
         let mut store = DiskStore::new(&to, settings.clone(), 1);
         let stored = || ox_txnlog::meta::read(&to).unwrap().record.metadata;
         let mut metadata = stored();

@@ -81,10 +81,31 @@ impl SnapshotWriter {
         zxid: Zxid,
         compression: SnapshotCompression,
     ) -> Result<Self, SnapshotError> {
+        let temporary_name = format!("tmp.{}", snapshot_name(zxid, compression));
+        Self::create_named(dirs, zxid, compression, &temporary_name)
+    }
+
+    /// Like [`Self::create`], for a snapshot that is being restored. The server may meanwhile write its own
+    /// snapshot with the same zxid, so the temporary file has a different name.
+    pub fn create_for_restore(
+        dirs: &DataDirs,
+        zxid: Zxid,
+        compression: SnapshotCompression,
+    ) -> Result<Self, SnapshotError> {
+        let temporary_name = format!("{TEMPORARY_PREFIX}restore.{:x}", zxid.0);
+        Self::create_named(dirs, zxid, compression, &temporary_name)
+    }
+
+    fn create_named(
+        dirs: &DataDirs,
+        zxid: Zxid,
+        compression: SnapshotCompression,
+        temporary_name: &str,
+    ) -> Result<Self, SnapshotError> {
         let name = snapshot_name(zxid, compression);
         let temporary = TemporaryFile {
             disk: Arc::clone(&dirs.disk),
-            path: dirs.snap.join(format!("tmp.{name}")),
+            path: dirs.snap.join(temporary_name),
         };
         let file = dirs.disk.open(&temporary.path, OpenMode::Replace);
         let file = file.io_context("create", &temporary.path)?;
