@@ -173,8 +173,15 @@ fn change_watches(
     let zxid = database.tree.last_zxid();
     match change {
         WatchChange::Set(sets) => {
-            execute_set_watches(database, read_context, &request.ids, sets, out);
+            let start = out.len();
+            let watches = write_missed_events(database, read_context, &request.ids, sets, out);
             reply::write_empty_response(out, xid, zxid, ErrorCode::Ok);
+            if out.len() - start <= read_context.max_response_size {
+                // The limit on watches does not apply, because a client would not notice a lost watch.
+                for (path, kind) in watches {
+                    database.watches.add_watch(client, path, kind);
+                }
+            }
         }
         WatchChange::Remove(removal) => {
             let removed = WatcherType::from_code(removal.r#type).map(|which| {
@@ -346,16 +353,16 @@ fn check_watches(database: &Database, client: ClientId, check: &WatchesRequest) 
     watch_lookup_error_code(found)
 }
 
-/// Restores a reconnecting client's watches. Watches that missed an event fire immediately if the
-/// znode's ACL permits it, and the others are registered again. The limit on watches does not apply,
-/// because a client would not notice that a watch was lost.
-fn execute_set_watches(
-    database: &mut Database,
+/// Appends the events that a reconnecting client's watches have missed, if the ACLs permit it. Returns
+/// the watches that have missed none.
+fn write_missed_events<'a>(
+    database: &Database,
     read_context: ReadContext<'_>,
     ids: &[Id],
-    request: &SetWatches2,
+    request: &'a SetWatches2,
     out: &mut Vec<u8>,
-) {
+) -> Vec<(&'a str, WatchKind)> {
+    let mut watches = Vec::new();
     let since = request.relative_zxid;
     let mut acl_cache = AclPermissionCache::default();
     let mut may_read = |path: &str| {
@@ -364,14 +371,14 @@ fn execute_set_watches(
             acl_cache.has_permission(read_context.auth, node.acl(), Acl::READ, ids)
         })
     };
-    let mut set = |path: &str, missed: Option<EventType>, kind| {
+    let mut set = |path: &'a str, missed: Option<EventType>, kind| {
         if let Some(event) = missed
             && may_read(path)
         {
             reply::write_watch_event(out, Zxid(-1), event, path);
         }
         if missed.is_none() {
-            database.watches.add_watch(read_context.client, path, kind);
+            watches.push((path, kind));
         }
     };
     let stat = |path: &str| {
@@ -404,6 +411,7 @@ fn execute_set_watches(
     for path in &request.persistent_recursive_watches {
         set(path, None, WatchKind::PersistentRecursive);
     }
+    watches
 }
 
 /// Maps the result of a watch lookup to an error code. `None` means an unknown watcher type.
