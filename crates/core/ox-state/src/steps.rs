@@ -9,7 +9,8 @@ pub struct StepLimits {
     /// The cost above which any other read is large. The unit is one child's name, and the default
     /// takes up to about 2 ms.
     pub read_cost: usize,
-    /// The number of znodes after which a step of a read ends.
+    /// The number of znodes after which a step of a read ends. It must be at least 2, because a list
+    /// counts its parent in every step.
     pub read_znodes: usize,
     /// The number of bytes after which a step of a read ends.
     pub read_bytes: usize,

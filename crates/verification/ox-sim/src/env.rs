@@ -12,6 +12,7 @@ use crate::invariants::ZabInvariantChecker;
 use crate::journal;
 use crate::net::{ConnId, ConnectionInitiator, PendingDial, PortKind, SimNetwork, TcpSegment};
 use crate::node::server_id_for_node;
+use crate::paths::CodePath;
 use crate::plan::EnsembleSetup;
 use crate::queue::{EventQueue, NodeIndex, SimEvent};
 use crate::random::SeededRng;
@@ -139,6 +140,22 @@ impl SimEnv {
             .members
             .insert(own, member_config(node_index, MemberRole::Participant));
         Arc::new(config)
+    }
+
+    pub(crate) fn count_path(&mut self, node_index: NodeIndex, path: CodePath) {
+        self.count_fault(path.label());
+        self.trace.record_line(self.now, || {
+            format!("server {node_index}: {}", path.label())
+        });
+    }
+
+    /// Returns when a task that yields runs again. A busy server occasionally takes over half a tick.
+    pub(crate) fn sample_resume_time(&mut self) -> i64 {
+        let is_busy = self.now < self.stable_from && self.disk.chance_percent(2);
+        self.now
+            + self
+                .disk
+                .next_in_range(1, if is_busy { 70_000 } else { 1500 })
     }
 
     pub(crate) fn count_fault(&mut self, fault_name: &'static str) {

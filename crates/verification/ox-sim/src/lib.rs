@@ -21,6 +21,7 @@ mod mutants;
 mod net;
 mod node;
 mod one_disk;
+mod paths;
 mod plan;
 mod preset;
 mod queue;
@@ -33,6 +34,7 @@ mod world;
 pub use disk::{CorruptionKind, DiskFault, SkippedSyncs, StandaloneSimDisk};
 pub use generate::{generate_plan, generate_small_plan};
 pub use mutants::{MutantArgs, run_mutants};
+pub use paths::CodePath;
 pub use plan::{
     ClickHouseOp, ClientOp, EnsembleSetup, FaultTarget, InjectedFault, OperatorError,
     PostFaultState, RecoveryScenarioAction, ScheduledFault, ScheduledOp, ServerSetup, ShutdownKind,

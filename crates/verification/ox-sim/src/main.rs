@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
 use ox_sim::{
-    MutantArgs, Preset, RegressionCase, SimulationPlan, SimulationResult, generate_plan,
+    CodePath, MutantArgs, Preset, RegressionCase, SimulationPlan, SimulationResult, generate_plan,
     generate_small_plan, run, run_mutants, run_traced, run_with_corrupted_history,
 };
 
@@ -181,6 +181,9 @@ fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
         outcome.committed,
         outcome.epochs,
     );
+    if let Some(failure) = outcome.expected_failure {
+        println!("expected failure: {failure}");
+    }
     match outcome.failure {
         None => ExitCode::SUCCESS,
         Some(failure) => {
@@ -194,6 +197,8 @@ fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
 struct RunTotals {
     passed: u64,
     failed: u64,
+    /// The runs whose only violation is caused by a known bug.
+    expected_failures: u64,
     first_failure: Option<SimulationPlan>,
     rerun: u64,
     events: u64,
@@ -209,6 +214,7 @@ impl RunTotals {
     fn add_outcome(&mut self, plan: SimulationPlan, outcome: SimulationResult) {
         let seed = plan.seed;
         match outcome.failure {
+            None if outcome.expected_failure.is_some() => self.expected_failures += 1,
             None => self.passed += 1,
             Some(failure) => {
                 let (place, variable) = match plan.setup.preset {
@@ -235,6 +241,21 @@ impl RunTotals {
             total.1 += u64::from(count > 0);
         }
     }
+}
+
+/// Prints how often the small seeds reached each path. Returns the number of paths that they should
+/// have reached but did not.
+fn report_paths(counts: &BTreeMap<String, (u64, u64)>, seed_count: u64) -> u64 {
+    let mut missed = 0;
+    for path in CodePath::ALL.map(CodePath::label) {
+        let (count, in_seeds) = counts.get(path).copied().unwrap_or_default();
+        println!("{path}: {count} in {in_seeds} small seeds");
+        if count == 0 && CodePath::SUFFICIENT_SEEDS <= seed_count {
+            println!("FAILED: no seed reaches this path");
+            missed += 1;
+        }
+    }
+    missed
 }
 
 fn is_run_twice(seed: u64) -> bool {
@@ -319,7 +340,7 @@ fn run_seeds(
     );
     println!(
         "{} seeds in a small ensemble: {} transactions committed, {} epochs, {} failed",
-        small.passed + small.failed,
+        small.passed + small.failed + small.expected_failures,
         small.committed,
         small.epochs,
         small.failed
@@ -329,7 +350,14 @@ fn run_seeds(
         per_second(seed_count),
         per_second(totals.events + small.events)
     );
-    let failed = totals.failed + small.failed;
+    let mut failed = totals.failed + small.failed;
+    if include_small_ensemble {
+        failed += report_paths(&small.fault_counts, seed_count);
+    }
+    println!(
+        "{} expected failures, which are not counted below",
+        totals.expected_failures + small.expected_failures
+    );
     println!(
         "{} passed, {failed} failed, 0 skipped",
         totals.passed + small.passed

@@ -10,8 +10,11 @@ use ox_proto::ServerId;
 use ox_zab::LinkId;
 use slab::Slab;
 
-use crate::queue::{EventQueue, NodeIndex, ProcessId, SimEvent};
+use crate::queue::{EventQueue, NodeIndex, ProcessEvent, ProcessId, SimEvent};
 use crate::random::SeededRng;
+
+/// How much time the bytes of one segment take on a slow link, in microseconds.
+const SLOW_SEGMENT_US: i64 = 50_000;
 
 /// Identifies a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,7 +91,18 @@ struct DeliveryQueue {
     is_scheduled: bool,
     /// Whether delivery is blocked by a partition.
     is_blocked: bool,
+    /// Whether the sender waits for room in its socket buffer.
+    is_sender_waiting: bool,
+    /// When a slow link has transmitted the queued segments.
+    busy_until: i64,
     last: i64,
+}
+
+impl DeliveryQueue {
+    fn push(&mut self, earliest: i64, segment: TcpSegment) {
+        self.last = self.last.max(earliest);
+        self.segments.push_back((self.last, segment));
+    }
 }
 
 #[derive(Debug)]
@@ -134,6 +148,8 @@ pub(crate) struct SimNetwork {
     next: u32,
     pub(crate) dials: Slab<PendingDial>,
     cuts: Vec<OneWayPartition>,
+    /// The bytes per second that reach a machine on each connection, if they are limited.
+    pub(crate) bandwidths: BTreeMap<usize, i64>,
     pub(crate) delays: LatencySettings,
     pub(crate) random: SeededRng,
     /// Number of segments delayed by partitions.
@@ -149,6 +165,7 @@ impl SimNetwork {
             next: 0,
             dials: Slab::new(),
             cuts: Vec::new(),
+            bandwidths: BTreeMap::new(),
             delays,
             random,
             held: 0,
@@ -254,13 +271,60 @@ impl SimNetwork {
             return;
         };
         let other = 1 - side;
+        let bandwidth = self.bandwidths.get(&it.sides[other].machine);
         let inbound_queue = &mut it.sides[other].inbound_queue;
-        let at = (now + latency).max(inbound_queue.last);
-        inbound_queue.last = at;
-        inbound_queue.segments.push_back((at, segment));
-        if !inbound_queue.is_scheduled {
+        match (segment, bandwidth) {
+            (TcpSegment::Bytes(bytes), Some(&bandwidth)) => {
+                let size = usize::try_from(bandwidth * SLOW_SEGMENT_US / 1_000_000).unwrap_or(0);
+                for piece in bytes.chunks(size.max(1)) {
+                    let duration =
+                        i64::try_from(piece.len()).expect("small") * 1_000_000 / bandwidth;
+                    inbound_queue.busy_until = inbound_queue.busy_until.max(now) + duration;
+                    inbound_queue.push(
+                        inbound_queue.busy_until + latency,
+                        TcpSegment::Bytes(piece.to_vec()),
+                    );
+                }
+            }
+            (segment, _) => inbound_queue.push(now + latency, segment),
+        }
+        if !inbound_queue.is_scheduled
+            && let Some(&(at, _)) = inbound_queue.segments.front()
+        {
             inbound_queue.is_scheduled = true;
             queue.push(at, SimEvent::Deliver { conn, side: other });
+        }
+    }
+
+    /// Returns the number of bytes in transit to the client of a connection.
+    pub(crate) fn bytes_to_client(&self, conn: ConnId) -> usize {
+        let segments = self
+            .conns
+            .get(&conn)
+            .into_iter()
+            .flat_map(|conn| &conn.sides[0].inbound_queue.segments);
+        segments
+            .map(|(_, segment)| match segment {
+                TcpSegment::Bytes(bytes) => bytes.len(),
+                TcpSegment::End | TcpSegment::Reset => 0,
+            })
+            .sum()
+    }
+
+    /// Requests a [`ProcessEvent::Connection`] for when the client has received more bytes.
+    pub(crate) fn notify_when_writable(&mut self, conn: ConnId) {
+        if let Some(conn) = self.conns.get_mut(&conn) {
+            conn.sides[0].inbound_queue.is_sender_waiting = true;
+        }
+    }
+
+    /// Discards the bytes in transit to a client, and sends it a reset.
+    pub(crate) fn reset_client(&mut self, now: i64, conn: ConnId, queue: &mut EventQueue) {
+        if let Some(connection) = self.conns.get_mut(&conn) {
+            let inbound_queue = &mut connection.sides[0].inbound_queue;
+            inbound_queue.segments.clear();
+            inbound_queue.last = now;
+            self.send(now, conn, 1, TcpSegment::Reset, queue);
         }
     }
 
@@ -356,6 +420,11 @@ impl SimNetwork {
                 queue.push(at, SimEvent::Deliver { conn, side });
             }
             None => inbound_queue.is_scheduled = false,
+        }
+        if std::mem::take(&mut inbound_queue.is_sender_waiting)
+            && let EndpointOwner::Server(sender) = it.sides[1 - side].owner
+        {
+            sender.schedule(queue, now, ProcessEvent::Connection(conn));
         }
         Some(segment)
     }

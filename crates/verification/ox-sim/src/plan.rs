@@ -262,6 +262,16 @@ pub enum InjectedFault {
     #[serde(rename = "Lie")]
     SkippedSyncs(FaultTarget, SkippedSyncs),
     SlowDisk(FaultTarget),
+    /// A machine receives only this many bytes per second on each connection. For a client's machine, this
+    /// is a slow reader.
+    SlowLink {
+        machine: usize,
+        bytes_per_second: i64,
+    },
+    /// A server's memory for clients is exhausted.
+    MemoryPressure(FaultTarget),
+    /// A rate limit delays the requests of a server's clients.
+    RateLimit(FaultTarget),
     /// An operator error modifies the member's data directory, and the member restarts when the
     /// fault ends. The error is applied only if enough intact replicas of the affected data remain.
     #[serde(rename = "Mistake")]
@@ -411,6 +421,14 @@ pub struct EnsembleSetup {
     /// The zxid counter at which a leader starts a new epoch, as it does before a rollover.
     #[serde(default)]
     pub transfer_at_counter: Option<u32>,
+    /// Whether the thresholds of backpressure and of stepped operations are so low that small requests
+    /// reach them.
+    #[serde(default)]
+    pub low_limits: bool,
+    /// If set, the run ends with the AdminServer's restore of a snapshot, which takes this many
+    /// microseconds to store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_time: Option<i64>,
 }
 
 impl EnsembleSetup {

@@ -1,6 +1,30 @@
 //! The two kinds of ensemble run, and the constants in which they differ.
 
+use ox_replica::{FlowLimits, StepLimits};
 use serde::{Deserialize, Serialize};
+
+/// The connection limits with [`EnsembleSetup::low_limits`](crate::EnsembleSetup::low_limits).
+pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
+    output_bytes: 192,
+    requests_in_flight: 6,
+    reads_in_flight: 2,
+    free_input_bytes: 192,
+    input_bytes: 512,
+    small_response_bytes: 64,
+};
+
+/// The step sizes with that setting.
+pub(crate) const LOW_STEP_LIMITS: StepLimits = StepLimits {
+    listing_children: 1,
+    read_cost: 12,
+    read_znodes: 2,
+    read_bytes: 4,
+    core_units: 3,
+    expiry_deletions: 16,
+};
+
+/// The number of bytes that a server can have in transit to a client with that setting.
+pub(crate) const LOW_SOCKET_BUFFER_BYTES: usize = 160;
 
 /// The kind of run that a plan describes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

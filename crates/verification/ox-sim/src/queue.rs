@@ -36,6 +36,10 @@ pub(crate) enum ProcessEvent {
     ReadTimeout(LinkId),
     /// The server checks whether a client has failed to establish a session within the timeout.
     HandshakeTimeout(ConnId),
+    /// A client connection's timer fires, or its socket accepts more output.
+    Connection(ConnId),
+    /// A closed client connection is reset, unless the client has closed it too.
+    Linger(ConnId),
     /// The server finishes searching its transaction log for the records that a learner needs.
     Found(LinkId, LogSearchResult),
     /// The server purges its old snapshots and transaction logs.

@@ -1,19 +1,27 @@
 //! Runs fixed seeds and the stored plans, and checks that a seed determines its run.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use ox_sim::{
-    FaultTarget, InjectedFault, RegressionCase, ScheduledFault, SimulationPlan, generate_plan,
-    generate_small_plan, run, run_with_corrupted_history,
+    CodePath, FaultTarget, InjectedFault, RegressionCase, ScheduledFault, SimulationPlan,
+    generate_plan, generate_small_plan, run, run_with_corrupted_history,
 };
 
 const FIXED_SEEDS: Range<u64> = 1..101;
 
-fn assert_fixed_seeds_pass(generate: fn(u64) -> SimulationPlan, make_variable: &str) {
+/// Returns the names of the faults and paths that occurred.
+fn assert_fixed_seeds_pass(
+    generate: fn(u64) -> SimulationPlan,
+    make_variable: &str,
+) -> BTreeSet<String> {
+    let mut reached = BTreeSet::new();
     for seed in FIXED_SEEDS {
         let plan = generate(seed);
-        if let Some(failure) = run(&plan).failure {
+        let result = run(&plan);
+        reached.extend(result.fault_counts.into_keys());
+        if let Some(failure) = result.failure {
             let case = RegressionCase::new(plan).into_minimized(Duration::from_secs(20));
             panic!(
                 "seed {seed}: {failure}\nto replay it: make sim-seed SEED={seed}{make_variable}\n\
@@ -21,6 +29,7 @@ fn assert_fixed_seeds_pass(generate: fn(u64) -> SimulationPlan, make_variable: &
             );
         }
     }
+    reached
 }
 
 #[test]
@@ -30,7 +39,10 @@ fn full_ensembles_keep_their_guarantees_and_recover() {
 
 #[test]
 fn small_ensembles_keep_their_guarantees_and_recover() {
-    assert_fixed_seeds_pass(generate_small_plan, " SMALL=yes");
+    let reached = assert_fixed_seeds_pass(generate_small_plan, " SMALL=yes");
+    for path in CodePath::ALL {
+        assert!(reached.contains(path.label()), "no seed reaches {path:?}");
+    }
 }
 
 /// Returns a plan whose only faults are pauses and network blips of at most 0.3 of the shortest

@@ -3,6 +3,7 @@
 //! One full-size plan in ten has no faults, and another one in ten has a single kind of fault. Each
 //! aspect of a plan uses a separate random stream.
 
+mod backpressure;
 mod leader_changes;
 mod operator_errors;
 mod small;

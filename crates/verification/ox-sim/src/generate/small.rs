@@ -1,5 +1,6 @@
 //! Generates the ensemble and the faults of a plan with [`Preset::Small`].
 
+use super::backpressure::add_backpressure;
 use super::small_workload::generate_workload;
 use crate::disk::DiskFault;
 use crate::plan::{
@@ -18,7 +19,7 @@ const PEER_PORTS: u8 = 14;
 /// Generates the plan of a small run.
 pub fn generate_small_plan(seed: u64) -> SimulationPlan {
     let setup = generate_setup(seed);
-    SimulationPlan {
+    let mut plan = SimulationPlan {
         seed,
         ops: generate_workload(&mut SeededRng::for_stream(seed, 22), &setup),
         faults: generate_faults(&mut SeededRng::for_stream(seed, 23), setup.server_count()),
@@ -29,7 +30,9 @@ pub fn generate_small_plan(seed: u64) -> SimulationPlan {
         },
         drill: Vec::new(),
         setup,
-    }
+    };
+    add_backpressure(&mut plan);
+    plan
 }
 
 fn generate_setup(seed: u64) -> EnsembleSetup {

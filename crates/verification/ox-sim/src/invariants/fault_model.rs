@@ -38,6 +38,7 @@ impl ZabInvariantChecker {
     /// acknowledged writes or caused the servers' histories to diverge.
     pub(crate) fn suspend_checks(&mut self) {
         self.is_suspended = true;
+        self.strict = None;
     }
 
     pub(crate) fn is_suspended(&self) -> bool {

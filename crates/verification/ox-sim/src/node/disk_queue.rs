@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 
 use ox_proto::Zxid;
+use ox_store::ReplacementSnapshot;
 use ox_zab::DiskRequest;
 
 #[derive(Debug)]
 pub(crate) enum DiskJob {
     Records(Vec<(Zxid, Vec<u8>)>),
     Request(DiskRequest),
+    Restore(Box<ReplacementSnapshot>, Zxid),
 }
 
 #[derive(Debug, Default)]

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use ox_proto::{PacketType, PeerState, ReconfigRequest, SessionId, Zxid};
+use ox_proto::{PeerState, ReconfigRequest, Zxid};
 use ox_replica::{
     AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreInput, CoreOutput, CoreSettings,
     Database, DigestAlgorithm, ServerMode,
@@ -21,11 +21,13 @@ use super::directory::FOREIGN_ENSEMBLE_ZNODE_ROOT;
 use super::disk_queue::{DiskJob, DiskQueue};
 use super::links::QuorumLinks;
 use super::operator::{OPERATOR_CLIENT_ID, OperatorClient};
+use super::turns::CoreTurns;
 use super::votes::{ElectionConnections, server_id_for_node};
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::invariants::ClientVisibleState;
 use crate::net::{ConnId, ConnectionInitiator, DialResult, PortKind, TcpSegment};
+use crate::paths::CodePath;
 use crate::queue::{NodeIndex, ProcessEvent, ProcessId};
 
 /// Number of znodes serialized per snapshot chunk in a full-size run.
@@ -42,7 +44,8 @@ pub(crate) struct ServerProcess {
     pub(super) _lock: DirLock,
     pub(super) votes: ElectionConnections,
     pub(super) links: QuorumLinks,
-    pub(super) connections: ClientConnections,
+    pub(crate) connections: ClientConnections,
+    pub(super) turns: CoreTurns,
     pub(super) operator: OperatorClient,
     pub(super) work: DiskQueue,
     pub(super) snapshot: Option<IncrementalSnapshot>,
@@ -124,13 +127,8 @@ impl ServerProcess {
         }
     }
 
-    /// Returns whether `session` has an open connection on which its client was always active.
-    pub(crate) fn serves_active_client(&self, session: SessionId, now: i64) -> bool {
-        self.connections.has_active_client(session, now)
-    }
-
     pub(crate) fn is_quiescent(&self) -> bool {
-        self.work.jobs.is_empty()
+        self.work.jobs.is_empty() && !self.turns.is_busy()
     }
 
     pub(crate) fn is_leading(&self) -> bool {
@@ -143,57 +141,26 @@ impl ServerProcess {
         self.is_leading() && matches!(job, Some(DiskJob::Request(DiskRequest::AcceptEpoch(_))))
     }
 
-    /// Records the activity of open sessions that `input` reports to a leader.
-    fn record_session_activity(&self, env: &mut SimEnv, input: &CoreInput) {
-        let (sessions, at) = match input {
-            CoreInput::Touched { session, at_ms } => {
-                (vec![*session], self.clock.virtual_time_at(*at_ms))
-            }
-            CoreInput::Peer(PeerInput::Received { packet, .. })
-                if matches!(packet.r#type, PacketType::Ping | PacketType::Revalidate) =>
-            {
-                // Each entry is a session ID and its timeout.
-                let entries = packet.data.iter().flat_map(|data| data.chunks_exact(12));
-                let ids = entries.filter_map(|entry| entry.first_chunk().copied());
-                let sessions = ids.map(|id| SessionId(i64::from_be_bytes(id)));
-                (sessions.collect(), env.now)
-            }
-            _ => return,
-        };
-        for session in sessions {
-            let tracked = self.core.tracked_sessions().global.unwrap_or_default();
-            if tracked.values().any(|open| open.contains(&session)) {
-                env.invariants
-                    .on_session_activity(self.id.node_index, session, at);
-            }
-        }
-    }
-
-    /// Passes inputs to the core and executes all resulting outputs.
-    pub(super) fn process_inputs(&mut self, env: &mut SimEnv, mut inputs: Vec<CoreInput>) {
+    /// Queues inputs for the core, and runs the core and the connections until they must wait.
+    pub(super) fn process_inputs(&mut self, env: &mut SimEnv, inputs: Vec<CoreInput>) {
+        self.turns.waiting.extend(inputs);
+        self.run_core(env);
         loop {
-            let now = self.clock.read_at(env.now);
-            for input in inputs.drain(..) {
-                if env.invariants.is_leading(self.id.node_index) {
-                    self.record_session_activity(env, &input);
-                }
-                self.core.handle_input(now, input, &mut self.database);
-            }
-            let mut answers = Vec::new();
+            let (mut answers, mut inputs) = (Vec::new(), Vec::new());
             self.execute_outputs(env, &mut answers, &mut inputs);
             env.invariants
                 .check_peer_state(self.id.node_index, self.core.peer().state());
             self.connections
-                .process_woken_connections(env, &mut self.database, &mut inputs);
-            inputs.extend(answers.into_iter().map(CoreInput::Peer));
-            if self.connections.has_urgent_activity() {
-                inputs.extend(self.connections.drain_session_activity());
-            }
+                .poll_tasks(env, &mut self.database, self.turns.is_busy(), &mut inputs);
+            self.turns.waiting.append(&mut inputs);
+            self.turns
+                .waiting
+                .extend(answers.into_iter().map(CoreInput::Peer));
             if self.mode.is_some() {
                 env.invariants
                     .check_visible_state(self.id.node_index, &self.visible_state(env.now));
             }
-            if inputs.is_empty() {
+            if !self.run_core(env) {
                 break;
             }
         }
@@ -209,11 +176,7 @@ impl ServerProcess {
         }
         self.links.flush(env);
         self.start_next_disk_job(env);
-        let due = self
-            .core
-            .poll_timeout()
-            .map_or(i64::MAX, |due| self.clock.virtual_time_at(due))
-            .max(env.now);
+        let due = self.next_core_time().unwrap_or(i64::MAX).max(env.now);
         if due != self.timer.0 {
             self.timer = (due, self.timer.1 + 1);
             self.id
@@ -294,7 +257,12 @@ impl ServerProcess {
                 CoreOutput::Confirmed { client, at_ms } => {
                     self.connections.on_confirmed(client, at_ms)
                 }
-                CoreOutput::Aborted { client } => self.connections.mark_aborted(client),
+                CoreOutput::Aborted { client } => {
+                    if self.turns.is_busy() || self.turns.is_restoring {
+                        env.count_path(node_index, CodePath::LeaseEnforced);
+                    }
+                    self.connections.mark_aborted(client);
+                }
                 CoreOutput::Close { client } => self.connections.close(client),
                 CoreOutput::Release { client } => self.connections.release_client_id(client),
                 CoreOutput::Mode { mode, epoch } => {
@@ -383,6 +351,9 @@ impl ServerProcess {
         self.work.is_busy = true;
         let (least, most) = env.setup.disk;
         let mut takes = env.disk.next_in_range(least, most);
+        if let Some(DiskJob::Restore(..)) = self.work.jobs.front() {
+            takes += env.setup.restore_time.unwrap_or(0);
+        }
         if env.now < self.slow_until {
             let (least, most) = env.setup.preset.constants().slow_disk_delay;
             takes += env.disk.next_in_range(least, most);
@@ -406,9 +377,15 @@ impl ServerProcess {
                 self.write_log_records(env, &records)
             }
             DiskJob::Request(request) => self.execute_disk_request(env, request),
+            DiskJob::Restore(replacement, zxid) => {
+                self.store_restored_snapshot(env, *replacement, zxid)
+            }
         };
         match done {
-            Ok(input) => self.process_inputs(env, vec![input]),
+            Ok(input) => {
+                self.turns.disk_results.push(input);
+                self.process_inputs(env, Vec::new());
+            }
             Err(error) => self.fatal_error = Some(error),
         }
     }
@@ -484,6 +461,9 @@ impl ServerProcess {
             match job {
                 DiskJob::Records(records) => self.write_log_records(env, &records)?,
                 DiskJob::Request(request) => self.execute_disk_request(env, request)?,
+                DiskJob::Restore(replacement, zxid) => {
+                    self.store_restored_snapshot(env, *replacement, zxid)?
+                }
             };
         }
         self.store.close().map_err(format_error_chain)
@@ -554,9 +534,16 @@ impl ServerProcess {
         match event {
             ProcessEvent::Timer(generation) if generation == self.timer.1 => {
                 self.timer.0 = i64::MAX;
-                inputs.extend(self.connections.drain_session_activity());
-                let delivered = self.votes.has_empty_send_queue();
-                inputs.push(CoreInput::Timeout { delivered });
+                self.turns.has_timer_fired = true;
+                return self.process_inputs(env, inputs);
+            }
+            ProcessEvent::Connection(conn) => {
+                self.connections.on_ready(conn);
+                return self.process_inputs(env, inputs);
+            }
+            ProcessEvent::Linger(conn) if 0 < env.net.bytes_to_client(conn) => {
+                env.count_path(self.id.node_index, CodePath::LingerReset);
+                env.net.reset_client(env.now, conn, &mut env.queue);
             }
             ProcessEvent::Disk => self.complete_disk_job(env),
             ProcessEvent::Idle(batches) => self.on_idle_timer(batches),
@@ -574,18 +561,14 @@ impl ServerProcess {
             }
             ProcessEvent::ReadTimeout(link) => {
                 self.links.check_read_timeout(env, link, &mut inputs);
-                if self.connections.has_urgent_activity() {
-                    return self.process_inputs(env, inputs);
-                }
             }
-            ProcessEvent::HandshakeTimeout(conn) if self.connections.is_sessionless(conn) => {
-                (self.connections).on_connection_closed(env, conn, &mut inputs);
-                return self.process_inputs(env, inputs);
+            ProcessEvent::HandshakeTimeout(conn) => {
+                self.connections.on_handshake_timeout(env, conn)
             }
             ProcessEvent::Found(link, found) => {
                 inputs.push(CoreInput::Peer(PeerInput::LogSearched { link, found }));
             }
-            ProcessEvent::Timer(_) | ProcessEvent::HandshakeTimeout(_) => {}
+            ProcessEvent::Timer(_) | ProcessEvent::Linger(_) => {}
         }
         if !inputs.is_empty() {
             self.process_inputs(env, inputs);
@@ -645,18 +628,10 @@ impl ServerProcess {
         let mut inputs = Vec::new();
         let mut votes = Vec::new();
         if self.connections.owns_connection(conn) {
-            match segment {
-                TcpSegment::Bytes(bytes) => {
-                    let database = &mut self.database;
-                    self.connections
-                        .on_receive(env, conn, &bytes, database, &mut inputs);
-                }
-                TcpSegment::End | TcpSegment::Reset => {
-                    self.connections
-                        .on_connection_closed(env, conn, &mut inputs)
-                }
-            }
-        } else if self.votes.owns_connection(conn) {
+            self.connections.on_segment(env.now, conn, segment);
+            return self.process_inputs(env, inputs);
+        }
+        if self.votes.owns_connection(conn) {
             match segment {
                 TcpSegment::Bytes(bytes) => self.votes.on_receive(env, conn, &bytes, &mut votes),
                 TcpSegment::End | TcpSegment::Reset => {
@@ -664,8 +639,6 @@ impl ServerProcess {
                 }
             }
         } else if self.links.owns_connection(conn) {
-            // The leader may request the session activity.
-            inputs.extend(self.connections.drain_session_activity());
             match segment {
                 TcpSegment::Bytes(bytes) => self.links.on_receive(env, conn, &bytes, &mut inputs),
                 TcpSegment::End | TcpSegment::Reset => {

@@ -24,12 +24,14 @@ use super::disk_queue::DiskQueue;
 use super::links::QuorumLinks;
 use super::operator::OperatorClient;
 use super::process::{ServerProcess, core_settings, format_error_chain};
+use super::turns::CoreTurns;
 use super::votes::{ElectionConnections, server_id_for_node};
 use super::{SimNode, is_injected_error, members, tree_options};
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::env::SimEnv;
 use crate::plan::EnsembleSetup;
+use crate::preset::LOW_STEP_LIMITS;
 use crate::random::SeededRng;
 
 /// The path of `dataDir` on the simulated disk.
@@ -128,6 +130,9 @@ impl SimNode {
         });
         let last = state.tree.last_zxid();
         let mut database = Database::new(state, HASH_SEED);
+        if env.setup.low_limits {
+            database.steps = LOW_STEP_LIMITS;
+        }
         if wants_snapshot {
             write_initial_snapshot(&dirs, &settings, &database)
                 .map_err(|error| io(format_error_chain(error)))?;
@@ -229,7 +234,7 @@ impl SimNode {
             }
         }
         peer.set_startup_state(data);
-        let connections = ClientConnections::new(&core_settings, clock);
+        let connections = ClientConnections::new(env, id, &core_settings, clock);
         let core = Core::new(
             core_settings,
             peer,
@@ -255,6 +260,7 @@ impl SimNode {
             connections,
             operator: OperatorClient::default(),
             work: DiskQueue::default(),
+            turns: CoreTurns::default(),
             snapshot: None,
             snapshot_end: None,
             mode: None,

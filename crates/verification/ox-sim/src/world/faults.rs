@@ -10,7 +10,7 @@ use crate::disk::{CorruptionKind, DiskFault};
 use crate::env::{SimEnv, member_config};
 use crate::invariants::DataLoss;
 use crate::net::{OneWayPartition, PortKind};
-use crate::node::server_id_for_node;
+use crate::node::{ServerProcess, server_id_for_node};
 use crate::plan::{FaultTarget, InjectedFault, OperatorError, TargetRole};
 use crate::queue::{ProcessEvent, ProcessId};
 
@@ -18,7 +18,7 @@ impl Simulation {
     /// Resolves a fault's target to a machine.
     pub(super) fn target_node(&mut self, target: FaultTarget) -> Option<usize> {
         let in_mode = |mode: ServerMode| {
-            let is = |process: &crate::node::ServerProcess| process.mode() == Some(mode);
+            let is = |process: &ServerProcess| process.mode() == Some(mode);
             self.nodes
                 .iter()
                 .filter(move |node| node.process.as_ref().is_some_and(|process| is(process)))
@@ -43,6 +43,11 @@ impl Simulation {
             Some(*self.choice.choose(&node_indexes))
                 .filter(|node_index| *node_index < self.nodes.len())
         }
+    }
+
+    fn target_process(&mut self, target: FaultTarget) -> Option<&mut ServerProcess> {
+        let node_index = self.target_node(target)?;
+        self.nodes[node_index].process.as_deref_mut()
     }
 
     pub(super) fn inject_fault(&mut self, fault_index: usize) {
@@ -107,11 +112,26 @@ impl Simulation {
                 }
             }
             InjectedFault::SlowDisk(target) => {
-                if let Some(node_index) = self.target_node(target)
-                    && let Some(process) = &mut self.nodes[node_index].process
-                {
+                if let Some(process) = self.target_process(target) {
                     process.slow_until = until;
                     self.env.count_fault("slow disk");
+                }
+            }
+            InjectedFault::SlowLink {
+                machine,
+                bytes_per_second,
+            } => {
+                self.env.count_fault("slow link");
+                self.env.net.bandwidths.insert(machine, bytes_per_second);
+            }
+            InjectedFault::MemoryPressure(target) => {
+                if let Some(process) = self.target_process(target) {
+                    process.connections.no_memory_until = until;
+                }
+            }
+            InjectedFault::RateLimit(target) => {
+                if let Some(process) = self.target_process(target) {
+                    process.connections.rate_limit_until = until;
                 }
             }
             InjectedFault::SlowDisksExceptFollower => {
@@ -369,6 +389,7 @@ impl Simulation {
                     }
                 }
             }
+            InjectedFault::SlowLink { machine, .. } => _ = self.env.net.bandwidths.remove(&machine),
             InjectedFault::OperatorError(..) => self.end_operator_error(fault_index),
             InjectedFault::Disk(_, DiskFault::Full) => {
                 for node in &self.nodes {
@@ -388,6 +409,7 @@ impl Simulation {
             .trace
             .record_line(now, || "fault injection stopped".to_owned());
         self.env.net.delays.delayed_permille = 0;
+        self.env.net.bandwidths.clear();
         let SimEnv { net, queue, .. } = &mut self.env;
         net.heal_partitions(now, None, queue);
         queue.release_deferred(now);
@@ -422,6 +444,8 @@ impl Simulation {
             node.disk.clear_faults();
             if let Some(process) = &mut node.process {
                 process.slow_until = now;
+                process.connections.no_memory_until = now;
+                process.connections.rate_limit_until = now;
             }
             if is_down && !is_core {
                 node.is_powered = false;

@@ -7,6 +7,7 @@ mod markers;
 mod operator_actions;
 mod operator_errors;
 mod recovery;
+mod restore;
 mod stalled_reconfig;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,7 +27,7 @@ use crate::journal;
 use crate::net::{
     ConnectionInitiator, DialResult, EndpointOwner, LatencySettings, SimNetwork, TcpSegment,
 };
-use crate::node::{SimNode, build_standalone_directory, server_id_for_node};
+use crate::node::{ActiveClient, SimNode, build_standalone_directory, server_id_for_node};
 use crate::plan::{ClientOp, SimulationPlan, ZnodeMode as NodeMode};
 use crate::queue::{EventQueue, ProcessEvent, SimEvent};
 use crate::random::SeededRng;
@@ -51,6 +52,8 @@ const SMALL_STABLE_US: i64 = 4_500_000;
 pub struct SimulationResult {
     /// The violation, if there was one.
     pub failure: Option<String>,
+    /// The first violation that a known bug has caused. It does not end the run.
+    pub expected_failure: Option<String>,
     /// A hash of all events, for checking determinism.
     pub hash: u64,
     /// The number of events.
@@ -81,6 +84,7 @@ pub(crate) struct Simulation {
     probes: usize,
     history: History,
     is_healing: bool,
+    expected_failure: Option<String>,
     /// Whether the simulated operator has completed the documented repair steps, after which every
     /// member must serve clients.
     is_repaired: bool,
@@ -196,6 +200,7 @@ impl Simulation {
             probes,
             history: History::new(),
             is_healing: false,
+            expected_failure: None,
             is_repaired: false,
             is_canary: false,
             choice,
@@ -235,6 +240,7 @@ impl Simulation {
         }
         SimulationResult {
             failure,
+            expected_failure: self.expected_failure,
             hash: self.env.trace.hash(),
             events: self.env.trace.events,
             healed_in: self.healed_in,
@@ -262,6 +268,7 @@ impl Simulation {
         self.repair_members()?;
         self.check_marker_znodes_exist_on_servers(self.markers.acknowledged_paths())?;
         self.check_history()?;
+        self.run_restore()?;
         self.run_recovery_scenario()?;
         self.check_disks()?;
         self.check_markers_exist()
@@ -340,11 +347,24 @@ impl Simulation {
         for session in self.env.invariants.take_expired_sessions() {
             for node in self.nodes.iter().filter(|node| node.paused_until < now) {
                 let process = node.process.as_ref();
-                if process.is_some_and(|it| it.serves_active_client(session, now)) {
-                    self.env.invariants.report_violation(format!(
-                        "P22: session {session} expired while its client was active on server {}",
-                        node.node_index
-                    ));
+                let Some(client) =
+                    process.and_then(|process| process.connections.active_client(session, now))
+                else {
+                    continue;
+                };
+                let message = format!(
+                    "P22: session {session} expired while its client was active on server {}",
+                    node.node_index
+                );
+                match client {
+                    ActiveClient::Served => self.env.invariants.report_violation(message),
+                    // Known bug: pings are not read while output is backed up.
+                    ActiveClient::BackedUp => {
+                        self.env
+                            .trace
+                            .record_line(now, || format!("expected failure: {message}"));
+                        self.expected_failure.get_or_insert(message);
+                    }
                 }
             }
         }

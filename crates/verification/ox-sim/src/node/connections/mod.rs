@@ -1,0 +1,338 @@
+//! A server's client connections. The production `ConnectionFlow` makes their decisions, and this module
+//! connects it to the simulated sockets and to the core.
+
+mod checks;
+mod driver;
+mod socket;
+mod state;
+mod stepped_read;
+mod task;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
+use ox_replica::{
+    AuthSettings, ClickHouseExtensions, ConnectionState, CoreInput, CoreSettings, Database,
+    FlowLimits, PacketLimits,
+};
+use ox_session::ClientId;
+use slab::Slab;
+
+use self::socket::SimSocket;
+use self::state::{Conditions, SharedState};
+use self::stepped_read::SteppedRead;
+use self::task::{Task, TaskContext};
+use crate::clock::SimClock;
+use crate::env::SimEnv;
+use crate::net::{ConnId, TcpSegment};
+use crate::preset::LOW_FLOW_LIMITS;
+use crate::queue::ProcessId;
+
+/// Maximum frame length in bytes.
+pub(crate) const MAX_FRAME_BYTES: usize = 0xfffff;
+
+/// How a server treats a client that has never been silent for half of its session timeout.
+#[derive(Clone, Copy)]
+pub(crate) enum ActiveClient {
+    /// Its requests are processed.
+    Served,
+    /// Its requests arrive, but wait because it is behind on its output.
+    BackedUp,
+}
+
+struct ClientConnection {
+    state: SharedState,
+    task: Task,
+}
+
+impl ClientConnection {
+    fn stepped_read(&self) -> Option<&SteppedRead> {
+        match &self.task {
+            Task::Serving(driver) => driver.stepped_read(),
+            _ => None,
+        }
+    }
+}
+
+pub(crate) struct ClientConnections {
+    /// The connections by client ID. An entry is `None` if the connection is closed but the core
+    /// has not released its ID.
+    connections: Slab<Option<ClientConnection>>,
+    by_conn: BTreeMap<ConnId, ClientId>,
+    /// The connections whose tasks must be polled.
+    ready: BTreeSet<ClientId>,
+    /// The time of each session's last renewal since the core collected them.
+    touches: BTreeMap<SessionId, MonotonicMs>,
+    has_urgent_activity: bool,
+    auth: AuthSettings,
+    clickhouse: Option<ClickHouseExtensions>,
+    limits: &'static FlowLimits,
+    process: ProcessId,
+    clock: SimClock,
+    /// The time until which the memory for clients is exhausted.
+    pub(crate) no_memory_until: i64,
+    /// The time until which a rate limit applies.
+    pub(crate) rate_limit_until: i64,
+}
+
+impl ClientConnections {
+    pub(crate) fn new(
+        env: &SimEnv,
+        process: ProcessId,
+        settings: &CoreSettings,
+        clock: SimClock,
+    ) -> Self {
+        Self {
+            connections: Slab::default(),
+            by_conn: BTreeMap::new(),
+            ready: BTreeSet::new(),
+            touches: BTreeMap::new(),
+            has_urgent_activity: false,
+            auth: settings.auth.clone(),
+            clickhouse: settings.clickhouse.clone(),
+            limits: if env.setup.low_limits {
+                &LOW_FLOW_LIMITS
+            } else {
+                &FlowLimits::DEFAULT
+            },
+            process,
+            clock,
+            no_memory_until: 0,
+            rate_limit_until: 0,
+        }
+    }
+
+    /// Drains the session renewals, which bypass the core's queue.
+    pub(crate) fn drain_session_activity(&mut self) -> impl Iterator<Item = CoreInput> + use<> {
+        self.has_urgent_activity = false;
+        let touches = std::mem::take(&mut self.touches).into_iter();
+        touches.map(|(session, at_ms)| CoreInput::Touched { session, at_ms })
+    }
+
+    /// Returns whether the session activity must be drained at once.
+    pub(crate) fn has_urgent_activity(&self) -> bool {
+        self.has_urgent_activity
+    }
+
+    pub(crate) fn owns_connection(&self, conn: ConnId) -> bool {
+        self.by_conn.contains_key(&conn)
+    }
+
+    pub(crate) fn on_accept(&mut self, conn: ConnId, machine: usize) {
+        let address = format!("10.0.0.{machine}");
+        let limits = PacketLimits {
+            packet: MAX_FRAME_BYTES,
+            record: MAX_FRAME_BYTES,
+        };
+        let ids = [AuthSettings::address_id(&address)].into();
+        let mut protocol = ConnectionState::new(limits, true, ids);
+        protocol.set_flow_limits(self.limits);
+        if let Some(extensions) = &self.clickhouse {
+            protocol.enable_clickhouse_extensions(extensions.clone());
+            protocol.mark_as_clickhouse();
+        }
+        let client = ClientId(
+            u32::try_from(self.connections.vacant_key()).expect("the slot index fits in u32"),
+        );
+        self.connections.insert(Some(ClientConnection {
+            state: SharedState::new(client, SimSocket::new(conn), protocol),
+            task: Task::ReadingHandshake,
+        }));
+        self.by_conn.insert(conn, client);
+    }
+
+    fn open_connections(&self) -> impl Iterator<Item = &ClientConnection> {
+        self.connections
+            .iter()
+            .filter_map(|(_, slot)| slot.as_ref())
+    }
+
+    /// Schedules a poll of a connection, and returns its state unless it is closed.
+    fn notify(&mut self, client: ClientId) -> Option<&mut SharedState> {
+        let connection = self
+            .connections
+            .get_mut(slot_for_client(client))?
+            .as_mut()?;
+        self.ready.insert(client);
+        Some(&mut connection.state)
+    }
+
+    /// Like [`Self::notify`], with a wake-up from the core.
+    fn wake(&mut self, client: ClientId) -> Option<&mut SharedState> {
+        let state = self.notify(client)?;
+        state.is_woken = true;
+        Some(state)
+    }
+
+    /// Schedules a poll of a connection, because of its timer or its socket.
+    pub(crate) fn on_ready(&mut self, conn: ConnId) {
+        self.ready.extend(self.by_conn.get(&conn));
+    }
+
+    pub(crate) fn on_segment(&mut self, now: i64, conn: ConnId, segment: TcpSegment) {
+        if let Some(state) = self.notify(self.by_conn[&conn]) {
+            state.arrivals.record(now);
+            state.socket.on_segment(segment);
+        }
+    }
+
+    /// Closes a connection whose connect request has not arrived.
+    pub(crate) fn on_handshake_timeout(&mut self, env: &mut SimEnv, conn: ConnId) {
+        if let Some(&client) = self.by_conn.get(&conn)
+            && let Some(ClientConnection {
+                task: Task::ReadingHandshake,
+                ..
+            }) = self.connections[slot_for_client(client)]
+        {
+            self.remove(env, client);
+        }
+    }
+
+    /// Runs the tasks that may be able to make progress.
+    pub(crate) fn poll_tasks(
+        &mut self,
+        env: &mut SimEnv,
+        database: &mut Database,
+        is_core_busy: bool,
+        inputs: &mut Vec<CoreInput>,
+    ) {
+        let mut ready = std::mem::take(&mut self.ready);
+        let queued = self.open_connections().filter(|connection| {
+            connection
+                .stepped_read()
+                .is_some_and(SteppedRead::awaits_core)
+        });
+        ready.extend(queued.map(|connection| connection.state.client));
+        for client in ready {
+            let Some(Some(ClientConnection { state, task })) =
+                self.connections.get_mut(slot_for_client(client))
+            else {
+                continue;
+            };
+            let now_ms = self.clock.read_at(env.now).monotonic_ms;
+            state.conditions = Conditions {
+                now_ms,
+                has_memory: self.no_memory_until <= env.now,
+            };
+            let mut cx = TaskContext {
+                has_rate_limit: env.now < self.rate_limit_until,
+                env,
+                process: self.process,
+                clock: self.clock,
+                database,
+                inputs,
+                auth: &self.auth,
+                limits: self.limits,
+                is_core_busy,
+            };
+            let result = task.poll(&mut cx, state);
+            if std::mem::take(&mut state.is_renewed)
+                && let Some(session) = state.session
+            {
+                self.touches.insert(session, now_ms);
+                self.has_urgent_activity |=
+                    state.lease().is_some_and(|lease| lease.is_urgent(now_ms));
+            }
+            if result.is_err() {
+                inputs.extend(self.remove(env, client));
+            }
+        }
+    }
+
+    /// Closes a connection's socket. Returns the core's input, if the core knows the connection.
+    fn remove(&mut self, env: &mut SimEnv, client: ClientId) -> Option<CoreInput> {
+        let ClientConnection { state, task } = self.connections[slot_for_client(client)].take()?;
+        env.close(state.socket.conn, 1);
+        self.by_conn.remove(&state.socket.conn);
+        if matches!(task, Task::ReadingHandshake) {
+            self.release_client_id(client);
+            return None;
+        }
+        Some(CoreInput::Disconnected { client })
+    }
+
+    /// Returns whether a large read is in progress, during which the core gets no input.
+    pub(crate) fn blocks_core(&self) -> bool {
+        self.open_connections()
+            .filter_map(ClientConnection::stepped_read)
+            .any(SteppedRead::blocks_core)
+    }
+
+    /// Makes all connections retry their reads.
+    pub(crate) fn wake_all(&mut self) {
+        for client in Vec::from_iter(self.by_conn.values().copied()) {
+            self.wake(client);
+        }
+    }
+
+    /// Finds an open connection of `session` whose client is active.
+    pub(crate) fn active_client(&self, session: SessionId, now: i64) -> Option<ActiveClient> {
+        let mut states = self.open_connections().map(|connection| &connection.state);
+        let state = states.find(|state| {
+            state.session == Some(session) && !state.is_closing && state.socket.has_client()
+        })?;
+        if state.processed.is_steady(now, state.timeout_ms) {
+            return Some(ActiveClient::Served);
+        }
+        let is_backed_up =
+            !state.socket.unsent.is_empty() && state.arrivals.is_steady(now, state.timeout_ms);
+        is_backed_up.then_some(ActiveClient::BackedUp)
+    }
+
+    pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], response_count: usize) {
+        if let Some(state) = self.wake(client) {
+            if !state.is_closing {
+                state.queue.extend_from_slice(frames);
+            }
+            state.in_core -= response_count;
+        }
+    }
+
+    /// Returns the time at which the connect request was received, unless the connection is closed.
+    pub(crate) fn on_session_established(
+        &mut self,
+        client: ClientId,
+        session: SessionId,
+        timeout_ms: i32,
+        frame: &[u8],
+    ) -> Option<i64> {
+        self.send(client, frame, 0);
+        let state = self.wake(client)?;
+        state.timeout_ms = timeout_ms;
+        state.session = Some(session);
+        state.processed.last
+    }
+
+    pub(crate) fn on_confirmed(&mut self, client: ClientId, at_ms: MonotonicMs) {
+        if let Some(state) = self.notify(client) {
+            state.confirmed_ms = Some(at_ms);
+        }
+    }
+
+    pub(crate) fn set_awaits_predecessor(&mut self, client: ClientId, awaits_predecessor: bool) {
+        if let Some(state) = self.wake(client) {
+            state.awaits_predecessor = awaits_predecessor;
+        }
+    }
+
+    pub(crate) fn close(&mut self, client: ClientId) {
+        if let Some(state) = self.wake(client) {
+            state.is_closing = true;
+        }
+    }
+
+    pub(crate) fn mark_aborted(&mut self, client: ClientId) {
+        if let Some(state) = self.notify(client) {
+            state.is_aborted = true;
+        }
+    }
+
+    pub(crate) fn release_client_id(&mut self, client: ClientId) {
+        self.connections.try_remove(slot_for_client(client));
+    }
+}
+
+fn slot_for_client(client: ClientId) -> usize {
+    usize::try_from(client.0).expect("a client ID fits in usize")
+}

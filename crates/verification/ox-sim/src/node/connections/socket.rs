@@ -1,0 +1,92 @@
+//! The server's side of a client's socket, with its receive and send buffers.
+
+use crate::env::SimEnv;
+use crate::net::{ConnId, TcpSegment};
+use crate::preset::LOW_SOCKET_BUFFER_BYTES;
+
+/// The connection has ended, and sends nothing more.
+pub(super) struct Disconnect;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RemoteState {
+    Open,
+    Closed,
+    Reset,
+}
+
+pub(super) struct SimSocket {
+    pub(super) conn: ConnId,
+    remote: RemoteState,
+    /// The bytes that have arrived, and that the server has not read.
+    input: Vec<u8>,
+    /// The output that the network has not accepted.
+    pub(super) unsent: Vec<u8>,
+}
+
+impl SimSocket {
+    pub(super) fn new(conn: ConnId) -> Self {
+        Self {
+            conn,
+            remote: RemoteState::Open,
+            input: Vec::new(),
+            unsent: Vec::new(),
+        }
+    }
+
+    pub(super) fn on_segment(&mut self, segment: TcpSegment) {
+        match segment {
+            _ if self.remote == RemoteState::Reset => {}
+            TcpSegment::Bytes(mut bytes) => self.input.append(&mut bytes),
+            TcpSegment::End => self.remote = RemoteState::Closed,
+            TcpSegment::Reset => self.remote = RemoteState::Reset,
+        }
+    }
+
+    pub(super) fn has_client(&self) -> bool {
+        self.remote == RemoteState::Open
+    }
+
+    pub(super) fn is_readable(&self) -> bool {
+        !self.input.is_empty() || !self.has_client()
+    }
+
+    /// Reads at most `limit` bytes. Only a read reveals that the client has closed the connection.
+    pub(super) fn read(&mut self, limit: usize) -> Result<Vec<u8>, Disconnect> {
+        if self.input.is_empty() && !self.has_client() {
+            return Err(Disconnect);
+        }
+        Ok(self.input.drain(..limit.min(self.input.len())).collect())
+    }
+
+    fn room(&self, env: &SimEnv) -> usize {
+        if env.setup.low_limits {
+            LOW_SOCKET_BUFFER_BYTES - env.net.bytes_to_client(self.conn)
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// Returns whether a write would make progress or fail.
+    pub(super) fn is_writable(&self, env: &SimEnv) -> bool {
+        self.remote == RemoteState::Reset || 0 < self.room(env)
+    }
+
+    /// Sends as much as the network accepts. If output remains, the connection is polled once there is
+    /// room.
+    pub(super) fn write(&mut self, env: &mut SimEnv) -> Result<(), Disconnect> {
+        if self.unsent.is_empty() {
+            return Ok(());
+        }
+        if self.remote == RemoteState::Reset {
+            return Err(Disconnect);
+        }
+        let count = self.unsent.len().min(self.room(env));
+        if 0 < count {
+            env.send(self.conn, 1, self.unsent.drain(..count).collect());
+        }
+        if !self.unsent.is_empty() {
+            env.net.notify_when_writable(self.conn);
+        }
+        Ok(())
+    }
+}

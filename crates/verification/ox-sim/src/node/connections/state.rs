@@ -1,0 +1,149 @@
+//! The state that a connection's task shares with the core, as `ConnectionFlow` sees it.
+
+use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
+use ox_replica::{ConnectionDriver, ConnectionState, SessionLease};
+use ox_session::ClientId;
+
+use super::checks::ActivityLog;
+use super::socket::SimSocket;
+
+/// The server's time and memory while a task runs.
+#[derive(Clone, Copy)]
+pub(super) struct Conditions {
+    pub(super) now_ms: MonotonicMs,
+    pub(super) has_memory: bool,
+}
+
+pub(super) struct SharedState {
+    pub(super) client: ClientId,
+    pub(super) socket: SimSocket,
+    pub(super) protocol: ConnectionState,
+    pub(super) conditions: Conditions,
+    pub(super) session: Option<SessionId>,
+    pub(super) timeout_ms: i32,
+    pub(super) in_core: usize,
+    /// The output that has not reached the socket's buffer.
+    pub(super) queue: Vec<u8>,
+    pub(super) is_woken: bool,
+    pub(super) is_closing: bool,
+    /// Whether withheld output is dropped when the connection closes.
+    pub(super) is_aborted: bool,
+    pub(super) awaits_predecessor: bool,
+    /// When the rate limit lets the received requests run.
+    pub(super) due_ms: MonotonicMs,
+    /// The latest renewal, and whether it has yet to be collected for the core.
+    pub(super) active_ms: MonotonicMs,
+    pub(super) is_renewed: bool,
+    /// The latest renewal that a quorum has confirmed, if the session needs a lease.
+    pub(super) confirmed_ms: Option<MonotonicMs>,
+    /// When the client's requests were processed.
+    pub(super) processed: ActivityLog,
+    /// When its bytes arrived.
+    pub(super) arrivals: ActivityLog,
+}
+
+impl SharedState {
+    pub(super) fn new(client: ClientId, socket: SimSocket, protocol: ConnectionState) -> Self {
+        Self {
+            client,
+            socket,
+            protocol,
+            conditions: Conditions {
+                now_ms: MonotonicMs::START,
+                has_memory: true,
+            },
+            session: None,
+            timeout_ms: 0,
+            in_core: 0,
+            queue: Vec::new(),
+            is_woken: false,
+            is_closing: false,
+            is_aborted: false,
+            awaits_predecessor: false,
+            due_ms: MonotonicMs::START,
+            active_ms: MonotonicMs::START,
+            is_renewed: false,
+            confirmed_ms: None,
+            processed: ActivityLog::default(),
+            arrivals: ActivityLog::default(),
+        }
+    }
+
+    pub(super) fn lease(&self) -> Option<SessionLease> {
+        Some(SessionLease {
+            confirmed_ms: self.confirmed_ms?,
+            timeout_ms: self.timeout_ms,
+        })
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        self.queue.len() + self.socket.unsent.len()
+    }
+}
+
+impl ConnectionDriver for SharedState {
+    fn protocol(&mut self) -> &mut ConnectionState {
+        &mut self.protocol
+    }
+
+    fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    fn awaits_predecessor(&self) -> bool {
+        self.awaits_predecessor
+    }
+
+    fn is_rate_limited(&self) -> bool {
+        self.conditions.now_ms < self.due_ms
+    }
+
+    fn withholds_output(&self) -> bool {
+        self.lease()
+            .is_some_and(|lease| lease.withholds_output(self.active_ms, || self.conditions.now_ms))
+    }
+
+    fn requests_in_flight(&self) -> usize {
+        self.in_core
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.queue.len()
+    }
+
+    fn buffered_bytes(&self) -> usize {
+        self.socket.unsent.len()
+    }
+
+    fn is_writing(&self) -> bool {
+        !self.socket.unsent.is_empty()
+    }
+
+    /// Simulated clients do not compress their requests.
+    fn has_large_block(&self) -> bool {
+        false
+    }
+
+    fn has_response_memory(&self) -> bool {
+        self.conditions.has_memory
+    }
+
+    fn has_pipeline_memory(&self) -> bool {
+        self.conditions.has_memory
+    }
+
+    /// Every request that takes several reads counts as large.
+    fn reserve_request_memory(&mut self) -> bool {
+        self.conditions.has_memory || self.protocol.partial_packet().is_empty()
+    }
+
+    fn renew_session(&mut self) {
+        self.active_ms = self.conditions.now_ms;
+        self.is_renewed = true;
+    }
+
+    fn begin_closing(&mut self) {
+        self.is_closing = true;
+    }
+}

@@ -1,0 +1,164 @@
+//! The life of a connection: its handshake, its session and its last output.
+
+use std::time::Duration;
+
+use ox_replica::{
+    AuthSettings, ConnectionDriver as _, CoreInput, Database, FlowLimits, LINGER_TIMEOUT,
+    leased_linger_timeout,
+};
+
+use super::driver::FlowDriver;
+use super::socket::Disconnect;
+use super::state::SharedState;
+use crate::clock::SimClock;
+use crate::env::SimEnv;
+use crate::paths::CodePath;
+use crate::queue::{ProcessEvent, ProcessId};
+
+/// What a task borrows from its server while it runs.
+pub(super) struct TaskContext<'a> {
+    pub(super) env: &'a mut SimEnv,
+    pub(super) process: ProcessId,
+    pub(super) clock: SimClock,
+    pub(super) database: &'a mut Database,
+    pub(super) inputs: &'a mut Vec<CoreInput>,
+    pub(super) auth: &'a AuthSettings,
+    pub(super) limits: &'a FlowLimits,
+    /// Whether the core is in a turn or waits for one, so that no large read can begin.
+    pub(super) is_core_busy: bool,
+    pub(super) has_rate_limit: bool,
+}
+
+impl TaskContext<'_> {
+    pub(super) fn count(&mut self, path: CodePath) {
+        self.env.count_path(self.process.node_index, path);
+    }
+
+    /// Returns the virtual time after `duration`.
+    pub(super) fn after(&self, duration: Duration) -> i64 {
+        self.env.now
+            + self
+                .clock
+                .to_virtual_micros(i64::try_from(duration.as_millis()).expect("short"))
+    }
+
+    /// Polls the connection at `time`, and returns that time.
+    pub(super) fn set_timer(&mut self, state: &SharedState, time: i64) -> i64 {
+        self.process.schedule(
+            &mut self.env.queue,
+            time,
+            ProcessEvent::Connection(state.socket.conn),
+        );
+        time
+    }
+}
+
+pub(super) enum Task {
+    ReadingHandshake,
+    AwaitingSession,
+    Serving(Box<FlowDriver>),
+    /// The last output is being sent. A slow client with a lease is reset after `leased_linger`.
+    Closing {
+        deadline: i64,
+        leased_linger: Option<Duration>,
+    },
+}
+
+impl Task {
+    /// Runs until the task must wait. A poll without a reason changes nothing.
+    pub(super) fn poll(
+        &mut self,
+        cx: &mut TaskContext<'_>,
+        state: &mut SharedState,
+    ) -> Result<(), Disconnect> {
+        loop {
+            match self {
+                &mut Self::Closing {
+                    deadline,
+                    leased_linger,
+                } => return send_last_output(cx, state, deadline, leased_linger),
+                _ if state.is_closing => *self = begin_closing(cx, state)?,
+                Self::ReadingHandshake => {
+                    buffer_early_input(state)?;
+                    let Some(request) = state.protocol.connect_request().map_err(|_| Disconnect)?
+                    else {
+                        return Ok(());
+                    };
+                    state.processed.record(cx.env.now);
+                    cx.inputs.push(CoreInput::Connect {
+                        client: state.client,
+                        ids: state.protocol.identities().clone(),
+                        request,
+                    });
+                    *self = Self::AwaitingSession;
+                }
+                Self::AwaitingSession => {
+                    let Some(session) = state.session else {
+                        return buffer_early_input(state);
+                    };
+                    *self = Self::Serving(Box::new(FlowDriver::new(cx, state, session)?));
+                }
+                Self::Serving(driver) => {
+                    driver.run(cx, state)?;
+                    if !state.is_closing {
+                        return Ok(());
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn buffer_early_input(state: &mut SharedState) -> Result<(), Disconnect> {
+    let bytes = state.socket.read(usize::MAX)?;
+    state.protocol.buffer_bytes_before_session(&bytes);
+    Ok(())
+}
+
+fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Task, Disconnect> {
+    state.socket.unsent.append(&mut state.queue);
+    if state.is_aborted && state.withholds_output() {
+        cx.count(CodePath::DroppedOutput);
+        state.socket.unsent.clear();
+    }
+    state.socket.write(cx.env)?;
+    let original_ms = state
+        .session
+        .and_then(|session| cx.database.sessions.get(&session));
+    let leased_linger = original_ms.map(|&ms| leased_linger_timeout(ms.min(state.timeout_ms)));
+    let deadline = cx.after(leased_linger.unwrap_or(LINGER_TIMEOUT));
+    if state.is_writing() {
+        cx.set_timer(state, deadline);
+    }
+    Ok(Task::Closing {
+        deadline,
+        leased_linger,
+    })
+}
+
+fn send_last_output(
+    cx: &mut TaskContext<'_>,
+    state: &mut SharedState,
+    deadline: i64,
+    leased_linger: Option<Duration>,
+) -> Result<(), Disconnect> {
+    state.socket.write(cx.env)?;
+    if state.is_writing() && cx.env.now < deadline {
+        return Ok(());
+    }
+    if let Some(linger) = leased_linger
+        && 0 < cx.env.net.bytes_to_client(state.socket.conn)
+    {
+        let at = if state.is_writing() {
+            cx.env.now
+        } else {
+            cx.after(linger)
+        };
+        cx.process.schedule(
+            &mut cx.env.queue,
+            at,
+            ProcessEvent::Linger(state.socket.conn),
+        );
+    }
+    Err(Disconnect)
+}

@@ -1,0 +1,82 @@
+//! The code paths that only backpressure and large operations reach. Seeds must keep reaching each.
+
+/// A counted code path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(missing_docs, reason = "described by their labels")]
+pub enum CodePath {
+    OutputLimit,
+    SocketFull,
+    InFlightLimit,
+    Turn,
+    Withheld,
+    Predecessor,
+    Blocked,
+    RateLimit,
+    Memory,
+    ListingStep,
+    ListingOverlap,
+    LargeReadStep,
+    ReadAwaitsCore,
+    CoreAwaitsRead,
+    CoreStep,
+    LeaseEnforced,
+    DroppedOutput,
+    LingerReset,
+    Restore,
+    RestoreServed,
+}
+
+impl CodePath {
+    /// All paths.
+    pub const ALL: [Self; 20] = [
+        Self::OutputLimit,
+        Self::SocketFull,
+        Self::InFlightLimit,
+        Self::Turn,
+        Self::Withheld,
+        Self::Predecessor,
+        Self::Blocked,
+        Self::RateLimit,
+        Self::Memory,
+        Self::ListingStep,
+        Self::ListingOverlap,
+        Self::LargeReadStep,
+        Self::ReadAwaitsCore,
+        Self::CoreAwaitsRead,
+        Self::CoreStep,
+        Self::LeaseEnforced,
+        Self::DroppedOutput,
+        Self::LingerReset,
+        Self::Restore,
+        Self::RestoreServed,
+    ];
+
+    /// The number of small seeds that are expected to reach every path.
+    pub const SUFFICIENT_SEEDS: u64 = 100;
+
+    /// Returns the path's name in traces and in [`SimulationResult::fault_counts`](crate::SimulationResult::fault_counts).
+    pub fn label(self) -> &'static str {
+        match self {
+            Self::OutputLimit => "output limit reached",
+            Self::SocketFull => "socket buffer full",
+            Self::InFlightLimit => "request limit reached",
+            Self::Turn => "turn awaited",
+            Self::Withheld => "output withheld",
+            Self::Predecessor => "earlier connection awaited",
+            Self::Blocked => "reads blocked",
+            Self::RateLimit => "rate limit awaited",
+            Self::Memory => "memory awaited",
+            Self::ListingStep => "listing interrupted",
+            Self::ListingOverlap => "write during a listing",
+            Self::LargeReadStep => "large read interrupted",
+            Self::ReadAwaitsCore => "large read waits for the core",
+            Self::CoreAwaitsRead => "core waits for a large read",
+            Self::CoreStep => "core turn interrupted",
+            Self::LeaseEnforced => "lease enforced by a busy core",
+            Self::DroppedOutput => "final output dropped",
+            Self::LingerReset => "slow client reset",
+            Self::Restore => "snapshot restored",
+            Self::RestoreServed => "restored tree served",
+        }
+    }
+}
