@@ -5,6 +5,7 @@
 //! `ZooKeeperServer.takeSnapshot`; storage.md 7.3.
 
 use std::fs::File;
+use std::path::Path;
 
 use ox_proto::Zxid;
 use ox_state::{Database, DatabaseState};
@@ -69,12 +70,14 @@ impl IncrementalSnapshot {
     /// Begins a copy of a snapshot that is being restored, and creates its temporary file.
     pub(crate) fn begin_restore(
         dirs: &DataDirs,
+        source: &Path,
         compression: SnapshotCompression,
         database: &Database,
     ) -> Result<Self, SnapshotError> {
         let mut image = Self::begin(dirs, compression, database);
         image.file = Some(SnapshotWriter::create_for_restore(
             dirs,
+            source,
             image.zxid,
             compression,
         )?);

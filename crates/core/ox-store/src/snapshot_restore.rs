@@ -39,6 +39,7 @@ pub struct ReplacementSnapshot {
 
 impl ReplacementSnapshot {
     /// Loads the snapshot at `path`, in any compression format, and writes a temporary copy.
+    /// Replacements that exist at the same time must be read from different file names.
     pub fn read(
         dirs: &DataDirs,
         settings: &StoreSettings,
@@ -60,8 +61,9 @@ impl ReplacementSnapshot {
                  of the changes up to zxid {last}"
             );
         }
-        let mut image = IncrementalSnapshot::begin_restore(dirs, settings.compression, &database)
-            .map_err(ReplacementError::Copy)?;
+        let mut image =
+            IncrementalSnapshot::begin_restore(dirs, path, settings.compression, &database)
+                .map_err(ReplacementError::Copy)?;
         loop {
             image
                 .write_buffered_chunk()

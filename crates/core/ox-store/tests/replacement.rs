@@ -50,10 +50,15 @@ fn restored_snapshot_replaces_the_history_with_any_compression() {
         image.finish().unwrap();
         let replacement = ReplacementSnapshot::read(&to, &settings, &snapshot).unwrap();
         assert_eq!(replacement.last_zxid(), Zxid(9));
-        assert_eq!(
-            list_data_file_names(&to),
-            ["snapshot.0", "tmp.snapshot.restore.9"]
+        let copy = format!(
+            "tmp.snapshot.from.{}",
+            snapshot.file_name().unwrap().display()
         );
+        assert_eq!(list_data_file_names(&to), ["snapshot.0", &copy]);
+        // Another upload of the same snapshot is abandoned.
+        let upload = root.path().join("upload");
+        fs::copy(&snapshot, &upload).unwrap();
+        drop(ReplacementSnapshot::read(&to, &settings, &upload).unwrap());
         // The server abandons a snapshot of its own with the same zxid.
         IncrementalSnapshot::begin(&to, settings.compression, &database)
             .write_buffered_chunk()

@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -85,14 +85,16 @@ impl SnapshotWriter {
         Self::create_named(dirs, zxid, compression, &temporary_name)
     }
 
-    /// Like [`Self::create`], for a snapshot that is being restored. The server may meanwhile write its own
-    /// snapshot with the same zxid, so the temporary file has a different name.
+    /// Like [`Self::create`], for a snapshot that is being restored from `source`. Other snapshots with the
+    /// same zxid may be written meanwhile, so the temporary file is named after `source`.
     pub fn create_for_restore(
         dirs: &DataDirs,
+        source: &Path,
         zxid: Zxid,
         compression: SnapshotCompression,
     ) -> Result<Self, SnapshotError> {
-        let temporary_name = format!("{TEMPORARY_PREFIX}restore.{:x}", zxid.0);
+        let source = source.file_name().unwrap_or_default().display();
+        let temporary_name = format!("{TEMPORARY_PREFIX}from.{source}");
         Self::create_named(dirs, zxid, compression, &temporary_name)
     }
 

@@ -6,6 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use hyper::StatusCode;
@@ -15,9 +16,12 @@ use tokio_util::task::TaskTracker;
 use super::error::CommandError;
 use crate::http::RequestBody;
 
-/// The name of the temporary upload file. It has the prefix of temporary snapshots, so that startup
-/// deletes it after a crash.
-const UPLOAD_FILE_NAME: &str = "tmp.snapshot.upload";
+/// The start of an upload's file name. It has the prefix of temporary snapshots, so that startup
+/// deletes the file after a crash.
+const UPLOAD_FILE_PREFIX: &str = "tmp.snapshot.upload.";
+
+/// Numbers the uploads, because the threads of an abandoned request may still be using its files.
+static NEXT_UPLOAD: AtomicU64 = AtomicU64::new(1);
 
 /// The disk space to keep free during an upload, in bytes, because a failed transaction log write
 /// would stop the server.
@@ -37,7 +41,8 @@ impl UploadedFile {
         dir: &Path,
         mut body: RequestBody,
     ) -> Result<Self, CommandError> {
-        let path = dir.join(UPLOAD_FILE_NAME);
+        let number = NEXT_UPLOAD.fetch_add(1, Ordering::Relaxed);
+        let path = dir.join(format!("{UPLOAD_FILE_PREFIX}{number}"));
         let (chunks, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let declared = body.declared_length();
         let writing = tasks.spawn_blocking(move || write_upload_file(path, declared, receiver));
