@@ -1,7 +1,10 @@
 //! Restores a snapshot on the leader while clients are connected.
 //!
-//! Every invariant applies until the snapshot is stored, even if the followers elect another leader
-//! meanwhile. If the restoring member leads the next epoch, all members must serve the restored tree.
+//! The invariants that are checked after each event apply until the snapshot is stored, even if the
+//! followers elect another leader meanwhile. If the restoring member leads the next epoch, all members
+//! must serve the restored tree. The clients' history has been checked before, and is not checked again.
+
+use ox_proto::Stat;
 
 use super::Simulation;
 use crate::node::ServerProcess;
@@ -26,6 +29,7 @@ impl Simulation {
         let path = self
             .running(leader)
             .download_snapshot(&self.nodes[leader].disk)?;
+        let expected = self.persistent_znodes(leader);
         self.env.stable_from = i64::MAX;
         self.write_after_snapshot()?;
         self.run_until_or_timeout(TIMEOUT_US, |world| world.running(leader).can_restore())?;
@@ -57,17 +61,23 @@ impl Simulation {
                 self.describe_state()
             ));
         }
-        if self
-            .running(leader)
-            .database()
-            .tree
-            .get_node(LATER_ZNODE)
-            .is_some()
-        {
-            return Err(format!("the restore did not remove {LATER_ZNODE}"));
+        let found = self.persistent_znodes(leader);
+        if found != expected {
+            return Err(format!(
+                "the restored tree has {found:?} instead of {expected:?}"
+            ));
         }
         self.env.count_path(leader, CodePath::RestoreServed);
         Ok(())
+    }
+
+    /// Returns the czxid and mzxid of the workload's top-level znodes, unless an expiry can delete them.
+    fn persistent_znodes(&self, node_index: usize) -> [Option<(i64, i64)>; 4] {
+        let tree = &self.running(node_index).database().tree;
+        ["/d0", "/d1", "/q", LATER_ZNODE].map(|path| {
+            let stat: Stat = tree.get_node(path)?.stat();
+            (stat.ephemeral_owner == 0).then_some((stat.czxid, stat.mzxid))
+        })
     }
 
     fn running(&self, node_index: usize) -> &ServerProcess {
@@ -86,6 +96,11 @@ impl Simulation {
                 mode,
             };
             for op in [
+                ClientOp::Set {
+                    path: "/q".to_owned(),
+                    data: String::new(),
+                    version: -1,
+                },
                 create(LATER_ZNODE.to_owned(), ZnodeMode::Persistent),
                 create(format!("{LATER_ZNODE}/{client}"), ZnodeMode::Ephemeral),
                 ClientOp::Children {
