@@ -189,10 +189,14 @@ compat-failover: build test-programs ## measure the effect of leader changes on 
 
 .PHONY: compat-degraded
 compat-degraded: SCHEDULES := 100
-compat-degraded: quick test-programs ## compare Oxkeeper with Apache under the same network, pause, disk and DNS faults (needs root); SCHEDULES=100, FIRST=1
-	compat-tests/fetch.sh --basic
+compat-degraded: OX_LANES ?= 4
+compat-degraded: $(if $(OXKEEPER_BIN),,quick) test-programs
+compat-degraded: ## compare Oxkeeper with Apache under the same network, pause, disk and DNS faults (needs root); ONLY=situation_burst, SCHEDULES=100, FIRST=1, OXKEEPER_BIN=<file>
+	compat-tests/fetch.sh --basic failover
+	@echo "| Situation | Server | Group | Library | Holders | Lost locks | Lost sessions | Abandoned | Overlaps | Longest overlap, s | Longest disconnect, s |"
 	@echo "| Seed | Ensemble | Load | Fault | Server | Disconnects | Expired | Failed | Write stall, s | Read stall, s | Snapshots | Peak MiB | Disk MiB |"
-	OXKEEPER_BIN=$(QUICK) OX_SCHEDULES=$(SCHEDULES) OX_FIRST_SCHEDULE=$(FIRST) $(RUN_SUITES) degraded::schedule
+	OXKEEPER_BIN=$(abspath $(or $(OXKEEPER_BIN),$(QUICK))) OX_SITUATIONS=yes OX_SCHEDULES=$(SCHEDULES) OX_FIRST_SCHEDULE=$(FIRST) \
+	    $(RUN_SUITES) $(addprefix degraded::,$(or $(ONLY),situation schedule))
 
 .PHONY: compat-aged
 compat-aged: SEEDS := 100

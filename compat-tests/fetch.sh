@@ -167,10 +167,20 @@ c_secure_build() { # folder
     cp "$client"/include/*.h "$client"/generated/*.h "$1/include"
 }
 
+suites() { # names
+    for suite in "$@"; do
+        # shellcheck source=/dev/null # one of fetch/*.sh
+        . "$here/fetch/$suite.sh"
+    done
+}
+
 jars "Apache ZooKeeper" 3.10.0 pom-3.10.xml jars-3.10.0
 jars "Apache's AdminServer" 12.1.12 pom-admin.xml jars-admin jetty.version
 venv
-[ "${1:-}" != --basic ] || exit "$fetch_status"
+if [ "${1:-}" = --basic ]; then
+    suites "${@:2}"
+    exit "$fetch_status"
+fi
 
 for version in 3.9.7 3.9.6 3.9.5 3.8.6 3.8.0; do
     jars "Apache ZooKeeper" $version pom-${version%.*}.xml jars-$version
@@ -193,8 +203,5 @@ for script in "$here"/fetch/gate/*.sh; do
     # shellcheck source=/dev/null # what one suite of `make test-full` needs
     . "$script"
 done
-for suite in "$@"; do
-    # shellcheck source=/dev/null # one of fetch/*.sh
-    . "$here/fetch/$suite.sh"
-done
+suites "$@"
 exit "$fetch_status"

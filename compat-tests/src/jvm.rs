@@ -72,7 +72,7 @@ pub fn prepare_class_archive_for(jars: &str) {
 }
 
 /// Compiles Java sources with these `javac` options, and returns the directory of the classes.
-pub(crate) fn compile_once(options: &[&str], sources: &[PathBuf]) -> Result<PathBuf, SkipReason> {
+pub fn compile_once(options: &[&str], sources: &[PathBuf]) -> Result<PathBuf, SkipReason> {
     cache::require_command("javac")?;
     let read = |source| fs::read(source).expect("read the source file");
     let texts: Vec<_> = sources.iter().map(read).collect();

@@ -72,6 +72,18 @@ pub fn compile_java_sources(
     Ok(format!("{}:{jars}", classes.display()))
 }
 
+/// Returns a command that builds a program with go-zookeeper/zk. The caller adds the paths of the
+/// program and its source file.
+pub fn go_build_command() -> Result<Command, SkipReason> {
+    cache::require_command("go")?;
+    let mut go = Command::new("go");
+    go.current_dir(driver_source_path("go"));
+    go.env("GOMODCACHE", cache::client_dir("go")?);
+    go.env("GOPROXY", "off").env("GOFLAGS", "-buildvcs=false");
+    go.args(["build", "-o"]);
+    Ok(go)
+}
+
 /// Finds the architecture-specific directory of a C client library.
 #[track_caller]
 pub fn find_c_library_dir(root: &Path, library: &str) -> PathBuf {

@@ -14,7 +14,7 @@ use compat_tests::cache;
 use compat_tests::ensemble::ENSEMBLE_TIMEOUT;
 use compat_tests::programs::{
     ClientProgram, assert_succeeds, command_with_timeout, compile_java_sources, driver_source_path,
-    find_c_library_dir, java_client_name, java_command, kazoo_command,
+    find_c_library_dir, go_build_command, java_client_name, java_command, kazoo_command,
 };
 use compat_tests::suite::SkipReason;
 
@@ -125,13 +125,11 @@ fn build_c(work_dir: &Path) -> Result<Command, SkipReason> {
 }
 
 fn build_go(work_dir: &Path) -> Result<Command, SkipReason> {
-    cache::require_command("go")?;
     let program = work_dir.join("go-load");
-    let mut go = Command::new("go");
-    go.current_dir(driver_source_path("go"));
-    go.env("GOMODCACHE", cache::client_dir("go")?);
-    go.env("GOPROXY", "off").env("GOFLAGS", "-buildvcs=false");
-    go.args(["build", "-o"]).arg(&program);
-    assert_succeeds(go.arg(driver_source_path("failover/load.go")));
+    assert_succeeds(
+        go_build_command()?
+            .arg(&program)
+            .arg(driver_source_path("failover/load.go")),
+    );
     Ok(command_with_timeout(RUN_TIMEOUT, program))
 }

@@ -15,10 +15,11 @@ pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
     let runner = "../../../compat-tests/drivers/app-suites";
+    let holders = "../../../compat-tests/drivers/degraded";
     for args in [
-        &["ruff", "check", "--no-cache", runner][..],
-        &["ruff", "format", "--no-cache", "--diff", runner],
-        &["mypy", "--strict", runner],
+        &["ruff", "check", "--no-cache", runner, holders][..],
+        &["ruff", "format", "--no-cache", "--diff", runner, holders],
+        &["mypy", "--strict", runner, holders],
         &[
             "ruff",
             "check",

@@ -30,6 +30,15 @@ pub(super) struct Progress {
     pub(super) is_over: AtomicBool,
 }
 
+/// Ends the clients' threads, also after a panic.
+pub(super) struct EndOfRun<'a>(pub(super) &'a Progress);
+
+impl Drop for EndOfRun<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
+
 pub(super) struct ObservedClient<'a> {
     pub(super) members: &'a [SocketAddr],
     pub(super) first_member: SocketAddr,

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use compat_tests::suite::SkipReason;
 
+use super::known::Differences;
+
 /// What one client, or several together, have experienced.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ClientOutcome {
@@ -28,18 +30,9 @@ impl ClientOutcome {
         }
     }
 
-    /// Shortens the stalls of one client by `allowance` if it had to reconnect.
-    fn without_move(mut self, allowance: Duration) -> Self {
-        if self.disconnects > 0 {
-            self.longest_stall = self.longest_stall.saturating_sub(allowance);
-            self.longest_read_stall = self.longest_read_stall.saturating_sub(allowance);
-        }
-        self
-    }
-
-    /// Returns the first measure that exceeds `reference` by more than the noise margin: a quarter,
+    /// Returns the measures that exceed `reference` by more than the noise margin: a quarter,
     /// plus one for a count or one second for a stall.
-    pub(super) fn worse_measure(self, reference: Self) -> Option<&'static str> {
+    fn worse_measures(self, reference: Self) -> impl Iterator<Item = &'static str> {
         let exceeds = |own: usize, other: usize| own > other + other / 4 + 1;
         let outlasts =
             |own: Duration, other: Duration| own > other * 5 / 4 + Duration::from_secs(1);
@@ -48,20 +41,20 @@ impl ClientOutcome {
                 "disconnects",
                 exceeds(self.disconnects, reference.disconnects),
             ),
-            ("expired sessions", exceeds(self.expired, reference.expired)),
-            ("failed requests", exceeds(self.failed, reference.failed)),
+            ("expired_sessions", exceeds(self.expired, reference.expired)),
+            ("failed_requests", exceeds(self.failed, reference.failed)),
             (
-                "write stall",
+                "write_stall",
                 outlasts(self.longest_stall, reference.longest_stall),
             ),
             (
-                "read stall",
+                "read_stall",
                 outlasts(self.longest_read_stall, reference.longest_read_stall),
             ),
         ];
         measures
             .into_iter()
-            .find_map(|(name, is_worse)| is_worse.then_some(name))
+            .filter_map(|(name, is_worse)| is_worse.then_some(name))
     }
 }
 
@@ -78,7 +71,7 @@ pub(super) struct Outcome {
 
 impl Outcome {
     /// Returns the total for the sessions whose timeout is at least `shortest`.
-    pub(super) fn total_from(&self, shortest: Duration) -> ClientOutcome {
+    fn total_from(&self, shortest: Duration) -> ClientOutcome {
         let clients = self
             .clients
             .iter()
@@ -87,15 +80,26 @@ impl Outcome {
         outcomes.fold(ClientOutcome::default(), ClientOutcome::merge)
     }
 
-    /// Shortens the stalls of the clients that had to reconnect by `allowance`.
-    pub(super) fn without_moves(mut self, allowance: Duration) -> Self {
-        for (_, outcome) in &mut self.clients {
-            *outcome = outcome.without_move(allowance);
+    /// Returns the measures that are worse than in `reference`. Sessions whose leases outlast
+    /// `interruption` are also compared separately, so that a listed cost of leases cannot hide them.
+    pub(super) fn differences(
+        &self,
+        reference: &Self,
+        interruption: Option<Duration>,
+    ) -> Differences {
+        let measures = self.total().worse_measures(reference.total());
+        let mut differences: Differences = measures.map(str::to_owned).collect();
+        // A lease tolerates an interruption of 0.3 of the session timeout, but may withhold reads earlier.
+        if let Some(shortest) = interruption.map(|duration| duration * 10 / 3) {
+            let mut tolerant = self.total_from(shortest);
+            tolerant.longest_read_stall = Duration::ZERO;
+            let measures = tolerant.worse_measures(reference.total_from(shortest));
+            differences.extend(measures.map(|measure| format!("long_sessions:{measure}")));
         }
-        self
+        differences
     }
 
-    pub(super) fn total(&self) -> ClientOutcome {
+    fn total(&self) -> ClientOutcome {
         self.total_from(Duration::ZERO)
     }
 }
@@ -130,24 +134,30 @@ pub(super) fn comparison_fires_beyond_the_noise_margin() -> Result<(), SkipReaso
     for (own, expected) in [
         (outcome(6, 1, 11, 6), None),
         (outcome(7, 0, 0, 0), Some("disconnects")),
-        (outcome(0, 2, 0, 0), Some("expired sessions")),
-        (outcome(0, 0, 12, 0), Some("failed requests")),
-        (outcome(0, 0, 0, 7), Some("write stall")),
+        (outcome(0, 2, 0, 0), Some("expired_sessions")),
+        (outcome(0, 0, 12, 0), Some("failed_requests")),
+        (outcome(0, 0, 0, 7), Some("write_stall")),
         (
             ClientOutcome {
                 longest_read_stall: Duration::from_secs(2),
                 ..reference
             },
-            Some("read stall"),
+            Some("read_stall"),
         ),
     ] {
-        assert_eq!(own.worse_measure(reference), expected, "{own:?}");
+        assert_eq!(
+            Vec::from_iter(own.worse_measures(reference)),
+            expected.as_slice(),
+            "{own:?}"
+        );
     }
-    let measure = |disconnects, seconds| {
-        let own = outcome(disconnects, 0, 0, seconds).without_move(Duration::from_secs(2));
-        own.worse_measure(reference)
+    let run = |disconnects| Outcome {
+        clients: vec![(Duration::from_secs(10), outcome(disconnects, 0, 0, 0))],
+        ..Outcome::default()
     };
-    assert_eq!(measure(1, 8), None);
-    assert_eq!([measure(1, 9), measure(0, 8)], [Some("write stall"); 2]);
+    let differences =
+        |seconds| Vec::from_iter(run(2).differences(&run(0), Some(Duration::from_secs(seconds))));
+    assert_eq!(differences(4), ["disconnects"]);
+    assert_eq!(differences(3), ["disconnects", "long_sessions:disconnects"]);
     Ok(())
 }

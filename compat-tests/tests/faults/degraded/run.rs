@@ -17,7 +17,7 @@ use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
-use super::client::{ObservedClient, PATH, Progress};
+use super::client::{EndOfRun, ObservedClient, PATH, Progress};
 use super::outcome::Outcome;
 use super::schedule::{Fault, Load, Schedule, Target, Topology};
 
@@ -41,15 +41,6 @@ pub(super) struct Lab {
     network: VirtualNetwork,
 }
 
-/// Ends the clients' threads, also after a panic.
-struct EndOfRun<'a>(&'a Progress);
-
-impl Drop for EndOfRun<'_> {
-    fn drop(&mut self) {
-        self.0.is_over.store(true, Ordering::Relaxed);
-    }
-}
-
 impl Lab {
     pub(super) fn create(schedule: Schedule) -> Result<Self, SkipReason> {
         require_strace()?;
@@ -62,23 +53,14 @@ impl Lab {
         })
     }
 
-    /// Runs the schedule on a new ensemble. `settings` applies to the members that run Oxkeeper.
-    /// The clients' random delays differ with `repeat`.
-    pub(super) fn run(
-        &self,
-        repeat: u64,
-        kind: ServerKind,
-        settings: &[(&str, &str)],
-    ) -> Result<Outcome, SkipReason> {
+    /// Runs the schedule on a new ensemble. The clients' random delays differ with `repeat`.
+    pub(super) fn run(&self, repeat: u64, kind: ServerKind) -> Result<Outcome, SkipReason> {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let hosts = self.network.host_namespaces();
         let names = PrivateHostsFile::create(home.path(), "")?;
         self.add_names(&names);
         let mut ensemble = self.configure(kind, home.path(), &hosts, &names);
         for sid in ensemble.server_ids().into_iter().rev() {
-            for (key, value) in settings.iter().filter(|_| kind == ServerKind::Oxkeeper) {
-                ensemble.set_config_value(sid, key, value);
-            }
             ensemble.start(sid)?;
         }
         ensemble.wait_until_all_serving();

@@ -121,15 +121,6 @@ impl Schedule {
         }
     }
 
-    /// Returns how long it can take to log that a session has left a killed member: the rest of one
-    /// sync, and the next.
-    pub(super) fn move_duration(&self) -> Duration {
-        match self.fault {
-            Fault::Kill(_) => 2 * self.sync_delay,
-            _ => Duration::ZERO,
-        }
-    }
-
     /// Returns the longest interruption between members, if the fault determines it. After a blip,
     /// TCP's backoff can take as long again.
     pub(super) fn longest_interruption(&self) -> Option<Duration> {

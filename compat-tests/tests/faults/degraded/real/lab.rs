@@ -1,0 +1,259 @@
+//! An ensemble on its own network, and the injection of each situation's fault.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::Command;
+use std::thread::{self, sleep};
+use std::time::Duration;
+
+use compat_tests::bulk::{self, BulkClient, Request};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::faults::network::VirtualNetwork;
+use compat_tests::faults::require_root_and_commands;
+use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::jvm::build_fixture_once;
+use compat_tests::programs::{assert_succeeds, driver_source_path};
+use compat_tests::server::ServerKind;
+use compat_tests::suite::{SkipReason, print_line};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use super::situation::{Role, Situation};
+use crate::degraded::client::PATH;
+
+/// The subtree whose changes the watchers receive.
+pub(super) const EVENTS: &str = "/events";
+
+/// The file through which `slow_sync.c` is controlled.
+const SYNC_DELAY_FILE: &str = "sync-delay";
+
+const BURST_WRITERS: usize = 10;
+
+const OUTAGE: LinkConditions = LinkConditions {
+    delay: Duration::ZERO,
+    loss: 1.0,
+    megabits: None,
+};
+
+pub(super) struct Lab {
+    ensemble: Ensemble,
+    /// The running members, indexed by [`Role`].
+    members: Vec<ServerId>,
+    router: PacketRouter,
+    network: VirtualNetwork,
+    _home: TempDir,
+}
+
+impl Lab {
+    /// Starts three members with the timing of `zoo_sample.cfg`.
+    pub(super) fn start(kind: ServerKind, voters: u8) -> Result<Self, SkipReason> {
+        require_root_and_commands(&["cc", "ss"])?;
+        let network = VirtualNetwork::create(voters)?;
+        let router = PacketRouter::start(&network, 0)?;
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        let mut ensemble = EnsembleBuilder::with_voters(&vec![kind; voters.into()])
+            .with_namespaces(network.host_namespaces())
+            .with_config("tickTime", "2000")
+            .with_config("initLimit", "10")
+            .with_config("syncLimit", "5")
+            .write_configs(home.path());
+        let library = build_slow_sync();
+        for sid in [3, 2, 1] {
+            let file = ensemble.home_dir(sid).join(SYNC_DELAY_FILE);
+            ensemble.update_setup(sid, |setup| {
+                setup
+                    .without_config("maxSessionTimeout")
+                    .with_env_var("LD_PRELOAD", &library.to_string_lossy())
+                    .with_env_var("OX_SYNC_DELAY_FILE", &file.to_string_lossy())
+            });
+            ensemble.start(sid)?;
+        }
+        ensemble.wait_until_all_serving();
+        let members = [vec![ensemble.wait_for_leader()], ensemble.learner_ids()].concat();
+        Ok(Self {
+            ensemble,
+            members,
+            router,
+            network,
+            _home: home,
+        })
+    }
+
+    pub(super) fn member(&self, role: Role) -> ServerId {
+        self.members[role as usize]
+    }
+
+    pub(super) fn address(&self, role: Role) -> SocketAddr {
+        self.ensemble.client_address(self.member(role))
+    }
+
+    pub(super) fn running_addresses(&self) -> Vec<SocketAddr> {
+        let members = self.ensemble.active_members().into_iter();
+        members
+            .map(|sid| self.ensemble.client_address(sid))
+            .collect()
+    }
+
+    /// Returns when the fault is over, and the surviving members serve.
+    pub(super) fn inject(&mut self, situation: Situation) {
+        use Role::{Follower, Leader, OtherFollower};
+        let (secs, millis) = (Duration::from_secs, Duration::from_millis);
+        assert_eq!(
+            self.ensemble.wait_for_leader(),
+            self.member(Leader),
+            "the leader changed before the fault"
+        );
+        match situation {
+            Situation::Healthy => {}
+            Situation::Burst {
+                megabytes,
+                megabits,
+                slow,
+                through,
+            } => {
+                let megabits = Some(megabits);
+                self.set_links(
+                    slow,
+                    LinkConditions {
+                        megabits,
+                        ..LinkConditions::default()
+                    },
+                );
+                let writers = through.iter().copied().cycle().take(BURST_WRITERS);
+                let request = bulk::set_data(PATH, &vec![7; 1_000_000]);
+                self.write(writers, &vec![request; megabytes / BURST_WRITERS]);
+            }
+            Situation::DiskStall(roles, seconds) => {
+                self.with_slow_syncs(roles, secs(seconds), |_| sleep(secs(seconds)));
+            }
+            Situation::StarvedLeader => {
+                for _ in 0..30 {
+                    self.pause(Leader, millis(480));
+                    sleep(millis(20));
+                }
+            }
+            Situation::LeaderPause(seconds) => self.pause(Leader, secs(seconds)),
+            Situation::LeaderPauseWithSlowSyncs(seconds) => {
+                self.with_slow_syncs(&[Leader, Follower, OtherFollower], millis(500), |lab| {
+                    sleep(secs(2));
+                    lab.pause(Leader, secs(seconds));
+                    sleep(secs(10));
+                });
+            }
+            Situation::FollowerPauseInBareQuorum(seconds) => self.pause(Follower, secs(seconds)),
+            Situation::Cut(role, seconds) => {
+                self.set_links(role, OUTAGE);
+                sleep(secs(seconds));
+                self.set_links(role, LinkConditions::default());
+            }
+            Situation::LeaderHostDies => {
+                self.ensemble.pause(self.member(Leader));
+                self.set_links(Leader, OUTAGE);
+                self.run_on_host(Leader, "ip address flush dev eth0");
+                self.ensemble.kill(self.member(Leader));
+            }
+            Situation::CrashDuringDiskStall(seconds) => {
+                self.with_slow_syncs(&[OtherFollower], secs(seconds), |lab| {
+                    lab.ensemble.kill(lab.member(Follower));
+                    sleep(secs(seconds));
+                });
+            }
+            Situation::EventBacklog => {
+                // Each watcher gets 10 MB of events.
+                let path = format!("{EVENTS}/{}", "x".repeat(4000));
+                let batch = |_| bulk::multi((0..100).map(|_| bulk::set_data(&path, b"")));
+                let create = bulk::create(&path, bulk::PERSISTENT);
+                let requests = [create].into_iter().chain((0..25).map(batch));
+                self.write([Leader], &Vec::from_iter(requests));
+                sleep(secs(15));
+            }
+            Situation::DeadClientsOnFlappingLink => self.flap_follower_link(),
+        }
+        self.ensemble.wait_until_all_serving();
+    }
+
+    /// Resets the follower's connection to the leader every 5 s, which is less than any session timeout.
+    fn flap_follower_link(&self) {
+        let (_, port) = self.ensemble.peer_ports(self.member(Role::Leader));
+        let command = format!("ss --kill --tcp --numeric --no-header dport = :{port}");
+        let mut closed = String::new();
+        for _ in 0..5 {
+            sleep(Duration::from_secs(5));
+            closed += &self.run_on_host(Role::Follower, &command);
+        }
+        assert!(
+            !closed.is_empty(),
+            "ss closed nothing: it needs CONFIG_INET_DIAG_DESTROY"
+        );
+    }
+
+    fn set_links(&self, role: Role, conditions: LinkConditions) {
+        self.router.set_conditions(&[self.member(role)], conditions);
+    }
+
+    fn pause(&self, role: Role, duration: Duration) {
+        let server = self.ensemble.server(self.member(role));
+        server.send_signal(Signal::STOP);
+        sleep(duration);
+        server.send_signal(Signal::CONT);
+    }
+
+    fn with_slow_syncs(&mut self, roles: &[Role], delay: Duration, action: impl FnOnce(&mut Self)) {
+        let homes = roles
+            .iter()
+            .map(|&role| self.ensemble.home_dir(self.member(role)));
+        let files = Vec::from_iter(homes.map(|home| home.join(SYNC_DELAY_FILE)));
+        for file in &files {
+            fs::write(file, delay.as_millis().to_string()).expect("write the file");
+        }
+        action(self);
+        for file in &files {
+            let text = fs::read_to_string(file).expect("read the file");
+            fs::remove_file(file).expect("remove the file");
+            assert!(
+                text.ends_with('+'),
+                "no sync was delayed: the server must be linked dynamically"
+            );
+        }
+    }
+
+    /// Opens a session on each member in `writers`, and then sends all requests on each at once.
+    fn write(&self, writers: impl IntoIterator<Item = Role>, requests: &[Request]) {
+        let kind = self.ensemble.server_kind(self.member(Role::Leader));
+        let connect = |role| BulkClient::connect(self.address(role), Duration::from_secs(40));
+        let clients = Vec::from_iter(writers.into_iter().map(connect));
+        thread::scope(|scope| {
+            for client in clients {
+                let mut client = client.expect("open a session");
+                scope.spawn(move || {
+                    if let Err(error) = client.pipeline(requests.to_vec()) {
+                        // A shorter burst must not make Oxkeeper's result look better.
+                        assert_ne!(kind, ServerKind::Oxkeeper, "the burst failed: {error}");
+                        print_line(format!("   Apache: the burst failed: {error}"));
+                    }
+                });
+            }
+        });
+    }
+
+    fn run_on_host(&self, role: Role, command: &str) -> String {
+        let enter = &self.network.host_namespaces()[self.member(role) - 1].enter;
+        assert_succeeds(
+            Command::new(&enter[0])
+                .args(&enter[1..])
+                .args(command.split(' ')),
+        )
+    }
+}
+
+fn build_slow_sync() -> PathBuf {
+    let source = driver_source_path("degraded/slow_sync.c");
+    let text = fs::read(&source).expect("read the file");
+    let dir = build_fixture_once("slow-sync", text, |dir| {
+        let mut cc = Command::new("cc");
+        cc.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]);
+        assert_succeeds(cc.arg(dir.join("slow_sync.so")).arg(&source));
+    });
+    dir.join("slow_sync.so")
+}
