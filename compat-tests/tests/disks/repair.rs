@@ -41,6 +41,14 @@ pub(crate) fn tests() -> Vec<TestCase> {
             "request_lasts_until_the_member_joins",
             request_lasts_until_the_member_joins,
         ),
+        (
+            "one_lost_disk_can_lose_writes_by_default",
+            one_lost_disk_can_lose_writes_by_default,
+        ),
+        (
+            "one_lost_disk_loses_nothing_without_autocreate",
+            one_lost_disk_loses_nothing_without_autocreate,
+        ),
         ("stale_request_is_discarded", stale_request_is_discarded),
         ("repair_keeps_java_env", repair_keeps_java_env),
         (
@@ -268,6 +276,55 @@ fn corrupt_and_repair(prefix: &str, corrupt_file: fn(&Path)) -> Result<(), SkipR
         kept.len(),
         written.len()
     ));
+    Ok(())
+}
+
+/// Writes `/acknowledged` while member 1 is down, kills the others, and wipes member 2. Then starts
+/// members 1 and 2, neither of which has that write.
+fn start_stale_and_wiped_members(home: &Path, autocreate: &str) -> Result<Ensemble, SkipReason> {
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
+        .with_property("zookeeper.db.autocreate", autocreate)
+        .write_configs(home);
+    for sid in ensemble.server_ids() {
+        fs::write(ensemble.data_dir(sid).with_file_name("initialize"), "").expect("write the file");
+    }
+    ensemble.start_all()?;
+    Client::connect(ensemble.client_address(1)).create("/shared", b"data", 0);
+    ensemble.wait_for_cluster_id();
+    ensemble.stop(1);
+    let leader = ensemble.wait_for_leader();
+    Client::connect(ensemble.client_address(leader)).create("/acknowledged", b"data", 0);
+    ensemble.kill(2);
+    ensemble.kill(3);
+    fs::remove_dir_all(ensemble.data_dir(2)).expect("remove the directory");
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    Ok(ensemble)
+}
+
+fn one_lost_disk_can_lose_writes_by_default() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = start_stale_and_wiped_members(home.path(), "true")?;
+    ensemble.wait_until_serving(1);
+    let mut client = Client::connect(ensemble.client_address(1));
+    assert!(client.get("/shared").is_some());
+    assert!(client.get("/acknowledged").is_none());
+    Ok(())
+}
+
+fn one_lost_disk_loses_nothing_without_autocreate() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let started = Instant::now();
+    let mut ensemble = start_stale_and_wiped_members(home.path(), "false")?;
+    ensemble.wait_for_log(2, "no data found");
+    // The setup included an election, so this leaves time for several at the current load.
+    let deadline = Instant::now() + 3 * started.elapsed();
+    wait_for("several election attempts", || {
+        assert_eq!(ensemble.query_role(1), None, "the stale member serves");
+        (deadline <= Instant::now()).then_some(())
+    });
+    ensemble.start_all()?;
+    assert_member_has_writes(&ensemble, 2, &["/acknowledged".to_owned()]);
     Ok(())
 }
 
