@@ -1,5 +1,5 @@
 //! Tests that a member without a quorum disconnects its clients before their sessions can expire,
-//! whatever it or their connections are waiting for.
+//! whatever it or their connections are waiting for, and that a quorum of followers keeps its clients.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -42,6 +42,32 @@ fn is_closed_by(client: &mut Client, deadline: Instant) -> bool {
         .connection()
         .receive_frame(left.max(Duration::from_millis(1)));
     matches!(received, ReceiveResult::Closed)
+}
+
+pub(crate) fn followers_serve_while_the_leader_is_paused() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        .with_config("syncLimit", "120")
+        .write_configs(home.path());
+    ensemble.start_all()?;
+    let (leader, followers) = (ensemble.wait_for_leader(), ensemble.learner_ids());
+    let mut clients = [0, 1].map(|index| connect(ensemble.client_address(followers[index])));
+    clients[0].create("/lock", b"", 1);
+    clients[1].create("/other", b"", 1);
+    ensemble.pause(leader);
+    let expiry = earliest_expiry();
+    wait_for("a session timeout to pass", || {
+        assert!(
+            clients
+                .iter_mut()
+                .all(|client| client.get("/lock").is_some())
+        );
+        (expiry <= Instant::now()).then_some(())
+    });
+    ensemble.resume(leader);
+    clients[0].create("/resumed", b"", 1);
+    assert!(clients[0].get("/other").is_some());
+    Ok(())
 }
 
 pub(crate) fn saturated_member_disconnects_clients() -> Result<(), SkipReason> {

@@ -69,6 +69,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             leases::saturated_member_disconnects_clients,
         ),
         (
+            "leases_with_a_paused_leader",
+            leases::followers_serve_while_the_leader_is_paused,
+        ),
+        (
             "leases_during_a_restore",
             leases::restoring_leader_disconnects_clients,
         ),

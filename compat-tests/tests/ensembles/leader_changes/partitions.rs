@@ -11,10 +11,25 @@ use crate::leader_changes::cluster::{Cluster, SHORT_TICK};
 use crate::leader_changes::relay::Direction;
 use crate::leader_changes::session::{EPHEMERAL_FLAG, Session, parse_stat, path_body};
 
+/// Starts member 1 under a leader that permits no relayed session reports, so that blocking their
+/// connection cuts it off from every quorum.
+fn start_without_relayed_reports() -> Result<Cluster, SkipReason> {
+    let mut cluster = Cluster::configure([ServerKind::Oxkeeper; 3], &SHORT_TICK);
+    for sid in [3, 2] {
+        cluster
+            .ensemble
+            .set_config_value(sid, "sessionLeases", "false");
+        cluster.ensemble.start(sid)?;
+    }
+    cluster.ensemble.wait_until_all_serving();
+    cluster.ensemble.start_all()?;
+    Ok(cluster)
+}
+
 /// A lock holder's session is much shorter than `syncLimit`, and its follower still answers pings.
 pub(crate) fn disconnect_precedes_expiry() -> Result<(), SkipReason> {
-    let cluster = Cluster::start(&SHORT_TICK)?;
-    let (leader, [follower, _]) = cluster.roles();
+    let cluster = start_without_relayed_reports()?;
+    let (leader, follower) = (cluster.roles().0, 1);
     let mut rival = Session::open(&cluster, leader);
     let mut holder = Session::with_timeout(&cluster, follower, 5000);
     holder.create("/lock", EPHEMERAL_FLAG);
@@ -40,8 +55,8 @@ pub(crate) fn disconnect_precedes_expiry() -> Result<(), SkipReason> {
 /// A response would restart the client's timer, which is its only warning if the member freezes.
 pub(crate) fn responses_stop_before_the_close() -> Result<(), SkipReason> {
     const TIMEOUT_MS: u16 = 9000;
-    let cluster = Cluster::start(&SHORT_TICK)?;
-    let (leader, [follower, _]) = cluster.roles();
+    let cluster = start_without_relayed_reports()?;
+    let (leader, follower) = (cluster.roles().0, 1);
     let mut holder = Session::with_timeout(&cluster, follower, TIMEOUT_MS.into());
     let relay = cluster.relay(follower, leader);
     relay.block(Direction::ToLeader);

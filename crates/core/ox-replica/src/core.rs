@@ -308,7 +308,8 @@ impl Core {
             .filter(|_| !self.server_role.is_holding());
         let local = local.and_then(LocalSessionTracker::poll_timeout);
         let server_role = self.server_role.poll_timeout(&self.settings);
-        let quorum = earlier(self.lease.poll_timeout(), self.peer.poll_timeout());
+        let lease = earlier(self.lease.poll_timeout(), self.lease.relay_due_at());
+        let quorum = earlier(lease, self.peer.poll_timeout());
         earlier(earlier(server_role, local), quorum)
     }
 

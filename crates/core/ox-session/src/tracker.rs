@@ -139,12 +139,10 @@ impl SessionTracker {
         expired
     }
 
-    /// Like [`Self::expire_sessions`], for only the first expired session.
-    pub fn expire_next(&mut self, now: MonotonicMs) -> Option<SessionId> {
-        let (_, bucket) = self.buckets.range(..=now).next()?;
-        let id = *bucket.first()?;
-        self.begin_close(id);
-        Some(id)
+    /// Returns the sessions that [`Self::expire_sessions`] would expire, with their timeouts.
+    pub fn overdue_sessions(&self, now: MonotonicMs) -> impl Iterator<Item = (SessionId, i32)> {
+        let ids = self.buckets.range(..=now).flat_map(|(_, ids)| ids);
+        ids.filter_map(|&id| Some((id, self.session_timeout_ms(id)?)))
     }
 
     /// Returns when to call [`expire_sessions`](Self::expire_sessions) next, or `None` if no session can expire.

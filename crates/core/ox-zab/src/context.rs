@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ox_proto::time::{MonotonicMs, WallMs};
-use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, Zxid};
+use ox_proto::{ClusterId, EnsembleConfig, Notification, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::configs::{ConfigActivation, ConfigState};
 use crate::election::Election;
@@ -77,6 +77,17 @@ impl RoleContext<'_> {
         self.push_disk_request(DiskRequest::StoreActiveConfig(Arc::clone(config)));
         self.publish_members();
         activated.changes_members(config).then_some(activated)
+    }
+
+    /// Removes the cluster ID from a vote if its recipient must not learn it yet.
+    pub(crate) fn withhold_cluster_id(&self, to: ServerId, vote: &mut Notification) {
+        if self
+            .recovery
+            .is_cluster_id_withheld(self.configs.committed(), to)
+            && let Some(status) = &mut vote.data
+        {
+            status.lineage.cluster = ClusterId::UNASSIGNED;
+        }
     }
 
     /// Passes the current member addresses to the network layer.

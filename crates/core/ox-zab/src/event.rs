@@ -9,6 +9,7 @@ use ox_proto::{
     DataDirMetadata, EnsembleConfig, Notification, PacketType, QuorumPacket, ServerId, Zxid,
 };
 
+use crate::relay_message::RelayMessage;
 use crate::term_history::TermHistory;
 
 /// Identifies a leader-learner connection. IDs are never reused within a process.
@@ -23,6 +24,11 @@ pub enum PeerInput {
         /// The sender, as identified by the connection.
         from: ServerId,
         notification: Box<Notification>,
+    },
+    /// A message that followed a vote from another server.
+    Relay {
+        from: ServerId,
+        message: Box<RelayMessage>,
     },
     /// A server has closed its only election connection.
     PeerDisconnected {

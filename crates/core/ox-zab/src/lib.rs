@@ -24,6 +24,7 @@ mod peer;
 mod quorum;
 mod random;
 pub mod recovery;
+mod relay_message;
 mod resumption;
 mod session_origins;
 mod settings;
@@ -41,11 +42,12 @@ pub use event::{
     DiskCompletion, DiskRequest, LinkId, LogSearchResult, PeerInput, QuarantinePolicy,
 };
 pub use history::{LogEntry, LogHistory};
-pub use leader::{TransferError, TransferTarget};
+pub use leader::{ReportCoverage, TransferError, TransferTarget};
 pub use output::{CoreAction, NetworkAction, PeerOutput, ServingRole};
 pub use peer::{InitialMembership, Peer};
 pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
 pub use recovery::{DataStateReport, StartupState};
+pub use relay_message::RelayMessage;
 pub use resumption::JoinStep;
 pub use settings::{LeaderSettings, ObserverSettings, ZabSettings};
 pub use signal::{is_no_op_txn, is_probe_session, no_op_txn, revalidation_response};

@@ -18,6 +18,7 @@ use ox_proto::{
 };
 
 use crate::event::{DiskRequest, LinkId};
+use crate::leader::ReportCoverage;
 
 /// An action that the Zab state machine asks its caller to perform. Every write moves several of
 /// these, so large and rare payloads are boxed.
@@ -133,6 +134,11 @@ pub enum CoreAction {
         /// The session ID, and whether the session is valid.
         data: Bytes,
     },
+    /// A quorum of followers has [relayed](crate::Peer::relay_report) the report with this sequence
+    /// number.
+    Relayed(u64),
+    /// The result of [`Peer::collect_reports`](crate::Peer::collect_reports).
+    ReportsCollected(ReportCoverage),
     /// A ping from the leader, to be answered with the active sessions.
     Pinged {
         /// The zxid to echo in the response.
@@ -148,6 +154,11 @@ pub enum NetworkAction {
     Notify {
         to: ServerId,
         notification: Box<Notification>,
+    },
+    /// Like [`Self::Notify`], for an encoded vote that a [`RelayMessage`](crate::RelayMessage) follows.
+    Relay {
+        to: ServerId,
+        message: Bytes,
     },
     /// Connect to the election ports of all disconnected members.
     DialPeers,

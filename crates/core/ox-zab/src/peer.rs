@@ -384,6 +384,7 @@ impl Peer {
             PeerInput::Done(done) => self.on_disk_completion(now, done),
             PeerInput::Accepted { .. }
             | PeerInput::AcceptedObserver { .. }
+            | PeerInput::Relay { .. }
             | PeerInput::Dialed { .. }
             | PeerInput::Closed { .. }
             | PeerInput::Received { .. }

@@ -36,6 +36,9 @@ pub(crate) enum Signal {
     /// Announces that the leader is about to step down after a transfer. Older releases read it as
     /// round 0, which is never used, and echo it.
     Handover,
+    /// Permits the learner to relay session reports on this connection. The number increases with
+    /// each connection.
+    RelayPermit(u64),
 }
 
 impl Signal {
@@ -53,6 +56,7 @@ impl Signal {
                 is_enabled: number == 1,
             }),
             0x84 => Some(Self::ClusterId),
+            0x8f => Some(Self::RelayPermit(number)),
             _ => None,
         }
     }
@@ -65,6 +69,7 @@ impl Signal {
             Self::SessionMoved(number) => (0x82, number),
             Self::Beacon { is_enabled } => (0x83, is_enabled.into()),
             Self::ClusterId => (0x84, 0),
+            Self::RelayPermit(number) => (0x8f, number),
         };
         let bits = kind << Self::NUMBER_BITS | number & Self::NUMBER_MASK;
         QuorumPacket::without_data(PacketType::Ping, Zxid(bits.cast_signed()))
@@ -169,6 +174,7 @@ mod tests {
         for signal in [
             Signal::Handover,
             Signal::Round(7),
+            Signal::RelayPermit(0),
             Signal::SessionMoved(1 << 40),
             Signal::Beacon { is_enabled: true },
             Signal::Beacon { is_enabled: false },

@@ -540,6 +540,8 @@ fn format_core_action(output: &CoreAction) -> String {
             format!("revalidate by {}", format_link_id(link))
         }
         CoreAction::Touched { .. } => "touched".to_owned(),
+        CoreAction::Relayed(_) => "relayed".to_owned(),
+        CoreAction::ReportsCollected(_) => "reports collected".to_owned(),
         CoreAction::Confirmed => "confirmed".to_owned(),
         CoreAction::SessionMoved(session) => format!("session {session} moved"),
         CoreAction::Synced => "synced".to_owned(),
@@ -581,6 +583,7 @@ fn format_disk_request(request: &DiskRequest) -> String {
 fn format_network_action(output: &NetworkAction) -> String {
     match output {
         NetworkAction::Notify { .. } => unreachable!("votes are formatted by the caller"),
+        NetworkAction::Relay { to, .. } => format!("relay to {}", to.0),
         NetworkAction::DialPeers => "dial all".to_owned(),
         NetworkAction::Dial { server } => format!("dial {}", server.0),
         NetworkAction::DialMaster { server } => format!("dial {} for observers", server.0),

@@ -26,6 +26,17 @@ impl EventContext<'_> {
         self.perform_lease_outputs();
     }
 
+    /// Asks the followers to relay the unconfirmed activity, which the leader must have been sent.
+    pub(crate) fn relay_activity(&mut self) {
+        let clients = self.clients.iter_mut().filter_map(|(client, state)| {
+            let session = state.active_session()?;
+            let scope = scope_of(session, self.local.as_ref());
+            (scope == SessionScope::Global).then_some((client, session))
+        });
+        self.lease.on_relay_due(self.now.monotonic_ms, clients);
+        self.perform_lease_outputs();
+    }
+
     /// Closes the connections whose sessions could soon expire without this member's knowledge.
     pub(crate) fn close_overdue_connections(&mut self) {
         let now = self.now.monotonic_ms;
@@ -44,6 +55,10 @@ impl EventContext<'_> {
         while let Some(output) = self.lease.poll_output() {
             match output {
                 LeaseOutput::SendProbe => self.peer.send_probe(self.now.monotonic_ms),
+                LeaseOutput::Relay { sequence, report } => {
+                    self.peer
+                        .relay_report(self.now.monotonic_ms, sequence, report.into());
+                }
                 LeaseOutput::Confirmed(client, at_ms) => {
                     if let Some(session) = self.clients.get(client).active_session()
                         && !self.is_local_session(session)

@@ -256,6 +256,15 @@ impl ServerRole {
                 context.lease.on_probe_answered();
                 context.perform_lease_outputs();
             }
+            CoreAction::Relayed(sequence) => {
+                context.lease.on_relayed(context.now.monotonic_ms, sequence);
+                context.perform_lease_outputs();
+            }
+            CoreAction::ReportsCollected(coverage) => {
+                if let Self::Leader(leading) = self {
+                    leading.on_reports_collected(coverage);
+                }
+            }
             CoreAction::SessionMoved(session) => context.on_move_notice(session),
             CoreAction::Revalidated { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
@@ -296,7 +305,7 @@ impl ServerRole {
                     context.database.tree.set_last_zxid(Zxid::new(epoch, 0));
                 }
                 let mut leading = Box::new(LeaderRole::new(context));
-                leading.close_batch(context);
+                leading.start_expiry(context);
                 Self::Leader(leading)
             }
             ServingRole::Following | ServingRole::Observing => {
@@ -521,6 +530,12 @@ impl ServerRole {
                 learning.report_active_sessions(context);
             }
             context.send_probe();
+        }
+        if now.has_reached(context.lease.relay_due_at()) {
+            if let Self::Learner(learning) = self {
+                learning.report_active_sessions(context);
+            }
+            context.relay_activity();
         }
         match self {
             Self::Idle(idle) => {

@@ -15,6 +15,8 @@ use hashbrown::HashMap;
 use ox_proto::time::{MonotonicMs, earlier};
 use ox_session::ClientId;
 
+mod relay;
+
 /// The number of periodic probes per timeout of the shortest session.
 const PROBES_PER_TIMEOUT: i64 = 8;
 
@@ -58,6 +60,8 @@ impl SessionLease {
 pub(crate) enum LeaseOutput {
     /// Probe the leader. Probes must be answered in order.
     SendProbe,
+    /// Ask the followers to relay these pairs of session ID and timeout.
+    Relay { sequence: u64, report: Vec<u8> },
     /// A leader has received the connection's activity up to this time.
     Confirmed(ClientId, MonotonicMs),
     /// Close these connections, because their sessions could soon expire elsewhere.
@@ -84,6 +88,7 @@ pub(crate) struct QuorumLease {
     /// The unanswered probes, oldest first. With only one, a slow link would double the time until
     /// new activity is confirmed.
     probes: VecDeque<Probe>,
+    relay: relay::RelayedActivity,
     /// The interval between periodic probes.
     interval_ms: i64,
     /// When the next periodic probe is due.
@@ -138,6 +143,7 @@ impl Default for QuorumLease {
         Self {
             contact_at: None,
             probes: VecDeque::new(),
+            relay: relay::RelayedActivity::default(),
             interval_ms: MIN_INTERVAL_MS,
             next_probe: None,
             is_urgent: false,

@@ -30,6 +30,8 @@ pub(crate) struct TestEnsemble {
     packets: VecDeque<(MemberId, CoreInput)>,
     /// Members whose incoming packets are held back.
     paused: BTreeSet<MemberId>,
+    /// Endpoints whose incoming packets are held back.
+    stalled: BTreeSet<LinkId>,
     /// A member whose timers do not fire.
     frozen: Option<MemberId>,
     /// Maps each endpoint of a simulated connection to the member that owns it and to the opposite
@@ -49,6 +51,10 @@ pub(crate) struct TestEnsemble {
 /// Returns the address part of a member's `server.N` configuration line.
 pub(crate) fn member_line(sid: i64) -> String {
     format!("h{sid}:1:2")
+}
+
+fn is_packet_for(input: &CoreInput, endpoints: &BTreeSet<LinkId>) -> bool {
+    matches!(input, CoreInput::Peer(ox_zab::PeerInput::Received { link, .. }) if endpoints.contains(link))
 }
 
 #[derive(Debug)]
@@ -174,6 +180,7 @@ impl TestEnsemble {
             packets: VecDeque::new(),
             paused: BTreeSet::new(),
             frozen: None,
+            stalled: BTreeSet::new(),
             ends: BTreeMap::new(),
             next_link: 0,
             timeouts: BTreeMap::new(),
@@ -258,6 +265,29 @@ impl TestEnsemble {
     pub(crate) fn freeze(&mut self, sid: MemberId) {
         self.pause_inbound(sid);
         self.frozen = Some(sid);
+    }
+
+    /// Returns the leader's endpoint of a learner's connection.
+    fn leader_endpoint(&self, learner: MemberId) -> LinkId {
+        let mut ends = self.ends.values();
+        ends.find(|(owner, _)| *owner == learner).expect("a link").1
+    }
+
+    /// Holds back or releases the packets from a learner to its leader.
+    pub(crate) fn set_uplink_stalled(&mut self, learner: MemberId, is_stalled: bool) {
+        let link = self.leader_endpoint(learner);
+        if is_stalled {
+            self.stalled.insert(link);
+        } else {
+            self.stalled.remove(&link);
+        }
+        self.run_until_idle();
+    }
+
+    /// Resets a learner's connection to its leader, which loses the packets that are held back.
+    pub(crate) fn reset_uplink(&mut self, learner: MemberId) {
+        self.close_link(self.leader_endpoint(learner));
+        self.run_until_idle();
     }
 
     /// Continues a frozen member.
@@ -409,7 +439,9 @@ impl TestEnsemble {
     /// Runs until no packets or disk tasks are ready.
     pub(crate) fn run_until_idle(&mut self) {
         loop {
-            let is_watching = |(to, _): &(MemberId, CoreInput)| !self.paused.contains(to);
+            let is_watching = |(to, input): &(MemberId, CoreInput)| {
+                !self.paused.contains(to) && !is_packet_for(input, &self.stalled)
+            };
             if let Some(place) = self.packets.iter().position(is_watching) {
                 let (to, mut input) = self.packets.remove(place).expect("found");
                 self.corrupt_digest_if_enabled(&mut input);
@@ -528,6 +560,13 @@ impl TestEnsemble {
                         notification,
                     };
                     self.send_peer_input(to, input);
+                }
+            }
+            NetworkAction::Relay { to, message } => {
+                let to = usize::try_from(to.0).expect("a member");
+                if self.reachable[from - 1] && self.reachable[to - 1] {
+                    let message = Box::new(ox_zab::RelayMessage::parse(&message).expect("valid"));
+                    self.send_peer_input(to, ox_zab::PeerInput::Relay { from: own, message });
                 }
             }
             NetworkAction::Dial { server } | NetworkAction::DialMaster { server } => {

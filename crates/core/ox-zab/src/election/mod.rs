@@ -655,6 +655,11 @@ impl Election {
         self.send_reply(to, self.current, epoch);
     }
 
+    /// Returns the notification that [`Self::send_status`] would send.
+    pub(crate) fn current_notification(&self) -> Option<Notification> {
+        Some(self.build_notification(self.state, self.current?))
+    }
+
     fn build_notification(&self, state: PeerState, vote: Vote) -> Notification {
         Notification {
             data: Some(self.constraints.status),

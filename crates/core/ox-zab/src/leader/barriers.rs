@@ -358,11 +358,14 @@ impl Leader {
             last_proposed: zxid,
             logs_moves: cx.settings.keeps_relayed_connections(),
         });
+        let server = self.handler_mut(link).server;
+        self.reports.on_joined(server, cx.now);
         self.handlers.send_uptodate(cx, link, zxid, summary);
         if self.sends_beacons() {
             self.send_beacon(cx, link);
         }
         self.send_pending_round(cx, link);
+        self.send_relay_permits(cx);
     }
 
     /// Handles a learner's ACK of NEWLEADER.

@@ -192,12 +192,14 @@ impl Leader {
             Signal::Round(round) if round <= sent => {
                 handler.echoed_round = round;
                 self.advance_confirmations(cx);
+                self.update_report_coverage(cx);
             }
             Signal::SessionMoved(notice) if notice <= notices => handler.echoed_notice = notice,
             Signal::Round(_)
             | Signal::SessionMoved(_)
             | Signal::Beacon { .. }
             | Signal::ClusterId
+            | Signal::RelayPermit(_)
             | Signal::Handover => {}
         }
     }

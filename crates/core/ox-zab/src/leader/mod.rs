@@ -21,6 +21,7 @@ mod confirmations;
 mod higher_epochs;
 mod liveness;
 mod proposals;
+mod relayed_reports;
 mod step_down;
 mod transfer;
 
@@ -32,6 +33,7 @@ use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 use self::absent_voters::AbsentVoters;
 use self::confirmations::Confirmations;
 use self::higher_epochs::HigherEpochs;
+use self::relayed_reports::RelayedReports;
 use self::transfer::Transfer;
 use crate::broadcast::BroadcastState;
 use crate::context::RoleContext;
@@ -43,6 +45,7 @@ use crate::quorum::{AckTracker, RequiredQuorums};
 use crate::recovery::Leadership;
 use crate::signal::{STALE_REQUEST_ZXID, Signal};
 
+pub use self::relayed_reports::ReportCoverage;
 pub(crate) use self::step_down::StepDownReason;
 pub use self::transfer::{TransferError, TransferTarget};
 
@@ -114,6 +117,7 @@ pub(crate) struct Leader {
     was_busy: bool,
     beacons: BeaconSchedule,
     confirmations: Confirmations,
+    reports: RelayedReports,
     transfer: Option<Transfer>,
     /// Whether any voter has registered with this leader.
     was_reached: bool,
@@ -146,6 +150,7 @@ impl Leader {
             was_busy: false,
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
+            reports: RelayedReports::default(),
             transfer: None,
             was_reached: false,
             quorums,
@@ -195,6 +200,7 @@ impl Leader {
             was_busy: false,
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
+            reports: RelayedReports::default(),
             transfer: None,
             was_reached: false,
             quorums,
@@ -241,7 +247,7 @@ impl Leader {
                 return self.check_quorum_possible(cx);
             }
             PeerInput::Received { link, packet } => self.on_packet(cx, link, packet),
-            PeerInput::Receiving { .. } => {}
+            PeerInput::Receiving { .. } | PeerInput::Relay { .. } => {}
             PeerInput::LogSearched { link, found } => self.on_log_searched(cx, link, found),
             PeerInput::Flushed(zxid) => self.on_flushed(cx, zxid),
             PeerInput::Done(done) => self.on_disk_completion(cx, done),
@@ -288,6 +294,7 @@ impl Leader {
                 self.next_heartbeat = cx.now.saturating_add(half_tick);
             }
             self.run_heartbeat(cx, silence)?;
+            self.send_relay_permits(cx);
         }
         self.send_beacons_if_due(cx);
         Ok(())

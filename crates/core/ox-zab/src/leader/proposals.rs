@@ -111,6 +111,7 @@ impl Leader {
         } else {
             self.broadcast.choose_successor(acks, &config)
         };
+        self.inherit_lost_reports(cx.now, acks);
         cx.activate_config(&config);
         self.quorums = cx.configs.required_quorums();
         self.broadcast.set_quorums(self.quorums.clone(), true);

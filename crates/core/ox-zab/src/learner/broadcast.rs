@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ox_proto::{PacketType, QuorumPacket};
 
 use super::leader_monitor::LeaderMonitor;
+use super::relay::ReportRelay;
 use super::transaction::{CommitNotice, ReceivedProposal};
 use super::{Beacons, Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
@@ -102,6 +103,11 @@ impl Learner {
             Signal::ClusterId => return,
             Signal::Handover => {
                 self.expects_handover = true;
+                return;
+            }
+            Signal::RelayPermit(permit) => {
+                let relay = |link| ReportRelay::new(self.vote.leader, link, self.epoch, permit);
+                self.relay = self.link.map(relay);
                 return;
             }
             Signal::Round(_) => {}

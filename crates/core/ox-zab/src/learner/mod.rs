@@ -11,6 +11,7 @@ mod discovery;
 mod leader_monitor;
 mod phase;
 mod reconfigs;
+mod relay;
 mod synchronization;
 mod transaction;
 
@@ -23,6 +24,7 @@ use self::backlog::PacketBacklog;
 use self::leader_monitor::LeaderMonitor;
 use self::phase::LearnerPhase;
 use self::reconfigs::PendingReconfigs;
+use self::relay::ReportRelay;
 use self::transaction::{CommitNotice, ReceivedProposal};
 use crate::context::RoleContext;
 use crate::disconnect_reason::DisconnectReason;
@@ -89,6 +91,8 @@ pub(crate) struct Learner {
     /// Whether the leader has announced that it is about to close the connection.
     expects_handover: bool,
     beacons: Beacons,
+    /// Present once the leader has permitted relaying.
+    relay: Option<ReportRelay>,
     /// The data of UPTODATE, if it had any.
     summary: Option<EpochSummary>,
 }
@@ -133,6 +137,7 @@ impl Learner {
             has_3_4_leader: false,
             expects_handover: false,
             beacons: Beacons::Off,
+            relay: None,
             summary: None,
         };
         learner.dial_if_due(cx);
@@ -184,6 +189,12 @@ impl Learner {
                 return self.on_snapshot_received(cx, shared.unwrap_or(Zxid::ZERO));
             }
             PeerInput::SnapshotReceived { .. } => return Err(DisconnectReason::Replaced),
+            PeerInput::Relay { from, message } => {
+                if let Some(relay) = &mut self.relay {
+                    relay.on_message(cx, from, *message);
+                }
+                return Ok(());
+            }
             PeerInput::Flushed(_) => return self.on_flushed(cx),
             PeerInput::Done(done) => return self.on_disk_completion(cx, done),
             PeerInput::Timeout { .. } if self.is_comparing_trees() => {
@@ -300,6 +311,10 @@ impl Learner {
     /// Sends this server's probe to the leader.
     pub(crate) fn send_probe(&self, cx: &mut RoleContext<'_>) {
         self.send(cx, probe_request(cx.settings.own));
+    }
+
+    pub(crate) fn relay_mut(&mut self) -> Option<&mut ReportRelay> {
+        self.relay.as_mut()
     }
 
     pub(crate) fn leader(&self) -> ServerId {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ox_proto::time::MonotonicMs;
-use ox_proto::{ClusterId, PeerState, ServerId, Zxid};
+use ox_proto::{PeerState, ServerId, Zxid};
 
 use super::{Peer, RoleState};
 use crate::election::{ElectionOutput, Vote};
@@ -57,6 +57,7 @@ impl Peer {
                     .close_unused_connection(&input);
             }
             PeerInput::Notification { .. }
+            | PeerInput::Relay { .. }
             | PeerInput::PeerDisconnected { .. }
             | PeerInput::Receiving { .. }
             | PeerInput::LogSearched { .. } => {}
@@ -212,16 +213,10 @@ impl Peer {
                     to,
                     mut notification,
                 } => {
-                    if self
-                        .recovery
-                        .is_cluster_id_withheld(self.configs.committed(), to)
-                        && let Some(status) = &mut notification.data
-                    {
-                        status.lineage.cluster = ClusterId::UNASSIGNED;
-                    }
+                    let (_, mut cx) = self.split_role_and_context(now);
+                    cx.withhold_cluster_id(to, &mut notification);
                     let notification = Box::new(notification);
-                    let notify = NetworkAction::Notify { to, notification };
-                    self.split_role_and_context(now).1.push_output(notify);
+                    cx.push_output(NetworkAction::Notify { to, notification });
                 }
                 ElectionOutput::DialAll => self
                     .split_role_and_context(now)

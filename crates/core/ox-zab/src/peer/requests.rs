@@ -194,6 +194,32 @@ impl Peer {
         }
     }
 
+    /// On a leader, lets the members relay each other's session reports. From then on, a session may
+    /// expire only within the result of [`Self::collect_reports`].
+    pub fn permit_relays(&mut self, now: MonotonicMs, max_session_timeout_ms: i32) {
+        if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
+            leader.permit_relays(&mut cx, max_session_timeout_ms);
+        }
+    }
+
+    /// On a leader, asks for the session reports that have been relayed so far.
+    /// [`CoreAction::ReportsCollected`] follows them.
+    pub fn collect_reports(&mut self, now: MonotonicMs) {
+        if let (RoleState::Leading(leader), mut cx) = self.split_role_and_context(now) {
+            leader.collect_reports(&mut cx);
+        }
+    }
+
+    /// On a learner, asks the followers to relay session activity that has already been sent to the
+    /// leader. `sequence` must be positive and increase. The answer, if any, is [`CoreAction::Relayed`].
+    pub fn relay_report(&mut self, now: MonotonicMs, sequence: u64, report: Bytes) {
+        if let (RoleState::Learning(learner), mut cx) = self.split_role_and_context(now)
+            && let Some(relay) = learner.relay_mut()
+        {
+            relay.request(&mut cx, sequence, report);
+        }
+    }
+
     /// Sends a packet to the leader.
     pub fn send_to_leader(&mut self, now: MonotonicMs, packet: QuorumPacket) {
         let (state, mut cx) = self.split_role_and_context(now);

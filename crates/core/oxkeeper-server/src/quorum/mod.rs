@@ -255,6 +255,9 @@ impl QuorumTransport {
                         message.len()
                     ),
                 }
+                if let Some(message) = ox_zab::RelayMessage::parse(&message).map(Box::new) {
+                    inputs.push(CoreInput::Peer(ox_zab::PeerInput::Relay { from, message }));
+                }
             }
             PeerInput::Election(ElectionEvent::Closed { server }) => {
                 inputs.push(CoreInput::Peer(ox_zab::PeerInput::PeerDisconnected {
@@ -362,6 +365,7 @@ impl QuorumTransport {
             NetworkAction::Notify { to, notification } => {
                 self.election.send(to, notification.to_bytes());
             }
+            NetworkAction::Relay { to, message } => self.election.send(to, message.into()),
             NetworkAction::DialPeers => self.election.connect_all(),
             NetworkAction::Dial { server } => {
                 self.connect_to_member(server, PeerAddress::quorum_endpoint)

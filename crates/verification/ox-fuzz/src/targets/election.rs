@@ -39,6 +39,7 @@ fn run(bytes: &[u8]) {
         };
         let again = Notification::parse(&vote.to_bytes());
         assert_eq!(again.as_ref(), Some(&vote));
+        let _ = ox_zab::RelayMessage::parse(frame);
         // The configuration text follows the fixed-size fields.
         let text = String::from_utf8_lossy(frame.get(44..).unwrap_or_default());
         let _ = EnsembleConfig::parse(&text);

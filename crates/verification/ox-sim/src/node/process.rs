@@ -286,6 +286,9 @@ impl ServerProcess {
                             env.invariants.check_vote(node_index, to, &notification);
                             self.votes.send(env, to, &notification, peer_inputs);
                         }
+                        NetworkAction::Relay { to, message } => {
+                            self.votes.send_encoded(env, to, message);
+                        }
                         NetworkAction::DialPeers => self.votes.connect_all(env),
                         NetworkAction::Members {
                             committed,

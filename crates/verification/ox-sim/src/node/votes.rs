@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use ox_proto::{InitialMessage, InitialMessageParseResult, Notification, ServerId};
-use ox_zab::PeerInput;
+use ox_zab::{PeerInput, RelayMessage};
 use ox_zab_net::MemberConfigs;
 use ox_zab_net::parts::{AcceptDecision, CandidateAddresses, ConnectionHandle, PeerTable};
 
@@ -92,7 +92,11 @@ impl ElectionConnections {
                 "server {node_index} {state:?} sends vote to {recipient} for {leader} at {zxid}, {round}"
             )
         });
-        let message = Bytes::from(notification.to_bytes());
+        self.send_encoded(env, recipient, notification.to_bytes().into());
+    }
+
+    /// Sends an encoded election message to another server.
+    pub(crate) fn send_encoded(&mut self, env: &mut SimEnv, recipient: ServerId, message: Bytes) {
         let candidates = self.peers.queue_message(recipient, message);
         self.start_connecting(env, recipient, candidates);
         let conn = self.conns.iter().find_map(|(&conn, it)| match it {
@@ -304,6 +308,13 @@ impl ElectionConnections {
                     from,
                     notification: Box::new(notification),
                 });
+            }
+            if let Some(message) = RelayMessage::parse(&message).map(Box::new) {
+                env.trace.record_line(env.now, || {
+                    let (to, from) = (self.id.node_index, node_index_for_server(from));
+                    format!("server {to} receives a relay message from {from}")
+                });
+                inputs.push(PeerInput::Relay { from, message });
             }
         }
     }

@@ -57,6 +57,7 @@ impl Scenario {
                     SendProbe => answers.push_back(now + self.round_trip_ms),
                     Confirmed(..) => {}
                     Close(_) => return Some(now.0),
+                    LeaseOutput::Relay { .. } => unreachable!("no relay was requested"),
                 }
             }
             assert!(answers.len() <= MAX_PENDING_PROBES);

@@ -515,6 +515,8 @@ impl SimulatedEnsemble {
             CoreAction::Forget { .. }
             | CoreAction::DiscardDatabase
             | CoreAction::Confirmed
+            | CoreAction::Relayed(_)
+            | CoreAction::ReportsCollected(_)
             | CoreAction::SessionMoved(_) => {}
         }
     }
@@ -547,6 +549,7 @@ impl SimulatedEnsemble {
             NetworkAction::Close { link } => self.close((id, link)),
             NetworkAction::SendLog { .. } => panic!("log searches never succeed in this harness"),
             NetworkAction::DialPeers
+            | NetworkAction::Relay { .. }
             | NetworkAction::Members { .. }
             | NetworkAction::ReadTimeout { .. } => {}
         }

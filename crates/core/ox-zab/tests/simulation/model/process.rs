@@ -248,6 +248,8 @@ impl ModelState {
             | CoreAction::Revalidate { .. }
             | CoreAction::Touched { .. }
             | CoreAction::Confirmed
+            | CoreAction::Relayed(_)
+            | CoreAction::ReportsCollected(_)
             | CoreAction::SessionMoved(_)
             | CoreAction::Synced
             | CoreAction::Revalidated { .. } => {}
@@ -280,7 +282,9 @@ impl ModelState {
                     notification: Rc::new(*notification),
                 });
             }
-            NetworkAction::DialPeers | NetworkAction::Members { .. } => {}
+            NetworkAction::DialPeers
+            | NetworkAction::Relay { .. }
+            | NetworkAction::Members { .. } => {}
             NetworkAction::Dial { server } => self.schedule_now(ScheduledEvent::Dial {
                 index,
                 incarnation: self.servers[index].incarnation,
