@@ -11,6 +11,8 @@ pub(crate) enum DisconnectReason {
     Unreachable,
     #[error("connection lost")]
     Lost,
+    #[error("the elected leader has started another election round")]
+    ElectionRestarted,
     #[error("the leader is unresponsive to a quorum of the voters")]
     Unresponsive,
     #[error("the local transaction log is too slow to keep up with the leader")]

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::plan::SimulationPlan;
 use crate::run::{run, run_traced};
 use crate::shrink::shrink_plan;
+use crate::world::SimulationResult;
 
 /// The maximum number of seeds to try for one stored regression case.
 const MAX_SEEDS: u64 = 500;
@@ -26,6 +27,12 @@ pub struct RegressionCase {
     pub bug: String,
     /// Substrings that must appear in the trace, in this order.
     pub reaches: Vec<String>,
+    /// Substrings that must not appear in the trace, such as a needless disconnection.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub avoids: Vec<String>,
+    /// Substrings that must appear in the trace with every seed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub requires: Vec<String>,
     /// The ID of a mutant (a deliberately injected bug) that makes this regression case fail.
     pub mutant: Option<String>,
     pub plan: SimulationPlan,
@@ -38,6 +45,8 @@ impl RegressionCase {
         Self {
             bug: String::new(),
             reaches: Vec::new(),
+            avoids: Vec::new(),
+            requires: Vec::new(),
             mutant: None,
             plan,
         }
@@ -72,7 +81,7 @@ impl RegressionCase {
             return Err("`reaches` is empty".to_owned());
         }
         for plan in self.plans_with_consecutive_seeds() {
-            let outcome = run_traced(&plan);
+            let outcome = self.run_and_check_trace(&plan);
             if let Some(failure) = outcome.failure {
                 return Err(format!("with seed {}: {failure}", plan.seed));
             }
@@ -93,7 +102,7 @@ impl RegressionCase {
         mutant: &'static Mutant,
     ) -> Option<(u64, String)> {
         self.plans_with_consecutive_seeds()
-            .find_map(|plan| Some((plan.seed, run_with_mutant(mutant, &plan)?)))
+            .find_map(|plan| Some((plan.seed, self.run_with_mutant(mutant, &plan)?)))
     }
 
     /// Returns whether simulating `plan` reproduces this regression case.
@@ -105,12 +114,12 @@ impl RegressionCase {
         if let Some(id) = &self.mutant {
             let mutant = Mutant::from_id(id).filter(|_| set_active_mutant(None));
             let mutant = mutant.ok_or_else(|| format!("this build has no planted bug {id}"))?;
-            if run_with_mutant(mutant, plan).is_none() {
+            if self.run_with_mutant(mutant, plan).is_none() {
                 return Ok(false);
             }
         }
         Ok(if self.reaches.is_empty() {
-            self.mutant.is_some() || run(plan).failure.is_some()
+            self.mutant.is_some() || self.find_failure(plan).is_some()
         } else {
             self.has_required_trace_lines(&run_traced(plan).trace)
         })
@@ -138,13 +147,38 @@ impl RegressionCase {
             ..self.plan.clone()
         })
     }
-}
 
-fn run_with_mutant(mutant: &'static Mutant, plan: &SimulationPlan) -> Option<String> {
-    set_active_mutant(Some(mutant));
-    let failure = run(plan).failure;
-    set_active_mutant(None);
-    failure.filter(|_| run(plan).failure.is_none())
+    /// Runs `plan` with a trace, in which an avoided line or the lack of a required one is a failure.
+    fn run_and_check_trace(&self, plan: &SimulationPlan) -> SimulationResult {
+        let mut outcome = run_traced(plan);
+        if outcome.failure.is_none() {
+            let is_avoided = |line: &&String| self.avoids.iter().any(|text| line.contains(text));
+            outcome.failure = outcome.trace.iter().find(is_avoided).cloned();
+        }
+        for text in &self.requires {
+            if !outcome.trace.iter().any(|line| line.contains(text)) {
+                outcome
+                    .failure
+                    .get_or_insert_with(|| format!("the trace lacks {text:?}"));
+            }
+        }
+        outcome
+    }
+
+    fn find_failure(&self, plan: &SimulationPlan) -> Option<String> {
+        if self.avoids.is_empty() && self.requires.is_empty() {
+            run(plan).failure
+        } else {
+            self.run_and_check_trace(plan).failure
+        }
+    }
+
+    fn run_with_mutant(&self, mutant: &'static Mutant, plan: &SimulationPlan) -> Option<String> {
+        set_active_mutant(Some(mutant));
+        let failure = self.find_failure(plan);
+        set_active_mutant(None);
+        failure.filter(|_| self.find_failure(plan).is_none())
+    }
 }
 
 /// Formats the case as JSON, with one operation or fault per line.
@@ -152,7 +186,8 @@ impl fmt::Display for RegressionCase {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = serde_json::to_string(self).map_err(|_| fmt::Error)?;
         for key in [
-            "reaches", "mutant", "plan", "setup", "ops", "faults", "healing", "drill",
+            "reaches", "avoids", "requires", "mutant", "plan", "setup", "ops", "faults", "healing",
+            "drill",
         ] {
             text = text.replace(&format!(",\"{key}\":"), &format!(",\n\"{key}\":"));
         }

@@ -3,7 +3,7 @@
 //! Invariant: an epoch is acknowledged only once, after it is durable. Source: `Learner.java`
 //! (`registerWithLeader`); quorum.md 7.
 
-use ox_proto::{LearnerInfo, PacketType, QuorumPacket, Zxid};
+use ox_proto::{LearnerInfo, Notification, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 
 use super::{Learner, LearnerPhase};
 use crate::context::RoleContext;
@@ -58,6 +58,23 @@ impl Learner {
         let zxid = Zxid::new(cx.epochs.accepted, 0);
         cx.send(link, QuorumPacket::with_data(r#type, zxid, info.to_bytes()));
         Ok(())
+    }
+
+    /// Returns whether `notification` shows that the elected leader has left the round that elected
+    /// it without leading, as it does to adopt a configuration. It would leave this follower's
+    /// registration unanswered for `initLimit`, and may need its vote in the new round.
+    pub(super) fn has_leader_restarted_election(
+        &self,
+        from: ServerId,
+        notification: &Notification,
+    ) -> bool {
+        // A designated leader has the round -1, so even its oldest vote would seem to be later.
+        let is_later_round = (0..notification.election_epoch).contains(&self.vote.election_epoch);
+        from == self.vote.leader
+            && notification.state == Some(PeerState::Looking)
+            && is_later_round
+            && !self.observes
+            && (self.is_connecting() || self.is_registering())
     }
 
     pub(super) fn on_leader_info(

@@ -195,6 +195,12 @@ impl Learner {
                 }
                 return Ok(());
             }
+            PeerInput::Notification {
+                from,
+                ref notification,
+            } if self.has_leader_restarted_election(from, notification) => {
+                return Err(DisconnectReason::ElectionRestarted);
+            }
             PeerInput::Flushed(_) => return self.on_flushed(cx),
             PeerInput::Done(done) => return self.on_disk_completion(cx, done),
             PeerInput::Timeout { .. } if self.is_comparing_trees() => {

@@ -236,6 +236,10 @@ impl QuorumLinks {
         if env.now < due {
             self.schedule_read_timeout(env, link)
         } else {
+            let (server, timeout_ms) = (self.id.node_index, it.read_timeout_ms);
+            env.trace.record_line(env.now, || {
+                format!("server {server}: read timed out after {timeout_ms} ms")
+            });
             self.close_and_notify(env, link, inputs)
         }
     }

@@ -8,4 +8,5 @@ mod lagging_learner;
 mod observer_master;
 mod pending_links;
 mod reconfig;
+mod restarted_election;
 mod unfollowed_leader;
