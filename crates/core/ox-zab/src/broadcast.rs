@@ -191,6 +191,14 @@ impl BroadcastState {
         self.unflushed_since
     }
 
+    /// Returns whether the followers have made the oldest proposal durable on a quorum, but its commit
+    /// waits for the local disk.
+    pub(crate) fn awaits_only_local_flush(&self) -> bool {
+        self.outstanding
+            .front()
+            .is_some_and(|oldest| self.flushed < oldest.zxid && oldest.acks.has_all_quorums())
+    }
+
     #[inline]
     fn find_proposal(&mut self, zxid: Zxid) -> Option<&mut OutstandingProposal> {
         let oldest = self.outstanding.front()?.zxid;

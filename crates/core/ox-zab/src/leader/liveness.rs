@@ -16,6 +16,10 @@ use crate::quorum::AckTracker;
 use crate::settings::ZabSettings;
 use crate::signal::Signal;
 
+/// How long a leader keeps leading while its disk makes no progress, unless `syncLimit` is longer.
+/// This outlasts a typical storage path failover.
+const MAX_DISK_STALL_MS: i64 = 60_000;
+
 impl Leader {
     /// Handles an election notification, which may show that a voter will not follow this leader.
     pub(super) fn on_notification(
@@ -163,7 +167,7 @@ impl Leader {
             self.transfer_before_rollover(cx);
             return Ok(());
         }
-        if let Err(reason) = self.check_disk_and_quorum(cx.now - timeout) {
+        if let Err(reason) = self.check_disk_and_quorum(cx.now, cx.now - timeout) {
             let was_stalled = timeout / 2 + cx.settings.tick_ms / 2 < silence_ms;
             return Err(if was_stalled {
                 StepDownReason::Stalled(silence_ms)
@@ -182,10 +186,18 @@ impl Leader {
         Ok(())
     }
 
-    /// Returns an error unless the log and a quorum have made progress since `since_ms`.
-    fn check_disk_and_quorum(&self, since_ms: MonotonicMs) -> Result<(), StepDownReason> {
-        let disk = self.broadcast.unflushed_since();
-        if disk.is_some_and(|unflushed| unflushed < since_ms) {
+    /// Returns an error if no quorum has responded since `since_ms`, or if the log has been stalled
+    /// since then and another leader is needed.
+    fn check_disk_and_quorum(
+        &self,
+        now: MonotonicMs,
+        since_ms: MonotonicMs,
+    ) -> Result<(), StepDownReason> {
+        // Stepping down disconnects this server's clients, because it cannot rejoin without its disk.
+        if let Some(stalled_at) = self.broadcast.unflushed_since()
+            && stalled_at < since_ms
+            && (self.broadcast.awaits_only_local_flush() || MAX_DISK_STALL_MS < now - stalled_at)
+        {
             return Err(StepDownReason::SlowDisk);
         }
         let is_tick = self.heartbeats.is_multiple_of(2);

@@ -345,8 +345,10 @@ impl SimulatedEnsemble {
     }
 
     fn flush_proposal(&mut self, leader: ServerId, zxid: Zxid) -> Zxid {
-        self.due
-            .push_back((leader, ServerEvent::Input(PeerInput::Flushed(zxid))));
+        if !self.servers[&leader].disk_hangs {
+            self.due
+                .push_back((leader, ServerEvent::Input(PeerInput::Flushed(zxid))));
+        }
         self.process_outputs(leader);
         zxid
     }

@@ -9,4 +9,5 @@ mod observer_master;
 mod pending_links;
 mod reconfig;
 mod restarted_election;
+mod stalled_leader_disk;
 mod unfollowed_leader;
