@@ -75,7 +75,7 @@ fn check_hung_disk(choose_member: fn(&Cluster) -> ServerId) -> Result<(), SkipRe
 
 /// Blocks a member's log thread until the tracer is dropped. Also returns a zxid that the member has
 /// applied but cannot sync.
-fn hang_disk(cluster: &Cluster, sid: ServerId) -> (AttachedTracer, i64) {
+pub(crate) fn hang_disk(cluster: &Cluster, sid: ServerId) -> (AttachedTracer, i64) {
     let mut session = Session::open(cluster, sid);
     let path = session.create("/value", 0);
     let injection = FaultInjection {

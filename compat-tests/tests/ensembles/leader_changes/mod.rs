@@ -11,6 +11,7 @@ mod mixed;
 mod partitions;
 mod relay;
 mod session;
+mod session_lifetimes;
 mod writer;
 
 use compat_tests::server::ServerKind;
@@ -37,6 +38,18 @@ const TESTS: &[(&str, TestFn)] = &[
     (
         "partitioned_member_stops_responding_before_it_disconnects",
         partitions::responses_stop_before_the_close,
+    ),
+    (
+        "pings_count_behind_events_and_a_silent_watcher_is_warned",
+        session_lifetimes::watchers,
+    ),
+    (
+        "silent_session_expires_on_a_flapping_follower",
+        session_lifetimes::flapping_follower,
+    ),
+    (
+        "moving_session_gets_only_pings_answered_while_a_disk_hangs",
+        session_lifetimes::move_with_hung_disk,
     ),
     (
         "unreachable_leader_is_passed_over",

@@ -75,6 +75,14 @@ impl Relay {
         }
     }
 
+    /// Closes both sides of every connection.
+    pub(crate) fn disconnect(&self) {
+        for pipe in &self.lock().pipes {
+            // This fails if the connection is already closed.
+            let _ = pipe.destination.shutdown(Shutdown::Both);
+        }
+    }
+
     pub(crate) fn rejected_connections(&self) -> usize {
         self.lock().rejected_connections
     }

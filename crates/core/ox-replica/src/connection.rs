@@ -8,10 +8,12 @@
 //! has no requests from this client; reads that follow a write are passed on with it.
 //! Source: `NIOServerCnxn.java`; client-protocol.md 1, 2 and 12.
 
+mod activity;
 mod clickhouse;
 pub(crate) mod driver;
 pub(crate) mod flow;
 pub(crate) mod flow_limits;
+mod pings;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

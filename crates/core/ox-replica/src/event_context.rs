@@ -174,8 +174,8 @@ impl EventContext<'_> {
         self.clients.attach_session(session, client);
         self.lease.on_established(client, timeout_ms);
         self.perform_lease_outputs();
-        if self.clients.draining.has_session(session) {
-            self.effects.push_pause(client, true);
+        if let Some(reason) = self.pause_reason(client, session) {
+            self.effects.push_pause(client, Some(reason));
         }
         let response = ConnectResponse {
             protocol_version: 0,
@@ -190,21 +190,6 @@ impl EventContext<'_> {
             });
     }
 
-    /// Completes the handshake of a reconnecting client with the leader's verdict on its session.
-    pub(crate) fn complete_reconnection(&mut self, pending: PendingConnect, is_valid: bool) {
-        self.clients
-            .end_reconnection(pending.session, pending.client);
-        let state = self.clients.get(pending.client);
-        state.connecting = false;
-        if state.is_closed {
-            self.release_client_if_closed_and_idle(pending.client);
-        } else if is_valid {
-            self.establish_session(pending, None);
-        } else {
-            self.reject_expired_session(pending);
-        }
-    }
-
     /// Responds to the sync request at the head of a client's queue, and to the reads behind it.
     pub(crate) fn complete_sync(&mut self, client: ClientId, request: &ClientRequest) {
         let state = self.clients.get(client);
@@ -217,7 +202,7 @@ impl EventContext<'_> {
 
     /// Records that a session has been resumed on another server. As in Apache ZooKeeper, its
     /// connection here stays open until it writes or the leader changes.
-    pub(crate) fn on_session_moved(&mut self, session: SessionId) {
+    fn on_session_moved(&mut self, session: SessionId) {
         if let Some(state) = self.clients.find_by_session(session) {
             state.close_on_leader_change = Some(CloseReason::SessionChanged);
         }

@@ -24,7 +24,7 @@ pub use auth::{AuthOutcome, AuthSettings};
 pub use connection::driver::{ConnectionAction, ConnectionDriver};
 pub use connection::flow::ConnectionFlow;
 pub use connection::flow_limits::{
-    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, keep_alive_interval, leased_linger_timeout,
+    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, leased_linger_timeout,
 };
 pub use connection::{
     AuthCallback, AuthDecision, AuthRequest, ConnectionState, MAX_CONNECT_REQUEST_BYTES,
@@ -32,10 +32,10 @@ pub use connection::{
 };
 pub use core::{Core, TrackedSessions};
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
-pub use output::CoreOutput;
 pub use output::batch::TxnBatch;
 pub use output::mode::ServerMode;
 pub use output::state_image::SyncSnapshotEncoder;
+pub use output::{CoreOutput, PauseReason};
 pub use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, LocalSessions};
 pub use ox_state::{
     Database, DatabaseState, DigestLog, Limit, LimitRejections, MemoryCeiling, MultiReadLimits,

@@ -30,6 +30,16 @@ use crate::protocol::reply;
 use crate::protocol::request::ResponseInfo;
 use crate::writes::audit::AuditEntry;
 
+/// Why the requests of a session's new connection must wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PauseReason {
+    /// An earlier connection to this server has requests in flight. As in Apache ZooKeeper, pings wait
+    /// too.
+    Predecessor,
+    /// The session's move or last write has not been applied. Pings are answered.
+    Move,
+}
+
 /// An I/O action that the core asks its caller to perform. Borrowed bytes are valid
 /// until the next call to [`Core`](crate::Core).
 #[derive(Debug)]
@@ -61,14 +71,12 @@ pub enum CoreOutput<'a> {
         /// The framed connect response.
         frame: &'a [u8],
     },
-    /// Pause or resume a connection whose session has requests in flight from an earlier connection.
-    /// A pause precedes [`Self::Established`]. Until it ends, the driver sends output and records
-    /// session activity, but neither serves nor submits requests.
+    /// Pause or resume the requests of a connection. A pause begins before [`Self::Established`].
     Pause {
         /// The session's new connection.
         client: ClientId,
-        /// Whether the pause begins or ends.
-        awaits_predecessor: bool,
+        /// The current reason, or `None` if the pause ends.
+        reason: Option<PauseReason>,
     },
     /// A quorum has confirmed the activity of a connection's session. From the first of these on, the
     /// driver follows [`SessionLease`](crate::SessionLease) when it sends output or records activity.
@@ -356,11 +364,8 @@ impl OutputQueue {
         }
     }
 
-    pub(crate) fn push_pause(&mut self, client: ClientId, awaits_predecessor: bool) {
-        self.push_ready(CoreOutput::Pause {
-            client,
-            awaits_predecessor,
-        });
+    pub(crate) fn push_pause(&mut self, client: ClientId, reason: Option<PauseReason>) {
+        self.push_ready(CoreOutput::Pause { client, reason });
     }
 
     pub(crate) fn push_confirmation(&mut self, client: ClientId, at_ms: MonotonicMs) {

@@ -3,3 +3,4 @@
 pub(crate) mod clickhouse;
 pub(crate) mod reply;
 pub(crate) mod request;
+pub(crate) mod revalidation;

@@ -26,6 +26,8 @@ struct TrackedSession {
     timeout_ms: i32,
     /// The expiry time of the session's bucket, or `None` if the session is closing.
     expires: Option<MonotonicMs>,
+    /// The number of connect requests that have not been answered.
+    handshakes: u32,
 }
 
 impl SessionTracker {
@@ -58,6 +60,7 @@ impl SessionTracker {
             granted_ms: timeout_ms,
             timeout_ms,
             expires: Some(expires),
+            handshakes: 0,
         };
         self.sessions.insert(id, session);
     }
@@ -139,10 +142,29 @@ impl SessionTracker {
         expired
     }
 
-    /// Returns the sessions that [`Self::expire_sessions`] would expire, with their timeouts.
+    /// Returns the sessions that have timed out and have no handshake in progress, with their timeouts.
     pub fn overdue_sessions(&self, now: MonotonicMs) -> impl Iterator<Item = (SessionId, i32)> {
         let ids = self.buckets.range(..=now).flat_map(|(_, ids)| ids);
-        ids.filter_map(|&id| Some((id, self.session_timeout_ms(id)?)))
+        ids.filter_map(|&id| {
+            let session = self.sessions.get(&id)?;
+            (session.handshakes == 0).then_some((id, session.timeout_ms))
+        })
+    }
+
+    /// Exempts a session from [`Self::overdue_sessions`] until the matching [`Self::end_handshake`], because
+    /// its client cannot ping yet.
+    pub fn begin_handshake(&mut self, id: SessionId) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.handshakes += 1;
+        }
+    }
+
+    /// Restarts the timeout of a session whose connect request is being answered.
+    pub fn end_handshake(&mut self, id: SessionId, now: MonotonicMs) {
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.handshakes = session.handshakes.saturating_sub(1);
+        }
+        self.touch_session(id, None, now);
     }
 
     /// Returns when to call [`expire_sessions`](Self::expire_sessions) next, or `None` if no session can expire.

@@ -129,6 +129,8 @@ pub enum CoreAction {
     Confirmed,
     /// A session has been resumed on another server.
     SessionMoved(SessionId),
+    /// This leader has answered a learner's revalidation of the session.
+    RevalidationSent(SessionId),
     /// The leader's response to a session revalidation.
     Revalidated {
         /// The session ID, and whether the session is valid.

@@ -545,6 +545,7 @@ fn format_core_action(output: &CoreAction) -> String {
         CoreAction::Confirmed => "confirmed".to_owned(),
         CoreAction::SessionMoved(session) => format!("session {session} moved"),
         CoreAction::Synced => "synced".to_owned(),
+        CoreAction::RevalidationSent(_) => "revalidation sent".to_owned(),
         CoreAction::Revalidated { .. } => "revalidated".to_owned(),
         CoreAction::Pinged { zxid } => format!("pinged {}", format_zxid(*zxid)),
     }

@@ -37,8 +37,8 @@
 //! - P20: Writes to a znode, and reads directly after a sync, are linearizable. This is checked
 //!   without zxids.
 //! - P21: A quota's reported usage matches its subtree, and a hard limit prevents creates.
-//! - P22: A server closes the connection of an active client before its session expires. `ox-sim`
-//!   checks this when the expiry commits.
+//! - P22 to P24: A client is warned before its session expires, a session whose pings arrive does not
+//!   expire, and a silent one does. `ox-sim` checks these during a run.
 //!
 //! The invariants of quorum.md 16 are numbered separately, with the prefixes I, L, P, E, R, S, C
 //! and D: `quorum.md P14` is not the P14 above.

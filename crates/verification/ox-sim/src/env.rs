@@ -8,7 +8,7 @@ use ox_proto::{
 };
 use ox_zab::LinkId;
 
-use crate::invariants::ZabInvariantChecker;
+use crate::invariants::{SessionObserver, ZabInvariantChecker};
 use crate::journal;
 use crate::net::{ConnId, ConnectionInitiator, PendingDial, PortKind, SimNetwork, TcpSegment};
 use crate::node::server_id_for_node;
@@ -81,6 +81,7 @@ pub(crate) struct SimEnv {
     /// The initial membership.
     pub(crate) config: Arc<EnsembleConfig>,
     pub(crate) invariants: ZabInvariantChecker,
+    pub(crate) sessions: SessionObserver,
     /// Sessions that have requested a reconfiguration.
     pub(crate) operators: BTreeSet<SessionId>,
     /// The time from which a client's request must not time out.

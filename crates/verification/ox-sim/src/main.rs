@@ -181,9 +181,6 @@ fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
         outcome.committed,
         outcome.epochs,
     );
-    if let Some(failure) = outcome.expected_failure {
-        println!("expected failure: {failure}");
-    }
     match outcome.failure {
         None => ExitCode::SUCCESS,
         Some(failure) => {
@@ -197,8 +194,6 @@ fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
 struct RunTotals {
     passed: u64,
     failed: u64,
-    /// The runs whose only violation is caused by a known bug.
-    expected_failures: u64,
     first_failure: Option<SimulationPlan>,
     rerun: u64,
     events: u64,
@@ -214,7 +209,6 @@ impl RunTotals {
     fn add_outcome(&mut self, plan: SimulationPlan, outcome: SimulationResult) {
         let seed = plan.seed;
         match outcome.failure {
-            None if outcome.expected_failure.is_some() => self.expected_failures += 1,
             None => self.passed += 1,
             Some(failure) => {
                 let (place, variable) = match plan.setup.preset {
@@ -340,7 +334,7 @@ fn run_seeds(
     );
     println!(
         "{} seeds in a small ensemble: {} transactions committed, {} epochs, {} failed",
-        small.passed + small.failed + small.expected_failures,
+        small.passed + small.failed,
         small.committed,
         small.epochs,
         small.failed
@@ -354,10 +348,6 @@ fn run_seeds(
     if include_small_ensemble {
         failed += report_paths(&small.fault_counts, seed_count);
     }
-    println!(
-        "{} expected failures, which are not counted below",
-        totals.expected_failures + small.expected_failures
-    );
     println!(
         "{} passed, {failed} failed, 0 skipped",
         totals.passed + small.passed

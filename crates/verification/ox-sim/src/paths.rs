@@ -10,6 +10,9 @@ pub enum CodePath {
     Turn,
     Withheld,
     Predecessor,
+    Move,
+    UnreadInput,
+    SilentClient,
     Blocked,
     RateLimit,
     Memory,
@@ -28,13 +31,16 @@ pub enum CodePath {
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 23] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
         Self::Turn,
         Self::Withheld,
         Self::Predecessor,
+        Self::Move,
+        Self::UnreadInput,
+        Self::SilentClient,
         Self::Blocked,
         Self::RateLimit,
         Self::Memory,
@@ -63,6 +69,9 @@ impl CodePath {
             Self::Turn => "turn awaited",
             Self::Withheld => "output withheld",
             Self::Predecessor => "earlier connection awaited",
+            Self::Move => "ping answered during a move",
+            Self::UnreadInput => "unread input renews a session",
+            Self::SilentClient => "silent client disconnected",
             Self::Blocked => "reads blocked",
             Self::RateLimit => "rate limit awaited",
             Self::Memory => "memory awaited",

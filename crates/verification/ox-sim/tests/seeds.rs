@@ -98,7 +98,8 @@ fn short_faults_cause_no_election_and_close_no_connection() {
     for seed in 1..=40 {
         let result = run(&plan_with_short_faults(seed));
         assert_eq!((result.failure, result.epochs), (None, 1), "seed {seed}");
-        for reason in ox_replica::CloseReason::ALL.map(|reason| reason.label()) {
+        let reasons = ox_replica::CloseReason::ALL.map(|reason| reason.label());
+        for reason in reasons.into_iter().chain([CodePath::SilentClient.label()]) {
             assert_eq!(
                 result.fault_counts.get(reason),
                 None,

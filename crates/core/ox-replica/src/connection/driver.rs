@@ -1,9 +1,13 @@
 //! The contract between a [`ConnectionFlow`] and the code that performs its I/O.
 
+use ox_proto::time::MonotonicMs;
+
 #[cfg(doc)]
 use super::flow::ConnectionFlow;
 use super::{ConnectionState, ReadBatch};
+use crate::output::PauseReason;
 use crate::protocol::request::ClientRequest;
+use crate::sessions::lease::SessionLease;
 
 /// The state of a connection that its driver owns or shares with the core. No method waits.
 ///
@@ -17,13 +21,25 @@ pub trait ConnectionDriver {
     /// Returns whether the connection must close.
     fn is_closing(&self) -> bool;
 
-    /// Returns whether an earlier connection of the session has requests in flight.
-    fn awaits_predecessor(&self) -> bool;
+    /// Returns the reason in the latest [`CoreOutput::Pause`](crate::CoreOutput::Pause).
+    fn pause_reason(&self) -> Option<PauseReason>;
+
+    /// Returns the current time.
+    fn now(&self) -> MonotonicMs;
+
+    /// Returns the negotiated session timeout.
+    fn session_timeout_ms(&self) -> i32;
+
+    /// Returns the session's lease, if it needs one.
+    fn lease(&self) -> Option<SessionLease>;
+
+    /// Returns the number of bytes in the socket's receive queue.
+    fn unread_bytes(&self) -> usize;
 
     /// Returns whether a rate limit delays the received requests.
     fn is_rate_limited(&self) -> bool;
 
-    /// Returns [`SessionLease::withholds_output`](crate::SessionLease::withholds_output) for the
+    /// Returns [`SessionLease::withholds_output`] for the
     /// latest renewal, or false without a lease.
     fn withholds_output(&self) -> bool;
 
@@ -56,10 +72,15 @@ pub trait ConnectionDriver {
 
     /// Makes [`Self::is_closing`] true, and lets no more output be queued.
     fn begin_closing(&mut self);
+
+    /// Like [`Self::begin_closing`], after a [`CoreOutput::Aborted`](crate::CoreOutput::Aborted).
+    fn disconnect_silent_client(&mut self);
 }
 
 /// What a driver must do before it polls its [`ConnectionFlow`] again. If the connection begins to
 /// close during any wait, the driver abandons the action and the flow.
+///
+/// During every wait, including one for room in the core, it follows [`ConnectionFlow::schedule_check`].
 #[derive(Debug)]
 pub enum ConnectionAction {
     /// Read and decode at most this many bytes, and call [`ConnectionFlow::on_received`].
@@ -75,28 +96,20 @@ pub enum ConnectionAction {
     /// Move the queued output to the send buffer, and append a [`ListingResponse`](crate::ListingResponse).
     /// Each step renews the session.
     ServeListing,
-    /// The same for a [`LargeRead`](crate::LargeRead), during which the core must get no input. Call
-    /// [`ConnectionFlow::on_memory_exhausted`] if its response does not fit.
+    /// The same for a [`LargeRead`](crate::LargeRead), during which the core must get no input. Only its
+    /// last step renews the session. Call [`ConnectionFlow::on_memory_exhausted`] if its response does not fit.
     ServeLargeRead,
     /// Pass these requests to the core.
     Submit(Vec<ClientRequest>),
     /// Refill the send buffer if it is empty, send what the socket accepts, and call
     /// [`ConnectionFlow::on_sent`].
     Send,
-    /// Send all output, and wait until the socket has accepted it.
-    Flush,
-    /// Let other connections run, and renew the session meanwhile. The turn that follows lasts until
-    /// the next send or wait.
+    /// Let other connections run. The turn that follows lasts until the next send or wait.
     AwaitTurn,
     /// Wait until output is no longer withheld. This consumes wake-ups.
     AwaitConfirmation,
     /// Wait until the rate limit's delay ends, or a wake-up has come and output is not withheld.
     AwaitRateLimit,
-    /// Wait for a wake-up, for at most the [`keep_alive_interval`](crate::keep_alive_interval).
-    AwaitPredecessor {
-        /// Whether input also ends the wait. Report it with [`ConnectionFlow::on_readable`].
-        for_input: bool,
-    },
     /// Wait for a wake-up, or until the socket accepts more of the output that is waiting for it.
     AwaitActivity {
         /// Whether input also ends the wait. Report it with [`ConnectionFlow::on_readable`].

@@ -3,24 +3,21 @@
 //!
 //! Each round serves reads, sends output, submits writes, and then waits or receives. Invariants:
 //!
-//! - No request runs before those of the session's earlier connections have completed.
+//! - No request runs while the core pauses the connection, except the pings of a moving session.
 //! - A client that does not consume its output gets no more reads served.
 //! - A round sends nothing while the lease withholds output.
 //! - The connection waits only if something will wake it for each request and byte that it holds.
 
+use ox_proto::time::MonotonicMs;
+
 use super::ReadStopReason;
+use super::activity::ActivityMonitor;
 use super::driver::{ConnectionAction, ConnectionDriver};
+use crate::output::PauseReason;
 
 /// The next decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Earlier connections of the session may have requests in flight. As in Apache ZooKeeper, the client
-    /// can authenticate meanwhile, and its pings keep the session alive. At most `room` more bytes are
-    /// received.
-    Predecessor {
-        step: PredecessorStep,
-        room: usize,
-    },
     /// A round begins.
     Start,
     /// A wait for the rate limit has ended.
@@ -28,6 +25,7 @@ enum Phase {
     /// The driver is serving reads.
     Serving {
         has_memory: bool,
+        queued: usize,
     },
     Listing,
     LargeRead,
@@ -45,18 +43,16 @@ enum Phase {
     },
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum PredecessorStep {
-    Check,
-    Wait,
-    Receive,
-    Renew,
-}
-
 /// The state machine that schedules one connection, from the moment its session is established.
 #[derive(Debug)]
 pub struct ConnectionFlow {
     phase: Phase,
+    activity: ActivityMonitor,
+    /// While the connection is paused, how many more bytes may be received. As in Apache ZooKeeper, the
+    /// client can authenticate meanwhile.
+    paused_room: Option<usize>,
+    /// Whether the connect response has been sent.
+    has_responded: bool,
     /// Whether the database has blocked this round's reads, and the wake-up that ends the block is
     /// still to come.
     awaits_database: bool,
@@ -71,11 +67,15 @@ pub struct ConnectionFlow {
 impl ConnectionFlow {
     /// Creates the flow of a connection whose early requests have been decoded.
     pub fn new(driver: &mut impl ConnectionDriver) -> Self {
+        let mut activity = ActivityMonitor::default();
+        // After a slow handshake, the lease withholds the response until this renewal is confirmed.
+        activity.on_request(driver);
+        let room = driver.protocol().flow_limits.input_bytes;
         Self {
-            phase: Phase::Predecessor {
-                step: PredecessorStep::Check,
-                room: driver.protocol().flow_limits.input_bytes,
-            },
+            phase: Phase::Start,
+            activity,
+            paused_room: driver.pause_reason().map(|_| room),
+            has_responded: false,
             awaits_database: false,
             awaits_memory: false,
             has_more_output: false,
@@ -91,10 +91,8 @@ impl ConnectionFlow {
     pub fn poll_action(&mut self, driver: &mut impl ConnectionDriver) -> ConnectionAction {
         loop {
             let (next, action) = match self.phase {
-                Phase::Predecessor { step, room } => wait_for_predecessor(driver, step, room),
-                Phase::Start if driver.is_rate_limited() => {
-                    // The client's pings are not being read.
-                    driver.renew_session();
+                Phase::Start if driver.is_rate_limited() && self.paused_room.is_none() => {
+                    self.activity.on_wait();
                     (Phase::RateLimited, Some(ConnectionAction::AwaitRateLimit))
                 }
                 Phase::RateLimited if driver.withholds_output() => (Phase::Start, None),
@@ -103,13 +101,18 @@ impl ConnectionFlow {
                 Phase::Listing => (Phase::Confirm, Some(ConnectionAction::ServeListing)),
                 Phase::LargeRead => (Phase::Confirm, Some(ConnectionAction::ServeLargeRead)),
                 Phase::Confirm if driver.withholds_output() => {
+                    self.activity.on_wait();
                     // This wait may consume the database's wake-up.
                     self.awaits_database = false;
                     (Phase::Send, Some(ConnectionAction::AwaitConfirmation))
                 }
                 Phase::Confirm | Phase::Send => (Phase::Submit, Some(ConnectionAction::Send)),
-                Phase::Submit => (Phase::Wait, submit_requests(driver)),
+                Phase::Submit if self.paused_room.is_some() => {
+                    (Phase::Start, self.end_paused_round(driver))
+                }
+                Phase::Submit => (Phase::Wait, self.submit_requests(driver)),
                 Phase::Wait => (Phase::Start, Some(self.end_round(driver))),
+                Phase::Readable if let Some(room) = self.paused_room => receive(room),
                 Phase::Readable if self.has_more_input => {
                     (Phase::Backlog, Some(ConnectionAction::AwaitTurn))
                 }
@@ -131,7 +134,14 @@ impl ConnectionFlow {
         const SKIP: Transition = (Phase::Confirm, None);
         self.awaits_database = false;
         let in_flight = driver.requests_in_flight();
-        let Some(batch) = driver.protocol().next_read_batch(in_flight) else {
+        let batch = if self.paused_room.is_none() {
+            driver.protocol().next_read_batch(in_flight)
+        } else if driver.pause_reason() == Some(PauseReason::Move) {
+            driver.protocol().next_ping_batch()
+        } else {
+            None
+        };
+        let Some(batch) = batch else {
             return SKIP;
         };
         let limits = driver.protocol().flow_limits;
@@ -143,14 +153,57 @@ impl ConnectionFlow {
             return SKIP;
         }
         let size_limit = (!has_memory).then_some(limits.small_response_bytes);
+        let queued = driver.protocol().queued_request_count();
         (
-            Phase::Serving { has_memory },
+            Phase::Serving { has_memory, queued },
             Some(ConnectionAction::ServeReads { batch, size_limit }),
         )
     }
 
     #[inline]
+    fn submit_requests(&mut self, driver: &mut impl ConnectionDriver) -> Option<ConnectionAction> {
+        if !driver.protocol().has_queued_requests() {
+            return None;
+        }
+        let in_flight = driver.requests_in_flight();
+        let has_memory = !driver.is_writing() && driver.has_pipeline_memory();
+        let requests = driver
+            .protocol()
+            .take_requests_for_core(in_flight, has_memory);
+        if requests.is_empty() {
+            return None;
+        }
+        // The core may take a long time if the disk is slow.
+        self.activity.on_request(driver);
+        Some(ConnectionAction::Submit(requests))
+    }
+
+    /// Returns `None` if the pause has ended.
+    #[cold]
+    fn end_paused_round(&mut self, driver: &mut impl ConnectionDriver) -> Option<ConnectionAction> {
+        self.activity.on_wait();
+        if driver.is_closing() {
+            return Some(ConnectionAction::Close);
+        }
+        let Some(reason) = driver.pause_reason() else {
+            self.paused_room = None;
+            return None;
+        };
+        let can_serve = reason == PauseReason::Move
+            && !self.awaits_database
+            && driver.protocol().has_queued_pings();
+        if (self.has_more_output || can_serve) && !driver.is_writing() {
+            return Some(ConnectionAction::AwaitTurn);
+        }
+        Some(ConnectionAction::AwaitActivity {
+            for_input: self.paused_room != Some(0) && !driver.has_large_block(),
+            for_memory: false,
+        })
+    }
+
+    #[inline]
     fn end_round(&mut self, driver: &mut impl ConnectionDriver) -> ConnectionAction {
+        self.activity.on_wait();
         if driver.is_closing() {
             return ConnectionAction::Close;
         }
@@ -167,10 +220,6 @@ impl ConnectionFlow {
         if wants_input {
             self.awaits_memory = !driver.reserve_request_memory();
         }
-        if self.awaits_memory {
-            // The client's pings are not being read.
-            driver.renew_session();
-        }
         ConnectionAction::AwaitActivity {
             for_input: wants_input && !self.awaits_memory,
             for_memory: self.awaits_memory,
@@ -183,7 +232,7 @@ impl ConnectionFlow {
     /// Panics after any other action.
     #[inline]
     pub fn on_reads_served(&mut self, driver: &mut impl ConnectionDriver, reason: ReadStopReason) {
-        let Phase::Serving { has_memory } = self.phase else {
+        let Phase::Serving { has_memory, queued } = self.phase else {
             panic!("no reads were to be served");
         };
         self.phase = Phase::Confirm;
@@ -198,7 +247,26 @@ impl ConnectionFlow {
                 self.awaits_memory = true;
             }
         }
-        driver.renew_session();
+        if driver.protocol().queued_request_count() < queued {
+            self.activity.on_request(driver);
+        }
+    }
+
+    /// Returns when to call [`Self::on_check_due`] during a wait, which input ends if `for_input` is set.
+    /// The driver calls this when the wait begins, and after each check.
+    #[inline]
+    pub fn schedule_check(
+        &mut self,
+        driver: &impl ConnectionDriver,
+        for_input: bool,
+    ) -> Option<MonotonicMs> {
+        self.activity
+            .schedule_check(driver, for_input && !driver.is_writing())
+    }
+
+    /// Renews the session if input has arrived, or disconnects a client that needs a warning.
+    pub fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) {
+        self.activity.on_check_due(driver);
     }
 
     /// Reports that a large read stays queued until there is memory for its response.
@@ -206,35 +274,49 @@ impl ConnectionFlow {
         self.awaits_memory = true;
     }
 
-    /// Reports whether [`ConnectionAction::Send`] has left output in the queue.
+    /// Reports that [`ConnectionAction::Send`] has sent `count` bytes, and whether it has left output in
+    /// the queue.
     #[inline]
-    pub fn on_sent(&mut self, has_more: bool) {
+    pub fn on_sent(&mut self, driver: &mut impl ConnectionDriver, count: usize, has_more: bool) {
         self.has_more_output = has_more;
+        if count == 0 {
+            return;
+        }
+        if !std::mem::replace(&mut self.has_responded, true) {
+            // The client's timers start with the connect response.
+            self.activity.on_request(driver);
+        }
+        self.activity.on_output(driver);
     }
 
     /// Reports that input has ended a wait.
     #[inline]
     pub fn on_readable(&mut self) {
-        match &mut self.phase {
-            Phase::Predecessor { step, .. } => *step = PredecessorStep::Receive,
-            phase => *phase = Phase::Readable,
-        }
+        self.phase = Phase::Readable;
     }
 
     /// Reports that [`ConnectionAction::Receive`] has read `count` bytes, and whether the transport has
     /// buffered more.
     ///
     /// # Panics
-    /// May panic after any other action.
+    /// Panics after any other action.
     #[inline]
-    pub fn on_received(&mut self, count: usize, has_buffered_input: bool) {
-        match &mut self.phase {
-            Phase::Predecessor { room, .. } => *room -= count,
-            Phase::Receiving { limit } => {
-                self.has_more_input = count == *limit || has_buffered_input;
-                self.phase = Phase::Start;
-            }
-            _ => panic!("no input was to be received"),
+    pub fn on_received(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        count: usize,
+        has_buffered_input: bool,
+    ) {
+        let Phase::Receiving { limit } = self.phase else {
+            panic!("no input was to be received");
+        };
+        self.phase = Phase::Start;
+        self.has_more_input = count == limit || has_buffered_input;
+        if let Some(room) = &mut self.paused_room {
+            *room -= count;
+        }
+        if 0 < count {
+            self.activity.on_received(driver);
         }
     }
 }
@@ -248,47 +330,4 @@ fn receive(limit: usize) -> Transition {
         Phase::Receiving { limit },
         Some(ConnectionAction::Receive(limit)),
     )
-}
-
-#[inline]
-fn submit_requests(driver: &mut impl ConnectionDriver) -> Option<ConnectionAction> {
-    if !driver.protocol().has_queued_requests() {
-        return None;
-    }
-    let in_flight = driver.requests_in_flight();
-    let has_memory = !driver.is_writing() && driver.has_pipeline_memory();
-    let requests = driver
-        .protocol()
-        .take_requests_for_core(in_flight, has_memory);
-    if requests.is_empty() {
-        return None;
-    }
-    // The core may take a long time if the disk is slow.
-    driver.renew_session();
-    Some(ConnectionAction::Submit(requests))
-}
-
-#[cold]
-fn wait_for_predecessor(
-    driver: &mut impl ConnectionDriver,
-    step: PredecessorStep,
-    room: usize,
-) -> Transition {
-    use PredecessorStep::{Check, Receive, Renew, Wait};
-    let (step, action) = match step {
-        Check if !driver.awaits_predecessor() => return (Phase::Start, None),
-        Check => (Wait, Some(ConnectionAction::Flush)),
-        Wait => {
-            let for_input = 0 < room && !driver.has_large_block();
-            // Without room, the client's pings are not read.
-            let next = if for_input { Check } else { Renew };
-            (next, Some(ConnectionAction::AwaitPredecessor { for_input }))
-        }
-        Receive => (Renew, Some(ConnectionAction::Receive(room))),
-        Renew => {
-            driver.renew_session();
-            (Check, None)
-        }
-    };
-    (Phase::Predecessor { step, room }, action)
 }

@@ -22,8 +22,7 @@ pub struct FlowLimits {
     /// The number of bytes that may be received without waiting for a turn. The default holds at most
     /// about 500 requests.
     pub free_input_bytes: usize,
-    /// The number of bytes that may be received in a turn, or while the session's earlier connections
-    /// have requests in flight.
+    /// The number of bytes that may be received in a turn, or while the connection is paused.
     pub input_bytes: usize,
     /// The size up to which a response is built although the memory for clients is exhausted.
     pub small_response_bytes: usize,
@@ -39,11 +38,6 @@ impl FlowLimits {
         input_bytes: 64 << 10,
         small_response_bytes: 64 << 10,
     };
-}
-
-/// Returns how often a session is renewed while its pings are not being read.
-pub fn keep_alive_interval(session_timeout_ms: i32) -> Duration {
-    Duration::from_millis(session_timeout_ms.unsigned_abs().into()) / 4
 }
 
 /// Returns what replaces [`LINGER_TIMEOUT`] for a session with a lease. Two such waits leave a quarter

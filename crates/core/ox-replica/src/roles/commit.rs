@@ -58,7 +58,10 @@ impl ServerRole {
             context.close_connection(client);
         }
         if is_no_op_txn(record) {
-            context.on_session_moved(record.header.client_id);
+            context.on_move_applied(record.header.client_id);
+        }
+        if !context.clients.moves.is_empty() {
+            context.complete_applied_moves(zxid);
         }
         if context.digest_check.has_mismatch() && !matches!(self, Self::Idle(_)) {
             context
@@ -94,6 +97,9 @@ impl ServerRole {
         match &record.txn {
             Txn::CreateSession(txn) => {
                 context.database.sessions.insert(session, txn.timeout_ms);
+                if let Self::Leader(leading) = self {
+                    leading.on_handshake_answered(session, context.now.monotonic_ms);
+                }
             }
             Txn::CloseSession(_) => {
                 context.database.sessions.remove(&session);

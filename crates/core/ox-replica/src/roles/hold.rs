@@ -40,6 +40,8 @@ const CHECK_INTERVAL_MS: i64 = 250;
 pub(crate) struct ConnectionHold {
     /// When the hold ends even if the member is joining a leader.
     deadline: MonotonicMs,
+    /// The epoch of the role that has ended.
+    pub(crate) epoch: Option<u32>,
     checked_at: MonotonicMs,
     election_ms: i64,
     /// The current step of joining a leader, and when it was first seen.
@@ -76,6 +78,7 @@ impl ConnectionHold {
         let longest = context.peer.settings().sync_timeout_ms();
         Some(Self {
             deadline: now.saturating_add(longest.max(MAX_ELECTION_MS)),
+            epoch: context.peer.epochs().current,
             checked_at: now,
             election_ms: 0,
             step: None,

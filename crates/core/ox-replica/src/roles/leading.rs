@@ -18,6 +18,7 @@ use ox_session::{ClientId, SessionTracker, first_session_id};
 
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
 use crate::protocol::request::{ClientRequest, RequestPayload};
+use crate::protocol::revalidation::Verdict;
 use crate::roles::local_requests::SessionUpgrade;
 use crate::sessions::client_queue::RetainedRequest;
 use crate::writes::audit::AuditContext;
@@ -44,8 +45,8 @@ pub(crate) struct LeaderRole {
     owners: SessionOwners,
     /// The `sync` requests of this server's clients that wait for a quorum.
     syncs: VecDeque<(ClientId, ClientRequest)>,
-    /// The reconnections to this server that wait for a quorum, and whether each session is valid.
-    reconnections: VecDeque<(PendingConnect, bool)>,
+    /// The reconnections to this server that wait for a quorum.
+    reconnections: VecDeque<(PendingConnect, Verdict)>,
     /// The zxid and size in bytes of each unapplied proposal, oldest first.
     proposed: VecDeque<(Zxid, usize)>,
     proposed_bytes: usize,
@@ -200,7 +201,7 @@ impl LeaderRole {
         let (session, now) = (pending_connect.session, context.now.monotonic_ms);
         if context.peer.is_standalone() {
             let is_open = self.renew_session(session, timeout_ms, now);
-            return context.complete_reconnection(pending_connect, is_open);
+            return context.complete_reconnection(pending_connect, is_open, None);
         }
         (context.clients).begin_reconnection(session, pending_connect.client);
         let requester = Requester::Local(pending_connect);
@@ -227,9 +228,15 @@ impl LeaderRole {
 
     /// Completes the oldest reconnection to this server.
     pub(crate) fn on_revalidated(&mut self, context: &mut EventContext<'_>) {
-        if let Some((pending, is_valid)) = self.reconnections.pop_front() {
-            context.complete_reconnection(pending, is_valid);
+        if let Some((pending, verdict)) = self.reconnections.pop_front() {
+            self.on_handshake_answered(pending.session, context.now.monotonic_ms);
+            context.complete_reconnection(pending, verdict.is_valid, verdict.awaits);
         }
+    }
+
+    /// Restarts the timeout of a session that has been created or revalidated.
+    pub(crate) fn on_handshake_answered(&mut self, session: SessionId, now: MonotonicMs) {
+        self.tracker.end_handshake(session, now);
     }
 
     /// Returns the changes of the outstanding proposals.
@@ -313,6 +320,7 @@ impl LeaderRole {
     ) {
         let now = context.now.monotonic_ms;
         self.tracker.open(session, timeout_ms, now);
+        self.tracker.begin_handshake(session);
         let txn_request = TxnRequest {
             origin,
             ..TxnRequest::server_initiated(session)

@@ -19,6 +19,7 @@ use ox_session::ClientId;
 use crate::event_context::{EventContext, PendingConnect, ProposalOrigin};
 use crate::protocol::clickhouse::forward;
 use crate::protocol::request::{ClientRequest, RequestPayload};
+use crate::protocol::revalidation::{RevalidationRequest, Verdict};
 use crate::roles::leading::{OversizedPacketWarning, decode_session_touches};
 use crate::roles::local_requests::SessionUpgrade;
 use crate::roles::old_leader::opcode_for_3_4;
@@ -114,6 +115,7 @@ impl LearnerRole {
         if !context.touch_local_session(session, at_ms)
             && let Some(client) = context.clients.find_by_session(session)
         {
+            client.active_at = client.active_at.max(at_ms);
             self.touched.insert(session, client.timeout_ms);
         }
     }
@@ -379,26 +381,30 @@ impl LearnerRole {
     ) {
         (context.clients).begin_reconnection(pending_connect.session, pending_connect.client);
         self.revalidations.push_back(pending_connect);
-        let mut data = Vec::with_capacity(12);
-        pending_connect.session.encode(&mut data);
-        timeout_ms.encode(&mut data);
-        let packet = QuorumPacket::with_data(PacketType::Revalidate, QuorumPacket::NO_ZXID, data);
+        let request = RevalidationRequest {
+            session: pending_connect.session,
+            timeout_ms,
+            can_wait: true,
+        };
         context
             .peer
-            .send_to_leader(context.now.monotonic_ms, packet);
+            .send_to_leader(context.now.monotonic_ms, request.to_packet());
     }
 
     /// Handles the leader's response to a session revalidation.
     pub(crate) fn on_revalidate_response(&mut self, context: &mut EventContext<'_>, data: &[u8]) {
-        let mut input = Decoder::new(data);
-        let (Ok(session), Ok(is_valid)) = (input.read_long(), input.read_bool()) else {
+        let Some(Verdict {
+            session,
+            is_valid,
+            awaits,
+        }) = Verdict::decode(data)
+        else {
             tracing::warn!(
                 "ignoring a malformed session revalidation response ({} bytes)",
                 data.len()
             );
             return;
         };
-        let session = SessionId(session);
         if let Some(extensions) = &context.settings.clickhouse
             && session == forward::query_session(context.settings.server)
             && std::mem::take(&mut self.awaits_extension_answer)
@@ -411,7 +417,7 @@ impl LearnerRole {
             tracing::warn!(session = %session, "ignoring an unexpected session revalidation response from the leader");
             return;
         };
-        context.complete_reconnection(pending_connect, is_valid);
+        context.complete_reconnection(pending_connect, is_valid, awaits);
     }
 
     /// Reports the recently active sessions without waiting for the leader's ping.

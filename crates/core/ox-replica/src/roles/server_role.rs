@@ -266,6 +266,11 @@ impl ServerRole {
                 }
             }
             CoreAction::SessionMoved(session) => context.on_move_notice(session),
+            CoreAction::RevalidationSent(session) => {
+                if let Self::Leader(leading) = self {
+                    leading.on_handshake_answered(session, context.now.monotonic_ms);
+                }
+            }
             CoreAction::Revalidated { data } => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_revalidated(context),
@@ -296,6 +301,10 @@ impl ServerRole {
         context.digest_check.resume_comparison();
         (context.digest_check).report_mismatch(context.peer, context.counters, context.now);
         let mut idle = self.begin_role(context, mode, epoch, resumes);
+        let is_same_leader = idle
+            .hold
+            .as_ref()
+            .is_some_and(|hold| hold.epoch == Some(epoch));
         let resumed = idle.hold.take().map(|hold| hold.resume(context));
         *self = match role {
             ServingRole::Leading => {
@@ -320,26 +329,41 @@ impl ServerRole {
         }
         sequence_warning::warn_about_high_sequence_counters(&context.database.tree);
         for (client, requests) in resumed.unwrap_or_default() {
-            self.resume_connection(context, client, requests);
+            self.resume_connection(context, client, requests, is_same_leader);
         }
         self.admit_waiting_clients(context, idle);
     }
 
-    /// Reports a kept connection's session to the new leader, and resends its requests.
+    /// Reports a kept connection's session to the leader, and resends its requests. The same leader
+    /// hears only of activity that it may have missed, or a flapping link would keep dead sessions open.
     fn resume_connection(
         &mut self,
         context: &mut EventContext<'_>,
         client: ClientId,
         requests: Vec<ClientRequest>,
+        is_same_leader: bool,
     ) {
         let (now, state) = (context.now.monotonic_ms, context.clients.get(client));
         let (Some(session), timeout_ms) = (state.session, state.timeout_ms) else {
             return;
         };
-        // The new leader knows only the timeout with which the session was created.
-        self.touch_session(context, session, now);
-        if let Self::Leader(leading) = self {
-            leading.renew_session(session, timeout_ms, now);
+        if is_same_leader {
+            let active_at = state.active_at;
+            // Without a lease, no report is confirmed. A live client pings after a third of its timeout.
+            let is_recent = now - active_at < i64::from(timeout_ms) / 2;
+            let may_be_lost = context
+                .lease
+                .has_unconfirmed_activity(client)
+                .unwrap_or(is_recent);
+            if may_be_lost || context.is_local_session(session) {
+                self.touch_session(context, session, active_at);
+            }
+        } else {
+            // A new leader knows only the timeout with which the session was created.
+            self.touch_session(context, session, now);
+            if let Self::Leader(leading) = self {
+                leading.renew_session(session, timeout_ms, now);
+            }
         }
         context.lease.on_resumed(now);
         self.on_requests(context, client, requests);
@@ -494,7 +518,12 @@ impl ServerRole {
             context.record_activity(session, touch_time_ms);
         }
         match self {
-            Self::Idle(_) => false,
+            Self::Idle(_) => {
+                if let Some(client) = context.clients.find_by_session(session) {
+                    client.active_at = client.active_at.max(touch_time_ms);
+                }
+                false
+            }
             Self::Leader(leading) => leading.touch_session(context, session, touch_time_ms),
             Self::Learner(learning) => {
                 learning.touch_session(context, session, touch_time_ms);

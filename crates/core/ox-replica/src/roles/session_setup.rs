@@ -40,6 +40,8 @@ impl ServerRole {
                 ..request
             }),
             waits_until: None,
+            active_at: context.now.monotonic_ms,
+            awaited_txn: None,
             was_upgraded: false,
             close_on_leader_change: None,
         };

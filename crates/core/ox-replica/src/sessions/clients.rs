@@ -10,7 +10,7 @@ use std::hash::BuildHasher as _;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ox_proto::time::MonotonicMs;
-use ox_proto::{ConnectRequest, SessionId};
+use ox_proto::{ConnectRequest, SessionId, Zxid};
 use ox_session::{ClientId, first_session_id};
 use ox_state::Database;
 
@@ -38,6 +38,10 @@ pub(crate) struct ClientState {
     /// The time at which a pending connect request stops waiting for a leader to be elected, in
     /// milliseconds on the monotonic clock.
     pub(crate) waits_until: Option<MonotonicMs>,
+    /// The latest activity. A leader does not update it.
+    pub(crate) active_at: MonotonicMs,
+    /// The transaction under which the connection is listed in [`ClientTable::moves`].
+    pub(crate) awaited_txn: Option<Zxid>,
     /// Whether this connection has asked to upgrade its local session to a global one.
     pub(crate) was_upgraded: bool,
     /// Why the connection cannot be kept across a leader change, if it cannot.
@@ -59,6 +63,8 @@ pub(crate) struct ClientTable {
     attached: BTreeMap<SessionId, ClientId>,
     /// The connections that are waiting for the leader to revalidate a session.
     reconnecting: BTreeSet<(SessionId, ClientId)>,
+    /// The reconnections that wait for their session's last transaction under the current leader.
+    pub(crate) moves: BTreeSet<(Zxid, ClientId)>,
     pub(crate) draining: DrainingConnections,
     next_session: SessionId,
 }
@@ -74,6 +80,7 @@ impl ClientTable {
             known: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             attached: BTreeMap::new(),
             reconnecting: BTreeSet::new(),
+            moves: BTreeSet::new(),
             draining: DrainingConnections::default(),
             next_session,
         }
@@ -127,9 +134,15 @@ impl ClientTable {
         self.reconnecting.len()
     }
 
-    /// Forgets all pending revalidations, because their leader is gone.
+    /// Forgets all pending revalidations, because their leader is gone. A move that has not committed
+    /// may be lost, so its connection must close.
     pub(crate) fn cancel_reconnections(&mut self) {
         self.reconnecting.clear();
+        for (_, id) in std::mem::take(&mut self.moves) {
+            let client = self.get(id);
+            client.awaited_txn = None;
+            client.close_on_leader_change = Some(CloseReason::SessionChanged);
+        }
     }
 
     /// Records that the connections waiting for `session` may have been replaced by a later one.
@@ -165,6 +178,9 @@ impl ClientTable {
         let client = self.get(id);
         let is_done = client.is_closed && !client.connecting && client.queue.is_empty();
         if is_done {
+            if let Some(zxid) = client.awaited_txn {
+                self.moves.remove(&(zxid, id));
+            }
             self.known.remove(&id);
         }
         is_done

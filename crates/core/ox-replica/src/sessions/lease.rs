@@ -21,7 +21,7 @@ mod relay;
 const PROBES_PER_TIMEOUT: i64 = 8;
 
 /// The minimum interval between probes, and between scans for overdue connections.
-const MIN_INTERVAL_MS: i64 = 20;
+pub(crate) const MIN_INTERVAL_MS: i64 = 20;
 
 /// The maximum number of unanswered probes. They span a quarter of the shortest session's timeout.
 const MAX_PENDING_PROBES: usize = 8;
@@ -189,6 +189,12 @@ impl QuorumLease {
     /// Returns when [`Self::on_check_due`] must be called.
     pub(crate) fn next_check(&self) -> Option<MonotonicMs> {
         self.next_check
+    }
+
+    /// Returns whether the leader may have missed a connection's activity, or `None` without a lease.
+    pub(crate) fn has_unconfirmed_activity(&self, client: ClientId) -> Option<bool> {
+        let lease = self.connections.get(&client)?;
+        Some(lease.session.confirmed_ms < lease.active_at)
     }
 
     /// Forgets the unanswered probes, and sends none until the next role starts.

@@ -356,6 +356,11 @@ impl TestEnsemble {
         data.extend_from_slice(body);
         let mut packet = QuorumPacket::with_data(PacketType::Request, QuorumPacket::NO_ZXID, data);
         packet.authinfo = Some(Vec::new().into());
+        self.send_to_leader(from, packet);
+    }
+
+    /// Sends a packet on a learner's connection, bypassing that learner.
+    pub(crate) fn send_to_leader(&mut self, from: MemberId, packet: QuorumPacket) {
         let of_it = self.ends.values().find(|(owner, _)| *owner == from);
         let (_, link) = *of_it.expect("a learner has a connection");
         let (to, _) = self.ends[&link];

@@ -379,7 +379,7 @@ fn stale_write_of_a_moved_session_is_never_resent() {
     e.set_reachable(1, false);
     e.with_member_and_deliver(1, |s| s.send(1, &[create_request("/orphan")]));
     e.with_member_and_deliver(2, |s| s.reattach_session(2, session));
-    e.assert_transcript(&["2/2: session"]);
+    e.assert_transcript(&["2/2: only pings", "2/2: session", "2/2: resume"]);
     assert_eq!(e.member(3).log.len(), 3, "the move is logged");
     e.set_reachable(3, false);
     e.set_reachable(1, true);

@@ -1,5 +1,6 @@
 //! Integration tests that drive the core and the database as a server does.
 
+mod activity;
 mod audit;
 mod clickhouse;
 mod connection;
@@ -20,5 +21,6 @@ mod reconfig;
 mod relayed_reports;
 mod scenarios;
 mod server;
+mod session_lifetimes;
 mod session_order;
 mod snapshot_restore;

@@ -443,14 +443,11 @@ impl TestServer {
                     self.transcript.push(format!("{name}{}: {kind}", client.0));
                     self.sessions[client_index(client.0)] = session;
                 }
-                CoreOutput::Pause {
-                    client,
-                    awaits_predecessor,
-                } => {
-                    let action = if awaits_predecessor {
-                        "pause"
-                    } else {
-                        "resume"
+                CoreOutput::Pause { client, reason } => {
+                    let action = match reason {
+                        Some(ox_replica::PauseReason::Predecessor) => "pause",
+                        Some(ox_replica::PauseReason::Move) => "only pings",
+                        None => "resume",
                     };
                     self.transcript
                         .push(format!("{}{}: {action}", self.name, client.0));

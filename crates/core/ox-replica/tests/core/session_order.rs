@@ -83,12 +83,18 @@ fn global_session_is_resumed_while_the_disks_stall() {
     let (idle, writer) = (e.connect(1, 1), e.connect(3, 2));
     (1..=3).for_each(|sid| e.set_disk_sync_enabled(sid, false));
     e.with_member_and_deliver(3, |s| s.send(2, &[create_request("/a")]));
-    // Only a session with a write in flight waits.
+    // Only a session with a write in flight is paused.
     e.with_member_and_deliver(2, |s| s.reattach_session(3, writer));
     e.with_member_and_deliver(1, |s| s.reattach_session(4, idle));
     e.with_member_and_deliver(3, |s| s.reattach_session(5, idle));
-    e.assert_transcript(&["1/1: close", "1/4: session", "3/5: session"]);
+    e.assert_transcript(&[
+        "2/3: only pings",
+        "2/3: session",
+        "1/1: close",
+        "1/4: session",
+        "3/5: session",
+    ]);
     (1..=3).for_each(|sid| e.set_disk_sync_enabled(sid, true));
-    assert!(e.take_transcript().contains(&"2/3: session".to_owned()));
+    assert!(e.take_transcript().contains(&"2/3: resume".to_owned()));
     assert!(e.member(2).database.tree.get_node("/a").is_some());
 }

@@ -4,7 +4,7 @@
 //! arrived, or acknowledges a later proposal. Requests that arrive during a round share the next.
 //!
 //! Invariant: a barrier is released before the commit of any later proposal. A `sync` is released
-//! after the commits of all earlier proposals, and a revalidation after those of its own session.
+//! after the commits of all earlier proposals, and a revalidation after those that the core names.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -277,6 +277,9 @@ impl Leader {
             while let Some(Barrier { link, response, .. }) = queue.pop_front_if(|it| is_ready(it)) {
                 if let Some(link) = link {
                     self.on_revalidation_confirmed(cx, link);
+                    if let Some(session) = response.data.as_deref().and_then(leading_session) {
+                        cx.push_output(CoreAction::RevalidationSent(session));
+                    }
                     self.handlers.send(cx, link, response);
                 } else {
                     let data = response.data.unwrap_or_default();

@@ -12,7 +12,7 @@ use atomic_waker::AtomicWaker;
 use ox_metrics::ConnectionStats;
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::SessionLease;
+use ox_replica::{PauseReason, SessionLease};
 use ox_session::ClientId;
 use parking_lot::Mutex;
 
@@ -45,7 +45,7 @@ pub struct ClientHandle {
     /// Set under the lock of `queue`, so that nothing is queued afterwards.
     is_closing: AtomicBool,
     close_waker: AtomicWaker,
-    awaits_predecessor: AtomicBool,
+    pause_reason: Mutex<Option<PauseReason>>,
     /// The number of requests in the core that await a response.
     in_core: AtomicUsize,
     /// When the connect request arrived, in microseconds since startup.
@@ -92,7 +92,7 @@ impl ClientHandle {
             waker: AtomicWaker::new(),
             is_closing: AtomicBool::new(false),
             close_waker: AtomicWaker::new(),
-            awaits_predecessor: AtomicBool::new(false),
+            pause_reason: Mutex::default(),
             in_core: AtomicUsize::new(0),
             connect_time: AtomicI64::new(0),
             session: AtomicI64::new(SessionId::NONE.0),
@@ -151,7 +151,7 @@ impl ClientHandle {
     }
 
     /// Returns the session's lease, if it needs one.
-    pub(super) fn lease(&self) -> Option<SessionLease> {
+    pub(crate) fn lease(&self) -> Option<SessionLease> {
         let confirmed_ms = self.confirmed_ms.load(Ordering::SeqCst);
         (confirmed_ms != NO_LEASE).then(|| SessionLease {
             confirmed_ms: MonotonicMs(confirmed_ms),
@@ -283,13 +283,12 @@ impl ClientHandle {
         })
     }
 
-    /// Returns whether an earlier connection of the session still has requests in flight.
-    pub(crate) fn awaits_predecessor(&self) -> bool {
-        self.awaits_predecessor.load(Ordering::Acquire)
+    pub(crate) fn pause_reason(&self) -> Option<PauseReason> {
+        *self.pause_reason.lock()
     }
 
-    pub(crate) fn set_awaits_predecessor(&self, awaits: bool) {
-        self.awaits_predecessor.store(awaits, Ordering::Release);
+    pub(crate) fn set_pause_reason(&self, reason: Option<PauseReason>) {
+        *self.pause_reason.lock() = reason;
     }
 
     /// Wakes the connection's task.

@@ -5,10 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, keep_alive_interval,
+    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, PauseReason, SessionLease,
 };
-use tokio::time::timeout;
 
 use super::{ClientConnection, CloseReason, MAX_BYTES_PER_SEND};
 
@@ -24,7 +24,8 @@ impl ClientConnection {
             match flow.poll_action(self) {
                 ConnectionAction::Receive(limit) => {
                     let count = self.read_available(limit)?;
-                    flow.on_received(count, self.socket.has_buffered_requests());
+                    let has_buffered_input = self.socket.has_buffered_requests();
+                    flow.on_received(self, count, has_buffered_input);
                 }
                 ConnectionAction::ServeReads { batch, size_limit } => {
                     let reason = self.execute_reads(&context, session, batch, size_limit);
@@ -43,39 +44,37 @@ impl ClientConnection {
                         self.sampler
                             .sample_request(request, &context.metrics.hot_paths);
                     }
-                    self.submit_requests(requests).await?;
+                    self.submit_requests(&mut flow, requests).await?;
                 }
                 ConnectionAction::Send => {
-                    flow.on_sent(self.send()?);
+                    let (count, has_more) = self.send()?;
+                    flow.on_sent(self, count, has_more);
                     drop(turn.take());
                     self.update_memory_usage();
                 }
-                ConnectionAction::Flush => {
-                    self.update_memory_usage();
-                    Box::pin(self.flush()).await?;
-                }
                 ConnectionAction::AwaitTurn => {
-                    turn = Some(Box::pin(self.wait_for_turn(&context.clients.turns)).await);
+                    turn = Some(
+                        Box::pin(
+                            self.wait_with_checks(&mut flow, context.clients.turns.wait_for_turn()),
+                        )
+                        .await,
+                    );
                 }
                 ConnectionAction::AwaitConfirmation => {
                     drop(turn.take());
                     self.update_memory_usage();
-                    Box::pin(client.wait_for_confirmation(context.clock)).await;
+                    Box::pin(
+                        self.wait_with_checks(
+                            &mut flow,
+                            client.wait_for_confirmation(context.clock),
+                        ),
+                    )
+                    .await;
                 }
                 ConnectionAction::AwaitRateLimit => {
                     drop(turn.take());
                     self.update_memory_usage();
-                    Box::pin(self.wait_for_rate_limit()).await;
-                }
-                ConnectionAction::AwaitPredecessor { for_input } => {
-                    let activity = poll_fn(|cx| self.poll_activity(cx, for_input));
-                    let interval = keep_alive_interval(client.timeout_ms());
-                    if Box::pin(timeout(interval, activity))
-                        .await
-                        .unwrap_or(Ok(false))?
-                    {
-                        flow.on_readable();
-                    }
+                    Box::pin(self.wait_for_rate_limit(&mut flow)).await;
                 }
                 ConnectionAction::AwaitActivity {
                     for_input,
@@ -88,9 +87,10 @@ impl ClientConnection {
                     }
                     let is_readable =
                         if is_writing || for_memory || self.memory.needs_periodic_checks() {
-                            Box::pin(self.wait_and_check_memory(for_input, for_memory)).await?
+                            Box::pin(self.wait_and_check_memory(&mut flow, for_input, for_memory))
+                                .await?
                         } else {
-                            poll_fn(|cx| self.poll_activity(cx, for_input)).await?
+                            poll_fn(|cx| self.poll_activity(cx, &mut flow, for_input)).await?
                         };
                     if is_readable {
                         flow.on_readable();
@@ -103,10 +103,16 @@ impl ClientConnection {
 
     /// Polls for input if `is_reading`, and for output from the core. Returns whether
     /// the socket is readable.
-    fn poll_activity(&self, cx: &mut Context<'_>, is_reading: bool) -> Poll<io::Result<bool>> {
+    fn poll_activity(
+        &mut self,
+        cx: &mut Context<'_>,
+        flow: &mut ConnectionFlow,
+        is_reading: bool,
+    ) -> Poll<io::Result<bool>> {
         if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
             return Poll::Ready(ready.map(|()| true));
         }
+        self.poll_checks(cx, flow, is_reading);
         self.client.poll_wake(cx).map(|()| Ok(false))
     }
 }
@@ -120,8 +126,24 @@ impl ConnectionDriver for ClientConnection {
         self.client.is_closing()
     }
 
-    fn awaits_predecessor(&self) -> bool {
-        self.client.awaits_predecessor()
+    fn pause_reason(&self) -> Option<PauseReason> {
+        self.client.pause_reason()
+    }
+
+    fn now(&self) -> MonotonicMs {
+        self.context.clock.monotonic_ms()
+    }
+
+    fn session_timeout_ms(&self) -> i32 {
+        self.client.timeout_ms()
+    }
+
+    fn lease(&self) -> Option<SessionLease> {
+        self.client.lease()
+    }
+
+    fn unread_bytes(&self) -> usize {
+        self.socket.unread_bytes()
     }
 
     fn is_rate_limited(&self) -> bool {
@@ -172,6 +194,16 @@ impl ConnectionDriver for ClientConnection {
     }
 
     fn begin_closing(&mut self) {
+        self.client.close();
+    }
+
+    fn disconnect_silent_client(&mut self) {
+        tracing::info!(
+            client = %self.client.address,
+            session = %self.client.session_id().unwrap_or_default(),
+            "closing connection: no request or ping was confirmed for two thirds of the session timeout"
+        );
+        self.client.mark_aborted();
         self.client.close();
     }
 }

@@ -55,7 +55,7 @@ impl ClientConnection {
     ) -> Result<(), CloseReason> {
         let context = Arc::clone(&self.context);
         let gate = context.clients.read_gate.enter_to_read();
-        let gate = self.keep_alive_during(gate).await;
+        let gate = self.wait_with_checks(flow, gate).await;
         // A closing connection gets no more events, so it must not see the changes that they report.
         if self.client.is_closing() {
             return Ok(());
@@ -102,7 +102,6 @@ impl ClientConnection {
         };
         let mut duration = SLICE_DURATION;
         loop {
-            context.touch_session(&self.client);
             match run_slice(&mut read, reader, request, database, duration, &mut out) {
                 LargeReadProgress::More => {}
                 LargeReadProgress::Complete => break,
@@ -119,6 +118,7 @@ impl ClientConnection {
             // Writes and peers wait meanwhile, so a busy server must not stretch the read indefinitely.
             duration = SLICE_DURATION.max(paused.elapsed() / 2);
         }
+        context.touch_session(&self.client);
         drop((gate, read));
         self.client.with_stats(|stats| {
             let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);

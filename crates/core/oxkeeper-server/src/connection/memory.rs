@@ -6,12 +6,14 @@
 //! budget of their own. A client is disconnected for its memory usage only if a budget is full and it has
 //! been stalled for [`STALL_TIMEOUT`].
 
+use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use ox_replica::{ConnectionDriver as _, HIGH_WATER_MARK_BYTES};
-use tokio::time::sleep;
+use ox_replica::{ConnectionDriver as _, ConnectionFlow, HIGH_WATER_MARK_BYTES};
+use tokio::time::sleep_until;
 
 use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
 use crate::clients::backlog::{ClientMemoryBudget, MemoryReservation, STALL_TIMEOUT};
@@ -218,12 +220,24 @@ impl ClientConnection {
     /// Returns whether the socket is readable.
     pub(super) async fn wait_and_check_memory(
         &mut self,
+        flow: &mut ConnectionFlow,
         is_reading: bool,
         awaits_memory: bool,
     ) -> Result<bool, CloseReason> {
         self.release_sent_response();
         self.check_stalled(is_reading)?;
         self.shrink_buffers();
+        poll_fn(|cx| {
+            self.poll_checks(cx, flow, is_reading);
+            Poll::Ready(())
+        })
+        .await;
+        // The wait ends for the next check, which cannot borrow the connection meanwhile.
+        let check_at = self
+            .context
+            .clock
+            .to_instant(flow.schedule_check(self, is_reading));
+        let deadline = check_at.min(Instant::now() + MEMORY_CHECK_INTERVAL);
         let writing = self.is_writing();
         tokio::select! {
             () = self.client.wait_for_wake() => {}
@@ -233,7 +247,7 @@ impl ClientConnection {
             }
             ready = self.socket.writable(), if writing => ready?,
             () = self.wait_for_room(), if awaits_memory => {}
-            () = sleep(MEMORY_CHECK_INTERVAL) => {}
+            () = sleep_until(deadline.into()) => {}
         }
         Ok(false)
     }

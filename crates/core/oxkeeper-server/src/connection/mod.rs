@@ -25,6 +25,7 @@ mod socket;
 mod stream;
 mod throttling;
 mod tls;
+mod waits;
 
 use std::io::{self, ErrorKind};
 use std::pin::pin;
@@ -125,6 +126,7 @@ struct ClientConnection {
     outgoing: Vec<u8>,
     sent: usize,
     memory: MemoryUsage,
+    check_timer: waits::CheckTimer,
     /// The earliest time at which the rate limits allow the received requests to run, in
     /// microseconds since startup.
     due: i64,
@@ -160,6 +162,7 @@ impl ClientConnection {
             resume_ticket: None,
             outgoing: Vec::new(),
             sent: 0,
+            check_timer: None,
             due: 0,
         }
     }
@@ -280,10 +283,6 @@ impl ClientConnection {
                 Ok(count) => {
                     self.memory.idle_since = None;
                     self.memory.may_be_stalled = false;
-                    if self.protocol.large_read_bytes() > 0 {
-                        // The client's pings are queued behind this request.
-                        self.context.touch_session(&self.client);
-                    }
                     let (partial, bytes) = (self.protocol.partial_packet(), &scratch[..count]);
                     if large_read::completes_large_request(partial, count) {
                         large_read::run_blocking(|| self.decode_received_bytes(bytes))?
@@ -347,8 +346,9 @@ impl ClientConnection {
         Ok(())
     }
 
-    /// Sends as much queued output as the socket accepts. Returns whether more is queued.
-    fn send(&mut self) -> io::Result<bool> {
+    /// Sends as much queued output as the socket accepts. Returns the number of bytes, and whether more
+    /// is queued.
+    fn send(&mut self) -> io::Result<(usize, bool)> {
         let has_more = if self.sent == self.outgoing.len() {
             self.outgoing.clear();
             if self.outgoing.capacity() > HIGH_WATER_MARK_BYTES {
@@ -360,6 +360,7 @@ impl ClientConnection {
             // The wake-up for this output may have been consumed while the buffer was waiting.
             0 < self.client.queued_bytes()
         };
+        let start = self.sent;
         let end = self.outgoing.len().min(self.sent + MAX_BYTES_PER_SEND);
         while self.sent < end {
             match self.socket.send(&self.outgoing[self.sent..end]) {
@@ -367,7 +368,7 @@ impl ClientConnection {
                     self.sent += count;
                     self.memory.idle_since = None;
                     if MAX_BYTES_PER_SEND < self.outgoing.len() {
-                        // The client's pings are not read until it has received most of this.
+                        // A client need not ping while it receives a response.
                         self.context.touch_session(&self.client);
                     }
                 }
@@ -375,6 +376,7 @@ impl ClientConnection {
                 Err(error) => return Err(error),
             }
         }
+        let count = self.sent - start;
         let (length, capacity) = (self.outgoing.len(), self.outgoing.capacity());
         // A response that was built and then rejected as too large leaves an almost empty buffer.
         let is_oversized = length <= READ_BUFFER_SIZE && HIGH_WATER_MARK_BYTES < capacity;
@@ -383,23 +385,18 @@ impl ClientConnection {
         }
         self.socket.flush()?;
         latency::on_response_sent(&self.client, &self.context.metrics, self.context.clock);
-        Ok(has_more)
+        Ok((count, has_more))
     }
 
     async fn flush(&mut self) -> Result<(), CloseReason> {
         loop {
-            let has_more = self.send()?;
+            let (_, has_more) = self.send()?;
             if self.is_writing() {
                 self.socket.writable().await?;
             } else if !has_more {
                 return Ok(());
             }
         }
-    }
-
-    async fn send_to_core(&mut self, message: CoreMessage) -> Result<(), CloseReason> {
-        self.has_used_main_queue = true;
-        self.core.send(message).await.map_err(server_is_stopping)
     }
 }
 

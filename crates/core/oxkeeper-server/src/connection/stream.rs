@@ -148,6 +148,12 @@ impl ClientStream {
         }
     }
 
+    /// Returns the size of the kernel's receive queue, or 0 if the socket has failed.
+    pub(super) fn unread_bytes(&self) -> usize {
+        let bytes = rustix::io::ioctl_fionread(self.socket.tcp()).unwrap_or(0);
+        usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
     pub(super) async fn has_hung_up(&self) -> bool {
         self.socket.has_hung_up().await
     }

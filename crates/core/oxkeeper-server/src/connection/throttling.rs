@@ -10,15 +10,12 @@ use std::time::Duration;
 
 use ox_config::RequestThrottleSettings;
 use ox_proto::{ConnectRequest, ErrorCode, OpCode, SessionId};
-use ox_replica::{
-    ClientRequest, LocalSessions, RequestPayload, RequestRejection, keep_alive_interval,
-};
-use tokio::sync::SemaphorePermit;
+use ox_replica::{ClientRequest, ConnectionFlow, LocalSessions, RequestPayload, RequestRejection};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::timeout;
 
-use super::{ClientConnection, CloseReason};
+use super::{ClientConnection, CloseReason, server_is_stopping};
 use crate::clients::message::CoreMessage;
-use crate::clients::turns::TurnQueue;
 use crate::clock::ms_from_micros;
 use crate::throttle::MAX_IN_FLIGHT_BYTES;
 use crate::throttle::connections::SessionRequest;
@@ -79,43 +76,32 @@ impl ClientConnection {
     }
 
     /// Waits until the delay imposed by the rate limits has elapsed, or watch events can be sent.
-    pub(super) async fn wait_for_rate_limit(&self) {
+    pub(super) async fn wait_for_rate_limit(&mut self, flow: &mut ConnectionFlow) {
         self.context.metrics.request_throttle_wait_count.add(1);
         let left = u64::try_from(self.due - self.context.clock.elapsed_micros()).unwrap_or(0);
+        let (client, clock) = (Arc::clone(&self.client), self.context.clock);
         let woken = async {
-            self.client.wait_for_wake().await;
-            self.client.wait_for_confirmation(self.context.clock).await;
+            client.wait_for_wake().await;
+            client.wait_for_confirmation(clock).await;
         };
-        let _ = timeout(Duration::from_micros(left), woken).await;
-    }
-
-    /// Waits for a turn to process a backlog of requests.
-    pub(super) async fn wait_for_turn<'a>(&self, turns: &'a TurnQueue) -> SemaphorePermit<'a> {
-        self.keep_alive_during(turns.wait_for_turn()).await
-    }
-
-    /// Keeps the session alive during `wait`, because its pings are not being read.
-    pub(super) async fn keep_alive_during<T>(&self, wait: impl Future<Output = T>) -> T {
-        let (interval, mut wait) = (keep_alive_interval(self.client.timeout_ms()), pin!(wait));
-        loop {
-            self.context.touch_session(&self.client);
-            if let Ok(result) = timeout(interval, wait.as_mut()).await {
-                return result;
-            }
-        }
+        let _ = self
+            .wait_with_checks(flow, timeout(Duration::from_micros(left), woken))
+            .await;
     }
 
     /// Submits requests to the core, splitting them into groups so that the limit on
     /// outstanding requests is not exceeded.
     pub(super) async fn submit_requests(
         &mut self,
+        flow: &mut ConnectionFlow,
         mut requests: Vec<ClientRequest>,
     ) -> Result<(), CloseReason> {
         let context = Arc::clone(&self.context);
         while !requests.is_empty() {
             let mut later = Vec::new();
             if let Some(throttle) = &context.throttles.requests {
-                let places = Box::pin(self.wait_for_throttle_slots(throttle, &requests)).await?;
+                let places =
+                    Box::pin(self.wait_for_throttle_slots(flow, throttle, &requests)).await?;
                 later = requests.split_off(places);
                 let waited = context.clock.elapsed_micros() - requests[0].received;
                 let waits = &context.metrics.request_throttle_queue_time_ms;
@@ -124,30 +110,48 @@ impl ClientConnection {
             }
             self.client.on_requests_submitted(requests.len());
             self.update_memory_usage();
-            let permit = self.acquire_permit(&requests).await?;
-            self.send_to_core(CoreMessage::Requests {
+            let permit = self.acquire_permit(flow, &requests).await?;
+            let message = CoreMessage::Requests {
                 client: self.client.id,
                 requests,
                 permit,
-            })
-            .await?;
+            };
+            self.send_to_core(flow, message).await?;
             requests = later;
             if !requests.is_empty() && !self.client.withholds_output(context.clock) {
                 // Send the responses that the core has queued meanwhile.
-                self.send()?;
+                let (count, has_more) = self.send()?;
+                flow.on_sent(self, count, has_more);
             }
         }
         Ok(())
     }
 
+    async fn send_to_core(
+        &mut self,
+        flow: &mut ConnectionFlow,
+        message: CoreMessage,
+    ) -> Result<(), CloseReason> {
+        self.has_used_main_queue = true;
+        let message = match self.core.try_send(message) {
+            Err(TrySendError::Full(message)) => message,
+            result => return result.map_err(server_is_stopping),
+        };
+        let core = self.core.clone();
+        let sent = Box::pin(self.wait_with_checks(flow, core.send(message))).await;
+        sent.map_err(server_is_stopping)
+    }
+
     /// Waits until the request throttle admits the first request. Returns how many requests may be
     /// submitted.
     async fn wait_for_throttle_slots(
-        &self,
+        &mut self,
+        flow: &mut ConnectionFlow,
         throttle: &RequestThrottle,
         requests: &[ClientRequest],
     ) -> Result<usize, CloseReason> {
-        let metrics = &self.context.metrics;
+        let context = Arc::clone(&self.context);
+        let metrics = &context.metrics;
         let settings = &throttle.settings;
         let mut slot = pin!(throttle.acquire_slot());
         // The first attempt does not wait.
@@ -159,7 +163,10 @@ impl ClientConnection {
                 metrics.stale_requests_dropped.add(dropped);
                 return Err(CloseReason::Client("dropping stale requests".into()));
             }
-            if let Ok(slot) = timeout(time_limit, slot.as_mut()).await {
+            if let Ok(slot) = self
+                .wait_with_checks(flow, timeout(time_limit, slot.as_mut()))
+                .await
+            {
                 if is_stale {
                     metrics.stale_requests.add(1);
                 }
@@ -167,8 +174,6 @@ impl ClientConnection {
             }
             metrics.request_throttle_wait_count.add(1);
             time_limit = settings.stall_time;
-            // Keep the session alive while its pings are not being read.
-            self.context.touch_session(&self.client);
         }
     }
 
@@ -210,7 +215,8 @@ impl ClientConnection {
     /// Reserves memory for these requests. A request that is larger than the limit on in-flight
     /// bytes reserves the entire limit.
     async fn acquire_permit(
-        &self,
+        &mut self,
+        flow: &mut ConnectionFlow,
         requests: &[ClientRequest],
     ) -> Result<RequestPermit, CloseReason> {
         let lengths = requests.iter().map(|request| request.size);
@@ -230,8 +236,8 @@ impl ClientConnection {
             .unwrap_or(MAX_IN_FLIGHT_BYTES)
             .min(MAX_IN_FLIGHT_BYTES);
         let intake = Arc::clone(&self.context.throttles.intake);
-        let closed = |_| CloseReason::Client("the server is stopping".into());
-        let intake = intake.acquire_many_owned(permit).await.map_err(closed)?;
+        let intake = self.wait_with_checks(flow, intake.acquire_many_owned(permit));
+        let intake = intake.await.map_err(server_is_stopping)?;
         Ok(RequestPermit::new(intake, large))
     }
 }

@@ -607,12 +607,9 @@ impl CoreTask {
                         );
                     }
                 }
-                CoreOutput::Pause {
-                    client: id,
-                    awaits_predecessor,
-                } => {
+                CoreOutput::Pause { client: id, reason } => {
                     if let Some(client) = &self.clients[slot_index(id)] {
-                        client.set_awaits_predecessor(awaits_predecessor);
+                        client.set_pause_reason(reason);
                         schedule_client_wakeup(&mut self.to_wake, id);
                     }
                 }

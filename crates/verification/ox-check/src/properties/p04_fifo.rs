@@ -2,7 +2,7 @@
 //! have zxids in the order they were sent, and no write commits after an earlier one on the same
 //! connection was lost. With `quorum_sync`, no write commits after a later sync of its session has
 //! completed, even on another connection. With `exact_reads`, none commits after a read on a later
-//! connection of its session to the same server.
+//! connection of its session to the same server or, with both options, to any server.
 //!
 //! Source: client-protocol.md 3.4.
 
@@ -138,7 +138,7 @@ fn check_writes_before_syncs(
     }
 }
 
-/// Checks that a read reflects the unanswered writes that its session sent to the same server before
+/// Checks that a read reflects the unanswered writes that its session sent before
 /// it reconnected, if they are in the log. Lock recipes rely on this without a sync.
 fn check_writes_before_reconnections(
     context: &CheckContext<'_>,
@@ -148,7 +148,8 @@ fn check_writes_before_reconnections(
     let mut unanswered = BTreeMap::new();
     for (id, operation) in operations_with_ids(context.history) {
         let connection = &context.history.connections[operation.connection.index()];
-        let key = (operation.session, connection.server);
+        let server = (!context.options.quorum_sync).then_some(connection.server);
+        let key = (operation.session, server);
         if operation.request.is_write() {
             if let (Some((zxid, false)), None) = (positions[id.index()], operation.returned)
                 && operation.request != Request::CloseSession

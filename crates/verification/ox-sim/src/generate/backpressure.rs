@@ -49,7 +49,7 @@ pub(super) fn add_backpressure(plan: &mut SimulationPlan) {
 }
 
 /// Makes a client stay connected for a period, and receive an event for most writes.
-fn watch_everything(plan: &mut SimulationPlan, client: usize, at: i64, until: i64) {
+pub(super) fn watch_everything(plan: &mut SimulationPlan, client: usize, at: i64, until: i64) {
     plan.ops.retain(|op| {
         let leaves = matches!(
             op.op,

@@ -6,6 +6,7 @@
 mod backpressure;
 mod leader_changes;
 mod operator_errors;
+mod session_lifetimes;
 mod small;
 mod small_workload;
 

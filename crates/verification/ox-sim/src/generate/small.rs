@@ -1,6 +1,7 @@
 //! Generates the ensemble and the faults of a plan with [`Preset::Small`].
 
 use super::backpressure::add_backpressure;
+use super::session_lifetimes::add_session_scenario;
 use super::small_workload::generate_workload;
 use crate::disk::DiskFault;
 use crate::plan::{
@@ -32,6 +33,7 @@ pub fn generate_small_plan(seed: u64) -> SimulationPlan {
         setup,
     };
     add_backpressure(&mut plan);
+    add_session_scenario(&mut plan);
     plan
 }
 

@@ -9,6 +9,7 @@
 //! The checks are incremental: a step costs time proportional to its changes. Source: quorum.md 16.
 
 mod fault_model;
+mod sessions;
 mod strict;
 #[cfg(test)]
 mod tests;
@@ -24,6 +25,7 @@ use ox_replica::ServerMode;
 use ox_zab::{DiskCompletion, contains_quorum};
 
 pub(crate) use self::fault_model::DataLoss;
+pub(crate) use self::sessions::SessionObserver;
 use self::strict::StrictObservations;
 use crate::node::server_id_for_node;
 use crate::queue::NodeIndex;

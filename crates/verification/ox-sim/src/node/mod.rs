@@ -19,7 +19,7 @@ use ox_proto::{EnsembleConfig, ReconfigRequest};
 use ox_replica::ServerMode;
 use ox_tree::TreeOptions;
 
-pub(crate) use connections::{ActiveClient, MAX_FRAME_BYTES};
+pub(crate) use connections::MAX_FRAME_BYTES;
 pub(crate) use directory::{
     EncodedTxns, NEAR_OVERFLOW_ZNODE_PATH, STANDALONE_ROOT, build_foreign_directory,
     build_standalone_directory, build_tampered_directory,

@@ -135,6 +135,12 @@ impl ServerProcess {
         self.core.peer().state() == PeerState::Leading
     }
 
+    pub(crate) fn is_isolated_leader(&self, now: i64) -> bool {
+        self.core
+            .peer()
+            .is_isolated_leader(self.clock.read_at(now).monotonic_ms)
+    }
+
     /// Returns whether this server is a new leader whose next disk job stores its epoch.
     pub(crate) fn is_storing_new_epoch(&self) -> bool {
         let job = self.work.jobs.front();
@@ -164,6 +170,19 @@ impl ServerProcess {
                 break;
             }
         }
+        self.collect_counters(env);
+        self.links.flush(env);
+        self.start_next_disk_job(env);
+        let due = self.next_core_time().unwrap_or(i64::MAX).max(env.now);
+        if due != self.timer.0 {
+            self.timer = (due, self.timer.1 + 1);
+            self.id
+                .schedule(&mut env.queue, due, ProcessEvent::Timer(self.timer.1));
+        }
+    }
+
+    /// Returns whether the core has closed a connection since the last call.
+    pub(super) fn collect_counters(&mut self, env: &mut SimEnv) -> bool {
         let counters = self.core.take_counters();
         for _ in 0..counters.kept_connections {
             env.count_fault("connection kept");
@@ -174,14 +193,7 @@ impl ServerProcess {
         {
             (0..count).for_each(|_| env.count_fault(reason.label()));
         }
-        self.links.flush(env);
-        self.start_next_disk_job(env);
-        let due = self.next_core_time().unwrap_or(i64::MAX).max(env.now);
-        if due != self.timer.0 {
-            self.timer = (due, self.timer.1 + 1);
-            self.id
-                .schedule(&mut env.queue, due, ProcessEvent::Timer(self.timer.1));
-        }
+        counters.closed_connections.iter().any(|&count| 0 < count)
     }
 
     fn visible_state(&self, now: i64) -> ClientVisibleState<'_> {
@@ -243,26 +255,18 @@ impl ServerProcess {
                     ..
                 } => {
                     let requested_at = (self.connections)
-                        .on_session_established(client, session, timeout_ms, frame);
+                        .on_session_established(env, client, session, timeout_ms, frame);
                     if let Some(at) = requested_at.filter(|_| self.is_leading()) {
                         env.invariants.on_session_activity(node_index, session, at);
                     }
                 }
-                CoreOutput::Pause {
-                    client,
-                    awaits_predecessor,
-                } => self
-                    .connections
-                    .set_awaits_predecessor(client, awaits_predecessor),
+                CoreOutput::Pause { client, reason } => {
+                    self.connections.set_pause_reason(client, reason)
+                }
                 CoreOutput::Confirmed { client, at_ms } => {
                     self.connections.on_confirmed(client, at_ms)
                 }
-                CoreOutput::Aborted { client } => {
-                    if self.turns.is_busy() || self.turns.is_restoring {
-                        env.count_path(node_index, CodePath::LeaseEnforced);
-                    }
-                    self.connections.mark_aborted(client);
-                }
+                CoreOutput::Aborted { client } => self.connections.mark_aborted(client),
                 CoreOutput::Close { client } => self.connections.close(client),
                 CoreOutput::Release { client } => self.connections.release_client_id(client),
                 CoreOutput::Mode { mode, epoch } => {
@@ -631,7 +635,7 @@ impl ServerProcess {
         let mut inputs = Vec::new();
         let mut votes = Vec::new();
         if self.connections.owns_connection(conn) {
-            self.connections.on_segment(env.now, conn, segment);
+            self.connections.on_segment(env, conn, segment);
             return self.process_inputs(env, inputs);
         }
         if self.votes.owns_connection(conn) {

@@ -57,7 +57,7 @@ impl ServerProcess {
         let now = self.clock.read_at(env.now);
         let due = self.core.poll_lease_timeout();
         if self.enforces_only_leases() && now.monotonic_ms.has_reached(due) {
-            self.core.enforce_leases(now, &mut self.database);
+            self.enforce_leases(env);
             if !now.monotonic_ms.has_reached(self.core.poll_lease_timeout()) {
                 return true;
             }
@@ -67,6 +67,15 @@ impl ServerProcess {
             ));
         }
         false
+    }
+
+    fn enforce_leases(&mut self, env: &mut SimEnv) {
+        self.collect_counters(env);
+        self.core
+            .enforce_leases(self.clock.read_at(env.now), &mut self.database);
+        if self.collect_counters(env) {
+            env.count_path(self.id.node_index, CodePath::LeaseEnforced);
+        }
     }
 
     fn enforces_only_leases(&self) -> bool {
@@ -149,7 +158,7 @@ impl ServerProcess {
         }
         env.count_path(self.id.node_index, CodePath::CoreStep);
         let [now, started] = [env.now, turn.started_at].map(|time| self.clock.read_at(time));
-        self.core.enforce_leases(now, &mut self.database);
+        self.enforce_leases(env);
         self.core
             .send_heartbeats(now, started.monotonic_ms, &mut self.database);
         turn.resume_at = Some(env.sample_resume_time());

@@ -8,6 +8,7 @@ mod operator_actions;
 mod operator_errors;
 mod recovery;
 mod restore;
+mod session_checks;
 mod stalled_reconfig;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,14 +21,15 @@ use ox_replica::ServerMode;
 use self::markers::MarkerZnodeTracker;
 use self::operator_actions::ServingRestriction;
 use self::operator_errors::DirectoryBackup;
+use self::session_checks::SilenceScan;
 use crate::client::SimClient;
 use crate::env::{EventTrace, SimEnv, member_config};
-use crate::invariants::ZabInvariantChecker;
+use crate::invariants::{SessionObserver, ZabInvariantChecker};
 use crate::journal;
 use crate::net::{
     ConnectionInitiator, DialResult, EndpointOwner, LatencySettings, SimNetwork, TcpSegment,
 };
-use crate::node::{ActiveClient, SimNode, build_standalone_directory, server_id_for_node};
+use crate::node::{SimNode, build_standalone_directory, server_id_for_node};
 use crate::plan::{ClientOp, SimulationPlan, ZnodeMode as NodeMode};
 use crate::queue::{EventQueue, ProcessEvent, SimEvent};
 use crate::random::SeededRng;
@@ -52,8 +54,6 @@ const SMALL_STABLE_US: i64 = 4_500_000;
 pub struct SimulationResult {
     /// The violation, if there was one.
     pub failure: Option<String>,
-    /// The first violation that a known bug has caused. It does not end the run.
-    pub expected_failure: Option<String>,
     /// A hash of all events, for checking determinism.
     pub hash: u64,
     /// The number of events.
@@ -84,7 +84,7 @@ pub(crate) struct Simulation {
     probes: usize,
     history: History,
     is_healing: bool,
-    expected_failure: Option<String>,
+    silence_scan: SilenceScan,
     /// Whether the simulated operator has completed the documented repair steps, after which every
     /// member must serve clients.
     is_repaired: bool,
@@ -132,6 +132,7 @@ impl Simulation {
             disk: SeededRng::for_stream(seed, 12),
             config: Arc::clone(&initial),
             invariants: ZabInvariantChecker::new(&initial, servers),
+            sessions: SessionObserver::default(),
             operators: BTreeSet::new(),
             stable_from: i64::MAX,
             trace: EventTrace::new(is_traced),
@@ -200,7 +201,7 @@ impl Simulation {
             probes,
             history: History::new(),
             is_healing: false,
-            expected_failure: None,
+            silence_scan: SilenceScan::default(),
             is_repaired: false,
             is_canary: false,
             choice,
@@ -240,7 +241,6 @@ impl Simulation {
         }
         SimulationResult {
             failure,
-            expected_failure: self.expected_failure,
             hash: self.env.trace.hash(),
             events: self.env.trace.events,
             healed_in: self.healed_in,
@@ -334,39 +334,10 @@ impl Simulation {
         }
         self.env.trace.update_hash(u64::try_from(at).unwrap_or(0));
         self.dispatch_event(event);
-        self.check_expired_sessions();
+        self.check_session_lifetimes();
         match self.env.invariants.first_violation() {
             Some(what) => Err(format!("at {} us: {what}", self.env.now)),
             None => self.check_serving_restrictions(),
-        }
-    }
-
-    /// Checks that no server still serves an active client whose session has just expired (P22).
-    fn check_expired_sessions(&mut self) {
-        let now = self.env.now;
-        for session in self.env.invariants.take_expired_sessions() {
-            for node in self.nodes.iter().filter(|node| node.paused_until < now) {
-                let process = node.process.as_ref();
-                let Some(client) =
-                    process.and_then(|process| process.connections.active_client(session, now))
-                else {
-                    continue;
-                };
-                let message = format!(
-                    "P22: session {session} expired while its client was active on server {}",
-                    node.node_index
-                );
-                match client {
-                    ActiveClient::Served => self.env.invariants.report_violation(message),
-                    // Known bug: pings are not read while output is backed up.
-                    ActiveClient::BackedUp => {
-                        self.env
-                            .trace
-                            .record_line(now, || format!("expected failure: {message}"));
-                        self.expected_failure.get_or_insert(message);
-                    }
-                }
-            }
         }
     }
 

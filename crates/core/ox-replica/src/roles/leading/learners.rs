@@ -9,6 +9,7 @@ use super::ownership::{OwningLearner, Requester};
 use super::{LeaderRole, TxnRequest};
 use crate::event_context::EventContext;
 use crate::protocol::clickhouse::forward;
+use crate::protocol::revalidation::RevalidationRequest;
 
 /// A client request that a learner has forwarded to the leader.
 struct ForwardedRequest<'a> {
@@ -122,8 +123,12 @@ impl LeaderRole {
         link: LinkId,
         data: &[u8],
     ) {
-        let mut input = Decoder::new(data);
-        let (Ok(session), Ok(timeout_ms)) = (input.read_long(), input.read_int()) else {
+        let Some(RevalidationRequest {
+            session,
+            timeout_ms,
+            can_wait,
+        }) = RevalidationRequest::decode(data)
+        else {
             tracing::warn!(
                 "ignoring a malformed session revalidation request ({} bytes)",
                 data.len()
@@ -132,9 +137,9 @@ impl LeaderRole {
         };
         let requester = match context.settings.clickhouse {
             Some(_) if forward::is_query(timeout_ms) => Requester::ExtensionQuery(link),
-            _ => Requester::Learner(link),
+            _ => Requester::Learner { link, can_wait },
         };
-        self.move_session(context, SessionId(session), timeout_ms, requester);
+        self.move_session(context, session, timeout_ms, requester);
     }
 
     /// Records the session activity that a learner reports.

@@ -1,17 +1,18 @@
 //! Tracks the server through which each session may write, and moves sessions between servers.
 //!
 //! A member that keeps a connection across a leader change must know whether its client has since
-//! reconnected elsewhere, or it would resend a stale write. Invariant: a reconnection completes only
-//! after the previous owner has acknowledged the move or, failing that, the move is in the log.
+//! reconnected elsewhere, or it would resend a stale write. Invariant: no request of the new connection
+//! runs until the previous owner has acknowledged the move or, failing that, the move has committed.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ox_proto::time::MonotonicMs;
 use ox_proto::{ServerId, SessionId, Zxid};
-use ox_zab::{LinkId, no_op_txn, revalidation_response};
+use ox_zab::{LinkId, no_op_txn};
 
 use super::LeaderRole;
 use crate::event_context::{EventContext, PendingConnect};
+use crate::protocol::revalidation::Verdict;
 
 /// How long a reconnection waits for the previous owner before the move is logged.
 const NOTICE_TIMEOUT_MS: i64 = 250;
@@ -51,7 +52,11 @@ struct PendingMove {
 /// The server to which a client has reconnected.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Requester {
-    Learner(LinkId),
+    Learner {
+        link: LinkId,
+        /// Whether it waits for [`Verdict::awaits`]. Otherwise the response must wait.
+        can_wait: bool,
+    },
     Local(PendingConnect),
     /// A learner that asks whether this leader has ClickHouse's extensions, which it does.
     ExtensionQuery(LinkId),
@@ -112,10 +117,11 @@ impl LeaderRole {
         requester: Requester,
     ) {
         let now = context.now.monotonic_ms;
+        self.tracker.begin_handshake(session);
         let mut previous = PreviousOwner::Informed;
         if self.renew_session(session, timeout_ms, now) {
             let owner = match requester {
-                Requester::Learner(link) | Requester::ExtensionQuery(link) => {
+                Requester::Learner { link, .. } | Requester::ExtensionQuery(link) => {
                     Some(OwningLearner::on_link(context, link))
                 }
                 Requester::Local(_) => None,
@@ -165,21 +171,37 @@ impl LeaderRole {
             if must_log && is_open {
                 self.log_move(context, session);
             }
-            let (link, is_valid) = match requester {
-                Requester::Learner(link) => (Some(link), is_open),
-                Requester::ExtensionQuery(link) => (Some(link), true),
-                Requester::Local(pending_connect) => {
-                    self.reconnections.push_back((pending_connect, is_open));
-                    (None, is_open)
-                }
-            };
-            // Other sessions' writes must not delay the handshake, or a slow disk expires idle sessions.
-            let headers = context.pending.iter().map(|it| &it.record.header);
-            let last_write = headers.rev().find(|it| it.client_id == session);
-            let awaits = last_write.map_or(Zxid::ZERO, |it| it.zxid);
-            let response = revalidation_response(session, is_valid);
-            context.peer.add_revalidation(now, link, response, awaits);
+            self.queue_verdict(context, session, is_open, requester);
         }
+    }
+
+    fn queue_verdict(
+        &mut self,
+        context: &mut EventContext<'_>,
+        session: SessionId,
+        is_valid: bool,
+        requester: Requester,
+    ) {
+        let headers = context.pending.iter().map(|txn| &txn.record.header);
+        let last_txn = headers.rev().find(|header| header.client_id == session);
+        let mut verdict = Verdict {
+            session,
+            is_valid: is_valid || matches!(requester, Requester::ExtensionQuery(_)),
+            awaits: last_txn.map(|header| header.zxid),
+        };
+        let (link, can_wait) = match requester {
+            Requester::Learner { link, can_wait } => (Some(link), can_wait),
+            Requester::ExtensionQuery(link) => (Some(link), false),
+            Requester::Local(pending_connect) => {
+                self.reconnections.push_back((pending_connect, verdict));
+                (None, true)
+            }
+        };
+        let send_after = verdict.awaits.take_if(|_| !can_wait).unwrap_or(Zxid::ZERO);
+        let now = context.now.monotonic_ms;
+        context
+            .peer
+            .add_revalidation(now, link, verdict.to_packet(), send_after);
     }
 
     fn log_move(&mut self, context: &mut EventContext<'_>, session: SessionId) {

@@ -519,7 +519,8 @@ impl SimulatedEnsemble {
             | CoreAction::Confirmed
             | CoreAction::Relayed(_)
             | CoreAction::ReportsCollected(_)
-            | CoreAction::SessionMoved(_) => {}
+            | CoreAction::SessionMoved(_)
+            | CoreAction::RevalidationSent(_) => {}
         }
     }
 

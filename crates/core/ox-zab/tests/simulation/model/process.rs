@@ -252,6 +252,7 @@ impl ModelState {
             | CoreAction::ReportsCollected(_)
             | CoreAction::SessionMoved(_)
             | CoreAction::Synced
+            | CoreAction::RevalidationSent(_)
             | CoreAction::Revalidated { .. } => {}
         }
     }

@@ -3,32 +3,17 @@
 //! - C1: a connection does not sleep while it could make progress, so no wake-up is lost.
 //! - C2: no read is served for a client whose output has reached the limit.
 //! - C3: no output is sent while the lease withholds it.
-//! - C4: no request runs while an earlier connection of its session has requests in flight.
+//! - C4: no request runs while the connection is paused, except the pings of a moving session.
+//! - C6: waiting input and the connect response renew the session, so that P23 does not hold only by
+//!   disconnecting.
+//! - C7: a connection renews its session only shortly after activity of the client.
 
-use ox_replica::{ConnectionAction, ConnectionDriver as _};
+use ox_proto::{OpCode, SessionId};
+use ox_replica::{ConnectionAction, ConnectionDriver as _, PauseReason};
 
 use super::state::SharedState;
 use super::task::TaskContext;
-
-/// The times of a client's activity, in virtual microseconds.
-#[derive(Clone, Copy, Default)]
-pub(super) struct ActivityLog {
-    pub(super) last: Option<i64>,
-    longest_silence: i64,
-}
-
-impl ActivityLog {
-    pub(super) fn record(&mut self, now: i64) {
-        let silence = now - self.last.replace(now).unwrap_or(now);
-        self.longest_silence = self.longest_silence.max(silence);
-    }
-
-    /// Returns whether the client was never silent for half of its timeout.
-    pub(super) fn is_steady(mut self, now: i64, timeout_ms: i32) -> bool {
-        self.record(now);
-        self.longest_silence < i64::from(timeout_ms) * 1000 / 2
-    }
-}
+use crate::paths::CodePath;
 
 /// Checks an action before it is performed.
 pub(super) fn check_action(
@@ -43,8 +28,17 @@ pub(super) fn check_action(
         ConnectionAction::Send if state.withholds_output() && 0 < state.unsent_bytes() => {
             "C3: sends output without a lease"
         }
+        ConnectionAction::ServeReads { .. }
+            if state.pause_reason == Some(PauseReason::Move)
+                && state
+                    .protocol
+                    .next_request()
+                    .is_some_and(|request| request.op == OpCode::Ping) =>
+        {
+            return cx.count(CodePath::Move);
+        }
         ConnectionAction::ServeReads { .. } | ConnectionAction::Submit(_)
-            if state.awaits_predecessor =>
+            if state.pause_reason.is_some() =>
         {
             "C4: overtakes an earlier connection"
         }
@@ -53,18 +47,55 @@ pub(super) fn check_action(
     report(cx, state, violation);
 }
 
-/// Checks a connection that sleeps until the next activity, and is not waiting for memory.
-pub(super) fn check_sleep(cx: &mut TaskContext<'_>, state: &SharedState, for_input: bool) {
+/// Checks a connection that sleeps until the next activity.
+pub(super) fn check_sleep(
+    cx: &mut TaskContext<'_>,
+    state: &mut SharedState,
+    for_input: bool,
+    for_memory: bool,
+) {
     if state.is_writing() {
         return;
     }
     let has_requests = state.protocol.has_queued_requests();
     if !state.queue.is_empty() {
         report(cx, state, "C1: sleeps with unsent output");
+    } else if for_memory {
+        // A timer ends this wait.
+    } else if let Some(reason) = state.pause_reason {
+        let has_ping = state
+            .protocol
+            .queued_requests_after(0)
+            .any(|request| request.op == OpCode::Ping);
+        if reason == PauseReason::Move && has_ping && !cx.database.blocks_reads() {
+            report(cx, state, "C1: sleeps with a ping of a moving session");
+        }
     } else if state.in_core == 0 && has_requests && !cx.database.blocks_reads() {
         report(cx, state, "C1: sleeps with requests that can run");
     } else if state.in_core == 0 && !has_requests && !for_input {
         report(cx, state, "C1: is idle but does not read");
+    }
+}
+
+/// Checks a connection whose task must wait.
+pub(super) fn check_waiting_input(cx: &mut TaskContext<'_>, state: &mut SharedState) {
+    let limit = i64::from(state.timeout_ms) * 1000 / 8;
+    if state.socket.unread_bytes() == 0 && !state.protocol.has_queued_requests() {
+        // A partial packet need not count.
+        state.uncounted_since = None;
+    } else if state
+        .uncounted_since
+        .is_some_and(|since| limit < cx.env.now - since)
+    {
+        report(cx, state, "C6: waiting input has not renewed the session");
+    }
+}
+
+/// Checks a renewal. The pauses of a full-size run can delay it.
+pub(super) fn check_renewal(cx: &mut TaskContext<'_>, state: &SharedState, session: SessionId) {
+    let earliest = cx.env.now - i64::from(state.timeout_ms) * 1000 / 8;
+    if cx.env.invariants.is_strict() && cx.env.sessions.last_activity(session) < Some(earliest) {
+        report(cx, state, "C7: renews the session of a silent client");
     }
 }
 

@@ -1,9 +1,12 @@
 //! Performs the actions of the production [`ConnectionFlow`] in virtual time.
 
+use std::time::Duration;
+
 use ox_proto::SessionId;
+use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthDecision, ConnectionAction, ConnectionDriver as _, ConnectionFlow, CoreInput,
-    DatabaseAccess, ReadBatch, ReadContext, ReadStopReason, keep_alive_interval,
+    AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _, ConnectionFlow,
+    CoreInput, DatabaseAccess, PauseReason, ReadBatch, ReadContext, ReadStopReason,
 };
 
 use super::checks;
@@ -13,6 +16,9 @@ use super::stepped_read::SteppedRead;
 use super::task::TaskContext;
 use crate::paths::CodePath;
 
+/// How often a connection that waits for memory tries again.
+const MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
 /// An action that has not finished.
 enum Wait {
     /// Ends with a wake-up, with input if `for_input`, with room for unsent output, or at `deadline`.
@@ -20,7 +26,8 @@ enum Wait {
         for_input: bool,
         deadline: Option<i64>,
     },
-    Flush,
+    /// The core has room for the requests at this time.
+    Submit(Vec<ClientRequest>, i64),
     Turn(i64),
     Confirmation,
     RateLimit,
@@ -31,6 +38,9 @@ pub(super) struct FlowDriver {
     flow: ConnectionFlow,
     session: SessionId,
     wait: Option<Wait>,
+    has_responded: bool,
+    /// The activity check for which a timer is set.
+    next_check: Option<MonotonicMs>,
 }
 
 impl FlowDriver {
@@ -44,6 +54,8 @@ impl FlowDriver {
             flow: ConnectionFlow::new(state),
             session,
             wait: None,
+            has_responded: false,
+            next_check: None,
         })
     }
 
@@ -64,11 +76,38 @@ impl FlowDriver {
             let action = self.flow.poll_action(state);
             checks::check_action(cx, state, &action);
             if matches!(action, ConnectionAction::Close) {
-                break;
+                return Ok(());
             }
             self.wait = self.perform(cx, state, action)?;
         }
+        self.poll_checks(cx, state);
         Ok(())
+    }
+
+    fn poll_checks(&mut self, cx: &mut TaskContext<'_>, state: &mut SharedState) {
+        let for_input = matches!(
+            self.wait,
+            Some(Wait::Activity {
+                for_input: true,
+                ..
+            })
+        );
+        while let Some(due) = self.flow.schedule_check(state, for_input) {
+            if state.now() < due {
+                if self.next_check.replace(due) != Some(due) {
+                    cx.set_timer(state, cx.clock.virtual_time_at(due));
+                }
+                return;
+            }
+            let active_ms = state.active_ms;
+            self.flow.on_check_due(state);
+            if state.is_closing {
+                return cx.count(CodePath::SilentClient);
+            }
+            if active_ms < state.active_ms {
+                cx.count(CodePath::UnreadInput);
+            }
+        }
     }
 
     fn reader<'a>(&self, cx: &TaskContext<'a>, state: &SharedState) -> ReadContext<'a> {
@@ -86,10 +125,10 @@ impl FlowDriver {
         state: &mut SharedState,
         action: ConnectionAction,
     ) -> Result<Option<Wait>, Disconnect> {
-        let keep_alive = cx.after(keep_alive_interval(state.timeout_ms));
         Ok(match action {
             ConnectionAction::Receive(limit) => {
                 let bytes = state.socket.read(limit)?;
+                cx.env.sessions.on_request(cx.env.now, self.session);
                 decode(cx, state, &bytes)?;
                 if cx.has_rate_limit {
                     state.due_ms = state.conditions.now_ms
@@ -97,7 +136,7 @@ impl FlowDriver {
                             .disk
                             .next_in_range(0, i64::from(state.timeout_ms) / 3);
                 }
-                self.flow.on_received(bytes.len(), false);
+                self.flow.on_received(state, bytes.len(), false);
                 None
             }
             ConnectionAction::ServeReads { batch, size_limit } => {
@@ -112,26 +151,40 @@ impl FlowDriver {
                 Some(Wait::Read(Box::new(SteppedRead::enqueue_large_read(cx))))
             }
             ConnectionAction::Submit(requests) => {
-                state.processed.record(cx.env.now);
+                cx.env.sessions.on_request(cx.env.now, self.session);
                 state.in_core += requests.len();
                 if state.in_core == cx.limits.requests_in_flight {
                     cx.count(CodePath::InFlightLimit);
                 }
-                cx.inputs.push(CoreInput::Requests {
-                    client: state.client,
-                    requests,
-                });
-                None
+                let mut time = cx.env.now;
+                if !state.has_pipeline_memory() && cx.env.disk.chance_percent(30) {
+                    time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
+                }
+                Some(Wait::Submit(requests, time))
             }
             ConnectionAction::Send => {
+                let unsent = state.unsent_bytes();
                 send(cx, state)?;
-                self.flow.on_sent(!state.queue.is_empty());
+                let (count, has_more) = (unsent - state.unsent_bytes(), !state.queue.is_empty());
+                if 0 < count && cx.limits.free_input_bytes <= state.unread_bytes() {
+                    // The client may be unable to send, so its reading counts instead.
+                    cx.env.sessions.on_request(cx.env.now, self.session);
+                }
+                self.flow.on_sent(state, count, has_more);
+                if 0 < count
+                    && !std::mem::replace(&mut self.has_responded, true)
+                    && state.active_ms < state.now()
+                {
+                    checks::report(
+                        cx,
+                        state,
+                        "C6: the connect response has not renewed the session",
+                    );
+                }
                 None
             }
-            ConnectionAction::Flush => Some(Wait::Flush),
             ConnectionAction::AwaitTurn => {
                 cx.count(CodePath::Turn);
-                state.renew_session();
                 let time = cx.env.sample_resume_time();
                 Some(Wait::Turn(cx.set_timer(state, time)))
             }
@@ -144,23 +197,19 @@ impl FlowDriver {
                 cx.set_timer(state, cx.clock.virtual_time_at(state.due_ms));
                 Some(Wait::RateLimit)
             }
-            ConnectionAction::AwaitPredecessor { for_input } => {
-                cx.count(CodePath::Predecessor);
-                Some(Wait::Activity {
-                    for_input,
-                    deadline: Some(cx.set_timer(state, keep_alive)),
-                })
-            }
             ConnectionAction::AwaitActivity {
                 for_input,
                 for_memory,
             } => {
                 if for_memory {
                     cx.count(CodePath::Memory);
+                } else if state.pause_reason == Some(PauseReason::Predecessor) {
+                    cx.count(CodePath::Predecessor);
                 }
                 Some(Wait::Activity {
                     for_input,
-                    deadline: for_memory.then(|| cx.set_timer(state, keep_alive)),
+                    deadline: for_memory
+                        .then(|| cx.set_timer(state, cx.after(MEMORY_RETRY_INTERVAL))),
                 })
             }
             ConnectionAction::Close => None,
@@ -189,15 +238,16 @@ impl FlowDriver {
                 let has_ended = std::mem::take(&mut state.is_woken)
                     || state.is_writing() && state.socket.is_writable(cx.env)
                     || deadline.is_some_and(|time| time <= cx.env.now);
-                if !has_ended && deadline.is_none() {
-                    checks::check_sleep(cx, state, for_input);
+                if !has_ended {
+                    checks::check_sleep(cx, state, for_input, deadline.is_some());
                 }
                 has_ended
             }
-            Some(Wait::Flush) => {
-                state.socket.unsent.append(&mut state.queue);
-                state.socket.write(cx.env)?;
-                !state.is_writing()
+            Some(Wait::Submit(_, time)) if cx.env.now < *time => false,
+            Some(Wait::Submit(requests, _)) => {
+                let (client, requests) = (state.client, std::mem::take(requests));
+                cx.inputs.push(CoreInput::Requests { client, requests });
+                true
             }
             Some(Wait::Turn(time)) => *time <= cx.env.now,
             Some(Wait::Confirmation) => {
@@ -228,14 +278,15 @@ impl FlowDriver {
         } else {
             DatabaseAccess::Shared(cx.database)
         };
+        let queued = state.protocol.queued_request_count();
         let reason =
             state
                 .protocol
                 .serve_reads(batch, access, reader, &mut state.queue, &mut |_, _| true);
         if reason == ReadStopReason::Blocked {
             cx.count(CodePath::Blocked);
-        } else {
-            state.processed.record(cx.env.now);
+        } else if state.protocol.queued_request_count() < queued {
+            cx.env.sessions.on_request(cx.env.now, self.session);
         }
         self.flow.on_reads_served(state, reason);
     }

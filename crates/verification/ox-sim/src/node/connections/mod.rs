@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, ConnectionState, CoreInput, CoreSettings, Database,
-    FlowLimits, PacketLimits,
+    AuthSettings, ClickHouseExtensions, ConnectionDriver as _, ConnectionState, CoreInput,
+    CoreSettings, Database, FlowLimits, PacketLimits, PauseReason,
 };
 use ox_session::ClientId;
 use slab::Slab;
@@ -31,15 +31,6 @@ use crate::queue::ProcessId;
 
 /// Maximum frame length in bytes.
 pub(crate) const MAX_FRAME_BYTES: usize = 0xfffff;
-
-/// How a server treats a client that has never been silent for half of its session timeout.
-#[derive(Clone, Copy)]
-pub(crate) enum ActiveClient {
-    /// Its requests are processed.
-    Served,
-    /// Its requests arrive, but wait because it is behind on its output.
-    BackedUp,
-}
 
 struct ClientConnection {
     state: SharedState,
@@ -170,9 +161,14 @@ impl ClientConnections {
         self.ready.extend(self.by_conn.get(&conn));
     }
 
-    pub(crate) fn on_segment(&mut self, now: i64, conn: ConnId, segment: TcpSegment) {
+    pub(crate) fn on_segment(&mut self, env: &mut SimEnv, conn: ConnId, segment: TcpSegment) {
         if let Some(state) = self.notify(self.by_conn[&conn]) {
-            state.arrivals.record(now);
+            if matches!(segment, TcpSegment::Bytes(_)) {
+                env.sessions.on_arrival(env.now, conn);
+                state.uncounted_since.get_or_insert(env.now);
+            } else {
+                env.sessions.on_closing(env.now, conn);
+            }
             state.socket.on_segment(segment);
         }
     }
@@ -230,6 +226,7 @@ impl ClientConnections {
             if std::mem::take(&mut state.is_renewed)
                 && let Some(session) = state.session
             {
+                checks::check_renewal(&mut cx, state, session);
                 self.touches.insert(session, now_ms);
                 self.has_urgent_activity |=
                     state.lease().is_some_and(|lease| lease.is_urgent(now_ms));
@@ -243,6 +240,7 @@ impl ClientConnections {
     /// Closes a connection's socket. Returns the core's input, if the core knows the connection.
     fn remove(&mut self, env: &mut SimEnv, client: ClientId) -> Option<CoreInput> {
         let ClientConnection { state, task } = self.connections[slot_for_client(client)].take()?;
+        env.sessions.on_closing(env.now, state.socket.conn);
         env.close(state.socket.conn, 1);
         self.by_conn.remove(&state.socket.conn);
         if matches!(task, Task::ReadingHandshake) {
@@ -266,20 +264,6 @@ impl ClientConnections {
         }
     }
 
-    /// Finds an open connection of `session` whose client is active.
-    pub(crate) fn active_client(&self, session: SessionId, now: i64) -> Option<ActiveClient> {
-        let mut states = self.open_connections().map(|connection| &connection.state);
-        let state = states.find(|state| {
-            state.session == Some(session) && !state.is_closing && state.socket.has_client()
-        })?;
-        if state.processed.is_steady(now, state.timeout_ms) {
-            return Some(ActiveClient::Served);
-        }
-        let is_backed_up =
-            !state.socket.unsent.is_empty() && state.arrivals.is_steady(now, state.timeout_ms);
-        is_backed_up.then_some(ActiveClient::BackedUp)
-    }
-
     pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], response_count: usize) {
         if let Some(state) = self.wake(client) {
             if !state.is_closing {
@@ -292,16 +276,21 @@ impl ClientConnections {
     /// Returns the time at which the connect request was received, unless the connection is closed.
     pub(crate) fn on_session_established(
         &mut self,
+        env: &mut SimEnv,
         client: ClientId,
         session: SessionId,
         timeout_ms: i32,
         frame: &[u8],
     ) -> Option<i64> {
         self.send(client, frame, 0);
+        let server = self.process;
         let state = self.wake(client)?;
+        env.sessions
+            .on_established(env.now, server, state.socket.conn, session, timeout_ms);
         state.timeout_ms = timeout_ms;
         state.session = Some(session);
-        state.processed.last
+        state.uncounted_since = None;
+        state.requested_at
     }
 
     pub(crate) fn on_confirmed(&mut self, client: ClientId, at_ms: MonotonicMs) {
@@ -310,9 +299,9 @@ impl ClientConnections {
         }
     }
 
-    pub(crate) fn set_awaits_predecessor(&mut self, client: ClientId, awaits_predecessor: bool) {
+    pub(crate) fn set_pause_reason(&mut self, client: ClientId, reason: Option<PauseReason>) {
         if let Some(state) = self.wake(client) {
-            state.awaits_predecessor = awaits_predecessor;
+            state.pause_reason = reason;
         }
     }
 

@@ -42,8 +42,12 @@ impl SimSocket {
         }
     }
 
-    pub(super) fn has_client(&self) -> bool {
+    fn has_client(&self) -> bool {
         self.remote == RemoteState::Open
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.input.len()
     }
 
     pub(super) fn is_readable(&self) -> bool {
@@ -82,6 +86,7 @@ impl SimSocket {
         }
         let count = self.unsent.len().min(self.room(env));
         if 0 < count {
+            env.sessions.on_output(env.now, self.conn);
             env.send(self.conn, 1, self.unsent.drain(..count).collect());
         }
         if !self.unsent.is_empty() {

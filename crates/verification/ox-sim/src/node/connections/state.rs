@@ -2,10 +2,9 @@
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::{ConnectionDriver, ConnectionState, SessionLease};
+use ox_replica::{ConnectionDriver, ConnectionState, PauseReason, SessionLease};
 use ox_session::ClientId;
 
-use super::checks::ActivityLog;
 use super::socket::SimSocket;
 
 /// The server's time and memory while a task runs.
@@ -29,7 +28,7 @@ pub(super) struct SharedState {
     pub(super) is_closing: bool,
     /// Whether withheld output is dropped when the connection closes.
     pub(super) is_aborted: bool,
-    pub(super) awaits_predecessor: bool,
+    pub(super) pause_reason: Option<PauseReason>,
     /// When the rate limit lets the received requests run.
     pub(super) due_ms: MonotonicMs,
     /// The latest renewal, and whether it has yet to be collected for the core.
@@ -37,10 +36,10 @@ pub(super) struct SharedState {
     pub(super) is_renewed: bool,
     /// The latest renewal that a quorum has confirmed, if the session needs a lease.
     pub(super) confirmed_ms: Option<MonotonicMs>,
-    /// When the client's requests were processed.
-    pub(super) processed: ActivityLog,
-    /// When its bytes arrived.
-    pub(super) arrivals: ActivityLog,
+    /// When the connect request was received.
+    pub(super) requested_at: Option<i64>,
+    /// When the first bytes since the latest renewal arrived.
+    pub(super) uncounted_since: Option<i64>,
 }
 
 impl SharedState {
@@ -60,21 +59,14 @@ impl SharedState {
             is_woken: false,
             is_closing: false,
             is_aborted: false,
-            awaits_predecessor: false,
+            pause_reason: None,
             due_ms: MonotonicMs::START,
             active_ms: MonotonicMs::START,
             is_renewed: false,
             confirmed_ms: None,
-            processed: ActivityLog::default(),
-            arrivals: ActivityLog::default(),
+            requested_at: None,
+            uncounted_since: None,
         }
-    }
-
-    pub(super) fn lease(&self) -> Option<SessionLease> {
-        Some(SessionLease {
-            confirmed_ms: self.confirmed_ms?,
-            timeout_ms: self.timeout_ms,
-        })
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
@@ -91,8 +83,27 @@ impl ConnectionDriver for SharedState {
         self.is_closing
     }
 
-    fn awaits_predecessor(&self) -> bool {
-        self.awaits_predecessor
+    fn pause_reason(&self) -> Option<PauseReason> {
+        self.pause_reason
+    }
+
+    fn now(&self) -> MonotonicMs {
+        self.conditions.now_ms
+    }
+
+    fn session_timeout_ms(&self) -> i32 {
+        self.timeout_ms
+    }
+
+    fn lease(&self) -> Option<SessionLease> {
+        Some(SessionLease {
+            confirmed_ms: self.confirmed_ms?,
+            timeout_ms: self.timeout_ms,
+        })
+    }
+
+    fn unread_bytes(&self) -> usize {
+        self.socket.unread_bytes()
     }
 
     fn is_rate_limited(&self) -> bool {
@@ -141,9 +152,14 @@ impl ConnectionDriver for SharedState {
     fn renew_session(&mut self) {
         self.active_ms = self.conditions.now_ms;
         self.is_renewed = true;
+        self.uncounted_since = None;
     }
 
     fn begin_closing(&mut self) {
         self.is_closing = true;
+    }
+
+    fn disconnect_silent_client(&mut self) {
+        (self.is_aborted, self.is_closing) = (true, true);
     }
 }

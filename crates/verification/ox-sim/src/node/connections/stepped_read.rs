@@ -27,6 +27,8 @@ pub(super) struct SteppedRead {
     stage: Stage,
     response: Vec<u8>,
     resume_at: i64,
+    /// Whether the budget for large responses has room for this one.
+    has_reservation: bool,
 }
 
 impl SteppedRead {
@@ -43,6 +45,7 @@ impl SteppedRead {
         Some(Self {
             stage: Stage::Listing(Box::new(listing), cx.database.tree.last_zxid()),
             response,
+            has_reservation: true,
             resume_at: cx.env.now,
         })
     }
@@ -54,6 +57,7 @@ impl SteppedRead {
         Self {
             stage: Stage::Queued,
             response: Vec::new(),
+            has_reservation: cx.env.stable_from <= cx.env.now || cx.env.disk.chance_percent(95),
             resume_at: cx.env.now,
         }
     }
@@ -74,16 +78,17 @@ impl SteppedRead {
         state: &mut SharedState,
         flow: &mut ConnectionFlow,
     ) -> Result<bool, Disconnect> {
-        if !state.has_response_memory() {
+        if !self.has_reservation {
             reader.max_response_size = cx.limits.small_response_bytes;
         }
         loop {
             if cx.env.now < self.resume_at || self.awaits_core() && cx.is_core_busy {
                 return Ok(false);
             }
-            state.renew_session();
             let path = match &mut self.stage {
                 Stage::Listing(listing, began_at) => {
+                    state.renew_session();
+                    cx.env.sessions.on_request(cx.env.now, reader.session);
                     match listing.step(cx.database, &mut self.response) {
                         ListingProgress::More => CodePath::ListingStep,
                         ListingProgress::Replaced => return Err(Disconnect),
@@ -95,6 +100,7 @@ impl SteppedRead {
                         }
                     }
                 }
+                Stage::Queued if !state.has_response_memory() => return Ok(true),
                 Stage::Queued => {
                     state.socket.unsent.append(&mut state.queue);
                     let request = state.protocol.next_request().expect("the read is queued");
@@ -117,6 +123,7 @@ impl SteppedRead {
                         LargeReadProgress::More => CodePath::LargeReadStep,
                         LargeReadProgress::Complete => {
                             state.protocol.pop_request();
+                            state.renew_session();
                             break;
                         }
                         LargeReadProgress::TooLong => {
@@ -136,6 +143,7 @@ impl SteppedRead {
                 self.resume_at = cx.set_timer(state, time);
             }
         }
+        cx.env.sessions.on_request(cx.env.now, reader.session);
         state.socket.unsent.append(&mut self.response);
         Ok(true)
     }

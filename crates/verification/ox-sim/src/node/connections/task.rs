@@ -7,6 +7,7 @@ use ox_replica::{
     leased_linger_timeout,
 };
 
+use super::checks;
 use super::driver::FlowDriver;
 use super::socket::Disconnect;
 use super::state::SharedState;
@@ -84,7 +85,8 @@ impl Task {
                     else {
                         return Ok(());
                     };
-                    state.processed.record(cx.env.now);
+                    state.requested_at = Some(cx.env.now);
+                    cx.env.sessions.on_request(cx.env.now, request.session_id);
                     cx.inputs.push(CoreInput::Connect {
                         client: state.client,
                         ids: state.protocol.identities().clone(),
@@ -101,6 +103,7 @@ impl Task {
                 Self::Serving(driver) => {
                     driver.run(cx, state)?;
                     if !state.is_closing {
+                        checks::check_waiting_input(cx, state);
                         return Ok(());
                     }
                 }
@@ -116,6 +119,7 @@ fn buffer_early_input(state: &mut SharedState) -> Result<(), Disconnect> {
 }
 
 fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Task, Disconnect> {
+    cx.env.sessions.on_closing(cx.env.now, state.socket.conn);
     state.socket.unsent.append(&mut state.queue);
     if state.is_aborted && state.withholds_output() {
         cx.count(CodePath::DroppedOutput);

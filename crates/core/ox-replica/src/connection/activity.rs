@@ -1,0 +1,139 @@
+//! Decides when a connection renews its session, and when it warns a silent client.
+//!
+//! A request counts when it arrives, and again when it runs after a wait. Waiting never counts. While
+//! the socket is not being read, the growth of its receive queue reveals the client's pings.
+//!
+//! A silent client is normally warned by its own timer, but output restarts that timer. Invariant: with
+//! a lease, a connection that has had output more than a twelfth of the timeout after its confirmed
+//! activity is closed after two thirds. Without a lease, this applies only if its pings cannot arrive.
+
+use ox_proto::time::{MonotonicMs, earlier};
+
+use super::driver::ConnectionDriver;
+use crate::sessions::lease::MIN_INTERVAL_MS;
+
+/// How often an unread socket is inspected per session timeout. The delay of a ping reduces the pause
+/// that its lease tolerates.
+const INPUT_CHECKS_PER_TIMEOUT: i64 = 32;
+
+#[derive(Debug, Default)]
+pub(super) struct ActivityMonitor {
+    /// Whether the session has been renewed since the last wait.
+    is_renewed: bool,
+    /// The size of the receive queue at the last check, or 0 after a read.
+    unread_bytes: usize,
+    /// Whether the socket has accepted output since the last check.
+    has_sent: bool,
+    /// The time of the latest output that did not directly follow a renewal.
+    output_at: Option<MonotonicMs>,
+    /// Since when the receive queue may have been full, without any sign of the client.
+    blocked_since: Option<MonotonicMs>,
+    next_input_check: Option<MonotonicMs>,
+    next_silence_check: Option<MonotonicMs>,
+}
+
+impl ActivityMonitor {
+    /// Renews the session, because a request has arrived or is running.
+    #[inline]
+    pub(super) fn on_request(&mut self, driver: &mut impl ConnectionDriver) {
+        if !std::mem::replace(&mut self.is_renewed, true) {
+            self.blocked_since = None;
+            driver.renew_session();
+        }
+    }
+
+    /// As in Apache ZooKeeper, authentication and partial packets do not count, except those of a
+    /// multiRead above the packet limit.
+    #[inline]
+    pub(super) fn on_received(&mut self, driver: &mut impl ConnectionDriver) {
+        self.unread_bytes = 0;
+        let protocol = driver.protocol();
+        if protocol.has_queued_requests() || 0 < protocol.large_read_bytes() {
+            self.on_request(driver);
+        }
+    }
+
+    #[inline]
+    pub(super) fn on_wait(&mut self) {
+        self.is_renewed = false;
+    }
+
+    #[inline]
+    pub(super) fn on_output(&mut self, driver: &impl ConnectionDriver) {
+        self.has_sent = true;
+        if !self.is_renewed
+            && let Some(since) = self.silent_since(driver)
+        {
+            self.output_at = Some(driver.now());
+            self.next_silence_check
+                .get_or_insert_with(|| warning_time(driver, since));
+        }
+    }
+
+    #[inline]
+    pub(super) fn schedule_check(
+        &mut self,
+        driver: &impl ConnectionDriver,
+        is_idle: bool,
+    ) -> Option<MonotonicMs> {
+        if !is_idle && self.next_input_check.is_none() {
+            let interval = i64::from(driver.session_timeout_ms()) / INPUT_CHECKS_PER_TIMEOUT;
+            self.next_input_check = Some(driver.now() + interval.max(1));
+        }
+        earlier(self.next_input_check, self.next_silence_check)
+    }
+
+    #[cold]
+    pub(super) fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) {
+        self.is_renewed = false;
+        (self.next_input_check, self.next_silence_check) = (None, None);
+        self.check_input(driver);
+        self.check_silence(driver);
+    }
+
+    fn check_input(&mut self, driver: &mut impl ConnectionDriver) {
+        let (unread, has_sent) = (driver.unread_bytes(), std::mem::take(&mut self.has_sent));
+        let has_new_input = std::mem::replace(&mut self.unread_bytes, unread) < unread;
+        // A client whose requests fill the receive queue cannot ping, but it can read.
+        let may_be_blocked = driver.protocol().flow_limits.free_input_bytes <= unread;
+        let blocked_since = self.blocked_since.take();
+        if has_new_input || may_be_blocked && has_sent && driver.is_writing() {
+            driver.renew_session();
+        } else if may_be_blocked {
+            self.blocked_since = blocked_since.or(Some(driver.now()));
+        }
+    }
+
+    fn check_silence(&mut self, driver: &mut impl ConnectionDriver) {
+        let Some(since) = self.silent_since(driver) else {
+            return;
+        };
+        let quiet_from = since + i64::from(driver.session_timeout_ms()) / 12;
+        // Only a connection with a lease is reset in time if it has a backlog.
+        let has_backlog = driver.is_writing() && driver.lease().is_some();
+        let has_late_output = Some(quiet_from) < self.output_at;
+        if !has_late_output && !has_backlog {
+            return;
+        }
+        let deadline = warning_time(driver, since);
+        if driver.now() < deadline {
+            self.next_silence_check = Some(deadline);
+        } else {
+            driver.disconnect_silent_client();
+        }
+    }
+
+    /// Returns the last known activity of a client that is owed a warning.
+    #[inline]
+    fn silent_since(&self, driver: &impl ConnectionDriver) -> Option<MonotonicMs> {
+        driver
+            .lease()
+            .map(|lease| lease.confirmed_ms)
+            .or(self.blocked_since)
+    }
+}
+
+/// If the quorum is silent, rather than the client, the core closes the connection first and counts it.
+fn warning_time(driver: &impl ConnectionDriver, silent_since: MonotonicMs) -> MonotonicMs {
+    silent_since + i64::from(driver.session_timeout_ms()) * 2 / 3 + MIN_INTERVAL_MS
+}
