@@ -24,6 +24,8 @@ struct TrackedSession {
     granted_ms: i32,
     /// The timeout negotiated with the client's latest connection.
     timeout_ms: i32,
+    /// Whether this tracker has seen a reconnection, which a learner's report may predate.
+    has_reconnected: bool,
     /// The expiry time of the session's bucket, or `None` if the session is closing.
     expires: Option<MonotonicMs>,
     /// The number of connect requests that have not been answered.
@@ -58,6 +60,7 @@ impl SessionTracker {
         self.add_to_bucket(id, expires);
         let session = TrackedSession {
             granted_ms: timeout_ms,
+            has_reconnected: false,
             timeout_ms,
             expires: Some(expires),
             handshakes: 0,
@@ -82,7 +85,9 @@ impl SessionTracker {
         };
         session.timeout_ms = timeout_ms.unwrap_or(session.timeout_ms);
         let mut later = compute_expiry_time(self.tick_ms, session.timeout_ms, now);
-        if timeout_ms.is_none() {
+        if timeout_ms.is_some() {
+            session.has_reconnected = true;
+        } else {
             later = later.max(expires);
         }
         if later != expires {
@@ -91,6 +96,29 @@ impl SessionTracker {
             self.add_to_bucket(id, later);
         }
         true
+    }
+
+    /// Restarts a session's timeout for a learner's report. After a reconnection, the report may be from
+    /// the earlier connection, so it cannot shorten the session.
+    pub fn on_reported(&mut self, id: SessionId, timeout_ms: i32, now: MonotonicMs) {
+        let Some(session) = self.sessions.get_mut(&id) else {
+            return;
+        };
+        let Some(expires) = session.expires else {
+            return;
+        };
+        let mut later = compute_expiry_time(self.tick_ms, timeout_ms, now);
+        if session.has_reconnected {
+            later = later.max(expires);
+            session.timeout_ms = session.timeout_ms.max(timeout_ms);
+        } else {
+            session.timeout_ms = timeout_ms;
+        }
+        if later != expires {
+            session.expires = Some(later);
+            self.remove_from_bucket(id, expires);
+            self.add_to_bucket(id, later);
+        }
     }
 
     /// Returns whether the session exists and is not closing.
@@ -251,6 +279,19 @@ mod tests {
 
     fn new_tracker() -> SessionTracker {
         SessionTracker::new(2000)
+    }
+
+    #[test]
+    fn report_shortens_a_session_only_until_it_has_reconnected() {
+        let (mut tracker, now) = (new_tracker(), MonotonicMs(0));
+        tracker.open(SESSION_A, 4000, now);
+        tracker.touch_session(SESSION_A, Some(30_000), now);
+        tracker.open(SESSION_B, 30_000, now);
+        for session in [SESSION_A, SESSION_B] {
+            tracker.on_reported(session, 4000, now);
+        }
+        assert_eq!(tracker.expire_sessions(MonotonicMs(30_000)), [SESSION_B]);
+        assert_eq!(tracker.expire_sessions(MonotonicMs(32_000)), [SESSION_A]);
     }
 
     #[test]

@@ -146,7 +146,7 @@ impl LeaderRole {
     pub(crate) fn on_learner_session_touches(&mut self, context: &EventContext<'_>, data: &[u8]) {
         for (session, timeout_ms) in decode_session_touches(data) {
             let now = context.now.monotonic_ms;
-            self.tracker.touch_session(session, Some(timeout_ms), now);
+            self.tracker.on_reported(session, timeout_ms, now);
         }
     }
 }
