@@ -217,6 +217,8 @@ impl Leader {
                 }
             } else if self.is_echoed_by_quorum(sent) {
                 self.confirmations.confirmed = sent;
+                // A reconfiguration can complete the round without another echo.
+                self.update_report_coverage(cx);
             } else {
                 break;
             }
