@@ -146,6 +146,10 @@ pub trait Platform: Sync {
     /// the fallback.
     fn set_tcp_user_timeout(&self, socket: BorrowedFd<'_>, timeout: Duration) -> io::Result<()>;
 
+    /// Limits the bytes that a TCP socket buffers before it transmits them. Bytes in flight do not
+    /// count. Unsupported by the fallback.
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>, bytes: u32) -> io::Result<()>;
+
     /// Reserves the TCP port of `address`, or any free port if that is 0. Fails if the address
     /// already has a listener.
     fn reserve_port(&self, address: SocketAddr) -> io::Result<PortReservation>;

@@ -216,6 +216,10 @@ impl Platform for Linux {
         SockRef::from(&socket).set_tcp_user_timeout(Some(timeout))
     }
 
+    fn limit_unsent_bytes(&self, socket: BorrowedFd<'_>, bytes: u32) -> io::Result<()> {
+        SockRef::from(&socket).set_tcp_notsent_lowat(bytes)
+    }
+
     /// A socket that is bound with `SO_REUSEADDR` but never listens is sufficient.
     fn reserve_port(&self, address: SocketAddr) -> io::Result<PortReservation> {
         let (socket, address) = crate::interface::bind_reusable(address)?;

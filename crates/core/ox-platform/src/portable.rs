@@ -194,6 +194,10 @@ impl Platform for Portable {
         Err(ErrorKind::Unsupported.into())
     }
 
+    fn limit_unsent_bytes(&self, _: BorrowedFd<'_>, _: u32) -> io::Result<()> {
+        Err(ErrorKind::Unsupported.into())
+    }
+
     /// On BSD systems, `SO_REUSEADDR` lets a server bind the address of another socket only if that
     /// socket is connected. The port is therefore held by one end of an idle connection.
     fn reserve_port(&self, address: SocketAddr) -> io::Result<PortReservation> {

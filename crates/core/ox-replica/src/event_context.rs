@@ -1,5 +1,6 @@
 //! The context for processing one event, and the client operations common to all roles.
 
+mod expiry_notice;
 mod lease;
 mod session_order;
 
@@ -165,6 +166,11 @@ impl EventContext<'_> {
             session,
             read_only,
         } = pending_connect;
+        if self.clients.expiring.contains(&session) {
+            // The client is not told that the session has expired, because that may never commit.
+            self.clients.get(client).request = None;
+            return self.close_connection(client);
+        }
         // Another connection may have guessed the ID while the session was being created.
         self.close_previous_connection(session);
         let state = self.clients.get(client);

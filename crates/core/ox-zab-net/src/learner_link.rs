@@ -1,7 +1,8 @@
 //! The transport between a leader and its learners: packet streams, with an optional embedded
 //! snapshot.
 //!
-//! Invariants: each link sends and delivers in order. Queueing never blocks; event delivery may,
+//! Invariants: each link sends and delivers in order, unless its owner lets urgent packets overtake.
+//! Queueing never blocks; event delivery may,
 //! which applies backpressure to the peer. A link that its owner has dropped emits no further
 //! events. Any other link emits exactly one close event, as its last. Source:
 //! `LearnerHandler.java`, `Learner.java`; quorum.md 4 and 7.
@@ -9,9 +10,11 @@
 mod accept;
 mod dial;
 mod event;
+mod fragment;
 pub(crate) mod inbound;
 mod link;
 mod outbound;
+pub(crate) mod queue;
 mod run;
 mod settings;
 #[cfg(test)]

@@ -34,4 +34,5 @@ pub mod parts {
         AcceptDecision, CandidateAddresses, ConnectionHandle, PeerTable,
     };
     pub use crate::learner_link::inbound::{DecodeOutcome, InboundDecoder, IncomingSnapshot};
+    pub use crate::learner_link::queue::{Chunk, LinkQueue, LinkWrite, QueueSizes};
 }

@@ -11,6 +11,7 @@ use crate::context::RoleContext;
 use crate::event::{LinkId, packet_name};
 use crate::handshake::leader_info;
 use crate::output::NetworkAction;
+use crate::overtaking::{ExpiryNotice, Overtaking};
 use crate::resumption::EpochSummary;
 use crate::signal::cluster_id_announcement;
 
@@ -54,6 +55,7 @@ pub(crate) struct LearnerHandler {
     /// lists it as a voter.
     pub(crate) votes: bool,
     pub(crate) state: HandlerState,
+    overtaking: Overtaking,
     /// When the learner's last packet arrived.
     pub(crate) last_packet_at: MonotonicMs,
     /// Whether proposals and commits are forwarded to the learner.
@@ -92,6 +94,7 @@ impl LearnerHandler {
             server: ServerId(0),
             votes: false,
             state: HandlerState::Connected,
+            overtaking: Overtaking::NotOffered,
             last_packet_at: now,
             forwards: false,
             buffered: Vec::new(),
@@ -133,6 +136,14 @@ impl LearnerHandler {
     /// Returns the memory used by the buffered packets, including shared payloads.
     pub(crate) fn buffered_memory(&self) -> usize {
         self.buffered_bytes + self.buffered.len() * size_of::<QuorumPacket>()
+    }
+
+    /// Turns overtaking on or off after a PING with `zxid` from the learner.
+    pub(crate) fn update_overtaking(&mut self, cx: &mut RoleContext<'_>, link: LinkId, zxid: Zxid) {
+        if self.state == HandlerState::Serving {
+            let is_member = cx.configs.contains(self.server);
+            self.overtaking.on_ping(cx, link, zxid, is_member);
+        }
     }
 
     pub(crate) fn on_proposal_sent(&mut self, zxid: Zxid, now: MonotonicMs) {
@@ -488,6 +499,13 @@ impl LearnerHandlers {
     fn is_cluster_id_withheld(&mut self, cx: &RoleContext<'_>, link: LinkId) -> bool {
         let learner = self.expect_mut(link).server;
         (cx.recovery).is_cluster_id_withheld(cx.configs.committed(), learner)
+    }
+
+    /// Announces an expiry on the links on which its transaction can be overtaken.
+    pub(crate) fn announce_expiry(&self, cx: &mut RoleContext<'_>, notice: ExpiryNotice) {
+        for link in self.links_matching(|handler| handler.overtaking == Overtaking::On) {
+            cx.send(link, notice.to_packet());
+        }
     }
 
     /// Sends a packet to a learner that serves clients.

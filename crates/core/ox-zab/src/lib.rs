@@ -20,6 +20,7 @@ mod learner_handler;
 mod master_selector;
 mod observer_master;
 mod output;
+mod overtaking;
 mod peer;
 mod quorum;
 mod random;
@@ -44,6 +45,7 @@ pub use event::{
 pub use history::{LogEntry, LogHistory};
 pub use leader::{ReportCoverage, TransferError, TransferTarget};
 pub use output::{CoreAction, NetworkAction, PeerOutput, ServingRole};
+pub use overtaking::{ExpiryNotice, is_urgent_packet};
 pub use peer::{InitialMembership, Peer};
 pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
 pub use recovery::{DataStateReport, StartupState};

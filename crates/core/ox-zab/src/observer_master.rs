@@ -226,6 +226,8 @@ impl ObserverMaster {
         match packet.r#type {
             PacketType::Ack => {}
             PacketType::Ping => {
+                let handler = self.handlers.expect_mut(link);
+                handler.update_overtaking(cx, link, packet.zxid);
                 let data = packet.data.unwrap_or_default();
                 cx.push_output(CoreAction::Touched { data });
             }
@@ -301,9 +303,10 @@ impl ObserverMaster {
         let answer = packet.data.as_deref().unwrap_or_default();
         let session = answer.first_chunk::<8>();
         let is_asked_for = |asked: &PendingRevalidation| asked.data.first_chunk::<8>() == session;
-        if !self.revalidations.front().is_some_and(is_asked_for) {
+        // An observer's probe can overtake the revalidations before it.
+        let Some(position) = self.revalidations.iter().position(is_asked_for) else {
             return false;
-        }
+        };
         let is_valid = answer.get(8) == Some(&1);
         if !is_valid {
             self.origins.remove(answer);
@@ -311,7 +314,7 @@ impl ObserverMaster {
         let Some(PendingRevalidation {
             requester: Some(link),
             data,
-        }) = self.revalidations.pop_front()
+        }) = self.revalidations.remove(position)
         else {
             return false;
         };

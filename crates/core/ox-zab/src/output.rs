@@ -5,7 +5,8 @@
 //! - within the core: an entry is appended before it is committed, and role changes
 //!   keep their position between commits;
 //! - within the disk, including the entries that the core appends;
-//! - within each connection, including a snapshot that the core sends on it.
+//! - within each connection, including a snapshot that the core sends on it, except as
+//!   [`NetworkAction::Overtaking`] allows.
 //!
 //! No other ordering is required. The driver never has to wait for the disk: an effect that depends
 //! on durability is emitted only after the disk has reported it.
@@ -19,6 +20,7 @@ use ox_proto::{
 
 use crate::event::{DiskRequest, LinkId};
 use crate::leader::ReportCoverage;
+use crate::overtaking::ExpiryNotice;
 
 /// An action that the Zab state machine asks its caller to perform. Every write moves several of
 /// these, so large and rare payloads are boxed.
@@ -123,6 +125,8 @@ pub enum CoreAction {
         /// Pairs of session ID and timeout.
         data: Bytes,
     },
+    /// The leader has expired a session. The transaction may not have arrived yet.
+    SessionExpired(ExpiryNotice),
     /// The leader has completed this server's oldest pending `sync` request.
     Synced,
     /// The leader has answered this server's oldest [probe](crate::Peer::send_probe).
@@ -190,6 +194,13 @@ pub enum NetworkAction {
     ReadTimeout {
         link: LinkId,
         after_ms: i64,
+    },
+    /// Let later [urgent packets](crate::is_urgent_packet) overtake the other packets that are queued
+    /// from now on.
+    Overtaking {
+        link: LinkId,
+        /// How long a packet can be overtaken after it was queued, or `None` to keep the order.
+        max_lead_ms: Option<i64>,
     },
     /// Close a connection after sending all queued packets, or immediately if a snapshot is queued.
     Close {

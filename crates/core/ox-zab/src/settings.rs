@@ -20,6 +20,8 @@ pub struct ZabSettings {
     /// The silence after which a learner suspects its leader, in milliseconds
     /// (`leader.failureTimeoutMs`). If it is `None`, the learner waits for `syncLimit`.
     pub failure_timeout_ms: Option<i64>,
+    /// Whether the transport implements [`NetworkAction::Overtaking`](crate::NetworkAction::Overtaking).
+    pub supports_overtaking: bool,
     pub leader: LeaderSettings,
     /// Settings for observers and observer masters.
     pub observers: ObserverSettings,
@@ -115,6 +117,7 @@ impl ZabSettings {
             force_snapshot_sync: false,
             keeps_connections: false,
             failure_timeout_ms: None,
+            supports_overtaking: false,
             leader: LeaderSettings::default(),
             observers: ObserverSettings::default(),
             reconfig: None,

@@ -544,6 +544,7 @@ fn format_core_action(output: &CoreAction) -> String {
         CoreAction::ReportsCollected(_) => "reports collected".to_owned(),
         CoreAction::Confirmed => "confirmed".to_owned(),
         CoreAction::SessionMoved(session) => format!("session {session} moved"),
+        CoreAction::SessionExpired(notice) => format!("session {} expired", notice.session),
         CoreAction::Synced => "synced".to_owned(),
         CoreAction::RevalidationSent(_) => "revalidation sent".to_owned(),
         CoreAction::Revalidated { .. } => "revalidated".to_owned(),
@@ -598,6 +599,7 @@ fn format_network_action(output: &NetworkAction) -> String {
         NetworkAction::ReadTimeout { link, after_ms } => {
             format!("{} read timeout {after_ms} ms", format_link_id(link))
         }
+        NetworkAction::Overtaking { link, .. } => format!("{} overtaking", format_link_id(link)),
         NetworkAction::Close { link } => format!("{} close", format_link_id(link)),
         NetworkAction::Search { link, zxid, to } => {
             let (zxid, to) = (format_zxid(*zxid), format_zxid(*to));

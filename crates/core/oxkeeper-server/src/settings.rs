@@ -207,6 +207,7 @@ pub(crate) fn zab_settings(config: &Config, store: &StoreSettings, seed: u64) ->
         force_snapshot_sync: leader.force_snapshot_sync,
         keeps_connections: leader.keeps_connections,
         failure_timeout_ms: leader.failure_timeout.map(duration_ms),
+        supports_overtaking: true,
         leader: LeaderSettings {
             max_wait_for_epoch_ms: leader.max_time_to_wait_for_epoch.map(duration_ms),
             max_concurrent_snap_syncs: saturating_usize(leader.max_concurrent_snap_syncs),

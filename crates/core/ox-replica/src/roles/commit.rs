@@ -104,6 +104,7 @@ impl ServerRole {
             Txn::CloseSession(_) => {
                 context.database.sessions.remove(&session);
                 context.workload.closed_sessions += 1;
+                context.on_close_applied(header);
             }
             Txn::Create(_)
             | Txn::Create2(_)

@@ -247,6 +247,7 @@ impl ServerRole {
                     learning.report_active_sessions(context);
                 }
             },
+            CoreAction::SessionExpired(notice) => context.on_expiry_notice(notice),
             CoreAction::Synced => match self {
                 Self::Idle(_) | Self::ReadOnly(_) => {}
                 Self::Leader(leading) => leading.on_synced(context),
@@ -409,6 +410,7 @@ impl ServerRole {
     /// Clients that do not have a session yet stay connected and wait for the next leader.
     pub(crate) fn leave_role(&mut self, context: &mut EventContext<'_>, may_resume: bool) {
         context.effects.push_mode_change(None, 0);
+        context.clients.expiring.clear();
         context.digest_check.on_role_ended();
         context.lease.on_role_ended();
         context.clients.cancel_reconnections();

@@ -67,6 +67,8 @@ pub(crate) struct ClientTable {
     pub(crate) moves: BTreeSet<(Zxid, ClientId)>,
     pub(crate) draining: DrainingConnections,
     next_session: SessionId,
+    /// The sessions whose expiry the current leader has announced, until it is applied.
+    pub(crate) expiring: BTreeSet<SessionId>,
 }
 
 impl ClientTable {
@@ -83,6 +85,7 @@ impl ClientTable {
             moves: BTreeSet::new(),
             draining: DrainingConnections::default(),
             next_session,
+            expiring: BTreeSet::new(),
         }
     }
 

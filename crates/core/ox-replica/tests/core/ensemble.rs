@@ -315,6 +315,20 @@ impl TestEnsemble {
         self.run_until_idle();
     }
 
+    /// Delivers the packets that overtake the backlog of a paused member.
+    pub(crate) fn deliver_urgent_packets(&mut self, sid: MemberId) {
+        let is_urgent = |(to, input): &(MemberId, CoreInput)| match input {
+            CoreInput::Peer(ox_zab::PeerInput::Received { packet, .. }) => {
+                *to == sid && ox_zab::is_urgent_packet(packet)
+            }
+            _ => false,
+        };
+        while let Some(place) = self.packets.iter().position(is_urgent) {
+            let (to, input) = self.packets.remove(place).expect("found");
+            self.with_member_and_deliver(to, |s| s.handle_input(input));
+        }
+    }
+
     /// Resumes a paused member, delivering only the connection-closed events.
     pub(crate) fn deliver_only_disconnects(&mut self, sid: MemberId) {
         let is_end = |(to, input): &(MemberId, CoreInput)| {
@@ -622,7 +636,9 @@ impl TestEnsemble {
                 let found = LogSearchResult::Unusable;
                 self.send_peer_input(from, ox_zab::PeerInput::LogSearched { link, found });
             }
-            NetworkAction::DialPeers | NetworkAction::Members { .. } => {}
+            NetworkAction::DialPeers
+            | NetworkAction::Overtaking { .. }
+            | NetworkAction::Members { .. } => {}
             other => panic!("unsupported output: {other:?}"),
         }
     }

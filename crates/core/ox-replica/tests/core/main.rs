@@ -6,6 +6,7 @@ mod clickhouse;
 mod connection;
 mod digests;
 mod ensemble;
+mod expiry_notices;
 mod large_operations;
 mod leader_changes;
 mod leaderless_clients;

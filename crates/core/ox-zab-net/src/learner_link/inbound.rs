@@ -1,13 +1,15 @@
 //! Decodes a peer's byte stream into packets and an optional embedded snapshot.
 //!
 //! Invariants: the output follows stream order, however the bytes are chunked. The buffer holds at
-//! most one packet or snapshot record, plus one read. Source: quorum.md 4.1 and 4.3.
+//! most one packet or snapshot record, plus one read and the fragments of one batch.
+//! Source: quorum.md 4.1 and 4.3.
 
 use bytes::Bytes;
 use ox_jute::{DecodeError, Decoder, Jute};
 use ox_proto::{PacketType, QuorumPacket, Zxid};
 
 use super::event::{BoxError, CloseReason, SnapshotSink};
+use super::fragment::{FRAGMENT, Reassembly};
 
 /// The signature string that the leader sends after a snapshot.
 const SNAPSHOT_SIGNATURE: &[u8] = b"BenWasHere";
@@ -54,6 +56,7 @@ enum SnapPacketPolicy {
 pub struct InboundDecoder {
     /// Bytes received but not decoded yet.
     buffer: Vec<u8>,
+    fragments: Reassembly,
     max_length: usize,
     stage: DecodeStage,
     snapshots: SnapPacketPolicy,
@@ -65,6 +68,7 @@ impl InboundDecoder {
     pub fn from_learner(max_length: usize, buffer: Vec<u8>) -> Self {
         Self {
             buffer,
+            fragments: Reassembly::default(),
             max_length,
             stage: DecodeStage::Packets,
             snapshots: SnapPacketPolicy::Unexpected,
@@ -75,6 +79,7 @@ impl InboundDecoder {
     pub fn from_leader(max_length: usize, sink: Box<dyn SnapshotSink>) -> Self {
         Self {
             buffer: Vec::new(),
+            fragments: Reassembly::default(),
             max_length,
             stage: DecodeStage::Packets,
             snapshots: SnapPacketPolicy::Into(sink),
@@ -98,12 +103,13 @@ impl InboundDecoder {
 
     /// Returns whether the stream is at a packet boundary.
     pub fn is_at_packet_boundary(&self) -> bool {
-        matches!(self.stage, DecodeStage::Packets) && self.buffer.is_empty()
+        matches!(self.stage, DecodeStage::Packets) && !self.has_partial_packet()
     }
 
     /// Returns whether the buffer ends within a packet, once all complete ones are decoded.
     pub fn has_partial_packet(&self) -> bool {
-        matches!(self.stage, DecodeStage::Packets) && !self.buffer.is_empty()
+        matches!(self.stage, DecodeStage::Packets)
+            && !(self.buffer.is_empty() && self.fragments.is_empty())
     }
 
     /// Decodes the next element. Call it repeatedly until it returns [`DecodeOutcome::More`].
@@ -148,7 +154,7 @@ impl InboundDecoder {
     }
 
     /// Decodes all complete packets, up to the first one that is followed by a snapshot. An error
-    /// is reported only after the preceding packets have been returned.
+    /// outside a fragment is reported only after the preceding packets have been returned.
     fn decode_packets(&mut self) -> Result<DecodeOutcome, CloseReason> {
         let (count, complete, mut failure) = self.measure_complete_packets();
         // The packets share one allocation, which is safe for memory use because they have similar
@@ -172,7 +178,13 @@ impl InboundDecoder {
                 break;
             }
             taken = complete - input.remaining().len();
-            packets.push(packet);
+            if packet.r#type == FRAGMENT {
+                self.fragments
+                    .on_fragment(&packet, self.max_length, &mut packets)
+                    .map_err(CloseReason::Malformed)?;
+            } else {
+                packets.push(packet);
+            }
         }
         self.buffer.drain(..taken);
         match (packets.is_empty(), failure) {

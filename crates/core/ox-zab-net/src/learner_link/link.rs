@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ox_jute::Jute;
 use ox_proto::{PacketType, QuorumPacket, Zxid};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -94,27 +93,45 @@ impl QuorumLink {
 
     /// Queues a packet.
     pub fn send(&self, packet: &QuorumPacket) {
-        self.shared.outbound.enqueue_with(|out| packet.encode(out));
+        self.send_with_urgency(packet, false);
+    }
+
+    /// Queues a packet, ahead of a backlog if it is urgent and overtaking is on.
+    pub fn send_with_urgency(&self, packet: &QuorumPacket, is_urgent: bool) {
+        self.shared
+            .outbound
+            .update(|queue| queue.push_packet(packet, is_urgent));
+    }
+
+    /// Lets urgent packets overtake each later packet for `max_lead_ms`, or turns overtaking off. The
+    /// peer must have agreed to it, because it also receives fragments.
+    pub fn set_overtaking(&self, max_lead_ms: Option<i64>) {
+        self.shared
+            .outbound
+            .update(|queue| queue.set_overtaking(max_lead_ms));
     }
 
     /// Queues a packet that has no authentication info, encoding it directly from `data`.
     pub fn send_packet_parts(&self, r#type: PacketType, zxid: Zxid, data: Option<&[u8]>) {
-        self.shared
-            .outbound
-            .enqueue_with(|out| QuorumPacket::write(r#type, zxid, data, out));
+        self.shared.outbound.update(|queue| {
+            let length = data.map_or(0, <[u8]>::len);
+            queue.push_with(length, |out| QuorumPacket::write(r#type, zxid, data, out));
+        });
     }
 
     /// Queues complete packets that are already encoded.
     pub fn send_encoded(&self, packets: &[u8]) {
         self.shared
             .outbound
-            .enqueue_with(|out| out.extend_from_slice(packets));
+            .update(|queue| queue.push_with(packets.len(), |out| out.extend_from_slice(packets)));
     }
 
     /// Queues a streaming data source. It is read only after all previously queued data has been
     /// sent.
     pub fn append_source(&self, source: Box<dyn Source>) {
-        self.shared.outbound.append_source(source);
+        self.shared
+            .outbound
+            .update(|queue| queue.push_source(source));
     }
 
     /// Wakes the writer to send all queued data. Call it once per batch: each call may cost a

@@ -1,20 +1,18 @@
-//! The send queue of a link.
+//! Shares a link's [`LinkQueue`] between its owner and its writer task.
 //!
-//! Invariants: queueing never blocks, and does not wake the writer before [`SendQueue::flush`]. Data
-//! queued between two wake-ups is written in one batch of up to [`MAX_BATCH_BYTES`] bytes. Exceeding the
-//! queue limit closes the link.
+//! Invariants: queueing never blocks, and does not wake the writer before [`SendQueue::flush`].
+//! Exceeding the queue limit closes the link.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 
+use ox_proto::time::MonotonicMs;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum size in bytes of one write buffer. It is limited because larger buffers would be
-/// expensive to grow.
-const MAX_BATCH_BYTES: usize = 1 << 20;
+use super::queue::{Chunk, LinkQueue, LinkWrite, QueueSizes};
 
 /// A stream of bytes to send to a learner, such as a snapshot or a range of the transaction log.
 /// The bytes are produced on demand.
@@ -27,24 +25,8 @@ pub trait Source: Send {
     fn read_next_chunk(&mut self, out: &mut Vec<u8>) -> io::Result<bool>;
 }
 
-/// The number of packets in a buffer.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct PacketCount(usize);
-
-/// An entry of the send queue.
-pub(super) enum SendQueueItem {
-    Bytes(Vec<u8>, PacketCount),
-    Source(Box<dyn Source>),
-}
-
-#[derive(Default)]
 struct SendQueueState {
-    items: VecDeque<SendQueueItem>,
-    /// The number of bytes that are queued or being written.
-    bytes: usize,
-    packets: usize,
-    /// An empty buffer for reuse.
-    spare: Vec<u8>,
+    unsent: LinkQueue<Box<dyn Source>>,
     /// Whether data was queued since the writer was last woken.
     unflushed: bool,
     /// Whether the connection is closed or closing, in which case new data is discarded.
@@ -56,6 +38,7 @@ pub(super) struct SendQueue {
     /// The queue limit, in bytes.
     max_queued: usize,
     queue: Mutex<SendQueueState>,
+    created_at: Instant,
     wake: Notify,
     overflowed: CancellationToken,
 }
@@ -65,46 +48,30 @@ impl SendQueue {
     pub(super) fn new(max_queued: usize) -> Self {
         Self {
             max_queued,
-            queue: Mutex::default(),
+            queue: Mutex::new(SendQueueState {
+                unsent: LinkQueue::new(QueueSizes::DEFAULT),
+                unflushed: false,
+                closed: false,
+            }),
+            created_at: Instant::now(),
             wake: Notify::new(),
             overflowed: CancellationToken::new(),
         }
     }
 
-    /// Queues the bytes that `encode` appends.
-    pub(super) fn enqueue_with(&self, encode: impl FnOnce(&mut Vec<u8>)) {
+    /// Applies `change` to the queue, unless the link is closed.
+    #[inline]
+    pub(super) fn update(&self, change: impl FnOnce(&mut LinkQueue<Box<dyn Source>>)) {
         let mut queue = self.queue.lock();
-        let queue = &mut *queue;
         if queue.closed {
             return;
         }
-        if !matches!(queue.items.back(), Some(SendQueueItem::Bytes(bytes, _)) if bytes.len() < MAX_BATCH_BYTES)
-        {
-            let buffer = std::mem::take(&mut queue.spare);
-            queue
-                .items
-                .push_back(SendQueueItem::Bytes(buffer, PacketCount(0)));
-        }
-        if let Some(SendQueueItem::Bytes(bytes, packets)) = queue.items.back_mut() {
-            packets.0 += 1;
-            queue.packets += 1;
-            let before = bytes.len();
-            encode(bytes);
-            queue.bytes += bytes.len() - before;
-        }
-        if self.max_queued < queue.bytes {
+        change(&mut queue.unsent);
+        if self.max_queued < queue.unsent.queued_bytes() {
             queue.close();
             self.overflowed.cancel();
         }
         queue.unflushed = true;
-    }
-
-    pub(super) fn append_source(&self, source: Box<dyn Source>) {
-        let mut queue = self.queue.lock();
-        if !queue.closed {
-            queue.items.push_back(SendQueueItem::Source(source));
-            queue.unflushed = true;
-        }
     }
 
     /// Wakes the writer if new data has been queued.
@@ -115,17 +82,17 @@ impl SendQueue {
     }
 
     pub(super) fn queued_bytes(&self) -> usize {
-        self.queue.lock().bytes
+        self.queue.lock().unsent.queued_bytes()
     }
 
     pub(super) fn queued_packets(&self) -> usize {
-        self.queue.lock().packets
+        self.queue.lock().unsent.queued_packets()
     }
 
     /// Waits for the next item.
-    pub(super) async fn next(&self) -> SendQueueItem {
+    pub(super) async fn next(&self) -> LinkWrite<Box<dyn Source>> {
         loop {
-            let item = self.queue.lock().items.pop_front();
+            let item = self.queue.lock().unsent.poll_write(|| self.now());
             match item {
                 Some(item) => return item,
                 None => self.wake.notified().await,
@@ -138,15 +105,18 @@ impl SendQueue {
         self.overflowed.cancelled().await;
     }
 
-    /// Records that a buffer has been written, and recycles it.
-    pub(super) fn on_written(&self, mut buffer: Vec<u8>, packets: PacketCount) {
-        let mut queue = self.queue.lock();
-        queue.packets -= packets.0;
-        queue.bytes -= buffer.len();
-        if buffer.capacity() <= 2 * MAX_BATCH_BYTES {
-            buffer.clear();
-            queue.spare = buffer;
-        }
+    pub(super) fn on_written(&self, chunk: Chunk) {
+        self.queue.lock().unsent.on_written(chunk, || self.now());
+    }
+
+    fn now(&self) -> MonotonicMs {
+        MonotonicMs(
+            self.created_at
+                .elapsed()
+                .as_millis()
+                .try_into()
+                .unwrap_or(i64::MAX),
+        )
     }
 
     /// Discards all queued data and rejects further data.
@@ -158,20 +128,13 @@ impl SendQueue {
 impl SendQueueState {
     fn close(&mut self) {
         self.closed = true;
-        self.items.clear();
-        self.spare = Vec::new();
+        self.unsent.discard();
     }
 }
 
 impl fmt::Debug for SendQueue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let queue = self.queue.lock();
-        write!(
-            f,
-            "Outbound({} items, {} bytes)",
-            queue.items.len(),
-            queue.bytes
-        )
+        write!(f, "Outbound({} bytes)", self.queued_bytes())
     }
 }
 
@@ -187,26 +150,26 @@ mod tests {
         }
     }
 
-    async fn next_queued_buffer(outbound: &SendQueue) -> (Vec<u8>, PacketCount) {
+    async fn next_queued_buffer(outbound: &SendQueue) -> Chunk {
         match outbound.next().await {
-            SendQueueItem::Bytes(bytes, packets) => (bytes, packets),
-            SendQueueItem::Source(_) => panic!("expected bytes, found a source"),
+            LinkWrite::Chunk(chunk) => chunk,
+            LinkWrite::Source(_) => panic!("expected bytes, found a source"),
         }
     }
 
     #[tokio::test]
     async fn writes_are_batched_and_sources_keep_order() {
         let outbound = SendQueue::new(100);
-        outbound.enqueue_with(|out| out.push(1));
-        outbound.enqueue_with(|out| out.push(2));
-        outbound.append_source(Box::new(EmptySource));
-        outbound.enqueue_with(|out| out.push(3));
-        let (first, packets) = next_queued_buffer(&outbound).await;
-        assert_eq!(first, [1, 2]);
+        outbound.update(|queue| queue.push_with(1, |out| out.push(1)));
+        outbound.update(|queue| queue.push_with(1, |out| out.push(2)));
+        outbound.update(|queue| queue.push_source(Box::new(EmptySource)));
+        outbound.update(|queue| queue.push_with(1, |out| out.push(3)));
+        let first = next_queued_buffer(&outbound).await;
+        assert_eq!(first.bytes, [1, 2]);
         assert_eq!((outbound.queued_bytes(), outbound.queued_packets()), (3, 3));
-        outbound.on_written(first, packets);
-        assert!(matches!(outbound.next().await, SendQueueItem::Source(_)));
-        assert_eq!(next_queued_buffer(&outbound).await.0, [3]);
+        outbound.on_written(first);
+        assert!(matches!(outbound.next().await, LinkWrite::Source(_)));
+        assert_eq!(next_queued_buffer(&outbound).await.bytes, [3]);
         assert_eq!((outbound.queued_bytes(), outbound.queued_packets()), (1, 1));
     }
 
@@ -217,7 +180,7 @@ mod tests {
         let waker = std::task::Waker::noop();
         let mut cx = std::task::Context::from_waker(waker);
         assert!(next.as_mut().poll(&mut cx).is_pending());
-        outbound.enqueue_with(|out| out.push(1));
+        outbound.update(|queue| queue.push_with(1, |out| out.push(1)));
         assert!(next.as_mut().poll(&mut cx).is_pending());
         outbound.flush();
         assert!(next.as_mut().poll(&mut cx).is_ready());
@@ -226,12 +189,19 @@ mod tests {
     #[tokio::test]
     async fn overflow_clears_and_closes_queue() {
         let outbound = SendQueue::new(3);
-        outbound.enqueue_with(|out| out.extend_from_slice(&[1, 2]));
-        outbound.enqueue_with(|out| out.push(3));
+        outbound.update(|queue| queue.push_with(1, |out| out.extend_from_slice(&[1, 2])));
+        outbound.update(|queue| queue.push_with(1, |out| out.push(3)));
         assert!(!outbound.overflowed.is_cancelled());
-        outbound.enqueue_with(|out| out.push(0));
+        outbound.update(|queue| queue.push_with(1, |out| out.push(0)));
         outbound.wait_for_overflow().await;
-        outbound.enqueue_with(|_| panic!("a closed queue must not encode"));
-        assert!(outbound.queue.lock().items.is_empty());
+        outbound.update(|queue| queue.push_with(1, |_| panic!("a closed queue must not encode")));
+        assert!(
+            outbound
+                .queue
+                .lock()
+                .unsent
+                .poll_write(|| outbound.now())
+                .is_none()
+        );
     }
 }

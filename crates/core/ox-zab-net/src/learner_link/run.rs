@@ -1,6 +1,7 @@
 //! The task that reads and writes one link's socket.
 
 use std::io;
+use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use tokio_util::task::TaskTracker;
 use super::event::{CloseReason, LinkEvent};
 use super::inbound::{DecodeOutcome, InboundDecoder, IncomingSnapshot};
 use super::link::SharedLinkState;
-use super::outbound::{SendQueueItem, Source};
+use super::outbound::Source;
+use super::queue::{LinkWrite, QueueSizes};
 use super::settings::LinkSettings;
 
 /// The buffer space reserved for each read.
@@ -51,13 +53,15 @@ pub(super) async fn run_quorum_connection<E: From<LinkEvent>>(
     decoder: InboundDecoder,
     events: &mpsc::Sender<E>,
 ) -> CloseReason {
+    // The halves of a TLS stream do not expose their socket.
+    let socket = stream.tcp_stream().as_fd().try_clone_to_owned().ok();
     let (reader, writer) = stream.into_split();
     tokio::select! {
         ended = run_receive_loop(shared, reader, decoder, events) => match ended {
             Ok(never) => match never {},
             Err(reason) => reason,
         },
-        ended = run_send_loop(shared, writer) => match ended {
+        ended = run_send_loop(shared, writer, socket) => match ended {
             Ok(never) => match never {},
             Err(reason) => reason,
         },
@@ -184,18 +188,25 @@ async fn run_decode_step(
     }
 }
 
+/// Writes the queued data. `socket` is used once, to limit its buffer when overtaking is turned on.
 pub(super) async fn run_send_loop(
     shared: &SharedLinkState,
     writer: impl AsyncWrite,
+    mut socket: Option<OwnedFd>,
 ) -> Result<Never, CloseReason> {
     let mut writer = pin!(writer);
     loop {
         match shared.outbound.next().await {
-            SendQueueItem::Bytes(bytes, packets) => {
-                write_all_with_timeout(shared, &mut writer, &bytes, || {}).await?;
-                shared.outbound.on_written(bytes, packets);
+            LinkWrite::Chunk(chunk) => {
+                if let Some(socket) = socket.take_if(|_| chunk.limits_socket) {
+                    // Best effort: without the limit, urgent packets wait for a full socket buffer.
+                    let _ = ox_platform::current()
+                        .limit_unsent_bytes(socket.as_fd(), QueueSizes::DEFAULT.socket_bytes);
+                }
+                write_all_with_timeout(shared, &mut writer, &chunk.bytes, || {}).await?;
+                shared.outbound.on_written(chunk);
             }
-            SendQueueItem::Source(source) => write_source(shared, &mut writer, source).await?,
+            LinkWrite::Source(source) => write_source(shared, &mut writer, source).await?,
         }
     }
 }

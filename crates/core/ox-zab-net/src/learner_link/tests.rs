@@ -1,5 +1,7 @@
 mod accepting;
 mod dialing;
+#[cfg(target_os = "linux")]
+mod overtaking;
 mod timing;
 
 use std::io;

@@ -427,6 +427,7 @@ impl Leader {
                 self.drop_link(cx, link, &reason);
             }
             PacketType::Ping => {
+                handler.update_overtaking(cx, link, packet.zxid);
                 cx.push_output(CoreAction::Touched { data });
                 if let Some(signal) = Signal::from_zxid(packet.zxid) {
                     self.on_echo(cx, link, signal);

@@ -17,6 +17,7 @@ use crate::disconnect_reason::DisconnectReason;
 use crate::event::packet_name;
 use crate::observer_master::ObserverMaster;
 use crate::output::{CoreAction, ServingRole};
+use crate::overtaking::{ExpiryNotice, parse_switch, switch_link, switch_packet};
 use crate::signal::{Signal, is_probe_from, leading_session};
 
 impl Learner {
@@ -51,6 +52,14 @@ impl Learner {
             PacketType::Ping => {
                 if let Some(signal) = Signal::from_zxid(packet.zxid) {
                     self.on_signal(cx, signal, &packet);
+                    return Ok(());
+                }
+                if let Some((link, is_on)) = self.link.zip(parse_switch(packet.zxid)) {
+                    switch_link(cx, link, is_on);
+                    return Ok(());
+                }
+                if let Some(notice) = ExpiryNotice::from_ping(&packet) {
+                    cx.push_output(CoreAction::SessionExpired(notice));
                     return Ok(());
                 }
                 // By now the leader has sent everything that it proposed before UPTODATE. Two
@@ -294,6 +303,9 @@ impl Learner {
             Box::new(master)
         });
         self.phase.advance(LearnerPhase::Serving { observers });
+        if cx.settings.supports_overtaking && !self.admission.is_legacy_leader {
+            self.send(cx, switch_packet(true));
+        }
         cx.push_output(CoreAction::Serve {
             role: if self.observes {
                 ServingRole::Observing

@@ -11,6 +11,7 @@ use super::{Peer, RoleState};
 use crate::event::LinkId;
 use crate::leader::{StepDownReason, TransferError, TransferTarget};
 use crate::output::{CoreAction, NetworkAction, PeerOutput};
+use crate::overtaking::ExpiryNotice;
 
 impl Peer {
     /// Records the configuration found in the loaded tree as pending, because it may not have been
@@ -183,8 +184,8 @@ impl Peer {
         taken
     }
 
-    /// Asks for proof that the leader has received this server's packets so far, and still had a
-    /// quorum afterwards. The answer is [`CoreAction::Confirmed`].
+    /// Asks for proof that the leader has received this server's session reports so far, and still
+    /// had a quorum afterwards. The answer is [`CoreAction::Confirmed`].
     /// Each probe gets one answer. An Apache ZooKeeper leader proves only the receipt.
     pub fn send_probe(&mut self, now: MonotonicMs) {
         match self.split_role_and_context(now) {
@@ -217,6 +218,21 @@ impl Peer {
             && let Some(relay) = learner.relay_mut()
         {
             relay.request(&mut cx, sequence, report);
+        }
+    }
+
+    /// Tells this server's learners of an expiry, ahead of their backlogs.
+    pub fn announce_expiry(&mut self, now: MonotonicMs, notice: ExpiryNotice) {
+        match self.split_role_and_context(now) {
+            (RoleState::Leading(leader), mut cx) => {
+                leader.handlers().announce_expiry(&mut cx, notice)
+            }
+            (RoleState::Learning(learner), mut cx) => {
+                if let Some(observers) = learner.observer_master() {
+                    observers.handlers().announce_expiry(&mut cx, notice);
+                }
+            }
+            _ => {}
         }
     }
 

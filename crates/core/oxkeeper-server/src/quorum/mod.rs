@@ -20,7 +20,7 @@ use ox_proto::{
 use ox_replica::{CoreInput, SyncSnapshotEncoder};
 use ox_store::{LogRangeReader, search_log};
 use ox_tls::QuorumTls;
-use ox_zab::{LinkId, LogSearchResult, NetworkAction};
+use ox_zab::{LinkId, LogSearchResult, NetworkAction, is_urgent_packet};
 use ox_zab_net::{
     ElectionEvent, ElectionReceiver, ElectionTransport, LearnerListener, LearnerPortKind,
     LearnerTransport, LinkEvent, MemberConfigs, ObserverPortGuard, QuorumLink,
@@ -379,7 +379,7 @@ impl QuorumTransport {
                 // The link may have closed before the core was notified.
                 if let Some((link, traffic)) = self.links.get_mut(&link) {
                     traffic.record_sent(&packet);
-                    link.send(&packet);
+                    link.send_with_urgency(&packet, is_urgent_packet(&packet));
                 }
             }
             NetworkAction::SendLog { link, after, to } => {
@@ -390,6 +390,9 @@ impl QuorumTransport {
             NetworkAction::ReadTimeout { link, after_ms } => {
                 let timeout = Duration::from_millis(u64::try_from(after_ms).unwrap_or(0));
                 self.with_link(link, |link| link.set_read_timeout(timeout));
+            }
+            NetworkAction::Overtaking { link, max_lead_ms } => {
+                self.with_link(link, |link| link.set_overtaking(max_lead_ms));
             }
             NetworkAction::Close { link } => self.close(link),
             NetworkAction::Search { link, zxid, to } => self.search_log(link, zxid, to),

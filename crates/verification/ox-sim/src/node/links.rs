@@ -1,16 +1,17 @@
 //! A server's quorum port connections. Mirrors `LearnerTransport` of ox-zab-net, with the same decoder,
-//! timeouts and retries.
+//! send queue, timeouts and retries.
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use ox_jute::Jute;
 use ox_proto::{PacketType, QuorumPacket, ServerId, Zxid};
 use ox_replica::{CoreInput, Database, SyncSnapshotEncoder};
 use ox_store::{LogRangeReader, ReceivedSnapshotLoader, StoreSettings};
 use ox_txnlog::DataDirs;
-use ox_zab::LinkId;
-use ox_zab_net::parts::{DecodeOutcome, InboundDecoder, IncomingSnapshot};
+use ox_zab::{LinkId, is_urgent_packet};
+use ox_zab_net::parts::{
+    Chunk, DecodeOutcome, InboundDecoder, IncomingSnapshot, LinkQueue, LinkWrite, QueueSizes,
+};
 use ox_zab_net::{BoxError, SnapshotSink};
 
 use super::votes::node_index_for_server;
@@ -31,8 +32,14 @@ const CONNECT_DEADLINE_US: i64 = 1_000_000;
 const INITIAL_BACKOFF_US: i64 = 10_000;
 const MAX_BACKOFF_US: i64 = 100_000;
 
-enum OutboundItem {
-    Bytes(Vec<u8>),
+/// The queue sizes of a run with low limits.
+const LOW_QUEUE_SIZES: QueueSizes = QueueSizes {
+    batch_bytes: 400,
+    fragment_bytes: 100,
+    socket_bytes: 100,
+};
+
+enum OutboundSource {
     State(SyncSnapshotEncoder),
     Log(Box<LogRangeReader>),
 }
@@ -40,14 +47,47 @@ enum OutboundItem {
 struct PeerLink {
     conn: Option<(ConnId, usize)>,
     inbound: InboundDecoder,
-    out: VecDeque<OutboundItem>,
+    out: LinkQueue<OutboundSource>,
+    /// The write in progress, which the next [`ProcessEvent::Pull`] continues.
+    writing: Option<LinkWrite<OutboundSource>>,
+    /// When a slow link has transmitted the chunks so far.
+    transmitted_at: i64,
     /// The read timeout in milliseconds, measured on this machine's clock.
     read_timeout_ms: i64,
     /// The last time that data was received, or that a chunk of a snapshot or log was sent.
     last_activity: i64,
-    is_pulling: bool,
     /// The connection attempt in progress.
     dialing: Option<ConnectAttempt>,
+}
+
+impl PeerLink {
+    /// Sends a chunk, and returns when a socket with a limited buffer has accepted all of it.
+    fn write(&mut self, env: &mut SimEnv, (conn, side): (ConnId, usize), chunk: &mut Chunk) -> i64 {
+        let length = i64::try_from(chunk.bytes.len()).expect("small");
+        if 0 < length {
+            env.send(conn, side, std::mem::take(&mut chunk.bytes));
+        }
+        let recipient = env
+            .net
+            .connection(conn)
+            .map(|conn| conn.sides[1 - side].machine);
+        match recipient.and_then(|machine| env.net.bandwidths.get(&machine)) {
+            Some(bandwidth) if chunk.limits_socket => {
+                let duration = |bytes| bytes * 1_000_000 / bandwidth;
+                self.transmitted_at = self.transmitted_at.max(env.now) + duration(length);
+                self.transmitted_at - duration(i64::from(queue_sizes(env).socket_bytes))
+            }
+            _ => env.now,
+        }
+    }
+}
+
+fn queue_sizes(env: &SimEnv) -> QueueSizes {
+    if env.setup.low_limits {
+        LOW_QUEUE_SIZES
+    } else {
+        QueueSizes::DEFAULT
+    }
 }
 
 struct ConnectAttempt {
@@ -118,10 +158,11 @@ impl QuorumLinks {
         let it = PeerLink {
             conn: None,
             inbound,
-            out: VecDeque::new(),
+            out: LinkQueue::new(queue_sizes(env)),
+            writing: None,
+            transmitted_at: env.now,
             read_timeout_ms: self.init_ms,
             last_activity: env.now,
-            is_pulling: false,
             dialing,
         };
         self.links.insert(link, it);
@@ -407,18 +448,14 @@ impl QuorumLinks {
     }
 
     pub(crate) fn send(&mut self, link: LinkId, packet: &QuorumPacket) {
-        self.queue_bytes(link, |out| packet.encode(out));
+        if let Some(link) = self.links.get_mut(&link) {
+            link.out.push_packet(packet, is_urgent_packet(packet));
+        }
     }
 
-    fn queue_bytes(&mut self, link: LinkId, encode: impl FnOnce(&mut Vec<u8>)) {
-        let Some(it) = self.links.get_mut(&link) else {
-            return;
-        };
-        if !matches!(it.out.back(), Some(OutboundItem::Bytes(_))) {
-            it.out.push_back(OutboundItem::Bytes(Vec::new()));
-        }
-        if let Some(OutboundItem::Bytes(bytes)) = it.out.back_mut() {
-            encode(bytes);
+    pub(crate) fn set_overtaking(&mut self, link: LinkId, max_lead_ms: Option<i64>) {
+        if let Some(link) = self.links.get_mut(&link) {
+            link.out.set_overtaking(max_lead_ms);
         }
     }
 
@@ -426,7 +463,7 @@ impl QuorumLinks {
         let segments =
             LogRangeReader::new(&self.dirs, self.settings.max_record, after_zxid, end_zxid);
         if let Some(it) = self.links.get_mut(&link) {
-            it.out.push_back(OutboundItem::Log(Box::new(segments)));
+            it.out.push_source(OutboundSource::Log(Box::new(segments)));
         }
     }
 
@@ -436,11 +473,12 @@ impl QuorumLinks {
         header: &[u8],
         image: SyncSnapshotEncoder,
     ) {
-        self.queue_bytes(link, |out| out.extend_from_slice(header));
-        if image.has_more_chunks()
-            && let Some(it) = self.links.get_mut(&link)
-        {
-            it.out.push_back(OutboundItem::State(image));
+        if let Some(link) = self.links.get_mut(&link) {
+            link.out
+                .push_with(header.len(), |out| out.extend_from_slice(header));
+            if image.has_more_chunks() {
+                link.out.push_source(OutboundSource::State(image));
+            }
         }
     }
 
@@ -456,28 +494,30 @@ impl QuorumLinks {
         let Some(it) = self.links.get_mut(&link) else {
             return;
         };
-        let Some((conn, side)) = it.conn else {
+        let Some(endpoint) = it.conn else {
             return;
         };
-        if it.is_pulling {
-            return;
-        }
-        while let Some(OutboundItem::Bytes(_)) = it.out.front() {
-            if let Some(OutboundItem::Bytes(bytes)) = it.out.pop_front()
-                && !bytes.is_empty()
+        let now = self.clock.read_at(env.now).monotonic_ms;
+        while it.writing.is_none()
+            && let Some(mut write) = it.out.poll_write(|| now)
+        {
+            let at = match &mut write {
+                LinkWrite::Chunk(chunk) => it.write(env, endpoint, chunk),
+                LinkWrite::Source(_) => env.now + env.net.sample_latency(),
+            };
+            if at <= env.now
+                && let LinkWrite::Chunk(chunk) = write
             {
-                env.send(conn, side, bytes);
+                it.out.on_written(chunk, || now);
+                continue;
             }
-        }
-        if !it.out.is_empty() {
-            it.is_pulling = true;
-            let at = env.now + env.net.sample_latency();
+            it.writing = Some(write);
             self.id
                 .schedule(&mut env.queue, at, ProcessEvent::Pull(link));
         }
     }
 
-    /// Reads and sends the next chunk of a snapshot or log.
+    /// Completes a blocked write, or reads and sends the next chunk of a snapshot or log.
     pub(crate) fn send_next_chunk(
         &mut self,
         env: &mut SimEnv,
@@ -488,23 +528,28 @@ impl QuorumLinks {
         let Some(it) = self.links.get_mut(&link) else {
             return;
         };
+        let mut source = match it.writing.take() {
+            Some(LinkWrite::Source(source)) => source,
+            Some(LinkWrite::Chunk(chunk)) => {
+                it.out
+                    .on_written(chunk, || self.clock.read_at(env.now).monotonic_ms);
+                return self.flush_link(env, link);
+            }
+            None => return,
+        };
         let mut out = Vec::new();
-        let goes_on = match it.out.front_mut() {
-            Some(OutboundItem::State(image)) => {
+        let goes_on = match &mut source {
+            OutboundSource::State(image) => {
                 if image.append_chunk(database, ZNODES_PER_CHUNK, &mut out) {
                     Ok(image.has_more_chunks())
                 } else {
                     Err(())
                 }
             }
-            Some(OutboundItem::Log(segments)) => {
-                segments.read_next_chunk(&mut out).map_err(|error| {
-                    let line =
-                        || format!("server {} cannot read its log: {error}", self.id.node_index);
-                    env.trace.record_line(env.now, line);
-                })
-            }
-            Some(OutboundItem::Bytes(_)) | None => Ok(false),
+            OutboundSource::Log(segments) => segments.read_next_chunk(&mut out).map_err(|error| {
+                let line = || format!("server {} cannot read its log: {error}", self.id.node_index);
+                env.trace.record_line(env.now, line);
+            }),
         };
         it.last_activity = env.now;
         if let Some((conn, side)) = it.conn
@@ -514,15 +559,12 @@ impl QuorumLinks {
         }
         match goes_on {
             Ok(true) => {
+                it.writing = Some(LinkWrite::Source(source));
                 let at = env.now + env.net.sample_latency();
                 self.id
                     .schedule(&mut env.queue, at, ProcessEvent::Pull(link));
             }
-            Ok(false) => {
-                it.out.pop_front();
-                it.is_pulling = false;
-                self.flush_link(env, link);
-            }
+            Ok(false) => self.flush_link(env, link),
             Err(()) => self.close_and_notify(env, link, inputs),
         }
     }

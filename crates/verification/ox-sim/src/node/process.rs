@@ -335,6 +335,9 @@ impl ServerProcess {
                         NetworkAction::ReadTimeout { link, after_ms } => {
                             self.links.set_read_timeout(env, link, after_ms);
                         }
+                        NetworkAction::Overtaking { link, max_lead_ms } => {
+                            self.links.set_overtaking(link, max_lead_ms);
+                        }
                         NetworkAction::Close { link } => {
                             self.links.close(env, link);
                         }

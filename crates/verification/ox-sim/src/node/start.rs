@@ -194,6 +194,7 @@ impl SimNode {
             },
             keeps_connections: setup.keeps_connections,
             failure_timeout_ms: setup.failure_timeout_ms,
+            supports_overtaking: true,
             leader: LeaderSettings {
                 transfer_at_counter: setup.transfer_at_counter.unwrap_or(u32::MAX),
                 ..LeaderSettings::default()

@@ -141,6 +141,7 @@ impl LeaderRole {
             self.prepare_and_propose(context, txn_request, |prep, cx| {
                 Ok(prep.prepare_close_session(cx))
             });
+            context.announce_expiry(session, context.peer.last_proposed(), false);
         }
         self.expiry.batch_end = Some(context.peer.last_proposed());
     }

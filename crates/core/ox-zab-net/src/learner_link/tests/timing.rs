@@ -76,7 +76,7 @@ async fn read_timeout_starts_after_source_is_sent() {
     };
     let (reason, after) = tokio::select! {
         receive_until_closed = receive_until_closed(&shared, silent) => receive_until_closed,
-        ended = run_send_loop(&shared, peer) => match ended {
+        ended = run_send_loop(&shared, peer, None) => match ended {
             Ok(never) => match never {},
             Err(reason) => panic!("{reason}"),
         },
@@ -105,7 +105,7 @@ async fn write_times_out_only_without_progress() {
         std::future::pending::<()>().await
     };
     let reason = tokio::select! {
-        ended = run_send_loop(&shared, peer) => {
+        ended = run_send_loop(&shared, peer, None) => {
             let Err(reason) = ended;
             reason
         }
@@ -119,6 +119,9 @@ async fn write_times_out_only_without_progress() {
 async fn idle_writer_does_not_time_out() {
     let (peer, _ours) = duplex(10);
     let shared = new_shared_state();
-    let sending = timeout(Duration::from_secs(1000), run_send_loop(&shared, peer));
+    let sending = timeout(
+        Duration::from_secs(1000),
+        run_send_loop(&shared, peer, None),
+    );
     assert!(sending.await.is_err());
 }

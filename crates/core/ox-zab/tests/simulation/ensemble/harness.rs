@@ -81,6 +81,8 @@ pub(crate) struct SimulatedEnsemble {
     syncs: VecDeque<(ServerId, LinkId)>,
     /// The blocked network paths. In each pair, the first server cannot connect to the second.
     pub(crate) cut: BTreeSet<(ServerId, ServerId)>,
+    /// The last setting of overtaking, by sender and recipient.
+    pub(crate) overtaking: BTreeMap<(i64, i64), bool>,
     /// The packets delivered to fake learners.
     received: BTreeMap<LinkEnd, Vec<QuorumPacket>>,
     closed: BTreeSet<LinkEnd>,
@@ -120,6 +122,7 @@ impl SimulatedEnsemble {
             next: 1,
             syncs: VecDeque::new(),
             cut: BTreeSet::new(),
+            overtaking: BTreeMap::new(),
             received: BTreeMap::new(),
             closed: BTreeSet::new(),
         };
@@ -411,6 +414,8 @@ impl SimulatedEnsemble {
             return;
         };
         self.ends.remove(&to);
+        self.overtaking.remove(&(from.0.0, to.0.0));
+        self.overtaking.remove(&(to.0.0, from.0.0));
         if self.servers.contains_key(&to.0) {
             let link = to.1;
             self.due
@@ -516,6 +521,7 @@ impl SimulatedEnsemble {
             CoreAction::Revalidated { data } => server.revalidated.push(data),
             CoreAction::Forget { .. }
             | CoreAction::DiscardDatabase
+            | CoreAction::SessionExpired(_)
             | CoreAction::Confirmed
             | CoreAction::Relayed(_)
             | CoreAction::ReportsCollected(_)
@@ -550,6 +556,11 @@ impl SimulatedEnsemble {
                 self.due.push_back((id, found));
             }
             NetworkAction::Close { link } => self.close((id, link)),
+            NetworkAction::Overtaking { link, max_lead_ms } => {
+                if let Some(&(to, _)) = self.ends.get(&(id, link)) {
+                    self.overtaking.insert((id.0, to.0), max_lead_ms.is_some());
+                }
+            }
             NetworkAction::SendLog { .. } => panic!("log searches never succeed in this harness"),
             NetworkAction::DialPeers
             | NetworkAction::Relay { .. }

@@ -6,6 +6,7 @@ mod harness;
 mod higher_epoch;
 mod lagging_learner;
 mod observer_master;
+mod overtaking;
 mod pending_links;
 mod reconfig;
 mod restarted_election;

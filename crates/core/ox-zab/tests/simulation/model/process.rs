@@ -247,6 +247,7 @@ impl ModelState {
             | CoreAction::Request { .. }
             | CoreAction::Revalidate { .. }
             | CoreAction::Touched { .. }
+            | CoreAction::SessionExpired(_)
             | CoreAction::Confirmed
             | CoreAction::Relayed(_)
             | CoreAction::ReportsCollected(_)
@@ -285,6 +286,7 @@ impl ModelState {
             }
             NetworkAction::DialPeers
             | NetworkAction::Relay { .. }
+            | NetworkAction::Overtaking { .. }
             | NetworkAction::Members { .. } => {}
             NetworkAction::Dial { server } => self.schedule_now(ScheduledEvent::Dial {
                 index,
