@@ -90,7 +90,9 @@ fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
             continue;
         }
         let Some((zxid, is_undecodable)) = positions[id.index()] else {
-            if write.returned.is_none() && context.options.errors_in_log {
+            // A learner rejects an undecodable request without a transaction.
+            let is_logged = context.options.errors_in_log && write.request != Request::OtherWrite;
+            if write.returned.is_none() && is_logged {
                 missing.entry(write.connection).or_insert(id);
             }
             continue;
@@ -224,6 +226,19 @@ mod tests {
         let [_lost, second] =
             [create_request("/x"), create_request("/y")].map(|request| builder.send(a, request));
         builder.commit_write(second);
+        builder.assert_violates(ConsistencyProperty::Fifo);
+    }
+
+    #[test]
+    fn only_an_undecodable_request_may_lack_a_transaction() {
+        let mut builder = HistoryBuilder::new();
+        let a = builder.connect(1);
+        builder.send(a, Request::OtherWrite);
+        let [first, _lost, third] =
+            ["/x", "/y", "/z"].map(|path| builder.send(a, create_request(path)));
+        builder.commit_write(first);
+        builder.assert_valid();
+        builder.commit_write(third);
         builder.assert_violates(ConsistencyProperty::Fifo);
     }
 
