@@ -163,7 +163,8 @@ impl ClientConnections {
 
     pub(crate) fn on_segment(&mut self, env: &mut SimEnv, conn: ConnId, segment: TcpSegment) {
         if let Some(state) = self.notify(self.by_conn[&conn]) {
-            if matches!(segment, TcpSegment::Bytes(_)) {
+            // The socket discards bytes that arrive after a reset.
+            if matches!(segment, TcpSegment::Bytes(_)) && state.socket.has_client() {
                 env.sessions.on_arrival(env.now, conn);
                 state.uncounted_since.get_or_insert(env.now);
             } else {

@@ -42,7 +42,7 @@ impl SimSocket {
         }
     }
 
-    fn has_client(&self) -> bool {
+    pub(super) fn has_client(&self) -> bool {
         self.remote == RemoteState::Open
     }
 
