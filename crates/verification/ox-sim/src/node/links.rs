@@ -565,7 +565,11 @@ impl QuorumLinks {
                     .schedule(&mut env.queue, at, ProcessEvent::Pull(link));
             }
             Ok(false) => self.flush_link(env, link),
-            Err(()) => self.close_and_notify(env, link, inputs),
+            Err(()) => {
+                // As in the server, nothing that is queued behind a failed source is sent.
+                it.writing = Some(LinkWrite::Source(source));
+                self.close_and_notify(env, link, inputs);
+            }
         }
     }
 
