@@ -50,6 +50,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
             resident::growth_is_rejected_before_the_kernel_kills,
         ),
         (
+            "cgroup_burst_is_rejected_before_the_kernel_kills",
+            resident::burst_is_rejected_before_the_kernel_kills,
+        ),
+        (
             "cgroup_page_cache_and_snapshots_raise_no_alarm",
             resident::page_cache_and_snapshots_raise_no_alarm,
         ),

@@ -81,6 +81,30 @@ pub(super) fn growth_is_rejected_before_the_kernel_kills() -> Result<(), SkipRea
     Ok(())
 }
 
+/// The values have a size for which the allocator needs a fifth more than the tree's estimate.
+pub(super) fn burst_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
+    require_oxkeeper()?;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let cgroup = MemoryCgroup::new(256)?;
+    let setup = standalone(home.path()).with_config("memoryLimitInMb", "0");
+    let server = cgroup.confine(setup)?.start()?;
+    let mut client = Client::connect(server.address());
+    let mut rejected = 0;
+    for batch in 0..160 {
+        for number in 0..100 {
+            let path = format!("/{batch}-{number}");
+            client.send(
+                op::CREATE,
+                &create_request_body(&path, &ZNODE_DATA[..17_000], 0),
+            );
+        }
+        let errors = (0..100).map(|_| client.receive_reply().expect("the server is alive").error);
+        rejected += errors.filter(|&error| error == BAD_ARGUMENTS).count();
+    }
+    assert!((1..8000).contains(&rejected), "{rejected} were rejected");
+    Ok(())
+}
+
 pub(super) fn page_cache_and_snapshots_raise_no_alarm() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");

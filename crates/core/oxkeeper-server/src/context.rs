@@ -17,7 +17,7 @@ use crate::clock::ServerClock;
 use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::handler::HandlerSlot;
-use crate::memory::AvailableMemory;
+use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::resources::{DiskSpace, default_disk_threshold};
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
@@ -34,6 +34,7 @@ pub struct ServerContext {
     pub(crate) current: CurrentConfig,
     pub(crate) disk_space: DiskSpace,
     pub(crate) available_memory: AvailableMemory,
+    pub(crate) tree_growth: GrowthTrigger,
     pub clock: ServerClock,
     pub storage: Arc<ServerStorage>,
     pub security: SecurityContext,

@@ -28,7 +28,7 @@ use crate::context::{CurrentConfig, ServerContext};
 use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::handler::HandlerSlot;
-use crate::memory::{AvailableMemory, run_memory_monitor};
+use crate::memory::{AvailableMemory, GrowthTrigger, run_memory_monitor};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
 use crate::resource_monitor::run_monitor;
@@ -188,6 +188,7 @@ impl LoadedState {
             current: CurrentConfig::new(&config),
             disk_space: DiskSpace::new(&storage.dirs),
             available_memory,
+            tree_growth: GrowthTrigger::default(),
             storage: Arc::new(storage),
             security,
             clients: ClientRegistry::new(

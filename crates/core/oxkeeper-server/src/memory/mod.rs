@@ -3,6 +3,7 @@
 //! Invariant: this task never changes the content of the database, and holds its lock only briefly.
 
 mod compactor;
+mod growth;
 mod guard;
 
 use std::sync::Arc;
@@ -15,11 +16,15 @@ use tokio_util::sync::CancellationToken;
 use crate::context::ServerContext;
 use compactor::Compactor;
 pub use compactor::{Defragmenter, set_defragmenter};
+pub(crate) use growth::GrowthTrigger;
 use guard::MemoryGuard;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The interval during a compaction, and while more than half of the available memory is in use.
+/// The interval during a compaction, which growth of the tree does not interrupt.
+const COMPACTION_SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
+
+/// The interval while more than half of the available memory is in use.
 const SHORT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The host's memory in bytes or the cgroup's limit, whichever was lower when they were last read.
@@ -53,7 +58,7 @@ pub(crate) async fn run_memory_monitor(context: Arc<ServerContext>, stop: Cancel
     };
     while let Ok((pause, returned)) = spawn_blocking(move || (monitor.poll(), monitor)).await {
         monitor = returned;
-        let pause = tokio::time::sleep(pause);
+        let pause = tokio::time::timeout(pause, monitor.context.tree_growth.wait());
         if stop.is_cancelled() || stop.run_until_cancelled(pause).await.is_none() {
             return;
         }
@@ -85,11 +90,11 @@ impl MemoryMonitor {
         );
         let (generation, tree, previous) = {
             let database = database.read();
-            let tree = database.tree.memory_bytes() as u64;
+            let tree = database.tree.memory_bytes();
             (database.generation, tree, database.memory_ceiling)
         };
         let mut sample = MemorySample {
-            tree,
+            tree: tree as u64,
             resident: ox_platform::current().anonymous_memory(),
             available: self.context.available_memory.bytes(),
         };
@@ -100,6 +105,7 @@ impl MemoryMonitor {
         }
 
         let ceiling = guard::next_ceiling(sample, previous);
+        self.context.tree_growth.on_sample(tree, ceiling);
         if ceiling != previous {
             let mut database = database.write();
             if database.generation == generation {
@@ -111,7 +117,8 @@ impl MemoryMonitor {
         metrics.ext_anonymous_memory_bytes.set(sample.resident);
 
         if self.compactor.on_sample(sample) {
-            self.compactor.run_steps(database, SHORT_SAMPLE_INTERVAL);
+            self.compactor
+                .run_steps(database, COMPACTION_SAMPLE_INTERVAL);
             Duration::ZERO
         } else if sample.resident > Some(sample.available / 2) {
             SHORT_SAMPLE_INTERVAL

@@ -523,6 +523,9 @@ impl CoreTask {
                 .clients
                 .backlog
                 .record_data_len(database.tree.max_data_len());
+            context
+                .tree_growth
+                .on_tree_size(database.tree.memory_bytes());
             self.latency
                 .on_inputs_handled(&mut self.core, &mut database);
             self.dispatch_outputs();

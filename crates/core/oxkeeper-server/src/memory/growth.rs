@@ -1,0 +1,74 @@
+//! Requests an early sample of the resident memory when the tree grows quickly.
+//!
+//! The ceiling assumes that resident memory grows by as much as the tree's estimate. Fragmentation can
+//! add a quarter, which exceeds the reserve if one burst fills the memory between two periodic samples.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use ox_replica::MemoryCeiling;
+use tokio::sync::Notify;
+
+/// The least growth between two early samples.
+const MIN_GROWTH_BYTES: usize = 1 << 20;
+
+/// Wakes the memory monitor once the tree has used a quarter of its room below the ceiling.
+#[derive(Debug, Default)]
+pub(crate) struct GrowthTrigger {
+    tree_bytes: AtomicUsize,
+    reached: Notify,
+}
+
+impl GrowthTrigger {
+    /// Reports the current size of the tree.
+    #[inline]
+    pub(crate) fn on_tree_size(&self, tree_bytes: usize) {
+        if self.tree_bytes.load(Relaxed) <= tree_bytes {
+            self.reached.notify_one();
+        }
+    }
+
+    pub(super) fn on_sample(&self, tree_bytes: usize, ceiling: Option<MemoryCeiling>) {
+        let limit = ceiling.map_or(usize::MAX, MemoryCeiling::tree_bytes);
+        let growth = (limit.saturating_sub(tree_bytes) / 4).max(MIN_GROWTH_BYTES);
+        self.tree_bytes.store(tree_bytes + growth, Relaxed);
+    }
+
+    pub(super) async fn wait(&self) {
+        self.reached.notified().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
+    use super::super::MemorySample;
+    use super::super::guard::next_ceiling;
+    use super::*;
+    use crate::resources::MIB;
+
+    #[test]
+    fn underestimated_burst_stops_at_the_reserve_after_few_samples() {
+        let (trigger, mut ceiling) = (GrowthTrigger::default(), None);
+        let (mut tree, mut samples) = (0, 0);
+        let resident = |tree: usize| 2 * tree as u64;
+        while ceiling.is_none_or(|ceiling: MemoryCeiling| tree < ceiling.tree_bytes()) {
+            tree += 50_000;
+            trigger.on_tree_size(tree);
+            let mut context = Context::from_waker(Waker::noop());
+            if pin!(trigger.wait()).poll(&mut context).is_ready() {
+                let sample = MemorySample {
+                    tree: tree as u64,
+                    resident: Some(resident(tree)),
+                    available: 256 * MIB,
+                };
+                ceiling = next_ceiling(sample, ceiling);
+                trigger.on_sample(tree, ceiling);
+                samples += 1;
+            }
+        }
+        assert_eq!(resident(tree) / MIB, 224);
+        assert!(samples < 12, "{samples} samples");
+    }
+}
