@@ -69,8 +69,8 @@ impl SessionTracker {
     }
 
     /// Restarts a session's timeout at `now`, optionally with a renegotiated timeout. Returns false
-    /// and does nothing if the session is unknown or closing. The expiry time never moves backward,
-    /// even if the activity is reported late.
+    /// and does nothing if the session is unknown or closing. Only a renegotiated timeout can move
+    /// the expiry time backward; activity that is reported late cannot.
     pub fn touch_session(
         &mut self,
         id: SessionId,

@@ -1,7 +1,8 @@
 //! Decides when a connection renews its session, and when it warns a silent client.
 //!
 //! A request counts when it arrives, and again when it runs after a wait. Waiting never counts. While
-//! the socket is not being read, the growth of its receive queue reveals the client's pings.
+//! the socket is not being read, the growth of its receive queue reveals the client's pings. Receiving
+//! a large response counts too, because some clients do not ping meanwhile.
 //!
 //! A silent client is normally warned by its own timer, but output restarts that timer. Invariant: with
 //! a lease, a connection that has had output more than a twelfth of the timeout after its confirmed
@@ -16,6 +17,16 @@ use crate::sessions::lease::MIN_INTERVAL_MS;
 /// that its lease tolerates.
 const INPUT_CHECKS_PER_TIMEOUT: i64 = 32;
 
+/// The state of the responses to the latest reads.
+#[derive(Clone, Copy, Debug, Default)]
+enum Download {
+    #[default]
+    Complete,
+    Queued,
+    /// The socket is full, and takes these bytes only as the client receives earlier ones.
+    Remaining(usize),
+}
+
 #[derive(Debug, Default)]
 pub(super) struct ActivityMonitor {
     /// Whether the session has been renewed since the last wait.
@@ -24,6 +35,7 @@ pub(super) struct ActivityMonitor {
     unread_bytes: usize,
     /// Whether the socket has accepted output since the last check.
     has_sent: bool,
+    download: Download,
     /// The time of the latest output that did not directly follow a renewal.
     output_at: Option<MonotonicMs>,
     /// Since when the receive queue may have been full, without any sign of the client.
@@ -51,6 +63,28 @@ impl ActivityMonitor {
         if protocol.has_queued_requests() || 0 < protocol.large_read_bytes() {
             self.on_request(driver);
         }
+    }
+
+    #[inline]
+    pub(super) fn on_response_queued(&mut self) {
+        self.download = Download::Queued;
+    }
+
+    /// Renews the session if the `count` bytes that were sent continue a response.
+    #[inline]
+    pub(super) fn advance_download(&mut self, driver: &mut impl ConnectionDriver, count: usize) {
+        let remaining = match self.download {
+            Download::Complete => return,
+            Download::Queued => driver.buffered_bytes(),
+            Download::Remaining(bytes) => {
+                self.on_request(driver);
+                bytes.saturating_sub(count)
+            }
+        };
+        self.download = match remaining {
+            0 => Download::Complete,
+            bytes => Download::Remaining(bytes),
+        };
     }
 
     #[inline]

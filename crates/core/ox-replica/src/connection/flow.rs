@@ -247,6 +247,9 @@ impl ConnectionFlow {
                 self.awaits_memory = true;
             }
         }
+        if !self.awaits_database && !self.awaits_memory {
+            self.activity.on_response_queued();
+        }
         if driver.protocol().queued_request_count() < queued {
             self.activity.on_request(driver);
         }
@@ -286,6 +289,7 @@ impl ConnectionFlow {
             // The client's timers start with the connect response.
             self.activity.on_request(driver);
         }
+        self.activity.advance_download(driver, count);
         self.activity.on_output(driver);
     }
 

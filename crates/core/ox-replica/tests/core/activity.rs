@@ -2,7 +2,8 @@
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    ConnectionDriver, ConnectionFlow, ConnectionState, PacketLimits, PauseReason, SessionLease,
+    AuthSettings, ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState,
+    PacketLimits, PauseReason, ReadStopReason, SessionLease,
 };
 
 const TIMEOUT_MS: i32 = 6000;
@@ -16,6 +17,8 @@ struct Scenario {
     /// Whether the socket accepts output every second.
     gets_output: bool,
     has_backlog: bool,
+    /// The part of a response that does not fit in the socket.
+    response_bytes: usize,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -40,6 +43,9 @@ impl Scenario {
         };
         let mut flow = ConnectionFlow::new(driver);
         flow.on_sent(driver, 1, false);
+        if 0 < self.response_bytes {
+            driver.serve_request(&mut flow);
+        }
         for now in (1..30_000).map(MonotonicMs) {
             driver.now = now;
             driver.scenario.unread_bytes += usize::from(self.pings && now.0 % 2000 == 0);
@@ -126,6 +132,23 @@ fn client_that_cannot_send_is_warned_unless_it_reads_a_backlog() {
     );
 }
 
+#[test]
+fn slow_download_keeps_the_session_until_it_stalls_or_ends() {
+    for (response_bytes, gets_output, expected) in [
+        (100, true, [Outcome::Kept, Outcome::Kept]),
+        (100, false, [Outcome::Warned, Outcome::Expired]),
+        (10, true, [Outcome::Warned, Outcome::Expired]),
+    ] {
+        let scenario = Scenario {
+            response_bytes,
+            gets_output,
+            has_backlog: true,
+            ..Scenario::default()
+        };
+        assert_eq!(scenario.run_with_and_without_lease(), expected);
+    }
+}
+
 /// A driver whose renewals are confirmed at once.
 struct TestDriver {
     scenario: Scenario,
@@ -133,6 +156,26 @@ struct TestDriver {
     now: MonotonicMs,
     renewed_at: MonotonicMs,
     is_closing: bool,
+}
+
+impl TestDriver {
+    /// Serves a request, and sends the first byte of its response.
+    fn serve_request(&mut self, flow: &mut ConnectionFlow) {
+        let ping = [8, -2, 11].map(i32::to_be_bytes).concat();
+        let auth = AuthSettings::default();
+        self.protocol
+            .decode_received_bytes(&ping, 0, &auth, &mut |_, _, _| unreachable!())
+            .expect("a valid packet");
+        self.scenario.has_backlog = false;
+        assert!(matches!(
+            flow.poll_action(self),
+            ConnectionAction::ServeReads { .. }
+        ));
+        self.protocol.pop_request();
+        flow.on_reads_served(self, ReadStopReason::Done);
+        self.scenario.has_backlog = true;
+        flow.on_sent(self, 1, false);
+    }
 }
 
 impl ConnectionDriver for TestDriver {
@@ -184,7 +227,9 @@ impl ConnectionDriver for TestDriver {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.scenario.has_backlog.into()
+        self.scenario
+            .response_bytes
+            .max(self.scenario.has_backlog.into())
     }
 
     fn is_writing(&self) -> bool {
