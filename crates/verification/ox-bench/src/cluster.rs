@@ -4,7 +4,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::pool::Endpoints;
-use crate::server::{ServerDir, ServerImplementation, ServerProcess, ServerSpec, free_ports};
+use crate::server::{
+    ApacheTuning, ServerDir, ServerImplementation, ServerProcess, ServerSpec, free_ports,
+};
 use crate::{Error, delay, tls};
 
 const VOTERS: usize = 3;
@@ -24,12 +26,14 @@ pub(crate) enum Topology {
 }
 
 impl Topology {
-    /// Returns whether `implementation` is measured in this topology.
-    pub(crate) fn includes(self, implementation: ServerImplementation) -> bool {
+    /// Returns whether `spec` is measured in this topology.
+    pub(crate) fn includes(self, spec: &ServerSpec) -> bool {
         match self {
-            Self::Standalone | Self::StandaloneTls => true,
-            Self::Ensemble => implementation != ServerImplementation::Floor,
-            Self::Distant(_) | Self::Observers => implementation == ServerImplementation::Oxkeeper,
+            Self::Standalone => true,
+            // Apache ZooKeeper needs Netty for TLS.
+            Self::StandaloneTls => spec.tuning != Some(ApacheTuning::Inline),
+            Self::Ensemble => spec.implementation != ServerImplementation::Floor,
+            Self::Distant(_) | Self::Observers => spec.is_oxkeeper(),
         }
     }
 }
@@ -50,6 +54,11 @@ impl Cluster {
             Topology::Standalone | Topology::StandaloneTls => 1,
             Topology::Ensemble | Topology::Distant(_) => VOTERS,
             Topology::Observers => VOTERS + OBSERVERS,
+        };
+        let spec = if size > 1 {
+            &spec.with_member_heap()
+        } else {
+            spec
         };
         let dirs = (0..size).map(|_| ServerDir::new(spec, data));
         let dirs = dirs.collect::<Result<Vec<_>, _>>()?;

@@ -9,6 +9,7 @@ use crate::load::{self, LoadResult};
 use crate::pool::ConnectionPool;
 use crate::sample::{BenchmarkSample, Metric};
 use crate::server::{ServerImplementation, ServerSpec};
+use crate::usage::UsageMeter;
 use crate::workload::{LoadPattern, Row, Workload, WorkloadZnodes};
 use crate::{BenchmarkPlan, Error, sessions};
 
@@ -41,7 +42,18 @@ impl Contender {
     }
 
     pub(crate) fn supports(&self, row: Row) -> bool {
-        self.spec.implementation != ServerImplementation::Floor || row.workload.runs_on_floor()
+        match self.spec.implementation {
+            ServerImplementation::Floor => row.is_published && row.workload.runs_on_floor(),
+            _ => row.is_published || self.spec.tuning.is_none(),
+        }
+    }
+
+    /// Opens the sessions of `row` in advance. Otherwise its first round opens them.
+    pub(crate) fn open_clients(&mut self, row: Row) -> Result<(), Error> {
+        self.close_clients()?;
+        let connections = row.concurrency.connections;
+        self.pool = Some(ConnectionPool::open(&self.cluster.endpoints, connections)?);
+        Ok(())
     }
 
     /// Closes the sessions that earlier rounds left open.
@@ -54,6 +66,9 @@ impl Contender {
     /// `false` if they were still improving at the time limit.
     pub(crate) fn warm_up(&mut self, plan: &BenchmarkPlan, row: Row) -> Result<bool, Error> {
         let is_jvm = self.spec.implementation == ServerImplementation::Apache;
+        if is_jvm && !std::mem::replace(&mut self.has_warmed_up, true) {
+            self.warm_up_new_jvm(plan)?;
+        }
         let client_warm_up = match row.workload {
             Workload::Locks => plan.measure * 3,
             _ => plan.measure / 4,
@@ -62,14 +77,8 @@ impl Contender {
         if !is_jvm {
             return Ok(true);
         }
-        // A new JVM has most of the request path to compile, and improves in steps.
-        let (limit, max_without_gain) = if std::mem::replace(&mut self.has_warmed_up, true) {
-            (plan.warm_up, 2)
-        } else {
-            (plan.warm_up * 4, 8)
-        };
         let (started, mut best, mut without_gain) = (Instant::now(), 0.0, 0);
-        while without_gain < max_without_gain && started.elapsed() < limit {
+        while without_gain < 2 && started.elapsed() < plan.warm_up {
             let rate = Metric::PerCpuSecond.value(&self.run_round(plan, row, plan.measure)?);
             without_gain = if rate > best * WARM_UP_GAIN {
                 0
@@ -81,6 +90,26 @@ impl Contender {
         Ok(without_gain > 0)
     }
 
+    /// Saturates new JVMs, because a light load would take minutes to compile the request path.
+    fn warm_up_new_jvm(&mut self, plan: &BenchmarkPlan) -> Result<(), Error> {
+        // The compilers of an ensemble's members compete for the cores.
+        let passes = if self.cluster.servers().len() > 1 {
+            4
+        } else {
+            2
+        };
+        for _ in 0..passes {
+            for row in [
+                Row::unpipelined(Workload::Mix, 100),
+                Workload::EightSets.into(),
+            ] {
+                self.run_round(plan, row, plan.warm_up)?;
+                self.close_clients()?;
+            }
+        }
+        Ok(())
+    }
+
     /// Measures one round of `row`.
     pub(crate) fn measure(
         &mut self,
@@ -89,18 +118,18 @@ impl Contender {
     ) -> Result<BenchmarkSample, Error> {
         let mut duration = plan.measure;
         // These rows complete few requests per connection, or few overall.
-        let is_paced = matches!(row.workload.load_pattern(), LoadPattern::FixedRate(_));
-        if is_paced || row.concurrency.connections >= 10_000 {
+        let is_slow = matches!(row.workload.load_pattern(), LoadPattern::FixedRate(..1000));
+        if is_slow || row.concurrency.connections >= 10_000 {
             duration *= 2;
         }
         // The floor server has no snapshots or garbage collection to average out.
-        if self.spec.implementation == ServerImplementation::Floor {
+        if self.spec.implementation == ServerImplementation::Floor || !row.is_published {
             duration /= 2;
         }
         self.run_round(plan, row, duration)
     }
 
-    fn run_round(
+    pub(crate) fn run_round(
         &mut self,
         plan: &BenchmarkPlan,
         row: Row,
@@ -119,6 +148,7 @@ impl Contender {
         Row {
             workload,
             concurrency,
+            ..
         }: Row,
         duration: Duration,
     ) -> Result<BenchmarkSample, Error> {
@@ -177,12 +207,12 @@ impl Contender {
     }
 }
 
-/// Runs `load` and measures the CPU time that `cluster` uses meanwhile.
+/// Runs `load` and measures what `cluster` uses meanwhile.
 fn sample(
     cluster: &Cluster,
     load: impl FnOnce() -> Result<LoadResult, Error>,
 ) -> Result<BenchmarkSample, Error> {
-    let before = cluster.cpu_time()?;
+    let meter = UsageMeter::start(cluster)?;
     let result = load()?;
-    Ok(BenchmarkSample::new(&result, cluster.cpu_time()? - before))
+    Ok(BenchmarkSample::new(&result, meter.finish()?))
 }

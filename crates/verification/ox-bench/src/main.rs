@@ -15,15 +15,19 @@ mod curator;
 mod delay;
 mod files;
 mod floor;
+mod handoffs;
 mod idle;
+mod idle_cpu;
 mod instructions;
 mod interrupt;
 mod large_tree;
 mod load;
 mod machine;
+mod perf;
 mod plot;
 mod pool;
 mod report;
+mod results;
 mod runner;
 mod sample;
 mod sections;
@@ -34,6 +38,7 @@ mod stalls;
 mod template;
 mod ten_million_znodes;
 mod tls;
+mod usage;
 mod workload;
 
 use std::io;
@@ -46,7 +51,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use floor::IoBackend;
 use report::{BenchmarkReport, print_line};
 use runner::{Benchmark, Runner};
-use server::ServerSpec;
+use server::{ApacheTuning, ServerImplementation, ServerSpec};
 use workload::Workload;
 
 /// Benchmark Oxkeeper against Apache ZooKeeper and with large trees.
@@ -58,7 +63,7 @@ struct Arguments {
     /// Compare with other oxkeeper builds; fails if a workload consistently uses over 3 % more CPU.
     #[arg(long, value_name = "SERVER")]
     baseline: Vec<PathBuf>,
-    /// Compare with these servers [default: both, or neither with --baseline].
+    /// Compare with these servers [default: all, or none with --baseline; `apache,floor` with --quick].
     #[arg(long, value_delimiter = ',')]
     against: Vec<Reference>,
     /// Directory with the Apache ZooKeeper jars.
@@ -70,13 +75,14 @@ struct Arguments {
     /// Directory for server data; must not be on a tmpfs.
     #[arg(long, default_value = "target/bench")]
     data: PathBuf,
-    /// Number of measurement rounds per server.
-    #[arg(long, default_value_t = 3)]
-    rounds: usize,
+    /// Number of measurement rounds per server [default: 5 with Apache, otherwise 3].
+    #[arg(long)]
+    rounds: Option<usize>,
     /// Duration of each workload per round, in seconds.
-    #[arg(long, default_value = "0.6", value_parser = parse_seconds)]
+    #[arg(long, default_value = "0.7", value_parser = parse_seconds)]
     seconds: Duration,
-    /// Maximum JVM warm-up per workload, in seconds. A new JVM gets four times as long.
+    /// Maximum JVM warm-up per workload, in seconds. A new JVM first gets four times as long, or
+    /// eight in an ensemble.
     #[arg(long, default_value = "5", value_parser = parse_seconds)]
     warm_up: Duration,
     /// Run one short round with less data, as a smoke test.
@@ -85,7 +91,7 @@ struct Arguments {
     /// Run only these benchmarks. `large`, `scale`, `tenfold` and `files` run only if listed here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
-    /// Run only these workloads.
+    /// Run only these workloads, with full rounds on all servers.
     #[arg(long, value_delimiter = ',')]
     workload: Vec<Workload>,
     /// Run only the rows with these numbers of connections.
@@ -106,7 +112,11 @@ enum HelperCommand {
 /// The servers that can be selected with `--against`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Reference {
+    /// Apache ZooKeeper with its default configuration.
     Apache,
+    /// Apache ZooKeeper with its default and two tuned configurations.
+    Tuned,
+    /// A mock server that does only I/O.
     Floor,
 }
 
@@ -211,10 +221,14 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
             ));
         }
     }
+    let has_apache = specs
+        .iter()
+        .any(|spec| spec.implementation == ServerImplementation::Apache);
+    let default_rounds = if has_apache { 5 } else { 3 };
     let mut plan = BenchmarkPlan {
         workloads: arguments.workload,
         connections: arguments.connections,
-        rounds: arguments.rounds.max(1),
+        rounds: arguments.rounds.unwrap_or(default_rounds).max(1),
         measure: arguments.seconds.max(Duration::from_millis(10)),
         warm_up: arguments.warm_up,
         is_quick: arguments.quick,
@@ -232,12 +246,19 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
 /// Returns the selected comparison servers that are available on this machine.
 fn available_references(arguments: &Arguments, report: &mut BenchmarkReport) -> Vec<ServerSpec> {
     let is_selected = |reference| match &arguments.against[..] {
+        [] if arguments.quick && reference == Reference::Tuned => false,
         [] => arguments.baseline.is_empty(),
         named => named.contains(&reference),
     };
     let mut specs = Vec::new();
-    if is_selected(Reference::Apache) {
+    if is_selected(Reference::Apache) || is_selected(Reference::Tuned) {
         match ServerSpec::for_apache_zookeeper(&arguments.jars) {
+            Ok(apache) if is_selected(Reference::Tuned) => {
+                let tuned = [ApacheTuning::Netty, ApacheTuning::Inline]
+                    .map(|tuning| apache.with_tuning(tuning));
+                specs.push(apache);
+                specs.extend(tuned);
+            }
             Ok(apache) => specs.push(apache),
             Err(reason) => report.record_skipped("the comparison with Apache", reason),
         }

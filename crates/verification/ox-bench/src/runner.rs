@@ -7,12 +7,13 @@ use clap::ValueEnum;
 use crate::cluster::Topology;
 use crate::contender::Contender;
 use crate::report::{BenchmarkReport, print_line};
+use crate::results::RowResults;
 use crate::sections::{self, Table};
 use crate::server::{ServerImplementation, ServerSpec};
 use crate::workload::{Row, Workload};
 use crate::{
-    BenchmarkPlan, Error, compare, files, idle, instructions, interrupt, large_tree, plot, stalls,
-    ten_million_znodes,
+    BenchmarkPlan, Error, compare, files, handoffs, idle, idle_cpu, instructions, interrupt,
+    large_tree, plot, stalls, ten_million_znodes,
 };
 
 /// The benchmarks that can be selected with `--only`.
@@ -20,6 +21,12 @@ use crate::{
 pub(crate) enum Benchmark {
     /// 100, 1,000 and 10,000 connections with one request each.
     Clients,
+    /// Both `light-standalone` and `light-ensemble`.
+    Light,
+    /// Few clients and fixed rates, with context switches and system calls per write.
+    LightStandalone,
+    /// The same on three servers.
+    LightEnsemble,
     /// Fixed offered loads, ClickHouse, Curator locks and a reconnect storm.
     Applications,
     /// Microbenchmarks of a standalone server.
@@ -34,6 +41,8 @@ pub(crate) enum Benchmark {
     Observers,
     /// Memory per idle connection.
     Idle,
+    /// CPU time and context switches without requests.
+    IdleCpu,
     /// The delay of unrelated reads and writes during large operations.
     Stalls,
     /// One million znodes with realistic paths.
@@ -53,12 +62,15 @@ pub(crate) enum Benchmark {
 impl Benchmark {
     pub(crate) const DEFAULT: &[Self] = &[
         Self::Clients,
+        Self::LightStandalone,
         Self::Applications,
         Self::Standalone,
         Self::Tls,
         Self::Idle,
+        Self::IdleCpu,
         Self::Stalls,
         Self::Million,
+        Self::LightEnsemble,
         Self::Ensemble,
         Self::Latency,
         Self::Observers,
@@ -99,13 +111,14 @@ impl Runner {
     pub(crate) fn run(mut self, benchmarks: &[Benchmark]) -> Result<BenchmarkReport, Error> {
         let started = Instant::now();
         for &benchmark in benchmarks {
-            let name = format!("{benchmark:?}").to_lowercase();
+            let value = benchmark.to_possible_value().expect("none is skipped");
+            let name = value.get_name();
             let result = self.run_benchmark(benchmark);
             interrupt::check()?;
             if let Err(error) = result {
                 self.running = None;
                 let error = ox_txnlog::error_chain(&error);
-                self.report.record_check(false, &name, error);
+                self.report.record_check(false, name, error);
             }
             self.report.print_failures();
             let elapsed = started.elapsed().as_secs();
@@ -123,12 +136,22 @@ impl Runner {
             Benchmark::Ensemble => vec![sections::ensemble(!self.plan.workloads.is_empty())],
             Benchmark::Latency => sections::latency(),
             Benchmark::Observers => vec![sections::observers()],
+            Benchmark::Light => {
+                self.run_light(Topology::Standalone)?;
+                return self.run_light(Topology::Ensemble);
+            }
+            Benchmark::LightStandalone => return self.run_light(Topology::Standalone),
+            Benchmark::LightEnsemble => return self.run_light(Topology::Ensemble),
+            Benchmark::IdleCpu => {
+                self.running = None;
+                return idle_cpu::run(&self.plan, &self.specs);
+            }
             Benchmark::Million => {
                 return self.run_large_tree(1_000_000, |_, spec| spec.is_oxkeeper());
             }
             Benchmark::Large => {
                 return self.run_large_tree(self.plan.scale_down(10_000_000), |_, spec| {
-                    spec.implementation != ServerImplementation::Floor
+                    spec.implementation != ServerImplementation::Floor && spec.tuning.is_none()
                 });
             }
             Benchmark::Scale => {
@@ -137,7 +160,23 @@ impl Runner {
             }
             _ => return self.run_measurement(benchmark),
         };
-        tables.into_iter().try_for_each(|table| self.compare(table))
+        tables
+            .into_iter()
+            .try_for_each(|table| self.compare(table).map(drop))
+    }
+
+    fn run_light(&mut self, topology: Topology) -> Result<(), Error> {
+        let measured = self.compare(sections::light(topology))?;
+        match &mut self.running {
+            Some((_, contenders)) if !measured.is_empty() => handoffs::check(
+                topology,
+                &measured,
+                contenders,
+                &self.plan,
+                &mut self.report,
+            ),
+            _ => Ok(()),
+        }
     }
 
     /// Measures a large tree on the servers whose index and spec satisfy `includes`.
@@ -181,29 +220,34 @@ impl Runner {
         Ok(())
     }
 
-    fn compare(&mut self, mut table: Table) -> Result<(), Error> {
+    fn compare(&mut self, mut table: Table) -> Result<Vec<RowResults>, Error> {
         table.rows.retain(|&row| self.select(row));
         if table.rows.is_empty() {
-            return Ok(());
+            return Ok(Vec::new());
+        }
+        for row in &mut table.rows {
+            row.is_published |= self.plan.workloads.contains(&row.workload);
         }
         let (plan, topology) = (&self.plan, table.topology);
         let reused = self.running.take().filter(|(old, _)| *old == topology);
         let mut contenders = match reused {
             Some((_, contenders)) => contenders,
             None => (self.specs.iter())
-                .filter(|spec| topology.includes(spec.implementation))
+                .filter(|spec| topology.includes(spec))
                 .map(|spec| Contender::start(spec, topology, &plan.data_dir))
                 .collect::<Result<_, _>>()?,
         };
         let (title, report) = (&table.title, &mut self.report);
-        let bars = compare::run(title, &table.rows, &mut contenders, plan, report)?;
+        let measured = compare::run(title, &table.rows, &mut contenders, plan, report)?;
         self.running = Some((topology, contenders));
+        let bars = Vec::from_iter(measured.iter().filter_map(RowResults::chart_bar));
         if bars.is_empty() {
-            return Ok(());
+            return Ok(measured);
         }
         let path = plan.data_dir.join(format!("{}.svg", table.chart));
         std::fs::write(&path, plot::render_svg_chart(title, &bars))
-            .map_err(Error::io(format!("writing {}", path.display())))
+            .map_err(Error::io(format!("writing {}", path.display())))?;
+        Ok(measured)
     }
 
     /// Returns whether to run `row`, and reports a selected row that cannot run here as skipped.

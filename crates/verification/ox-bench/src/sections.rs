@@ -41,19 +41,24 @@ const MICROBENCHMARKS: [Workload; 16] = [
 /// The microbenchmarks that run on an ensemble unless others are selected.
 const ENSEMBLE_MICROBENCHMARKS: [Workload; 4] = [Set, Multi, OneSet, Create];
 
-fn unpipelined_rows(connection_counts: &[usize]) -> Vec<Row> {
+/// Returns rows for each connection count, of which those in `published` are published.
+fn unpipelined_rows(connection_counts: &[usize], published: &[(Workload, usize)]) -> Vec<Row> {
     let rows = connection_counts.iter().flat_map(|&connections| {
         // The mix is first because it warms up both reads and writes.
         [Mix, Get, Set].map(|workload| Row {
-            workload,
-            concurrency: Concurrency::unpipelined(connections),
+            is_published: published.contains(&(workload, connections)),
+            ..Row::unpipelined(workload, connections)
         })
     });
     rows.collect()
 }
 
-fn rows(workloads: &[Workload]) -> Vec<Row> {
-    workloads.iter().copied().map(Row::from).collect()
+fn rows(workloads: &[Workload], published: &[Workload]) -> Vec<Row> {
+    let rows = workloads.iter().map(|&workload| Row {
+        is_published: published.contains(&workload),
+        ..workload.into()
+    });
+    rows.collect()
 }
 
 fn table(title: &str, chart: &'static str, topology: Topology, rows: Vec<Row>) -> Table {
@@ -66,22 +71,46 @@ fn table(title: &str, chart: &'static str, topology: Topology, rows: Vec<Row>) -
 }
 
 pub(crate) fn clients() -> Table {
-    let rows = unpipelined_rows(&CONNECTION_COUNTS);
+    let rows = unpipelined_rows(
+        &CONNECTION_COUNTS,
+        &[(Get, 1000), (Set, 1000), (Mix, 10_000)],
+    );
     table("Many clients", "clients", Topology::Standalone, rows)
 }
 
+/// Returns the light loads. In an ensemble, the first connection is to a follower.
+pub(crate) fn light(topology: Topology) -> Table {
+    let mut rows = vec![Row::unpipelined(Mix, 100)];
+    rows.extend([EightSets, Set5000, Set1000, Set100, OneSet].map(Row::from));
+    match topology {
+        Topology::Standalone => table("Light load", "light", topology, rows),
+        _ => table(
+            "Light load, three servers",
+            "light-three-servers",
+            topology,
+            rows,
+        ),
+    }
+}
+
 pub(crate) fn applications() -> Table {
-    let rows = rows(&[LowRate, HighRate, Clickhouse, Locks, Storm]);
+    let rows = rows(
+        &[LowRate, HighRate, Clickhouse, Locks, Storm],
+        &[LowRate, Clickhouse, Locks, Storm],
+    );
     table("Applications", "applications", Topology::Standalone, rows)
 }
 
 pub(crate) fn standalone() -> Table {
-    let rows = rows(&MICROBENCHMARKS);
+    let rows = rows(
+        &MICROBENCHMARKS,
+        &[Get, Set, Multi, OneGet, LargeSet, Create],
+    );
     table("Microbenchmarks", "one-server", Topology::Standalone, rows)
 }
 
 pub(crate) fn tls() -> Table {
-    let mut rows = unpipelined_rows(&CONNECTION_COUNTS);
+    let mut rows = unpipelined_rows(&CONNECTION_COUNTS, &[(Mix, 100), (Get, 1000), (Set, 1000)]);
     // Warming up the handshake first shortens the opening of the largest pool.
     rows.insert(6, Handshakes.into());
     table("TLS", "tls", Topology::StandaloneTls, rows)
@@ -94,9 +123,9 @@ pub(crate) fn ensemble(has_selection: bool) -> Table {
         &ENSEMBLE_MICROBENCHMARKS
     };
     let rows = [
-        unpipelined_rows(&[1000]),
-        rows(&[Clickhouse]),
-        rows(microbenchmarks),
+        unpipelined_rows(&[1000], &[(Get, 1000), (Set, 1000)]),
+        rows(&[Clickhouse], &[]),
+        rows(microbenchmarks, &[Set]),
     ];
     let topology = Topology::Ensemble;
     table("Three servers", "three-servers", topology, rows.concat())
@@ -106,6 +135,7 @@ pub(crate) fn ensemble(has_selection: bool) -> Table {
 pub(crate) fn latency() -> Vec<Table> {
     let rows = [(1, 1), (1000, 1), (100, 100)].map(|(connections, outstanding)| Row {
         workload: Set,
+        is_published: true,
         concurrency: Concurrency {
             connections,
             outstanding,
@@ -120,6 +150,9 @@ pub(crate) fn latency() -> Vec<Table> {
 }
 
 pub(crate) fn observers() -> Table {
-    let (title, rows) = ("Three voters and ten observers", unpipelined_rows(&[1000]));
+    let (title, rows) = (
+        "Three voters and ten observers",
+        unpipelined_rows(&[1000], &[]),
+    );
     table(title, "observers", Topology::Observers, rows)
 }

@@ -17,6 +17,8 @@ use crate::{Error, interrupt};
 
 /// The default heap of the JVM, which is fixed and faulted in at startup.
 const JVM_HEAP_FLAGS: [&str; 3] = ["-Xms2g", "-Xmx2g", "-XX:+AlwaysPreTouch"];
+/// The heap of an ensemble member, of which nine run at once.
+const JVM_MEMBER_HEAP_FLAGS: [&str; 2] = ["-Xms1g", "-Xmx1g"];
 /// G1 with a short pause goal.
 const JVM_GC_FLAGS: [&str; 2] = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=50"];
 
@@ -34,6 +36,16 @@ pub(crate) struct ServerSpec {
     pub(crate) name: String,
     command: Vec<String>,
     pub(crate) implementation: ServerImplementation,
+    pub(crate) tuning: Option<ApacheTuning>,
+}
+
+/// A configuration in which Apache ZooKeeper hands requests between fewer threads, which suits a
+/// small machine. Neither has commit processor workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ApacheTuning {
+    Netty,
+    /// The NIO selector threads read and write the sockets themselves.
+    Inline,
 }
 
 /// The server implementation being benchmarked.
@@ -54,6 +66,7 @@ impl ServerSpec {
             name: "Oxkeeper".into(),
             command: vec![binary.display().to_string(), "serve".into()],
             implementation: ServerImplementation::Oxkeeper,
+            tuning: None,
         })
     }
 
@@ -66,9 +79,10 @@ impl ServerSpec {
         };
         let program = std::env::current_exe()?.display().to_string();
         Ok(Self {
-            name: "floor".into(),
+            name: format!("floor, {word}"),
             command: vec![program, "floor".into(), word.into()],
             implementation: ServerImplementation::Floor,
+            tuning: None,
         })
     }
 
@@ -105,7 +119,38 @@ impl ServerSpec {
             name: format!("Apache {version}"),
             command,
             implementation: ServerImplementation::Apache,
+            tuning: None,
         })
+    }
+
+    /// Returns a tuned copy of the spec for Apache ZooKeeper.
+    pub(crate) fn with_tuning(&self, tuning: ApacheTuning) -> Self {
+        let (name, property) = match tuning {
+            ApacheTuning::Netty => (
+                "Netty",
+                "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+            ),
+            ApacheTuning::Inline => ("inline", "nio.numWorkerThreads=0"),
+        };
+        let flags = [property, "commitProcessor.numWorkerThreads=0"]
+            .map(|property| format!("-Dzookeeper.{property}"));
+        Self {
+            name: format!("{}, {name}", self.name),
+            command: [&self.command[..], &flags].concat(),
+            implementation: self.implementation,
+            tuning: Some(tuning),
+        }
+    }
+
+    /// Returns a copy of this spec in which a JVM has the heap of an ensemble member.
+    pub(crate) fn with_member_heap(&self) -> Self {
+        let mut spec = self.clone();
+        if self.implementation == ServerImplementation::Apache {
+            // The JVM uses the last value of a flag.
+            spec.command
+                .extend(JVM_MEMBER_HEAP_FLAGS.map(str::to_owned));
+        }
+        spec
     }
 
     /// Returns a copy of this spec in which a JVM has a fixed heap of the given size. The heap is not

@@ -74,6 +74,12 @@ pub(crate) enum Workload {
     /// Sends getData requests one at a time on a single connection.
     OneGet,
     OneSet,
+    /// Sends setData requests one at a time on each of eight connections.
+    EightSets,
+    /// Offers 100 setData requests per second on eight connections.
+    Set100,
+    Set1000,
+    Set5000,
     Sessions,
     FanOut,
     WideFanOut,
@@ -122,6 +128,10 @@ impl Workload {
             Self::Multi => "multi of 8",
             Self::OneGet => "get, 1 x 1",
             Self::OneSet => "set, 1 x 1",
+            Self::EightSets => "set, 8 x 1",
+            Self::Set100 => "set at 100/s",
+            Self::Set1000 => "set at 1,000/s",
+            Self::Set5000 => "set at 5,000/s",
             Self::Sessions => "session",
             Self::FanOut => "fan-out to 500",
             Self::WideFanOut => "fan-out to 5,000",
@@ -140,7 +150,9 @@ impl Workload {
 
     pub(crate) fn load_pattern(self) -> LoadPattern {
         match self {
-            Self::LowRate => LoadPattern::FixedRate(5_000),
+            Self::Set100 => LoadPattern::FixedRate(100),
+            Self::Set1000 => LoadPattern::FixedRate(1_000),
+            Self::Set5000 | Self::LowRate => LoadPattern::FixedRate(5_000),
             Self::HighRate => LoadPattern::FixedRate(20_000),
             Self::Sessions => LoadPattern::SessionChurn,
             Self::Handshakes => LoadPattern::Handshakes,
@@ -162,6 +174,9 @@ impl Workload {
     fn default_concurrency(self) -> Concurrency {
         match self {
             Self::OneGet | Self::OneSet => Concurrency::unpipelined(1),
+            Self::EightSets | Self::Set100 | Self::Set1000 | Self::Set5000 => {
+                Concurrency::unpipelined(8)
+            }
             Self::FanOut => Concurrency::unpipelined(500),
             Self::LowRate | Self::HighRate => Concurrency::unpipelined(1000),
             Self::WideFanOut => Concurrency::unpipelined(5000),
@@ -176,6 +191,8 @@ impl Workload {
 pub(crate) struct Row {
     pub(crate) workload: Workload,
     pub(crate) concurrency: Concurrency,
+    /// Whether the row gets full rounds on all servers. Other rows are only checked for regressions.
+    pub(crate) is_published: bool,
 }
 
 impl From<Workload> for Row {
@@ -183,11 +200,20 @@ impl From<Workload> for Row {
         Self {
             workload,
             concurrency: workload.default_concurrency(),
+            is_published: true,
         }
     }
 }
 
 impl Row {
+    /// Returns a published row with one request in flight on each connection.
+    pub(crate) fn unpipelined(workload: Workload, connections: usize) -> Self {
+        Self {
+            concurrency: Concurrency::unpipelined(connections),
+            ..workload.into()
+        }
+    }
+
     pub(crate) fn name(self) -> String {
         let name = self.workload.name();
         if self.concurrency == self.workload.default_concurrency() {
@@ -253,7 +279,13 @@ impl WorkloadZnodes {
         let next = |number: &mut u64| std::mem::replace(number, *number + 1);
         let template = match workload {
             Workload::Get | Workload::OneGet | Workload::LargeGet => get,
-            Workload::Set | Workload::OneSet | Workload::LargeSet => set,
+            Workload::Set
+            | Workload::OneSet
+            | Workload::EightSets
+            | Workload::Set100
+            | Workload::Set1000
+            | Workload::Set5000
+            | Workload::LargeSet => set,
             Workload::Exists => RequestTemplate::read(OpCode::Exists, &prefix, PATH_DIGITS),
             Workload::Children => {
                 RequestTemplate::read(OpCode::GetChildren, GET_CHILDREN_WORKLOAD_ZNODES.path, 0)
