@@ -5,6 +5,7 @@
 mod backup;
 mod evaluating;
 mod host;
+mod introduction;
 mod migration;
 mod page;
 mod recovery;
@@ -15,6 +16,11 @@ use compat_tests::suite::{self, TestCase};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let tests = suite::test_cases(&[
+        ("readme_can_be_followed", introduction::follow_readme),
+        (
+            "concepts_page_can_be_followed",
+            introduction::follow_concepts,
+        ),
         ("evaluation_page_can_be_followed", evaluating::follow),
         ("migration_page_can_be_followed", migration::follow),
         ("backup_page_can_be_followed", backup::follow),

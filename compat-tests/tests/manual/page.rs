@@ -30,6 +30,17 @@ impl Page {
         self.unused_blocks.remove(index)
     }
 
+    /// Returns the output shown in the first block that contains `fragment`.
+    #[track_caller]
+    pub(super) fn output(&self, fragment: &str) -> String {
+        let mut blocks = self.text.split("```").skip(1).step_by(2);
+        let Some(block) = blocks.find(|block| block.contains(fragment)) else {
+            panic!("no block has {fragment:?}");
+        };
+        let lines = block.trim_end().lines().skip(1);
+        Vec::from_iter(lines.filter(|line| !line.starts_with("$ "))).join("\n")
+    }
+
     /// Returns `command`, after checking that a sentence or table of the page has it.
     #[track_caller]
     pub(super) fn inline<'a>(&self, command: &'a str) -> &'a str {

@@ -1,4 +1,4 @@
-//! Repairs a member, recovers a quorum, and reunites a member's logs.
+//! Replays the worked example, repairs a member, recovers a quorum, and reunites a member's logs.
 
 use compat_tests::suite::SkipReason;
 
@@ -9,6 +9,7 @@ const REPAIR: &str = "oxkeeper repair-from-peers zoo.cfg";
 
 pub(super) fn follow() -> Result<(), SkipReason> {
     let mut page = Page::read("docs/operating/recovery.md");
+    replay_the_example(&mut page, &Site::create(3, "")?);
     let site = Site::create(3, "dataLogDir=/logs")?;
     site.control_all("start");
     repair_one_member(&mut page, &site);
@@ -17,6 +18,45 @@ pub(super) fn follow() -> Result<(), SkipReason> {
     page.omit("kubectl debug", "it needs a Kubernetes cluster");
     page.assert_all_blocks_used();
     Ok(())
+}
+
+fn replay_the_example(page: &mut Page, site: &Site) {
+    let (kept, emptied) = (&site.members[0], &site.members[1..]);
+    site.control_all("start");
+    site.write("v1");
+    site.control_all("stop");
+    for host in emptied {
+        host.run("rm -r /data/version-2");
+        host.control("start");
+    }
+    emptied[0].wait_until_serving();
+    emptied[0].run("oxkeeper shell create /orders 17");
+    kept.control("start");
+    let status = page.block("cluster status");
+    ox_launch::wait_for("the intact member to be fenced", || {
+        let (_, output) = kept.try_run(&status);
+        output.contains("fenced (other_cluster)").then_some(())
+    });
+
+    site.control_all("stop");
+    assert_eq!(kept.try_run(&page.block("oxkeeper recover")).0, Some(3));
+    let export = page.block("export zoo.cfg");
+    assert_eq!(emptied[0].try_run(&export).1.trim(), page.output(&export));
+    assert!(kept.run(&export).contains("v1"));
+    kept.run(&page.block("recover zoo.cfg --yes"));
+    kept.control("start");
+    let repair = page.block(REPAIR);
+    for host in emptied {
+        host.run(&repair);
+        host.control("start");
+    }
+    site.assert_serves("v1");
+
+    let host = &emptied[0];
+    host.run(&page.block("oxkeeper status"));
+    assert!(host.run(&page.block("log dump")).contains("/orders"));
+    let imported = host.run(&page.block("orders.txt"));
+    assert_eq!(imported.trim(), page.output("orders.txt"));
 }
 
 fn repair_one_member(page: &mut Page, site: &Site) {

@@ -1,0 +1,50 @@
+//! Follows the pages that a new user reads first: the README, the quick start and the concepts.
+
+use compat_tests::suite::SkipReason;
+
+use super::page::Page;
+use super::site::{Site, assert_serves};
+
+pub(super) fn follow_readme() -> Result<(), SkipReason> {
+    let mut page = Page::read("README.md");
+    page.omit("make run", "it builds the server");
+    page.omit("make dist-test-servers", "it builds the server");
+
+    let site = Site::create(0, "")?;
+    let host = &site.scratch;
+    host.install_apache("tarball")?;
+    let run = |script: &str| host.run(&format!("cd /srv/zookeeper\n{script}"));
+    run("bin/zkServer.sh start");
+    host.wait_until_serving();
+    run("oxkeeper shell create /app; oxkeeper shell create /app/config Apache");
+
+    run(&page.block("java-stand-in"));
+    let block = page.block("conf/java.env");
+    let (switch, srvr) = block.rsplit_once('\n').expect("several commands");
+    run(switch);
+    assert_serves(host, "Apache");
+    assert!(run(srvr).contains("-oxkeeper-"));
+    assert!(run(&page.block("/hello").replace("target/quick/", "")).contains("world"));
+    page.assert_all_blocks_used();
+    Ok(())
+}
+
+pub(super) fn follow_concepts() -> Result<(), SkipReason> {
+    let site = Site::create(0, "")?;
+    let host = &site.scratch;
+    let mut quick_start = Page::read("docs/getting-started/quick-start.md");
+    host.run(&quick_start.block("for id in"));
+    let mut page = Page::read("docs/getting-started/concepts.md");
+    let status = page.block("cluster status");
+    ox_launch::wait_for("all members to serve", || {
+        host.try_run(&status).1.contains("3 of 3").then_some(())
+    });
+
+    for fragment in ["create /app", "create -e", "get -w"] {
+        let expected = page.output(fragment);
+        assert_eq!(host.run(&page.block(fragment)).trim(), expected);
+    }
+    assert!(host.run(&page.block("transfer-leader")).contains("mZxid"));
+    page.assert_all_blocks_used();
+    Ok(())
+}
