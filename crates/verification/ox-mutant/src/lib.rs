@@ -1,13 +1,17 @@
 //! Planted bugs (mutants) for testing the simulator, and the switch that enables one.
 //!
 //! Each file `patches/ID-name.patch` breaks one rule of the server behind a call to [`is_enabled`],
-//! and some seed must detect it. `plant.sh` applies all of them to a copy of the sources, so one build
-//! serves every bug. At most one is enabled per thread: the one passed to [`set_active_mutant`], or
-//! else the one whose ID is in the `OX_MUTANT` environment variable.
+//! and some seed or a named [`CrateTest`] must detect it. `plant.sh` applies all of them to a copy of
+//! the sources, so one build serves every bug. At most one is enabled per thread: the one passed to
+//! [`set_active_mutant`], or else the one whose ID is in the `OX_MUTANT` environment variable.
+
+mod crate_test;
 
 use std::cell::Cell;
 use std::path::Path;
 use std::sync::LazyLock;
+
+pub use crate_test::CrateTest;
 
 /// Whether this is the patched copy. The first patch changes it.
 const IS_PLANTED: bool = false;
@@ -18,7 +22,8 @@ pub struct Mutant {
     pub id: String,
     pub description: String,
     /// The `ox-check` properties that are expected to detect the bug. `Z` stands for the Zab
-    /// invariants (quorum.md 16), and `L` stands for liveness.
+    /// invariants (quorum.md 16), `L` for liveness, and `trace` for the lines that a stored plan
+    /// requires or avoids. Alternatively, the command of a [`CrateTest`].
     pub detecting_properties: String,
 }
 
@@ -42,6 +47,14 @@ impl Mutant {
     /// Returns the bug with the given ID, if there is one.
     pub fn from_id(id: &str) -> Option<&'static Self> {
         Self::all().iter().find(|mutant| mutant.id == id)
+    }
+
+    /// Returns the test that must detect this bug, or `None` if the simulator must.
+    pub fn crate_test(&self) -> Option<CrateTest<'_>> {
+        Some(CrateTest {
+            mutant_id: &self.id,
+            arguments: self.detecting_properties.strip_prefix("cargo test ")?,
+        })
     }
 
     /// Returns `None` for a file that is not a patch, or whose name does not start with a letter.
@@ -115,6 +128,17 @@ mod tests {
         planted.dedup();
         let listed: Vec<_> = Mutant::all().iter().map(|mutant| &mutant.id).collect();
         assert_eq!(planted, listed);
+    }
+
+    #[test]
+    fn named_crate_tests_exist() {
+        let core = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../core");
+        for test in Mutant::all().iter().filter_map(Mutant::crate_test) {
+            let function = format!("fn {}()", test.name().rsplit("::").next().unwrap());
+            let mut grep = Command::new("grep");
+            grep.args(["-rqF", "--include=*.rs", &function]).arg(&core);
+            assert!(grep.status().unwrap().success(), "{test:?} does not exist");
+        }
     }
 
     #[test]

@@ -56,7 +56,7 @@ enum Command {
         #[arg(long)]
         small: bool,
     },
-    /// Enables each planted bug in turn and checks that some seed fails.
+    /// Enables each planted bug in turn and checks that some seed, or its crate test, fails.
     Mutants(MutantArgs),
     /// Runs a stored plan.
     Plan {

@@ -3,7 +3,8 @@
 //! This verifies that the simulator can detect a violation of each rule. The first bug is the
 //! canary, which corrupts the recorded history; if it goes undetected, the other results are
 //! meaningless. Each seed runs the single-disk simulation, a small plan and a full-size plan. A
-//! seed that also fails without the bug does not count.
+//! seed that also fails without the bug does not count. If a patch names a crate test, that test runs
+//! instead of the seeds.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
 
 use clap::Args;
-use ox_mutant::{Mutant, set_active_mutant};
+use ox_mutant::{CrateTest, Mutant, set_active_mutant};
 
 use crate::run::catch_panic;
 use crate::{RegressionCase, generate_plan, generate_small_plan, one_disk, run};
@@ -57,12 +58,11 @@ fn simulate_full_ensemble(seed: u64) -> Result<(), String> {
     run(&generate_plan(seed)).failure.map_or(Ok(()), Err)
 }
 
-/// The result of testing whether the simulator detects one mutant (a deliberately injected bug).
+/// The result of searching for one mutant (a deliberately injected bug).
 struct MutantResult {
     mutant: &'static Mutant,
-    /// The run that detected the injected bug: its seed, the name of the simulation or regression
-    /// case, and the failure message. `None` if no run detected the bug.
-    found: Option<(u64, String, String)>,
+    /// The run or test that detected the bug, or the reason why none did.
+    found: Result<String, String>,
     seconds: f64,
 }
 
@@ -90,7 +90,7 @@ pub fn run_mutants(args: &MutantArgs) -> ExitCode {
         for _ in 0..args.threads {
             scope.spawn(|| {
                 while let Some(&mutant) = mutants.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let verdict = find_failing_seed(mutant, args);
+                    let verdict = search_for(mutant, args);
                     println!("{}", format_result(&verdict));
                     verdicts
                         .lock()
@@ -106,12 +106,16 @@ pub fn run_mutants(args: &MutantArgs) -> ExitCode {
     for verdict in &verdicts {
         println!("{}", format_result(verdict));
     }
-    let passed = verdicts
-        .iter()
-        .filter(|verdict| verdict.found.is_some())
+    let found = verdicts.iter().filter(|verdict| verdict.found.is_ok());
+    let passed = found.clone().count();
+    let by_tests = found
+        .filter_map(|verdict| verdict.mutant.crate_test())
         .count();
-    let failed = verdicts.len() - passed;
-    println!("{passed} passed, {failed} failed, 0 skipped");
+    let (by_simulator, failed) = (passed - by_tests, verdicts.len() - passed);
+    println!(
+        "{passed} passed, {failed} failed, 0 skipped \
+         ({by_simulator} found by the simulator, {by_tests} by crate tests)"
+    );
     match failed {
         0 => ExitCode::SUCCESS,
         _ => ExitCode::FAILURE,
@@ -144,8 +148,32 @@ fn run_without_mutants(args: &MutantArgs) -> ExitCode {
     }
 }
 
-fn find_failing_seed(mutant: &'static Mutant, args: &MutantArgs) -> MutantResult {
+fn search_for(mutant: &'static Mutant, args: &MutantArgs) -> MutantResult {
     let started = Instant::now();
+    let found = match mutant.crate_test() {
+        Some(test) => run_crate_test(&test),
+        None => find_failing_seed(mutant, args),
+    };
+    MutantResult {
+        mutant,
+        found,
+        seconds: started.elapsed().as_secs_f64(),
+    }
+}
+
+/// Runs a test in this program's target directory, which outlives the patched sources.
+fn run_crate_test(test: &CrateTest<'_>) -> Result<String, String> {
+    let program =
+        std::env::current_exe().map_err(|error| format!("cannot locate ox-sim: {error}"))?;
+    let target_dir = program
+        .ancestors()
+        .nth(2)
+        .ok_or("ox-sim is not in a target directory")?;
+    test.check_detection(target_dir)?;
+    Ok(format!("crate test {}", test.name()))
+}
+
+fn find_failing_seed(mutant: &'static Mutant, args: &MutantArgs) -> Result<String, String> {
     let all = RegressionCase::load_all().expect("the stored plans are readable");
     let mut stored = all
         .iter()
@@ -181,25 +209,23 @@ fn find_failing_seed(mutant: &'static Mutant, args: &MutantArgs) -> MutantResult
             }
         }
     }
-    MutantResult {
-        mutant,
-        found,
-        seconds: started.elapsed().as_secs_f64(),
-    }
+    let (seed, world, text) = found.ok_or("no seed fails")?;
+    let first = text.lines().next().unwrap_or_default();
+    Ok(format!("seed {seed} {world}: {first:.70}"))
 }
 
 fn format_result(result: &MutantResult) -> String {
     let (mutant, seconds) = (result.mutant, result.seconds);
     let found = match &result.found {
-        None => "SURVIVES".to_owned(),
-        Some((seed, world, text)) => {
-            let first = text.lines().next().unwrap_or_default();
-            let first: String = first.chars().take(70).collect();
-            format!("seed {seed} {world}: {first}")
-        }
+        Ok(detection) => detection,
+        Err(reason) => &format!("SURVIVES: {reason}"),
+    };
+    let detector = match mutant.crate_test() {
+        Some(_) => "test",
+        None => &mutant.detecting_properties,
     };
     format!(
-        "{} {:<74} {:<8} {seconds:6.1} s  {found}",
-        mutant.id, mutant.description, mutant.detecting_properties
+        "{} {:<74} {detector:<8} {seconds:6.1} s  {found}",
+        mutant.id, mutant.description
     )
 }

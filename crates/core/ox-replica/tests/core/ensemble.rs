@@ -329,6 +329,14 @@ impl TestEnsemble {
         }
     }
 
+    /// Removes the oldest relay message that a paused member has not received yet.
+    pub(crate) fn take_relay_message(&mut self, sid: MemberId) -> Option<CoreInput> {
+        let place = self.packets.iter().position(|(to, input)| {
+            *to == sid && matches!(input, CoreInput::Peer(ox_zab::PeerInput::Relay { .. }))
+        })?;
+        self.packets.remove(place).map(|(_, input)| input)
+    }
+
     /// Resumes a paused member, delivering only the connection-closed events.
     pub(crate) fn deliver_only_disconnects(&mut self, sid: MemberId) {
         let is_end = |(to, input): &(MemberId, CoreInput)| {

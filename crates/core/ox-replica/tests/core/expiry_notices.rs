@@ -72,3 +72,19 @@ fn session_whose_expiry_overtakes_its_creation_is_not_established() {
     e.resume_inbound(1);
     e.assert_transcript(&["1/1: close"]);
 }
+
+#[test]
+fn session_resumes_after_a_leader_change_discards_its_expiry() {
+    let mut e = start_ensemble();
+    let session = e.connect(1, 1);
+    run_until_expiry(&mut e, &[1, 2]);
+    for sid in [1, 2] {
+        e.discard_inbound(sid);
+        e.resume_inbound(sid);
+    }
+    e.set_reachable(3, false);
+    e.advance_time(1000);
+    e.take_transcript();
+    e.with_member_and_deliver(1, |s| s.reattach_session(2, session));
+    e.assert_transcript(&["1/2: session"]);
+}

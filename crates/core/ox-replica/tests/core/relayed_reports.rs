@@ -2,8 +2,10 @@
 //!
 //! Server 3 leads, and server 4 is an observer. A tick is 1 s, and `syncLimit` is 20 s.
 
-use ox_proto::{ConnectRequest, ReconfigRequest, Request, SessionId, WriteOperation};
-use ox_replica::{CoreSettings, ServerMode};
+use ox_proto::{
+    ConnectRequest, PacketType, QuorumPacket, ReconfigRequest, Request, SessionId, WriteOperation,
+};
+use ox_replica::{CoreInput, CoreSettings, ServerMode};
 use ox_session::derive_session_password;
 
 use crate::ensemble::{MemberId, TestEnsemble};
@@ -124,6 +126,48 @@ fn expiry_waits_for_lost_reports_across_a_reconfiguration() {
     assert_expires_after_warning(&mut e, session);
 }
 
+#[test]
+fn expiry_waits_for_lost_reports_of_a_follower_that_is_still_rejoining() {
+    let (mut e, session) = start_with_client(1);
+    let request = ConnectRequest {
+        timeout_ms: 3 * TIMEOUT_MS,
+        ..connect_request(SessionId::NONE, &[])
+    };
+    e.with_member_and_deliver(3, |s| s.send_connect(1, request));
+    e.set_uplink_stalled(1, true);
+    e.set_uplink_stalled(2, true);
+    stay_active(&mut e, 1, 8);
+    e.set_disk_sync_enabled(2, false);
+    e.reset_uplink(2);
+    e.advance_time(500);
+    remove_servers(&mut e, "1,2");
+    // ZooKeeper 3.8.0 can acknowledge a proposal before NEWLEADER (ZOOKEEPER-4685).
+    let zxid = e.member(3).core.peer().last_proposed();
+    e.send_to_leader(2, QuorumPacket::without_data(PacketType::Ack, zxid));
+    assert_eq!(e.modes()[1], None);
+    assert_eq!(e.member(3).core.peer().config().voters().count(), 1);
+    assert_expires_after_warning(&mut e, session);
+}
+
+#[test]
+fn expiry_resumes_when_a_reconfiguration_completes_its_round() {
+    let (mut e, session) = start_with_client(3);
+    e.set_disk_sync_enabled(3, false);
+    remove_servers(&mut e, "1,2");
+    e.with_member_and_deliver(3, |s| s.disconnect_client(1));
+    let tracked = e.member(3).core.tracked_sessions().global.unwrap();
+    let deadline = tracked.keys().next().unwrap().0;
+    e.advance_time(deadline - e.member(3).now_ms() - 1);
+    // The followers have acknowledged the reconfiguration, but never echo the round.
+    e.set_uplink_stalled(1, true);
+    e.set_uplink_stalled(2, true);
+    e.advance_time(2);
+    assert!(is_open(&e, session));
+    e.set_disk_sync_enabled(3, true);
+    e.advance_time(1);
+    assert!(!is_open(&e, session));
+}
+
 fn remove_servers(e: &mut TestEnsemble, servers: &str) {
     let request = Request::Write(WriteOperation::Reconfig(ReconfigRequest {
         joining_servers: None,
@@ -142,6 +186,58 @@ fn nothing_is_relayed_during_a_reconfiguration() {
     remove_servers(&mut e, "4");
     stay_active(&mut e, 1, 4);
     e.assert_transcript(&["1/1: close"]);
+}
+
+/// Freezes the leader, pauses `to`, and returns the first report that `from` asks it to relay.
+fn intercept_report(e: &mut TestEnsemble, from: MemberId, to: MemberId) -> CoreInput {
+    e.freeze(3);
+    e.pause_inbound(to);
+    e.with_member_and_deliver(from, |s| s.touch_session(1));
+    let report = (0..20).find_map(|_| {
+        e.advance_time(100);
+        e.take_relay_message(to)
+    });
+    report.expect("a report within 2 s")
+}
+
+#[test]
+fn acknowledgement_of_an_earlier_report_confirms_nothing() {
+    // A pending reconfiguration keeps the later reports from being sent.
+    for (later_seconds, is_reconfiguring) in [(0, false), (1, false), (1, true)] {
+        let (mut e, _) = start_with_client(1);
+        e.connect(3, 1);
+        let report = intercept_report(&mut e, 1, 2);
+        let confirmed = e.member(1).confirmed[&1];
+        if is_reconfiguring {
+            remove_servers(&mut e, "4");
+        }
+        stay_active(&mut e, 1, later_seconds);
+        e.with_member_and_deliver(2, |s| s.handle_input(report));
+        e.assert_transcript(&[]);
+        assert_eq!(confirmed < e.member(1).confirmed[&1], later_seconds == 0);
+    }
+}
+
+/// Returns whether server 1 acknowledges a report that server 2 sent before `change`.
+fn is_acknowledged_after(change: fn(&mut TestEnsemble)) -> bool {
+    let (mut e, _) = start_with_client(2);
+    e.connect(3, 1);
+    let report = intercept_report(&mut e, 2, 1);
+    e.thaw(3);
+    e.resume_inbound(1);
+    change(&mut e);
+    e.advance_time(1000);
+    assert_eq!(e.modes()[0], Some(ServerMode::Follower));
+    e.pause_inbound(2);
+    e.with_member_and_deliver(1, |s| s.handle_input(report));
+    e.take_relay_message(2).is_some()
+}
+
+#[test]
+fn report_from_another_epoch_or_configuration_is_not_acknowledged() {
+    assert!(is_acknowledged_after(|_| {}));
+    assert!(!is_acknowledged_after(|e| e.set_reachable(3, false)));
+    assert!(!is_acknowledged_after(|e| remove_servers(e, "4")));
 }
 
 #[test]
