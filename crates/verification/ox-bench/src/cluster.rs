@@ -32,7 +32,8 @@ impl Topology {
             Self::Standalone => true,
             // Apache ZooKeeper needs Netty for TLS.
             Self::StandaloneTls => spec.tuning != Some(ApacheTuning::Inline),
-            Self::Ensemble => spec.implementation != ServerImplementation::Floor,
+            // The replicated floor always uses epoll.
+            Self::Ensemble => !spec.is_io_uring_floor(),
             Self::Distant(_) | Self::Observers => spec.is_oxkeeper(),
         }
     }

@@ -44,6 +44,15 @@ pub(crate) fn check(
         Topology::Standalone => STANDALONE_BUDGETS,
         _ => ENSEMBLE_BUDGETS,
     };
+    let budgeted = Vec::from_iter(measured.iter().filter_map(|results| {
+        let (_, budgets) = budgets
+            .iter()
+            .find(|(workload, _)| *workload == results.row.workload)?;
+        Some((results, budgets))
+    }));
+    if budgeted.is_empty() {
+        return Ok(());
+    }
     let probe = SystemCallCounter::start(contenders[0].cluster.servers());
     if let Err(error) = &probe {
         report.record_skipped(
@@ -65,13 +74,7 @@ pub(crate) fn check(
         "Workload",
         columns,
     );
-    for RowResults { row, servers } in measured {
-        let Some((_, budgets)) = budgets
-            .iter()
-            .find(|(workload, _)| *workload == row.workload)
-        else {
-            continue;
-        };
+    for (RowResults { row, servers }, budgets) in budgeted {
         for (index, (contender, server)) in contenders.iter_mut().zip(servers).enumerate() {
             if server.implementation == ServerImplementation::Apache {
                 continue;

@@ -32,6 +32,7 @@ mod runner;
 mod sample;
 mod sections;
 mod seed;
+mod serial;
 mod server;
 mod sessions;
 mod stalls;
@@ -88,7 +89,8 @@ struct Arguments {
     /// Run one short round with less data, as a smoke test.
     #[arg(long)]
     quick: bool,
-    /// Run only these benchmarks. `large`, `scale`, `tenfold` and `files` run only if listed here.
+    /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files` and `serial` run only if
+    /// listed here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Run only these workloads, with full rounds on all servers.

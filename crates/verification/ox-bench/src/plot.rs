@@ -13,7 +13,7 @@ const LEFT_MARGIN: f64 = 230.0;
 const MAX_BAR_WIDTH: f64 = 390.0;
 const ROW_HEIGHT: usize = 22;
 
-pub(crate) fn render_svg_chart(title: &str, bars: &[ChartBar]) -> String {
+pub(crate) fn render_svg_chart(title: &str, reference: &str, bars: &[ChartBar]) -> String {
     let values = bars.iter().flat_map(|bar| [Some(bar.ours), bar.floor]);
     let scale = MAX_BAR_WIDTH / values.flatten().fold(1.0, f64::max);
     let height = ROW_HEIGHT * (bars.len() + 2);
@@ -28,7 +28,7 @@ pub(crate) fn render_svg_chart(title: &str, bars: &[ChartBar]) -> String {
         ),
         format!(r#"<rect width="640" height="{height}" fill="white"/>"#),
         format!(
-            r#"<text x="8" y="18">{title}: operations per CPU second, times Apache's{floors}</text>"#
+            r#"<text x="8" y="18">{title}: operations per CPU second, times {reference}{floors}</text>"#
         ),
     ];
     for (row, ChartBar { name, ours, floor }) in (2..).zip(bars) {

@@ -13,7 +13,7 @@ use crate::server::{ServerImplementation, ServerSpec};
 use crate::workload::{Row, Workload};
 use crate::{
     BenchmarkPlan, Error, compare, files, handoffs, idle, idle_cpu, instructions, interrupt,
-    large_tree, plot, stalls, ten_million_znodes,
+    large_tree, plot, serial, stalls, ten_million_znodes,
 };
 
 /// The benchmarks that can be selected with `--only`.
@@ -55,6 +55,8 @@ pub(crate) enum Benchmark {
     Tenfold,
     /// The offline tools.
     Files,
+    /// CPU time in the core task and under the exclusive lock. Needs perf, root and symbols.
+    Serial,
     /// Instructions per request.
     Instructions,
 }
@@ -146,6 +148,12 @@ impl Runner {
                 self.running = None;
                 return idle_cpu::run(&self.plan, &self.specs);
             }
+            Benchmark::Serial => {
+                self.running = None;
+                let mut rows = serial::rows();
+                rows.retain(|&row| self.select(row));
+                return serial::run(&self.plan, &self.specs[0], &rows);
+            }
             Benchmark::Million => {
                 return self.run_large_tree(1_000_000, |_, spec| spec.is_oxkeeper());
             }
@@ -168,14 +176,14 @@ impl Runner {
     fn run_light(&mut self, topology: Topology) -> Result<(), Error> {
         let measured = self.compare(sections::light(topology))?;
         match &mut self.running {
-            Some((_, contenders)) if !measured.is_empty() => handoffs::check(
+            Some((_, contenders)) => handoffs::check(
                 topology,
                 &measured,
                 contenders,
                 &self.plan,
                 &mut self.report,
             ),
-            _ => Ok(()),
+            None => Ok(()),
         }
     }
 
@@ -244,8 +252,14 @@ impl Runner {
         if bars.is_empty() {
             return Ok(measured);
         }
+        let is_tuned = self.specs.iter().any(|spec| spec.tuning.is_some());
+        let reference = if is_tuned {
+            "Apache's best"
+        } else {
+            "Apache's"
+        };
         let path = plan.data_dir.join(format!("{}.svg", table.chart));
-        std::fs::write(&path, plot::render_svg_chart(title, &bars))
+        std::fs::write(&path, plot::render_svg_chart(title, reference, &bars))
             .map_err(Error::io(format!("writing {}", path.display())))?;
         Ok(measured)
     }

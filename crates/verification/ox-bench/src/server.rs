@@ -30,6 +30,8 @@ const LOGBACK_CONFIG: &str = r#"<configuration><root level="OFF"/></configuratio
 /// if it replayed transactions.
 pub(crate) const DISABLE_SNAPSHOTS_PROPERTY: &str = "zookeeper.snapCount=2000000000";
 
+const IO_URING_ARGUMENT: &str = "io-uring";
+
 /// A server implementation and the command that starts it.
 #[derive(Clone, Debug)]
 pub(crate) struct ServerSpec {
@@ -75,7 +77,7 @@ impl ServerSpec {
         backend.check_available()?;
         let word = match backend {
             IoBackend::Epoll => "epoll",
-            IoBackend::IoUring => "io-uring",
+            IoBackend::IoUring => IO_URING_ARGUMENT,
         };
         let program = std::env::current_exe()?.display().to_string();
         Ok(Self {
@@ -164,6 +166,12 @@ impl ServerSpec {
                 .extend(["-Xms", "-Xmx"].map(|flag| format!("{flag}{gibibytes}g")));
         }
         spec
+    }
+
+    pub(crate) fn is_io_uring_floor(&self) -> bool {
+        self.command
+            .last()
+            .is_some_and(|word| word == IO_URING_ARGUMENT)
     }
 
     pub(crate) fn is_oxkeeper(&self) -> bool {

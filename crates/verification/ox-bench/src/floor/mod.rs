@@ -2,9 +2,13 @@
 //!
 //! A single thread reads requests and sends canned replies of the right length. It has no tree and
 //! no sessions. Writes, including those that open and close a session, are appended verbatim to
-//! Oxkeeper's transaction log, and their replies wait for the sync.
+//! Oxkeeper's transaction log, and their replies wait for the sync. In an ensemble, three such
+//! processes [replicate](replica) the writes.
 
 mod epoll;
+mod link;
+mod member;
+mod replica;
 #[cfg(test)]
 mod tests;
 mod uring;
@@ -21,6 +25,7 @@ use ox_proto::{
 use ox_txnlog::{DataDirs, LogConfig, TxnLog};
 use rustls::ServerConfig;
 
+use self::replica::{LEADER_ID, Replica};
 use crate::tls::{self, TlsCodec};
 use crate::workload::{GET_CHILDREN_WORKLOAD_ZNODES, LARGE_ZNODES, OPS_PER_MULTI, SMALL_ZNODES};
 
@@ -30,9 +35,30 @@ const READ_SIZE: usize = 64 << 10;
 const TLS_HANDSHAKE_RECORD: u8 = 22;
 
 /// The state that all connections share.
-struct Floor {
-    log: TxnLog,
+struct Floor<Log = TxnLog> {
+    log: Log,
     tls: Option<Arc<ServerConfig>>,
+    /// The mode that `srvr` reports.
+    mode: &'static str,
+}
+
+/// The destination of the clients' writes.
+trait WriteSink {
+    fn submit(&mut self, request: &[u8]) -> io::Result<()>;
+
+    /// Returns the number of writes submitted so far.
+    fn write_count(&self) -> i64;
+}
+
+impl WriteSink for TxnLog {
+    fn submit(&mut self, request: &[u8]) -> io::Result<()> {
+        let zxid = Zxid(self.write_count() + 1);
+        self.append_record(zxid, request).map_err(io::Error::other)
+    }
+
+    fn write_count(&self) -> i64 {
+        self.last_zxid().unwrap_or_default().0
+    }
 }
 
 /// The kernel I/O interface used by the baseline server. That server performs only I/O and provides
@@ -57,26 +83,39 @@ impl IoBackend {
 /// killed.
 pub(crate) fn run_server(backend: IoBackend, config: &Path) -> io::Result<()> {
     let config = std::fs::read_to_string(config)?;
-    let value = |key| {
+    let value = |key: &str| {
         let value = config.lines().find_map(|line| line.strip_prefix(key));
         value.ok_or_else(|| io::Error::other(format!("missing {key} in the configuration")))
     };
     let data = Path::new(value("dataDir=")?);
     let dirs = DataDirs::open(data, data, true).map_err(io::Error::other)?;
+    let log = TxnLog::create(&dirs, LogConfig::default());
+    let listener = TcpListener::bind(format!("127.0.0.1:{}", value("clientPort=")?))?;
+    let leader = value(&format!("server.{LEADER_ID}=")).unwrap_or_default();
+    if let Some((leader, _election_port)) = leader.rsplit_once(':') {
+        let id = std::fs::read_to_string(data.join("myid"))?.trim().parse();
+        let replica = Replica::new(id.map_err(io::Error::other)?, log);
+        let peers = member::connect(&replica, leader)?;
+        return member::run_event_loop(&listener, replica, peers);
+    }
     let key_store = value("ssl.keyStore.location=").ok().map(Path::new);
     let floor = Floor {
-        log: TxnLog::create(&dirs, LogConfig::default()),
+        log,
         tls: key_store.map(tls::load_server_config).transpose()?,
+        mode: "standalone",
     };
-    let listener = TcpListener::bind(format!("127.0.0.1:{}", value("clientPort=")?))?;
     serve(backend, &listener, floor)
 }
 
-fn serve(backend: IoBackend, listener: &TcpListener, floor: Floor) -> io::Result<()> {
+fn prepare_listener(listener: &TcpListener) -> io::Result<()> {
     rustix::net::listen(listener, 4096)?;
     listener.set_nonblocking(true)?;
     // Accepted sockets inherit this option.
-    rustix::net::sockopt::set_tcp_nodelay(listener, true)?;
+    Ok(rustix::net::sockopt::set_tcp_nodelay(listener, true)?)
+}
+
+fn serve(backend: IoBackend, listener: &TcpListener, floor: Floor) -> io::Result<()> {
+    prepare_listener(listener)?;
     match backend {
         IoBackend::Epoll => epoll::run_event_loop(listener, floor),
         IoBackend::IoUring => uring::run_event_loop(listener, floor),
@@ -102,10 +141,15 @@ struct ConnectionState {
 
 impl ConnectionState {
     /// Parses received bytes and queues a reply to each complete request. Returns `true` if the
-    /// replies must not be sent until the log is synced. The output must be empty.
-    fn on_receive(&mut self, received: &[u8], floor: &mut Floor) -> io::Result<bool> {
+    /// replies must not be sent until the log is synced. With TLS, the output must be empty.
+    fn on_receive(
+        &mut self,
+        received: &[u8],
+        floor: &mut Floor<impl WriteSink>,
+    ) -> io::Result<bool> {
         if !self.has_session && received == b"srvr" {
-            self.output.extend_from_slice(b"Mode: floor\n");
+            self.output
+                .extend(format!("Mode: {}\n", floor.mode).bytes());
             self.is_closing = true;
             return Ok(false);
         }
@@ -119,7 +163,7 @@ impl ConnectionState {
             None => self.input.extend_from_slice(received),
         }
         let (mut frames, out) = (FrameSplitter::new(&self.input, READ_SIZE), &mut self.output);
-        let (before, log) = (floor.log.last_zxid(), &mut floor.log);
+        let (before, log) = (floor.log.write_count(), &mut floor.log);
         while let Some(frame) = frames.next_frame().map_err(io::Error::other)? {
             let start = start_frame(out);
             if std::mem::replace(&mut self.has_session, true) {
@@ -134,19 +178,18 @@ impl ConnectionState {
         if let Some(tls) = &mut self.tls {
             tls.encrypt(out)?;
         }
-        Ok(log.last_zxid() != before)
+        Ok(log.write_count() != before)
     }
 }
 
-fn next_zxid(log: &TxnLog) -> Zxid {
-    Zxid(log.last_zxid().unwrap_or_default().0 + 1)
-}
-
-fn write_connect_response(frame: &[u8], log: &mut TxnLog, out: &mut Vec<u8>) -> io::Result<()> {
+fn write_connect_response(
+    frame: &[u8],
+    log: &mut impl WriteSink,
+    out: &mut Vec<u8>,
+) -> io::Result<()> {
     let request: ConnectRequest = decode(frame).map_err(io::Error::other)?;
     if request.session_id == SessionId::NONE {
-        log.append_record(next_zxid(log), frame)
-            .map_err(io::Error::other)?;
+        log.submit(frame)?;
     }
     ConnectResponse {
         timeout_ms: 30_000,
@@ -159,7 +202,11 @@ fn write_connect_response(frame: &[u8], log: &mut TxnLog, out: &mut Vec<u8>) -> 
 
 /// Writes a reply header, padded with zeros to the size of a real response. Returns the request's
 /// operation.
-fn write_reply(request: &[u8], log: &mut TxnLog, out: &mut Vec<u8>) -> io::Result<Option<OpCode>> {
+fn write_reply(
+    request: &[u8],
+    log: &mut impl WriteSink,
+    out: &mut Vec<u8>,
+) -> io::Result<Option<OpCode>> {
     const STAT_LEN: usize = 68;
     const CHILD_NAME_LEN: usize = 4 + 8;
     const PATH_LEN: usize = 4 + 20;
@@ -187,9 +234,9 @@ fn write_reply(request: &[u8], log: &mut TxnLog, out: &mut Vec<u8>) -> io::Resul
         ),
         _ => (STAT_LEN, false),
     };
-    let zxid = next_zxid(log);
+    let zxid = Zxid(log.write_count() + 1);
     if is_write {
-        log.append_record(zxid, request).map_err(io::Error::other)?;
+        log.submit(request)?;
     }
     ReplyHeader {
         xid: header.xid,
