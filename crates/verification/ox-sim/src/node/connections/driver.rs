@@ -39,6 +39,10 @@ pub(super) struct FlowDriver {
     session: SessionId,
     wait: Option<Wait>,
     has_responded: bool,
+    /// Whether reads have been served since the send buffer was last filled.
+    has_queued_response: bool,
+    /// Whether the send buffer was filled after reads. Receiving its remainder is activity.
+    has_buffered_response: bool,
     /// The activity check for which a timer is set.
     next_check: Option<MonotonicMs>,
 }
@@ -55,6 +59,8 @@ impl FlowDriver {
             session,
             wait: None,
             has_responded: false,
+            has_queued_response: false,
+            has_buffered_response: false,
             next_check: None,
         })
     }
@@ -164,9 +170,16 @@ impl FlowDriver {
             }
             ConnectionAction::Send => {
                 let unsent = state.unsent_bytes();
+                // A read that runs in steps fills the buffer itself.
+                let is_new_buffer = !state.is_writing() || self.has_queued_response;
+                let is_download = !is_new_buffer && self.has_buffered_response;
+                if is_new_buffer && 0 < unsent {
+                    self.has_buffered_response = std::mem::take(&mut self.has_queued_response);
+                }
                 send(cx, state)?;
                 let (count, has_more) = (unsent - state.unsent_bytes(), !state.queue.is_empty());
-                if 0 < count && cx.limits.free_input_bytes <= state.unread_bytes() {
+                if 0 < count && (is_download || cx.limits.free_input_bytes <= state.unread_bytes())
+                {
                     // The client may be unable to send, so its reading counts instead.
                     cx.env.sessions.on_request(cx.env.now, self.session);
                 }
@@ -283,6 +296,7 @@ impl FlowDriver {
             state
                 .protocol
                 .serve_reads(batch, access, reader, &mut state.queue, &mut |_, _| true);
+        self.has_queued_response |= reason != ReadStopReason::Blocked;
         if reason == ReadStopReason::Blocked {
             cx.count(CodePath::Blocked);
         } else if state.protocol.queued_request_count() < queued {
