@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# docs.sh FOLDER FILE writes the rows that the suites `matrix`, `peers` and `apps` have left in the
+# docs.sh FOLDER FILE writes the rows that the suites `matrix`, `peers`, `apps` and `app-suites` have left in the
 # folder into the file, between the lines "<!-- begin <table> -->" and "<!-- end <table> -->", each with
 # the day of its run. A table without results stays as it is, and so does an application that was not run.
 # docs.sh FOLDER prints the applications that were run.
@@ -15,6 +15,7 @@ heading() { # table
     apps-follower) line="$apps | Stall (s): ZooKeeper leader killed | Job restarts | Checkpoints" ;;
     apps-moved) line="$apps | Stall (s): migration | Rollback | Written without loss" ;;
     apps-kraft) line="$apps | Stall (s): until KRaft leads | ZooKeeper leader killed | Finalization" ;;
+    app-suites) line="\`APP=\` | Version | Passed | Failed | Skipped | Failed tests" ;;
     *) line="Client | Version | Source | Oxkeeper: passed/failed/skipped | Apache ${APACHE:-3.10.0} | Failed tests" ;;
     esac
     echo "| $line | Date |" | sed -E 'p; s/[^|]+/ --- /g'
@@ -45,7 +46,7 @@ join_versions() {
 table() { # table
     heading "$1"
     case $1 in
-    apps*) { new_rows "$1" && old_rows "$1"; } | sort --stable --unique -t '`' -k 2,2 ;;
+    app*) { new_rows "$1" && old_rows "$1"; } | sort --stable --unique -t '`' -k 2,2 ;;
     *) new_rows "$1" | sort -V | join_versions ;;
     esac
 }
@@ -59,7 +60,8 @@ if [ -z "$file" ]; then
 fi
 
 [ -d "$results" ] || { echo "no results in $results: make compat, or make compat-apps"; exit 1; }
-for name in matrix peers apps apps-follower apps-moved apps-kraft; do
+for name in matrix peers apps apps-follower apps-moved apps-kraft app-suites; do
+    grep -qxF "<!-- begin $name -->" "$file" || continue
     [ -d "$results/$name" ] || { echo "no results of $name: its table stays as it is"; continue; }
     TABLE=$(table $name) awk -v name=$name '
         $0 == "<!-- end " name " -->" { inside = 0 }

@@ -78,6 +78,7 @@ stand_in_crate() { # name
 
 stand_in_crate testcontainers
 jars "Curator's tests" 5.9.0 pom-curator-tests.xml peers/curator curator.version
+jars "Apache's tests" 3.10.0 pom-apache-tests.xml peers/apache
 kazoo_suite
 go_suite
 crate_suite zookeeper-client 0.11.2 --features tokio --test zookeeper <<END

@@ -1,7 +1,7 @@
 //! Compares the results of an external test suite on the server under test and on the reference.
 //!
-//! Invariant: a test that passes on the reference must pass on the server under test. Tests that
-//! fail on both are listed but do not count as failures.
+//! Invariants: a test may fail on the server under test only with an [`Excuse`], and the published
+//! counts are those of the first attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -9,6 +9,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::cache;
+use crate::excuses::Excuse;
 use crate::suite::print_line;
 
 /// The result of a test in an external suite.
@@ -52,24 +53,7 @@ pub struct SuiteInfo {
     /// The minimum number of tests that must pass against the reference server. A lower count
     /// indicates a broken run.
     pub passing: usize,
-    /// Known flaky tests.
-    pub races: &'static [FlakyTest],
-}
-
-/// A test that is flaky on any server because of a race in the test itself.
-#[derive(Clone, Copy, Debug)]
-pub struct FlakyTest {
-    pub test: &'static str,
-    /// The failure message caused by the race. Any other message is a real failure.
-    pub message: &'static str,
-    /// An explanation of the race.
-    pub why: &'static str,
-}
-
-impl FlakyTest {
-    fn matches_failure(&self, test: &str, remarks: &str) -> bool {
-        self.test == test && remarks.contains(self.message)
-    }
+    pub excuses: &'static [Excuse],
 }
 
 impl fmt::Display for SuiteInfo {
@@ -102,27 +86,30 @@ impl fmt::Display for OutcomeCounts {
 }
 
 /// Prints the suite's results against the server under test and the reference server. Panics if a
-/// test fails only on the server under test, or if too few tests passed. If `reference` is `None`,
-/// every test must pass or be skipped.
+/// test fails without an excuse, or if too few tests passed. If `reference` is `None`,
+/// every test must pass or be skipped. `repeat` runs at least the named test again.
 ///
 /// If `reference` is given, also writes the table row for `docs/reference/compatibility.md` to a
 /// file.
 #[track_caller]
-pub fn check_results(suite: SuiteInfo, outcomes: &TestOutcomes, reference: Option<&TestOutcomes>) {
+pub fn check_results(
+    suite: SuiteInfo,
+    outcomes: &TestOutcomes,
+    reference: Option<&TestOutcomes>,
+    repeat: impl FnMut(&str) -> TestOutcomes,
+) {
     let mut row = format!(
         "   {suite}: passed/failed/skipped {}",
         OutcomeCounts::from_outcomes(outcomes)
     );
     if let Some(reference) = reference {
         row += &format!(" | on Apache {}", OutcomeCounts::from_outcomes(reference));
+        write_table_row(suite, outcomes, reference);
     }
     print_line(row);
-    let found = compare_outcomes(outcomes, reference, suite.races);
+    let found = compare_outcomes(outcomes, reference, suite.excuses, repeat);
     for line in &found.remarks {
         print_line(format!("   {line}"));
-    }
-    if let Some(reference) = reference {
-        write_table_row(suite, outcomes, reference);
     }
     let passed = OutcomeCounts::from_outcomes(reference.unwrap_or(outcomes)).0;
     assert!(
@@ -132,12 +119,8 @@ pub fn check_results(suite: SuiteInfo, outcomes: &TestOutcomes, reference: Optio
     );
     assert!(
         found.regressions.is_empty(),
-        "{suite}: {} tests fail on the server under test{}:\n{}",
+        "{suite}: {} tests fail on the server under test:\n{}",
         found.regressions.len(),
-        match reference {
-            Some(_) => " and pass with Apache",
-            None => "",
-        },
         found.regressions.join("\n")
     );
 }
@@ -145,16 +128,17 @@ pub fn check_results(suite: SuiteInfo, outcomes: &TestOutcomes, reference: Optio
 /// The result of comparing a suite's outcomes on the two server implementations.
 #[derive(Debug, Default)]
 struct SuiteComparison {
-    /// Tests that fail only on the server under test, with the reason.
+    /// Tests that fail without an excuse, with the reason.
     regressions: Vec<String>,
-    /// Notes on skipped and flaky tests, and on tests that fail on Apache.
+    /// Notes on skipped and excused tests, and on tests that fail on Apache.
     remarks: Vec<String>,
 }
 
 fn compare_outcomes(
     outcomes: &TestOutcomes,
     reference: Option<&TestOutcomes>,
-    flaky_tests: &[FlakyTest],
+    excuses: &[Excuse],
+    mut repeat: impl FnMut(&str) -> TestOutcomes,
 ) -> SuiteComparison {
     let mut found = SuiteComparison::default();
     let absent = TestOutcome::Failed("no result".into());
@@ -184,19 +168,24 @@ fn compare_outcomes(
             (TestOutcome::Skipped(why), TestOutcome::Passed) if reference.is_none() => {
                 found.remarks.push(format!("skipped {name}: {why}"));
             }
-            (TestOutcome::Failed(why), TestOutcome::Passed)
-                if let Some(race) = flaky_tests
+            (TestOutcome::Failed(why), _)
+                if let Some(excuse) = excuses
                     .iter()
-                    .find(|race| race.matches_failure(name, why)) =>
+                    .find(|excuse| excuse.tests.contains(&name.as_str())) =>
             {
-                let line = format!("known flaky test: {name}: {why}: {}", race.why);
-                found.remarks.push(line);
+                let run_again = || repeat(name).remove(name).unwrap_or_else(|| absent.clone());
+                match excuse.check(why, want, run_again) {
+                    Ok(note) => found.remarks.push(format!("excused: {name}: {note}")),
+                    Err(note) => found.regressions.push(format!("{name}: {why} ({note})")),
+                }
             }
             (TestOutcome::Failed(why) | TestOutcome::Skipped(why), TestOutcome::Passed) => {
                 found.regressions.push(format!("{name}: {why}"));
             }
             (TestOutcome::Failed(why) | TestOutcome::Skipped(why), _) => {
-                found.remarks.push(format!("fails on both: {name}: {why}"));
+                found
+                    .regressions
+                    .push(format!("{name}: {why} (does not pass on Apache either)"));
             }
         }
     }
@@ -205,13 +194,16 @@ fn compare_outcomes(
 
 /// Returns the directory for test suite result files. `compat-tests/docs.sh` turns each file into
 /// one row of the compatibility table.
-fn results_dir() -> PathBuf {
+pub fn results_dir() -> PathBuf {
+    if let Some(dir) = std::env::var_os("OX_RESULTS") {
+        return dir.into();
+    }
     let target = std::env::var_os("CARGO_TARGET_DIR");
     let target = target.map_or_else(|| cache::repository_root().join("target"), PathBuf::from);
     target.join("compat-results")
 }
 
-/// Names each test that has failed, including known flaky ones, and the server that it failed on.
+/// Names each test that has failed, including excused ones, and the server that it failed on.
 fn list_failures(outcomes: &TestOutcomes, reference: &TestOutcomes) -> Vec<String> {
     let names: BTreeSet<&String> = outcomes.keys().chain(reference.keys()).collect();
     let describe = |name: &String| {
@@ -245,12 +237,21 @@ fn write_table_row(suite: SuiteInfo, outcomes: &TestOutcomes, reference: &TestOu
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::excuses::ExcuseKind;
 
-    const FLAKY_TEST: FlakyTest = FlakyTest {
-        test: "a",
-        message: "late",
-        why: "startup race",
+    const RACE: Excuse = Excuse {
+        tests: &["a"],
+        cause: "startup race",
+        kind: ExcuseKind::Race {
+            messages: &["late"],
+            failures: 1,
+            runs: 10,
+        },
     };
+
+    fn no_results(_: &str) -> TestOutcomes {
+        TestOutcomes::new()
+    }
 
     fn parse_outcomes(lines: &[&str]) -> TestOutcomes {
         lines
@@ -260,23 +261,26 @@ mod tests {
     }
 
     #[test]
-    fn separates_regressions_from_shared_failures() {
+    fn shared_failure_needs_an_excuse_too() {
         let here = parse_outcomes(&["ok a", "FAILED b: b is slow", "FAILED c: c", "ok d"]);
         let there = parse_outcomes(&["ok a", "ok b", "FAILED c: c", "FAILED d: d"]);
-        let found = compare_outcomes(&here, Some(&there), &[]);
-        assert_eq!(found.regressions, ["b: b is slow"]);
+        let found = compare_outcomes(&here, Some(&there), &[], no_results);
+        assert_eq!(
+            found.regressions,
+            ["b: b is slow", "c: c (does not pass on Apache either)"]
+        );
         let failures = ["`b` (Oxkeeper)", "`c` (both)", "`d` (Apache)"];
         assert_eq!(list_failures(&here, &there), failures);
-        assert_eq!(found.remarks[1..], ["fails only on Apache: d"]);
+        assert_eq!(found.remarks, ["fails only on Apache: d"]);
     }
 
     #[test]
     fn test_missing_from_either_run_fails() {
         let some = parse_outcomes(&["ok a"]);
         let more = parse_outcomes(&["ok a", "ok b"]);
-        let found = compare_outcomes(&some, Some(&more), &[]);
+        let found = compare_outcomes(&some, Some(&more), &[], no_results);
         assert_eq!(found.regressions, ["b: no result"]);
-        let found = compare_outcomes(&more, Some(&some), &[]);
+        let found = compare_outcomes(&more, Some(&some), &[], no_results);
         assert_eq!(found.regressions, ["b: not run with the reference"]);
     }
 
@@ -284,19 +288,22 @@ mod tests {
     fn known_flake_is_reported_but_does_not_fail() {
         let here = parse_outcomes(&["FAILED a: too late", "FAILED b: too late"]);
         let there = parse_outcomes(&["ok a", "ok b"]);
-        let found = compare_outcomes(&here, Some(&there), &[FLAKY_TEST]);
+        let found = compare_outcomes(&here, Some(&there), &[RACE], |_| there.clone());
         assert_eq!(found.regressions, ["b: too late"]);
         assert_eq!(
             found.remarks,
-            ["known flaky test: a: too late: startup race"]
+            ["excused: a: 0 of 20 repeats failed, recorded 1 of 10: startup race"]
         );
     }
 
     #[test]
-    fn flaky_test_with_another_message_fails() {
-        let here = parse_outcomes(&["FAILED a: wrong"]);
-        let found = compare_outcomes(&here, Some(&parse_outcomes(&["ok a"])), &[FLAKY_TEST]);
-        assert_eq!(found.regressions, ["a: wrong"]);
+    fn repeat_without_a_result_fails() {
+        let here = parse_outcomes(&["FAILED a: late"]);
+        let found = compare_outcomes(&here, Some(&parse_outcomes(&["ok a"])), &[RACE], no_results);
+        assert_eq!(
+            found.regressions,
+            ["a: late (a repeat failed differently: no result)"]
+        );
     }
 
     #[test]
@@ -308,8 +315,8 @@ mod tests {
             version: "1",
             from: "nowhere",
             passing: 1,
-            races: &[],
+            excuses: &[],
         };
-        check_results(subject, &TestOutcomes::new(), None);
+        check_results(subject, &TestOutcomes::new(), None, no_results);
     }
 }

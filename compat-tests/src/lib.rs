@@ -10,6 +10,7 @@ pub mod cache;
 pub mod comparison;
 pub mod containers;
 pub mod ensemble;
+pub mod excuses;
 pub mod failover_client;
 pub mod faults;
 pub mod fixtures;

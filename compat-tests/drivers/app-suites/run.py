@@ -14,17 +14,18 @@ import sys
 import tempfile
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
+
+from excuses import EXCUSES, REPEATS
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
 CACHE = Path(os.environ.get("OX_CACHE", ROOT / ".cache")).resolve() / "app-suites"
 MIN_PASSED = {"kafka": 300, "hadoop": 180, "hbase": 40}
+TITLES = {"kafka": "Kafka 3.9.1", "hadoop": "Hadoop 3.4.1", "hbase": "HBase 2.6.4"}
 # A handshake, a request and a close.
 MIN_PACKETS = 3
-# How often a failed test is repeated on each server.
-REPEATS = 3
 TIMEOUT_SECONDS = 1200
 # The classes in which the artifact is expected to refuse a call.
 REFUSED = {"TestLeaderElectorService": "an in-JVM QuorumPeer"}
@@ -57,6 +58,7 @@ class Result:
 class Suite:
     application: str
     work: Path
+    failed_tests: list[str] = field(default_factory=list)
 
     def class_path(self, server: str) -> str:
         # Tests need the resources of the test jars, and Hadoop's need its own logging backend.
@@ -90,9 +92,10 @@ class Suite:
             results.append(Result("CRASHED", 0, selector, "*", f"incomplete run; see {log}", ""))
         return results
 
-    def count_passes(self, server: str, label: str, selector: str) -> int:
-        runs = (self.run_jvm(server, label, selector) for _ in range(REPEATS))
-        return sum(all(result.status == "SUCCESSFUL" for result in run) for run in runs)
+    def repeat(self, server: str, label: str, selector: str, count: int) -> list[Result]:
+        """Returns the failures in `count` further runs of a test."""
+        runs = (self.run_jvm(server, label, selector) for _ in range(count))
+        return [result for run in runs for result in run if result.status != "SUCCESSFUL"]
 
     def judge(self, label: str, result: Result) -> tuple[str, str]:
         """Returns the verdict and its reason. Only "error" fails the run."""
@@ -104,13 +107,23 @@ class Suite:
             return "skipped", result.reason
         if result.status == "CRASHED":
             return "error", result.reason
-        apache = self.count_passes("apache", label, result.selector)
-        on_apache = f"passes {apache} of {REPEATS} repeats on Apache"
         if label in REFUSED and f"oxkeeper: {REFUSED[label]} is not supported" in result.output:
-            return "failed", f"refused {REFUSED[label]}; {on_apache}"
-        oxkeeper = self.count_passes("oxkeeper", label, result.selector)
-        verdict = "error" if apache and not oxkeeper else "failed"
-        return verdict, f"{on_apache} and {oxkeeper} on Oxkeeper; {result.reason}"
+            return "failed", f"refused {REFUSED[label]}"
+        excuse = EXCUSES.get(f"{label}.{result.name}")
+        if not excuse or excuse.symptom not in result.output:
+            apache = self.repeat("apache", label, result.selector, 1)
+            return "error", f"{'fails' if apache else 'passes'} on Apache; {result.reason}"
+        if excuse.failures == excuse.runs:
+            failures = self.repeat("apache", label, result.selector, 1)
+            is_excused, rate = bool(failures), f"{'fails' if failures else 'passes'} on Apache"
+        else:
+            failures = self.repeat("oxkeeper", label, result.selector, REPEATS)
+            is_excused = len(failures) <= excuse.limit()
+            rate = f"{len(failures)} of {REPEATS} repeats failed, and {excuse.limit()} may"
+        for failure in failures:
+            if failure.status != "FAILED" or excuse.symptom not in failure.output:
+                return "error", f"a repeat failed differently: {failure.reason}"
+        return "failed" if is_excused else "error", f"{rate}; {excuse.cause}"
 
     def run_class(self, name: str) -> Counter[str]:
         label = name.rpartition(".")[2]
@@ -118,18 +131,25 @@ class Suite:
         for result in self.run_jvm("oxkeeper", label, name):
             verdict, reason = self.judge(label, result)
             counts[verdict] += 1
+            if verdict in ("failed", "error"):
+                self.failed_tests.append(f"`{label}.{result.name}`")
             if verdict != "passed":
                 print(f"  {verdict} {label}.{result.name}: {reason}", flush=True)
         print(f"{label}: {summary(counts)}", flush=True)
         return counts
 
-    def run(self, lanes: int) -> Counter[str]:
+    def run(self, lanes: int, results: Path) -> Counter[str]:
         javac = ["javac", "-Xlint:all,-classfile,-path", "-Werror", "-proc:none", "-d", "classes"]
         javac += ["-cp", self.class_path("oxkeeper"), *map(str, HERE.glob("*.java"))]
         subprocess.run(javac, cwd=self.work, check=True)
         classes = (HERE / f"{self.application}.txt").read_text().split()
         with ThreadPoolExecutor(lanes) as pool:
             counts: Counter[str] = sum(pool.map(self.run_class, classes), Counter())
+        cells = [f"`{self.application}`", TITLES[self.application], counts["passed"]]
+        cells += [len(self.failed_tests), counts["skipped"], ", ".join(sorted(self.failed_tests))]
+        row = results / "app-suites" / self.application
+        row.parent.mkdir(parents=True, exist_ok=True)
+        row.write_text(f"| {' | '.join(map(str, cells))} |\n")
         if counts["passed"] < MIN_PASSED[self.application]:
             print(f"  error {self.application}: fewer than {MIN_PASSED[self.application]} passed")
             counts["error"] += 1
@@ -166,6 +186,7 @@ def main() -> int:
     parser.add_argument("work", type=Path, help="a new directory for the logs")
     parser.add_argument("--app", choices=list(MIN_PASSED), help="run only this application")
     parser.add_argument("--lanes", type=int, default=2, help="the number of concurrent JVMs")
+    parser.add_argument("--results", type=Path, help="the directory for the rows of docs.sh")
     arguments = parser.parse_args()
     work = arguments.work.resolve()
     if not arguments.binary.is_file():
@@ -175,12 +196,12 @@ def main() -> int:
     counts: Counter[str] = Counter()
     for application in [arguments.app] if arguments.app else MIN_PASSED:
         if reason := missing_prerequisite(application):
-            print(f"skipped {application}: {reason}")
+            print(f"{application} ... skipped: {reason}")
             counts["skipped"] += 1
             continue
         if not work.exists():
             build_artifacts(arguments.binary, work)
-        counts += Suite(application, work).run(arguments.lanes)
+        counts += Suite(application, work).run(arguments.lanes, arguments.results or work)
     print(summary(counts))
     return 1 if counts["error"] or not counts["passed"] else 0
 

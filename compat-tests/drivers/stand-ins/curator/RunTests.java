@@ -3,11 +3,13 @@ import static org.junit.platform.engine.discovery.DiscoverySelectors.selectClass
 import java.io.PrintStream;
 import java.nio.file.Paths;
 import java.util.Collections;
+import org.junit.platform.engine.Filter;
 import org.junit.platform.engine.FilterResult;
 import org.junit.platform.engine.TestExecutionResult;
 import org.junit.platform.engine.discovery.ClassNameFilter;
 import org.junit.platform.engine.support.descriptor.MethodSource;
 import org.junit.platform.launcher.LauncherDiscoveryRequest;
+import org.junit.platform.launcher.PostDiscoveryFilter;
 import org.junit.platform.launcher.TestExecutionListener;
 import org.junit.platform.launcher.TestIdentifier;
 import org.junit.platform.launcher.core.LauncherDiscoveryRequestBuilder;
@@ -15,7 +17,8 @@ import org.junit.platform.launcher.core.LauncherFactory;
 
 /**
  * Runs the tests of a jar, and writes of each "ok NAME", "FAILED NAME: why" or "skipped NAME: why" into a
- * file. Arguments: the jar, the file, which part of the classes, and of how many parts.
+ * file. Arguments: the jar, the file, and then either which part of the classes and of how many parts, or
+ * one name of the form Class or Class.method.
  */
 public final class RunTests implements TestExecutionListener {
     private final PrintStream outcomes;
@@ -27,12 +30,19 @@ public final class RunTests implements TestExecutionListener {
     public static void main(String[] arguments) throws Exception {
         LauncherDiscoveryRequest request = LauncherDiscoveryRequestBuilder.request()
             .selectors(selectClasspathRoots(Collections.singleton(Paths.get(arguments[0]))))
-            .filters(part(Integer.parseInt(arguments[2]), Integer.parseInt(arguments[3])))
+            .filters(arguments.length == 3 ? named(arguments[2].split("[. ]"))
+                : new Filter<?>[] {part(Integer.parseInt(arguments[2]), Integer.parseInt(arguments[3]))})
             .build();
         PrintStream outcomes = new PrintStream(arguments[1]);
         LauncherFactory.create().execute(request, new RunTests(outcomes));
         // Some of them leave threads.
         System.exit(0);
+    }
+
+    private static Filter<?>[] named(String[] names) {
+        PostDiscoveryFilter method = test ->
+            FilterResult.includedIf(names.length == 1 || test.getLegacyReportingName().startsWith(names[1] + "("));
+        return new Filter<?>[] {ClassNameFilter.includeClassNamePatterns(".*\\." + names[0]), method};
     }
 
     private static ClassNameFilter part(int part, int parts) {

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use compat_tests::cache;
+use compat_tests::comparison::results_dir;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::print_line;
 
@@ -100,9 +100,7 @@ impl StepReporter {
 }
 
 fn create_results_dir(name: &str) -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR");
-    let target = target.map_or_else(|| cache::repository_root().join("target"), PathBuf::from);
-    let dir = target.join("compat-results").join(name);
+    let dir = results_dir().join(name);
     fs::create_dir_all(&dir).expect("create the results directory");
     dir
 }

@@ -42,7 +42,7 @@ impl ClientLibrary {
                 version,
                 from,
                 passing: STEP_COUNT,
-                races: &[],
+                excuses: &[],
             },
             quick: false,
             program: Box::new(program),

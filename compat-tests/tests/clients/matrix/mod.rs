@@ -1,8 +1,8 @@
 //! Runs the same steps with old and new clients in several languages, against Oxkeeper and Apache
 //! ZooKeeper.
 //!
-//! Each client has a driver that performs `QUORUM_SASL_KEYS` and prints the results; see `driver_steps.rs`. A step
-//! that also fails on Apache is listed, but does not count as a failure. By default only the newest
+//! Each client has a driver that performs `QUORUM_SASL_KEYS` and prints the results; see `driver_steps.rs`.
+//! By default only the newest
 //! clients of three languages run, and only against Oxkeeper; `OX_MATRIX=full` runs everything.
 
 mod clients;
@@ -43,6 +43,8 @@ fn run_case(client: &ClientLibrary, is_full_run: bool) -> Result<(), SkipReason>
     let reference = is_full_run
         .then(|| run_all_steps(&program, ServerKind::reference(), &reference))
         .transpose()?;
-    check_results(client.subject, &here, reference.as_ref());
+    check_results(client.subject, &here, reference.as_ref(), |step| {
+        unreachable!("{step} has no excuse")
+    });
     Ok(())
 }

@@ -1,11 +1,12 @@
-//! Runs the test suites of client libraries against Oxkeeper and Apache ZooKeeper.
+//! Runs the test suites of client libraries, and some of Apache's own tests, against both servers.
 //!
 //! The suites are unmodified. They start servers as `java ... QuorumPeerMain zoo.cfg`, so a `java`
-//! stub is put first in PATH to test Oxkeeper. Every test that passes on Apache must pass on
-//! Oxkeeper.
+//! stub is put first in PATH to test Oxkeeper. Every test must pass on Oxkeeper, unless `excuses.rs`
+//! covers its failure.
 //!
 //! They are slow and need extra downloads, so they run only with `OX_PEERS=full`.
 
+mod excuses;
 mod suites;
 
 use std::fs;
@@ -33,7 +34,7 @@ fn run_case(suite: &ClientTestSuite) -> Result<(), SkipReason> {
     let run = |kind: ServerKind| {
         let home = home.path().join(kind.to_string());
         fs::create_dir(&home).expect("create the directory");
-        (suite.run)(kind, &home)
+        (suite.run)(kind, &home, None)
     };
     let (here, reference) = if suite.waits {
         thread::scope(|scope| {
@@ -47,6 +48,9 @@ fn run_case(suite: &ClientTestSuite) -> Result<(), SkipReason> {
         )
     };
     let reference = reference.expect("the suite does not panic")?;
-    check_results(suite.subject, &here?, Some(&reference));
+    check_results(suite.subject, &here?, Some(&reference), |test| {
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        (suite.run)(ServerKind::under_test(), home.path(), Some(test)).expect("repeat the test")
+    });
     Ok(())
 }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use compat_tests::apache::ApacheVersion;
-use compat_tests::comparison::{FlakyTest, SuiteInfo, TestOutcome, TestOutcomes};
+use compat_tests::comparison::{SuiteInfo, TestOutcome, TestOutcomes};
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{command_with_timeout, compile_java_sources, driver_source_path};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
@@ -17,6 +17,8 @@ use compat_tests::suite::SkipReason;
 use compat_tests::{cache, jvm};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
+
+use super::excuses::EXCUSES;
 
 /// The timeout for a suite.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -29,103 +31,9 @@ pub(crate) struct ClientTestSuite {
     /// implementations concurrently.
     pub(crate) waits: bool,
     /// Runs the suite against a server implementation, and writes its output to the directory.
-    pub(crate) run: fn(ServerKind, &Path) -> Result<TestOutcomes, SkipReason>,
+    /// Given the name of a test, it may omit the others.
+    pub(crate) run: fn(ServerKind, &Path, Option<&str>) -> Result<TestOutcomes, SkipReason>,
 }
-
-/// The explanation of a race condition that makes a kazoo test flaky. The test failed in 0 of 200
-/// runs when the server's rejection was delayed by 20 ms. It failed in 54 of 60 runs against Apache
-/// ZooKeeper when `start()` was delayed by 30 ms.
-const KAZOO_START_RACE: &str = "kazoo's start() wakes up on connection and then rechecks the state, and the rejection may \
- arrive in between: 23 of 340 runs under load on Oxkeeper, 11 of 340 on Apache";
-
-/// The explanation of a flaky test of Curator's leader latch.
-const LATCH_RESET_RACE: &str = "the test resets two latches: one deletes its znode, while the other first releases \
- leadership on a new thread. With a faster server, the second becomes leader earlier and \
- then releases the leadership that the test expects: 2 of 24 runs under load on Oxkeeper, 0 \
- of 18 on Apache";
-
-/// The explanation of the flaky tests of Curator's ensemble tracker. `testNewMembers` checks the same
-/// update, and is not excused.
-const ENSEMBLE_TRACKER_RACE: &str = "the test reads the new configuration, and expects Curator's background read to have \
- updated the connect string by then. It follows within 0.1 s: late in 14 of 32 runs under load \
- on Oxkeeper, 0 of 8 on Apache, which responds later";
-
-/// Tests whose results depend on timing.
-const FLAKY_TESTS: &[FlakyTest] = &[
-    FlakyTest {
-        test: "kazoo/tests/test_sasl.py::TestSASLDigestAuthentication::test_invalid_sasl_auth",
-        message: "KazooTimeoutError",
-        why: KAZOO_START_RACE,
-    },
-    FlakyTest {
-        test: "kazoo/tests/test_sasl.py::TestLegacySASLDigestAuthentication::test_invalid_sasl_auth",
-        message: "KazooTimeoutError",
-        why: KAZOO_START_RACE,
-    },
-    FlakyTest {
-        test: "TestPersistentEphemeralNode.testRecreatesNodeWhenSessionReconnectsMultipleTimes",
-        message: "node should exist: /test/foo",
-        why: "the test mistakes a late Curator write for the znode's deletion and checks twice, \
-         and the session may end in between: 2 of 231 runs on Oxkeeper, 7 of 154 on a \
-         one-member Apache ensemble, 0 of 335 on standalone Apache, where reads wait for all \
-         earlier writes",
-    },
-    FlakyTest {
-        test: "TestSharedCount.testMultiClients",
-        message: "expected: <[",
-        why: "the test reads a znode to flush the connection event before adding its listener, \
-         but the response may overtake the event on its separate thread, so one extra value \
-         is delivered: 20 of 54 runs on Oxkeeper, 0 of 39 on Apache, which responds later",
-    },
-    FlakyTest {
-        test: "TestSharedCount.testDisconnectReconnectEventDoesNotFireValueWatcher",
-        message: "expected: <2> but was: <1>",
-        why: "the test counts events that arrive on a different thread than the response it \
-         waits for: 2 of 8 runs on Oxkeeper, 1 of 8 on Apache",
-    },
-    FlakyTest {
-        test: "TestLeaderLatch.testResettingOfLeadershipAfterConcurrentLeadershipChange",
-        message: "expected: <true> but was: <false>",
-        why: LATCH_RESET_RACE,
-    },
-    FlakyTest {
-        test: "TestLeaderLatch.testResettingOfLeadershipAfterConcurrentLeadershipChange",
-        message: "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
-        why: LATCH_RESET_RACE,
-    },
-    FlakyTest {
-        test: "TestLeaderLatch.testCallbackNotifyLeader",
-        message: "expected: <16> but was: <17>",
-        why: "the test reads a counter before its executor has run the last callback: 2 of 16 runs \
-         on Oxkeeper, 2 of 8 on Apache",
-    },
-    FlakyTest {
-        test: "TestReconfiguration.testAdd",
-        message: "> but was: <127.0.0.1:",
-        why: ENSEMBLE_TRACKER_RACE,
-    },
-    FlakyTest {
-        test: "TestReconfiguration.testAddAndRemove",
-        message: "> but was: <127.0.0.1:",
-        why: ENSEMBLE_TRACKER_RACE,
-    },
-    FlakyTest {
-        test: "TestReconfiguration.testAddAsync",
-        message: "> but was: <127.0.0.1:",
-        why: ENSEMBLE_TRACKER_RACE,
-    },
-    FlakyTest {
-        test: "TestReconfiguration.testRemoveWithChroot",
-        message: "/pretty-long-chroot> but was: <127.0.0.1:",
-        why: ENSEMBLE_TRACKER_RACE,
-    },
-    FlakyTest {
-        test: "TestIntegration_DNSHostProviderReconnect",
-        message: "zk: connection closed",
-        why: "the test kills its server and sends a write at once, which fails if the client has \
-         not noticed the disconnect yet: 1 of 22 runs on Oxkeeper, 2 of 5 on Apache",
-    },
-];
 
 pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
     let suite = |name, version, from, passing, waits, run| ClientTestSuite {
@@ -135,12 +43,20 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             version,
             from,
             passing,
-            races: FLAKY_TESTS,
+            excuses: EXCUSES,
         },
         waits,
         run,
     };
     vec![
+        suite(
+            "Apache's reconfiguration tests",
+            "3.10.0",
+            "Maven Central",
+            18,
+            false,
+            run_apache_suite,
+        ),
         suite("kazoo", "2.11.0", "PyPI", 485, false, run_kazoo_suite),
         suite(
             "Curator's recipes",
@@ -148,7 +64,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "Maven Central",
             280,
             true,
-            |kind, dir| run_curator_suite("recipes", kind, dir),
+            |kind, dir, only| run_curator_suite("recipes", kind, dir, only),
         ),
         suite(
             "Curator's framework",
@@ -156,7 +72,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "Maven Central",
             255,
             true,
-            |kind, dir| run_curator_suite("framework", kind, dir),
+            |kind, dir, only| run_curator_suite("framework", kind, dir, only),
         ),
         suite(
             "go-zookeeper/zk",
@@ -172,7 +88,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "crates.io",
             49,
             false,
-            run_zookeeper_client_suite,
+            |kind, dir, _| run_zookeeper_client_suite(kind, dir),
         ),
         suite(
             "tokio-zookeeper",
@@ -180,7 +96,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "crates.io",
             7,
             false,
-            run_tokio_zookeeper_suite,
+            |kind, dir, _| run_tokio_zookeeper_suite(kind, dir),
         ),
         suite(
             "zookeeper-async",
@@ -188,7 +104,7 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "crates.io",
             23,
             false,
-            run_zookeeper_async_suite,
+            |kind, dir, _| run_zookeeper_async_suite(kind, dir),
         ),
         suite(
             "zookeeper",
@@ -196,19 +112,24 @@ pub(crate) fn all_suites() -> Vec<ClientTestSuite> {
             "crates.io",
             21,
             false,
-            run_zookeeper_crate_suite,
+            |kind, dir, _| run_zookeeper_crate_suite(kind, dir),
         ),
     ]
 }
 
 /// Runs `kazoo/tests` from kazoo's source package, on ensembles of three servers.
-fn run_kazoo_suite(kind: ServerKind, work_dir: &Path) -> Result<TestOutcomes, SkipReason> {
+fn run_kazoo_suite(
+    kind: ServerKind,
+    work_dir: &Path,
+    only: Option<&str>,
+) -> Result<TestOutcomes, SkipReason> {
     let dir = cache::client_suite_dir("kazoo")?;
     let outcomes = work_dir.join("outcomes");
     let mut pytest = command_with_timeout(WAIT_TIMEOUT, dir.join("venv/bin/python"));
     pytest.current_dir(dir.join("kazoo-2.11.0"));
     pytest.args(["-m", "pytest", "-q", "-p", "outcomes"]);
-    pytest.args(["-p", "no:cacheprovider", "--timeout", "180", "kazoo/tests"]);
+    pytest.args(["-p", "no:cacheprovider", "--timeout", "180"]);
+    pytest.arg(only.unwrap_or("kazoo/tests"));
     pytest.env("PYTHONPATH", driver_source_path("python"));
     pytest.env("PYTHONDONTWRITEBYTECODE", "1");
     pytest.env("OUTCOMES", &outcomes);
@@ -237,6 +158,7 @@ fn run_curator_suite(
     module: &str,
     kind: ServerKind,
     work_dir: &Path,
+    only: Option<&str>,
 ) -> Result<TestOutcomes, SkipReason> {
     let dir = cache::client_suite_dir("curator")?;
     let jars = format!("{}/*", dir.display());
@@ -245,17 +167,18 @@ fn run_curator_suite(
     let sources =
         sources.map(|name| driver_source_path("stand-ins/curator").join(format!("{name}.java")));
     let class_path = compile_java_sources(work_dir, &jars, &sources)?;
+    if let Some(test) = only {
+        return run_junit(&class_path, &tests, &[test], kind, &work_dir.join(test));
+    }
     let run = |part: usize| {
-        let work_dir = work_dir.join(part.to_string());
-        fs::create_dir(&work_dir).expect("create the directory");
-        let outcomes = work_dir.join("outcomes");
-        let mut java = command_with_timeout(WAIT_TIMEOUT, system_java_path()?);
-        java.args(["-Xmx512m", "-cp", &class_path, "RunTests"]);
-        java.arg(&tests).arg(&outcomes);
-        java.args([part, CURATOR_PROCESSES].map(|number| number.to_string()));
-        run_suite(java, kind, &work_dir)?;
-        let text = fs::read_to_string(&outcomes).expect("read the file");
-        Ok(text.lines().filter_map(TestOutcome::parse_line).collect())
+        let [part, parts] = [part, CURATOR_PROCESSES].map(|number| number.to_string());
+        run_junit(
+            &class_path,
+            &tests,
+            &[&part, &parts],
+            kind,
+            &work_dir.join(&part),
+        )
     };
     thread::scope(|scope| {
         let parts = (0..CURATOR_PROCESSES).map(|part| scope.spawn(move || run(part)));
@@ -269,6 +192,60 @@ fn run_curator_suite(
     })
 }
 
+/// Apache's tests of reconfiguration and its recovery that start each member from a `zoo.cfg`.
+const APACHE_TEST_CLASSES: [&str; 5] = [
+    "ReconfigBackupTest",
+    "ReconfigLegacyTest",
+    "ReconfigRecoveryTest",
+    "ReconfigRollingRestartCompatibilityTest",
+    "StandaloneDisabledTest",
+];
+
+/// Runs Apache's own tests, replacing the class that embeds a member with one that starts a process.
+fn run_apache_suite(
+    kind: ServerKind,
+    work_dir: &Path,
+    only: Option<&str>,
+) -> Result<TestOutcomes, SkipReason> {
+    let dir = cache::client_suite_dir("apache")?;
+    let server_jars = cache::server_jars(ApacheVersion::V3_10_0)?;
+    let jars = format!("{}/*:{server_jars}", dir.display());
+    let tests = dir.join("zookeeper-3.10.0-tests.jar");
+    let sources = [
+        "apache/ExternalPeer",
+        "apache/TestQPMain",
+        "curator/RunTests",
+    ];
+    let sources = sources.map(|name| driver_source_path(&format!("stand-ins/{name}.java")));
+    let class_path = compile_java_sources(work_dir, &jars, &sources)?;
+    let mut outcomes = TestOutcomes::new();
+    // Each class needs its own JVM, because it leaves settings in static fields.
+    for name in only.map_or(APACHE_TEST_CLASSES.to_vec(), |test| vec![test]) {
+        let work_dir = work_dir.join(name);
+        outcomes.extend(run_junit(&class_path, &tests, &[name], kind, &work_dir)?);
+    }
+    Ok(outcomes)
+}
+
+/// Runs the tests of a jar in a new directory. `selection` has the last arguments of `RunTests`.
+fn run_junit(
+    class_path: &str,
+    jar: &Path,
+    selection: &[&str],
+    kind: ServerKind,
+    work_dir: &Path,
+) -> Result<TestOutcomes, SkipReason> {
+    fs::create_dir(work_dir).expect("create the directory");
+    let outcomes = work_dir.join("outcomes");
+    let mut java = command_with_timeout(WAIT_TIMEOUT, system_java_path()?);
+    java.arg(format!("-Dbuild.test.dir={}", work_dir.display()));
+    java.args(["-Xmx512m", "-cp", class_path, "RunTests"]);
+    java.arg(jar).arg(&outcomes).args(selection);
+    run_suite(java, kind, work_dir)?;
+    let text = fs::read_to_string(&outcomes).expect("read the file");
+    Ok(text.lines().filter_map(TestOutcome::parse_line).collect())
+}
+
 /// Returns the system's `java`, bypassing the stubs in a suite's PATH.
 fn system_java_path() -> Result<PathBuf, SkipReason> {
     cache::require_command("java")?;
@@ -278,12 +255,17 @@ fn system_java_path() -> Result<PathBuf, SkipReason> {
 }
 
 /// Runs the tests of the module `go-zookeeper/zk`.
-fn run_go_zk_suite(kind: ServerKind, work_dir: &Path) -> Result<TestOutcomes, SkipReason> {
+fn run_go_zk_suite(
+    kind: ServerKind,
+    work_dir: &Path,
+    only: Option<&str>,
+) -> Result<TestOutcomes, SkipReason> {
     let dir = cache::client_suite_dir("go")?;
     cache::require_command("go")?;
     let mut go = command_with_timeout(WAIT_TIMEOUT, "go");
     go.current_dir(dir).env("GOPROXY", "off");
     go.args(["test", "-json", "-count=1", "-timeout=25m", "-vet=off", "."]);
+    go.args(only.map(|test| format!("-run=^{test}$")));
     // The suite starts `zkServer.sh` from this directory.
     go.env("ZOOKEEPER_BIN_PATH", driver_source_path("stand-ins"));
     // Without this version, some tests are skipped.

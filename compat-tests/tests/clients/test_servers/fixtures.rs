@@ -25,7 +25,7 @@ pub(crate) fn sources_pass_checkstyle() -> Result<(), SkipReason> {
         .arg(tools_dir("checkstyle")?.join("*"))
         .args(["com.puppycrawl.tools.checkstyle.Main", "-c"])
         .args(["java/checkstyle.xml", "java"].map(library_source_path))
-        .args(["app-suites", "degraded"].map(driver_source_path));
+        .args(["app-suites", "degraded", "stand-ins/apache"].map(driver_source_path));
     assert_succeeds(&mut java);
     Ok(())
 }

@@ -1,0 +1,142 @@
+//! The tolerated failures of upstream tests. An entry with several tests has their combined rate.
+
+use compat_tests::excuses::Excuse;
+use compat_tests::excuses::ExcuseKind::{AlwaysFails, Race};
+
+/// `testNewMembers` checks the same update, and is not excused.
+const ENSEMBLE_TRACKER_RACE: &str = "the test reads the new configuration, and expects Curator's \
+    background read to have updated the connect string by then. It follows within 0.1 s";
+
+pub(super) const EXCUSES: &[Excuse] = &[
+    // Apache: 11 of 340, and 54 of 60 when `start()` is delayed by 30 ms. None of 200 runs failed
+    // when the rejection was delayed by 20 ms.
+    Excuse {
+        tests: &[
+            "kazoo/tests/test_sasl.py::TestSASLDigestAuthentication::test_invalid_sasl_auth",
+            "kazoo/tests/test_sasl.py::TestLegacySASLDigestAuthentication::test_invalid_sasl_auth",
+        ],
+        cause: "kazoo's start() wakes up on connection and then rechecks the state, and the \
+                rejection may arrive in between",
+        kind: Race {
+            messages: &["KazooTimeoutError"],
+            failures: 23,
+            runs: 340,
+        },
+    },
+    // Apache: 7 of 154 as a one-member ensemble, and 0 of 335 standalone, where reads wait for all
+    // earlier writes.
+    Excuse {
+        tests: &["TestPersistentEphemeralNode.testRecreatesNodeWhenSessionReconnectsMultipleTimes"],
+        cause: "the test mistakes a late Curator write for the znode's deletion and checks \
+                twice, and the session may end in between",
+        kind: Race {
+            messages: &["node should exist: /test/foo"],
+            failures: 2,
+            runs: 231,
+        },
+    },
+    // Apache, which responds later: 0 of 39.
+    Excuse {
+        tests: &["TestSharedCount.testMultiClients"],
+        cause: "the test reads a znode to flush the connection event before adding its listener, \
+                but the response may overtake the event, so one extra value is delivered",
+        kind: Race {
+            messages: &["expected: <["],
+            failures: 20,
+            runs: 54,
+        },
+    },
+    // Apache: 1 of 8.
+    Excuse {
+        tests: &["TestSharedCount.testDisconnectReconnectEventDoesNotFireValueWatcher"],
+        cause: "the test counts events that arrive on a different thread than the response it \
+                waits for",
+        kind: Race {
+            messages: &["expected: <2> but was: <1>"],
+            failures: 2,
+            runs: 8,
+        },
+    },
+    // Apache: 0 of 18.
+    Excuse {
+        tests: &["TestLeaderLatch.testResettingOfLeadershipAfterConcurrentLeadershipChange"],
+        cause: "the test resets two latches: one deletes its znode, while the other first \
+                releases leadership on a new thread. With a faster server, the second becomes \
+                leader earlier and then releases the leadership that the test expects",
+        kind: Race {
+            messages: &[
+                "expected: <true> but was: <false>",
+                "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
+            ],
+            failures: 2,
+            runs: 24,
+        },
+    },
+    // Apache: 2 of 8.
+    Excuse {
+        tests: &["TestLeaderLatch.testCallbackNotifyLeader"],
+        cause: "the test reads a counter before its executor has run the last callback",
+        kind: Race {
+            messages: &["expected: <16> but was: <17>"],
+            failures: 2,
+            runs: 16,
+        },
+    },
+    // Apache, which responds later: 0 of 8. Both rates include the next test.
+    Excuse {
+        tests: &[
+            "TestReconfiguration.testAdd",
+            "TestReconfiguration.testAddAndRemove",
+            "TestReconfiguration.testAddAsync",
+        ],
+        cause: ENSEMBLE_TRACKER_RACE,
+        kind: Race {
+            messages: &["> but was: <127.0.0.1:"],
+            failures: 14,
+            runs: 32,
+        },
+    },
+    Excuse {
+        tests: &["TestReconfiguration.testRemoveWithChroot"],
+        cause: ENSEMBLE_TRACKER_RACE,
+        kind: Race {
+            messages: &["/pretty-long-chroot> but was: <127.0.0.1:"],
+            failures: 14,
+            runs: 32,
+        },
+    },
+    // Apache: 2 of 5.
+    Excuse {
+        tests: &["TestIntegration_DNSHostProviderReconnect"],
+        cause: "the test kills its server and sends a write at once, which fails if the client \
+                has not noticed the disconnect yet",
+        kind: Race {
+            messages: &["zk: connection closed"],
+            failures: 1,
+            runs: 22,
+        },
+    },
+    Excuse {
+        tests: &[
+            "TestLeaderSelectorEdges.createProtectedNodeInBackgroundTest",
+            "TestLeaderSelectorEdges.createProtectedNodeInBackgroundTestNoRetry",
+            "TestLeaderSelectorEdges.flappingTest",
+        ],
+        cause: "the test loads its own Java class into the server",
+        kind: AlwaysFails,
+    },
+    Excuse {
+        tests: &[
+            "test_zookeeper_old_server::case_1_version_3_3",
+            "test_zookeeper_old_server::case_2_version_3_4",
+        ],
+        cause: "the test needs ZooKeeper 3.3 or 3.4",
+        kind: AlwaysFails,
+    },
+    Excuse {
+        tests: &["ReconfigBackupTest.testBackupStatic"],
+        cause: "the test compares zoo.cfg.bak with the file that it wrote, to which the harness \
+                must add reconfigEnabled",
+        kind: AlwaysFails,
+    },
+];
