@@ -39,6 +39,45 @@ jobs:
           name: fuzz-regressions
           path: crates/verification/ox-fuzz/regressions
 
+  mutants:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container: rust:1.95-bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make mutants
+
+  degraded:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    container:
+      image: rust:1.95-bookworm
+      # The tests create namespaces and mounts, and need an init process that reaps orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make set-up-ci
+      - uses: ./.github/actions/tools
+      - run: make compat-degraded
+
+  soak:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    container:
+      image: rust:1.95-bookworm
+      # The tests create namespaces and mounts, and need an init process that reaps orphans.
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: make set-up-ci
+      - run: make soak
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
