@@ -128,20 +128,24 @@ FULL := OX_KILL9_ROUNDS=200 OX_FAILOVERS=50 OX_MIXED=full OX_TLS=full OX_ROLLING
 # Suites whose full-length form needs downloads beyond `make fetch`.
 FETCHED_APART := collectors matrix peers
 
+# The rows that the suites write for the tables of the manual.
+RESULTS := $(or $(OX_RESULTS),$(TARGET)/compat-results)
+
 # PART=slips is the released name of the suite operator_errors.
 override PART := $(PART:slips=operator_errors)
 
 .PHONY: compat
 compat: test-programs $(if $(filter-out memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
 compat: ## run the full compatibility tests; PART=<suite> selects one suite
-	rm -rf $(TARGET)/compat-results$(PART:%=/%)
+	rm -rf $(RESULTS)$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
 	$(FULL) OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) \
 	    $(RUN_SUITES) $(if $(PART),--suite $(PART),--tier test,full)
 
 .PHONY: compat-docs
-compat-docs: ## write the client results of `make compat` to docs/reference/compatibility.md
-	compat-tests/docs.sh $(TARGET)/compat-results docs/reference/compatibility.md
+compat-docs: ## write the last results of the client and application suites to the manual
+	compat-tests/docs.sh $(RESULTS) docs/reference/compatibility.md
+	compat-tests/docs.sh $(RESULTS) docs/getting-started/applications.md
 
 .PHONY: compat-sequences
 compat-sequences: SEEDS := 300
@@ -151,8 +155,8 @@ compat-sequences: test-programs fetch ## run random operator actions on real ser
 
 # The commits of 0.1, 0.2 and 0.3, from which a running ensemble can be upgraded, and to which it can be rolled back.
 RELEASES := 6a9a9e0 5027a2d 0f49a94c
-# The packages and the chart are upgraded from 0.1, whose chart has a static configuration.
-PREVIOUS := 6a9a9e0
+# The packages and the chart are upgraded from this release.
+PREVIOUS := $(lastword $(RELEASES))
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
 
 $(sort $(RELEASED_BINS) $(TARGET)/oxkeeper-$(PREVIOUS)): $(TARGET)/oxkeeper-%:
@@ -175,7 +179,7 @@ compat-apps: export OX_APPS := $(or $(APP),yes)
 compat-apps: export APACHE := $(or $(APACHE),3.9.5)
 compat-apps: test-programs ## run real applications on Oxkeeper and Apache ensembles (about an hour); APP=hbase selects one
 	compat-tests/fetch.sh apps
-	trap 'compat-tests/docs.sh $(TARGET)/compat-results' EXIT; \
+	trap 'compat-tests/docs.sh $(RESULTS)' EXIT; \
 	    $(RUN_SUITES) --suite apps
 
 .PHONY: compat-failover
@@ -257,7 +261,7 @@ fuzz: ## fuzz the parsers; FUZZ_SECONDS=60 per target, FUZZ_SEED=1
 MUTANTS := $(TARGET)/mutants
 
 .PHONY: mutants
-mutants: ## check that the simulator finds each planted bug; ONLY=M01 selects one
+mutants: ## check that the simulator or a named crate test finds each planted bug; ONLY=M01 selects one
 	rm -rf $(MUTANTS)/source
 	mkdir -p $(MUTANTS)
 	crates/verification/ox-mutant/plant.sh $(MUTANTS)/source
@@ -288,7 +292,7 @@ BENCH_FLAGS = --jars $(or $(OX_CACHE),.cache)/jars-3.10.0 --curator-jars $(or $(
 BENCH_PACKAGES := --locked -p oxkeeper -p ox-bench
 
 .PHONY: bench
-bench: ## compare with Apache ZooKeeper and check for regressions (about 15 minutes); ONLY=clients,tls, BASELINE=<binary>, AGAINST=apache,floor
+bench: ## compare with Apache ZooKeeper and check for regressions (about 30 minutes); ONLY=clients,tls, BASELINE=<binary>, AGAINST=tuned,floor
 	compat-tests/fetch.sh failover
 	cargo build --release $(BENCH_PACKAGES)
 	$(TARGET)/release/ox-bench --server $(RELEASE) $(BENCH_FLAGS)

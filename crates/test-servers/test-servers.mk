@@ -17,4 +17,4 @@ compat-app-suites: $(if $(BINARY),,test-programs) ## run Kafka's, Hadoop's and H
 	compat-tests/fetch.sh app-suites
 	rm -rf $(TARGET)/app-suites
 	compat-tests/drivers/app-suites/run.py $(or $(BINARY),$(TARGET)/debug/oxkeeper) $(TARGET)/app-suites \
-	    $(APP:%=--app %) $(OX_LANES:%=--lanes %)
+	    --results $(RESULTS) $(APP:%=--app %) $(OX_LANES:%=--lanes %)

@@ -37,7 +37,7 @@ touch /etc/confluent/docker/bash-config
 # A file that is mounted at this link lands on its target, and needs zookeeper-server-start.
 ln -s /conf/confluent/zoo.cfg /etc/kafka/zookeeper.properties
 # The official image has its version in the path, and so have health checks that were written for it.
-for version in 3.5.{5..10} 3.6.{1..4} 3.7.{0..2} 3.8.{0..6} 3.9.{0..7} 3.10.0; do
+for version in 3.5.{5..10} 3.6.{1..4} 3.7.{0..2} 3.8.{0..7} 3.9.{0..7} 3.10.0; do
     ln -s /opt/zookeeper "/apache-zookeeper-$version-bin"
 done
 for tool in java keytool jps jcmd jstack; do

@@ -7,7 +7,7 @@ KUBERNETES_BIN := $(QUICK)
 KUBERNETES_PREVIOUS_BIN := $(TARGET)/oxkeeper-$(PREVIOUS)
 
 .PHONY: compat-kubernetes
-compat-kubernetes: ## test the Helm chart on a single-node Kubernetes cluster (needs root; installs containerd); ONLY=scaling, JOBS=3
+compat-kubernetes: ## test the Helm chart on a single-node Kubernetes cluster (needs root; installs containerd); ONLY=scaling, JOBS=3, PREVIOUS=<commit>
 compat-kubernetes: $(if $(filter $(QUICK),$(KUBERNETES_BIN)),quick) $(KUBERNETES_PREVIOUS_BIN)
 	compat-tests/fetch.sh kubernetes
 	docker/kubernetes/run.sh --binary $(KUBERNETES_BIN) --previous-binary $(KUBERNETES_PREVIOUS_BIN) \

@@ -169,7 +169,7 @@ def upgrade_and_rollback(release, workload):
 
 
 def partial_rollback(release, workload):
-    """Rolls back all pods but pod 0, which must then follow a leader that has a static configuration."""
+    """Rolls back all pods but pod 0, which must then follow a leader of the previous release."""
     release.install(replicaCount=3)
     workload.start(release)
     pods = release.upgrade(image={"tag": "previous"}, updateStrategy={"rollingUpdate": {"partition": 1}})
@@ -178,22 +178,24 @@ def partial_rollback(release, workload):
 
 
 def upgrade_single_replica(release, workload):
-    """Upgrades a standalone server, rolls back, upgrades again, and scales."""
-    release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous")
+    """Upgrades a single server, rolls back, upgrades again, and scales."""
+    (pod,) = release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous")
     workload.start(release)
     release.upgrade(image={"tag": "current"})
     workload.await_progress()
     release.helm("rollback", 1)
     release.await_ready()
     workload.await_progress()
-    expect_refusal("scale afterwards", lambda: release.upgrade(image={"tag": "current"}, replicaCount=3))
+    # Only pods of 0.1 declare this port. They cannot add newer pods.
+    if any(port["name"] == "scaling" for port in pod["spec"]["containers"][0]["ports"]):
+        expect_refusal("scale afterwards", lambda: release.upgrade(image={"tag": "current"}, replicaCount=3))
     release.upgrade(image={"tag": "current"})
     release.scale(3)
     await_members(release, 3)
 
 
 def upgrade_without_persistence(release, workload):
-    """Each new pod starts empty, next to servers that have a static configuration."""
+    """Each new pod starts empty, next to servers of the previous release."""
     release.install(PREVIOUS_SOURCE / "docker/chart", tag="previous", replicaCount=3, persistence={"enabled": False})
     workload.start(release)
     release.upgrade(image={"tag": "current"})
@@ -718,8 +720,10 @@ def main():
     parser.add_argument("--logs", type=Path, required=True, help="where to keep the pods' logs")
     parser.add_argument("--jobs", type=int, default=1, help="the number of concurrent scenarios")
     parser.add_argument("--skip", metavar="REASON", help="report the scenarios as skipped")
-    parser.add_argument("only", nargs="*", help=f"any of {', '.join(names)}")
+    parser.add_argument("only", nargs="*", help=f"upgrades, or any of {', '.join(names)}")
     arguments = parser.parse_args()
+    if arguments.only == ["upgrades"]:
+        arguments.only = [scenario.__name__ for scenario in WITH_PREVIOUS_RELEASE]
     if unknown := set(arguments.only) - set(names):
         parser.error(f"unknown scenario {', '.join(unknown)}; choose from {', '.join(names)}")
     selected = [scenario for scenario in SCENARIOS if scenario.__name__ in (arguments.only or names)]

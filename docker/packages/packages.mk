@@ -53,7 +53,7 @@ $(PREVIOUS_DIST):
 	docker/packages/previous.sh $(PREVIOUS) $@ $(PREVIOUS_BINARY)
 
 .PHONY: compat-packages
-compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## test package installation, removal and upgrade from 0.1 (needs root)
+compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## test package installation, removal and upgrade from the previous release (needs root); PREVIOUS=<commit>
 	compat-tests/fetch.sh packages
 	OX_BUDGET_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \
 	    OX_DIST=$(DIST) OX_PREVIOUS_DIST=$(PREVIOUS_DIST) OXKEEPER_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \

@@ -24,6 +24,10 @@ compat-release: test-programs dist-test-servers dist-crates dist-sbom ## test th
 	OX_RELEASE=$(DIST) OX_INSTALL_TARGET=$(TARGET)/install OXKEEPER_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \
 	    $(RUN_SUITES) --suite packages $(or $(ONLY),release::)
 
+.PHONY: release-candidate
+release-candidate: ## run or resume every suite that a release depends on, and write the results to the manual; SUITES="sim fuzz"
+	@exec docker/release/candidate/main.py $(TARGET)/release-candidate $(SUITES)
+
 .PHONY: release-check-tag
 release-check-tag: ## check that a tag matches the version and the changelog; TAG=v1.2.3
 	docker/release/check.sh tag "$${TAG:-v$(VERSION)}"
@@ -49,6 +53,10 @@ release-attach: release-check-tag release-check-files ## create a draft release 
 .PHONY: release-publish-crates
 release-publish-crates: ## publish the tagged commit's crates on crates.io; waits out rate limits, and resumes if rerun
 	docker/release/publish.sh
+
+.PHONY: release-publish-images
+release-publish-images: ## push the images in target/dist, with one tag for all architectures (needs podman); IMAGE=REGISTRY/NAME
+	docker/release/push-images.sh $(DIST) "docker://$${IMAGE:?set it to REGISTRY/NAME}" $(DIST_ARCHES)
 
 .PHONY: set-up-ci
 set-up-ci: ## install the build and test tools in a Debian 12 container (needs root); FOR=release adds the packaging tools

@@ -80,6 +80,16 @@ const SLOW_TESTS: &[ScriptTest] = &[
         "windows-build.sh",
         &[Root, Command("podman"), Download("base-image")],
     ),
+    (
+        "one_image_tag_covers_both_architectures",
+        "image-index.sh",
+        &[Root, Command("podman")],
+    ),
+    (
+        "candidate_resumes_and_keeps_first_attempts",
+        "candidate.sh",
+        &[Command("python3")],
+    ),
     ("cargo_install_from_git_serves", "cargo-git.sh", &[]),
     ("packaged_crates_build_and_serve", "crates.sh", &[]),
     (

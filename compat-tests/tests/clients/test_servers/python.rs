@@ -16,10 +16,19 @@ pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let runner = "../../../compat-tests/drivers/app-suites";
     let holders = "../../../compat-tests/drivers/degraded";
+    let candidate = "../../../docker/release/candidate";
     for args in [
-        &["ruff", "check", "--no-cache", runner, holders][..],
-        &["ruff", "format", "--no-cache", "--diff", runner, holders],
-        &["mypy", "--strict", runner, holders],
+        &["ruff", "check", "--no-cache", runner, holders, candidate][..],
+        &[
+            "ruff",
+            "format",
+            "--no-cache",
+            "--diff",
+            runner,
+            holders,
+            candidate,
+        ],
+        &["mypy", "--strict", runner, holders, candidate],
         &[
             "ruff",
             "check",
