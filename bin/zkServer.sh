@@ -24,7 +24,7 @@ case "$config" in
 esac
 mark_settings_as_loaded
 
-echo "ZooKeeper JMX is not there: this server is no JVM" >&2
+echo "ZooKeeper JMX is not available, because Oxkeeper does not run on a JVM" >&2
 echo "Using config: $ZOOCFG" >&2
 
 data_dir="$(setting dataDir)"

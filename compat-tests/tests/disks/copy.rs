@@ -246,7 +246,7 @@ fn bad_input_is_refused() -> Result<(), SkipReason> {
     assert!(expect_failure(&command).contains("already contains data"));
     let printed = expect_failure(&["copy", &address, "--to", &path("new/version-2/")]);
     assert!(printed.contains("use its parent"), "{printed}");
-    fs::create_dir_all(path("used/other")).expect("create the directory");
+    fs::create_dir_all(path("used/logs/version-2/other")).expect("create the directory");
     let printed = expect_failure(&["copy", &address, "--to", &path("used")]);
     assert!(printed.contains("is not empty"), "{printed}");
     Ok(())

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
+use ox_config::Config;
+use ox_observer::NoLeaderError;
 use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::backup::{
     BackupArchiveWriter, BackupChainVerifier, BackupDestination, BackupManifest, BackupOutcome,
@@ -252,13 +254,30 @@ impl BackupRequest<'_> {
             _ if source.is_file() => {
                 let config = load_server_config(source, &arguments.client)?;
                 match SourceEnsemble::from_config(source, &config)? {
-                    Some(ensemble) => of_ensemble(ensemble),
+                    Some(ensemble) => of_ensemble(ensemble)
+                        .map_err(|error| suggest_directory(error, &config, file)),
                     None => of_files(&config.data_dir, Some(&config.data_log_dir)),
                 }
             }
             _ => of_files(source, None),
         }
     }
+}
+
+/// Appends the command that backs up the member's own files, if `error` is the lack of a leader.
+fn suggest_directory(error: ToolError, config: &Config, file: &Path) -> ToolError {
+    if !error.is::<NoLeaderError>() {
+        return error;
+    }
+    let mut arguments = format!("{} {}", shell_quote(&config.data_dir), shell_quote(file));
+    if config.data_log_dir != config.data_dir {
+        arguments += &format!(" --data-log-dir {}", shell_quote(&config.data_log_dir));
+    }
+    format!(
+        "{error}. To back up this member's own files, which may lack the latest writes, run: \
+         oxkeeper backup {arguments}"
+    )
+    .into()
 }
 
 /// Fails if a backup of these directories might lack the latest transactions.

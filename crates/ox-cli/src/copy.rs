@@ -39,7 +39,7 @@ pub(crate) struct CopyArgs {
     /// A running Oxkeeper, Apache ZooKeeper or ClickHouse Keeper server. It is not modified
     #[arg(value_name = "HOST:PORT|ZOO.CFG")]
     source: String,
-    /// A new directory, or a stopped server's dataDir that contains only myid
+    /// A new directory, or a stopped server's dataDir whose version-2 is missing or empty
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
     /// Print the summary as JSON

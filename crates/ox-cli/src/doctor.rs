@@ -10,6 +10,7 @@ use std::process::ExitCode;
 use jiff::Timestamp;
 use ox_config::{Config, SystemProperty};
 use ox_doctor::explanation::FaultExplanation;
+use ox_doctor::recover::ServerKind;
 use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::{CheckTarget, ServerDirs};
@@ -169,9 +170,23 @@ pub(crate) fn resolve_server_dirs(
     target: &str,
     data_log_dir: Option<&Path>,
 ) -> Result<ServerDirs, String> {
+    resolve_server(target, data_log_dir).map(|(_, dirs)| dirs)
+}
+
+/// Like [`resolve_server_dirs`], but also returns the kind of server.
+pub(crate) fn resolve_server(
+    target: &str,
+    data_log_dir: Option<&Path>,
+) -> Result<(ServerKind, ServerDirs), String> {
     match resolve_data_target(target, data_log_dir)? {
-        CheckTarget::Directory(place) => Ok(place),
-        CheckTarget::Config(_, config) => Ok(ServerDirs::from_config(&config)),
+        CheckTarget::Directory(place) => Ok((ServerKind::infer(&place), place)),
+        CheckTarget::Config(_, config) => {
+            let kind = match config.ensemble {
+                Some(_) => ServerKind::Member,
+                None => ServerKind::Standalone,
+            };
+            Ok((kind, ServerDirs::from_config(&config)))
+        }
         CheckTarget::InvalidConfig(_, errors) => Err(format_config_errors(&errors)),
         CheckTarget::Servers(_) | CheckTarget::ServerLog(_) => Err(format!(
             "{target} is not a data directory or a zoo.cfg; pass the data directory or \

@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
-use ox_doctor::recover;
+use ox_doctor::recover::{self, ServerKind};
 use ox_toolkit::output::write_json_line;
 use serde_json::json;
 
-use crate::doctor::{EXIT_UNCONFIRMED, resolve_server_dirs};
+use crate::doctor::{EXIT_UNCONFIRMED, resolve_server};
 use crate::output::{self, ignore_broken_pipe};
 
 const NEXT_STEPS: &str = "\
@@ -37,24 +37,28 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
     output::run(|out| {
-        let place = resolve_server_dirs(&arguments.target, arguments.data_log_dir.as_deref())?;
+        let (kind, place) = resolve_server(&arguments.target, arguments.data_log_dir.as_deref())?;
+        let (servers, next_steps) = match kind {
+            ServerKind::Standalone => ("the server", "Next step: start the server."),
+            ServerKind::Member => ("all members", NEXT_STEPS),
+        };
         let settings =
             recover::recovery_store_settings(rand::random(), Timestamp::now().as_millisecond());
         if !arguments.yes {
             let preview =
-                recover::preview_recovery(&place, &settings).map_err(|it| it.to_string())?;
+                recover::preview_recovery(&place, kind, &settings).map_err(|it| it.to_string())?;
             ignore_broken_pipe(if arguments.json {
                 write_json_line(out, &json!({"applied": false, "plan": preview.to_string()}))
             } else {
                 writeln!(
                     out,
-                    "{preview}Nothing was changed. To proceed, stop all members and add --yes."
+                    "{preview}Nothing was changed. To proceed, stop {servers} and add --yes."
                 )
             })?;
             return Ok(ExitCode::from(EXIT_UNCONFIRMED));
         }
         let mut plan = String::new();
-        let applied = recover::apply_recovery(&place, &settings, &mut |shown| {
+        let applied = recover::apply_recovery(&place, kind, &settings, &mut |shown| {
             plan += &shown.to_string();
             if !arguments.json {
                 // A closed standard output must not interrupt the recovery.
@@ -69,7 +73,7 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
         }
         writeln!(
             out,
-            "The data in {place} is now authoritative, with the new cluster ID {cluster}.\n{NEXT_STEPS}"
+            "The data in {place} is now authoritative, with the new cluster ID {cluster}.\n{next_steps}"
         )?;
         Ok(ExitCode::SUCCESS)
     })

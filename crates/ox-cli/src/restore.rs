@@ -41,7 +41,7 @@ pub(crate) struct RestoreArgs {
     /// Restore only this subtree
     #[arg(long, value_name = "ZNODE", value_parser = parse_znode_path)]
     path: Option<String>,
-    /// Restore to a new directory, or to a stopped server's dataDir that contains only myid
+    /// Restore to a new directory, or to a stopped server's dataDir whose version-2 is missing or empty
     #[arg(long, value_name = "DIR", group = "target")]
     to: Option<PathBuf>,
     /// Restore into the running ensemble of this server. Prints the changes, and applies them only

@@ -210,7 +210,7 @@ fn repairs_corrupt_log() -> Result<(), SkipReason> {
         .try_for_each(|path| chown(path, Some(1234), Some(1234)));
     let done = recover(&["--yes"]);
     assert_eq!(done.code, Some(0), "{done:?}");
-    assert!(done.out.contains("oxkeeper repair-from-peers"), "{done:?}");
+    assert!(done.out.contains("start the server"), "{done:?}");
     let owner = |path: &Path| path.metadata().expect("read the file metadata").uid();
     for file in files_with_prefix(&data, "") {
         assert_eq!(owner(&file), owner(&data.join("version-2")), "{file:?}");

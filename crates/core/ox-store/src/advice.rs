@@ -3,9 +3,12 @@
 use std::path::Path;
 
 use ox_proto::{DataState, FenceReason};
-use ox_txnlog::{DataDirs, LogSpan, MissingLog, read_durable_log_position, shell_quote};
+use ox_txnlog::{
+    DataDirs, LogSpan, MissingLog, ReplayError, error_chain, read_durable_log_position, shell_quote,
+};
 use ox_zab::StartupState;
 
+use crate::load::LoadError;
 use crate::settings::StoreSettings;
 use crate::start_error::{StartError, describe_data_state};
 
@@ -60,18 +63,58 @@ pub fn describe_lost_snapshots(dirs: &DataDirs) -> String {
 pub(crate) fn general_recovery_advice(dirs: &DataDirs, settings: &StoreSettings) -> String {
     let recover = recover_command(dirs);
     if settings.member.is_none() {
-        return format!("To continue with the remaining data, run: {recover}");
+        return format!(
+            "Only if the files cannot be put back, continue with the remaining data. Preview the \
+             loss without --yes, and then run: {recover}"
+        );
     }
     let repair = repair_command(dirs);
     format!(
-        "To restore from the other members, run: {repair} ; then restart this member. To keep this \
-         member's data instead, stop all members, run: {recover} ; then run \
+        "If the other members have the right data, run: {repair} ; then restart this member. To \
+         keep this member's data instead, stop all members, run: {recover} ; then run \
          'oxkeeper repair-from-peers zoo.cfg' on the others, and start this member first"
     )
 }
 
+/// Logs why corrupt or missing data prevents the start, and then what to do.
+pub(crate) fn log_unusable_data(dirs: &DataDirs, settings: &StoreSettings, error: &StartError) {
+    tracing::error!(
+        "this server cannot start from its data directory: {} (oxkeeper doctor explain {}). {}",
+        error_chain(error),
+        corruption_fault_id(error),
+        recovery_advice_for_error(dirs, settings, error)
+    );
+}
+
+/// Returns the fault ID of an error for which [`StartError::is_corruption`] holds. It must match
+/// the ID in the exit message, which ox-doctor assigns.
+fn corruption_fault_id(error: &StartError) -> &'static str {
+    match error {
+        StartError::Load(LoadError::Replay(error)) => match error {
+            ReplayError::NotALog {
+                found: None | Some(0),
+                ..
+            } => "LOG-3",
+            ReplayError::Gap { .. } | ReplayError::Apply { .. } => "LOG-5",
+            _ => "LOG-2",
+        },
+        StartError::Load(_) => "LOG-4",
+        StartError::Epochs(_) => "EPOCH-1",
+        StartError::Incomplete(DataState::Fenced(reason)) => fence_fault_id(*reason),
+        _ => "LOG-5",
+    }
+}
+
+fn fence_fault_id(reason: FenceReason) -> &'static str {
+    match reason {
+        FenceReason::Diverged => "DIV-1",
+        FenceReason::CorruptMetadata => "ID-1",
+        FenceReason::IncompleteFork => "LOG-5",
+    }
+}
+
 /// Returns the recovery instructions for a startup error.
-pub(crate) fn recovery_advice_for_error(
+fn recovery_advice_for_error(
     dirs: &DataDirs,
     settings: &StoreSettings,
     error: &StartError,
@@ -127,11 +170,7 @@ pub(crate) fn log_unhealthy_data_state(
              elected: {advice} (oxkeeper doctor explain LOG-5)"
         ),
         (DataState::Fenced(fence), _) => {
-            let id = match fence {
-                FenceReason::Diverged => "DIV-1",
-                FenceReason::CorruptMetadata => "ID-1",
-                FenceReason::IncompleteFork => "LOG-5",
-            };
+            let id = fence_fault_id(fence);
             tracing::error!(
                 "{what}: this member is fenced. {advice} (oxkeeper doctor explain {id})"
             );

@@ -170,8 +170,7 @@ pub fn start_store_with_stats(
             start_in_repair_mode(dirs, settings, &survey)
         }
         (Err(error), _) if error.is_corruption() => {
-            let advice = advice::recovery_advice_for_error(dirs, settings, &error);
-            tracing::error!("this server cannot start from its data directory. {advice}");
+            advice::log_unusable_data(dirs, settings, &error);
             Err(error)
         }
         (started, _) => started,

@@ -6,8 +6,9 @@
 
 use std::fmt;
 
-use ox_proto::{ClusterId, DataState, RecoveryCommand, TxnRecord, Zxid};
+use ox_proto::{ClusterId, DataLossKind, DataState, FenceReason, RecoveryCommand, TxnRecord, Zxid};
 use ox_store::{RecoveryPlan, StartError, StoreSettings, describe_data_state};
+use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{RepairRequest, shell_quote};
 
@@ -20,9 +21,36 @@ use crate::target::ServerDirs;
 /// final log truncation.
 const MAX_REPAIRS: usize = 3;
 
+/// The kind of server that is recovered. It affects only the messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerKind {
+    Standalone,
+    /// A member of an ensemble, or a server that may be one.
+    Member,
+}
+
+impl ServerKind {
+    /// Infers the kind without a `zoo.cfg`. A member that has run has a `myid` and epoch files.
+    pub fn infer(server_dirs: &ServerDirs) -> Self {
+        let files = server_dirs.data_dir.join(VERSION_DIR_NAME);
+        let (_, snapshots) = list_snapshot_files(&files).unwrap_or_default();
+        if snapshots.is_empty()
+            || server_dirs.data_dir.join("myid").exists()
+            || files.join("currentEpoch").exists()
+        {
+            Self::Member
+        } else {
+            Self::Standalone
+        }
+    }
+}
+
 /// A preview of the next step of `oxkeeper recover`, including which data the step keeps and
 /// discards.
-pub struct RecoveryPreview(RecoveryStep);
+pub struct RecoveryPreview {
+    step: RecoveryStep,
+    kind: ServerKind,
+}
 
 enum RecoveryStep {
     /// The snapshots and logs cannot be loaded completely, so they must be repaired first.
@@ -51,8 +79,10 @@ pub fn recovery_store_settings(hash_seed: u64, now_ms: i64) -> StoreSettings {
 /// Fails if the snapshots and logs can be neither loaded nor repaired.
 pub fn preview_recovery(
     server_dirs: &ServerDirs,
+    kind: ServerKind,
     settings: &StoreSettings,
 ) -> Result<RecoveryPreview, RepairError> {
+    let preview = |step| RecoveryPreview { step, kind };
     let dirs = open_data_dirs(server_dirs, false)?;
     let source =
         RecoveryPlan::locate_source_dirs(&dirs).map_err(|error| to_repair_error(&error))?;
@@ -76,7 +106,7 @@ pub fn preview_recovery(
             let (_, snapshots) = list_snapshot_files(&source.snap).unwrap_or_default();
             match snapshots.first().filter(|it| it.zxid > recovery.tip.zxid) {
                 Some(newest) => (Id::Log4, format!("{} is corrupt", newest.path.display())),
-                None => return Ok(RecoveryPreview(RecoveryStep::Declare(Box::new(recovery)))),
+                None => return Ok(preview(RecoveryStep::Declare(Box::new(recovery)))),
             }
         }
         Err(error) => match start_fault_id(&error) {
@@ -87,10 +117,10 @@ pub fn preview_recovery(
         },
     };
     match RepairPlan::for_recovery(id, &source).map(Box::new) {
-        Ok(plan) => Ok(RecoveryPreview(RecoveryStep::Repair { cause, plan })),
+        Ok(plan) => Ok(preview(RecoveryStep::Repair { cause, plan })),
         Err(failure @ RepairError::Io(_)) => Err(failure),
         Err(RepairError::Manual(_) | RepairError::Healthy(_)) => {
-            Err(unrecoverable_error(server_dirs, &cause))
+            Err(unrecoverable_error(server_dirs, kind, &cause))
         }
     }
 }
@@ -103,6 +133,7 @@ pub fn preview_recovery(
 /// cannot be written.
 pub fn apply_recovery(
     server_dirs: &ServerDirs,
+    kind: ServerKind,
     settings: &StoreSettings,
     print_message: &mut dyn FnMut(&dyn fmt::Display),
 ) -> Result<ClusterId, RepairError> {
@@ -116,9 +147,9 @@ pub fn apply_recovery(
         // An earlier request must not replace the data that the operator has now chosen.
         RepairRequest::in_data_dir(&server_dirs.data_dir).remove()?;
         for _ in 0..=MAX_REPAIRS {
-            let preview = preview_recovery(server_dirs, settings)?;
+            let preview = preview_recovery(server_dirs, kind, settings)?;
             print_message(&preview);
-            match preview.0 {
+            match preview.step {
                 RecoveryStep::Repair { plan, .. } => {
                     for entry in plan.apply_in_locked_dirs(
                         &RecoveryPlan::locate_source_dirs(&dirs)
@@ -136,6 +167,7 @@ pub fn apply_recovery(
         }
         Err(unrecoverable_error(
             server_dirs,
+            kind,
             "the snapshots and transaction logs still cannot be loaded after the repairs",
         ))
     });
@@ -143,12 +175,31 @@ pub fn apply_recovery(
     applied
 }
 
-fn unrecoverable_error(server_dirs: &ServerDirs, cause: &str) -> RepairError {
+fn unrecoverable_error(server_dirs: &ServerDirs, kind: ServerKind, cause: &str) -> RepairError {
+    let advice = match kind {
+        ServerKind::Standalone => "You need to restore a backup",
+        ServerKind::Member => "Run oxkeeper recover on another member, or restore a backup",
+    };
     RepairError::Manual(format!(
-        "{cause}. The snapshots and transaction logs in {server_dirs} cannot be loaded. Run \
-         oxkeeper recover on another member, or restore a backup: oxkeeper restore BACKUP \
-         --to DATADIR"
+        "{cause}. The snapshots and transaction logs in {server_dirs} cannot be loaded. {advice}: \
+         oxkeeper restore BACKUP --to DATADIR"
     ))
+}
+
+fn describe_state(recovery: &RecoveryPlan, kind: ServerKind) -> &'static str {
+    // A standalone server never replicates its writes, so they are not a fault.
+    let state = match (kind, recovery.before.state) {
+        (ServerKind::Standalone, DataState::Forked) => DataState::Healthy,
+        (ServerKind::Standalone, DataState::Fenced(FenceReason::IncompleteFork)) => {
+            DataState::Recovering(DataLossKind::Log)
+        }
+        (_, state) => state,
+    };
+    if state == DataState::Healthy && recovery.tip.zxid == Zxid::ZERO {
+        "the directory has no data"
+    } else {
+        describe_data_state(state)
+    }
 }
 
 fn to_repair_error(error: &StartError) -> RepairError {
@@ -157,7 +208,7 @@ fn to_repair_error(error: &StartError) -> RepairError {
 
 impl fmt::Display for RecoveryPreview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let recovery = match &self.0 {
+        let recovery = match &self.step {
             RecoveryStep::Declare(recovery) => recovery,
             RecoveryStep::Repair { cause, plan } => {
                 let last = plan.last.unwrap_or_default();
@@ -177,24 +228,28 @@ impl fmt::Display for RecoveryPreview {
             znodes,
             ..
         } = &**recovery;
-        let (state, cluster) = (describe_data_state(before.state), before.lineage.cluster);
+        let (state, cluster) = (describe_state(recovery, self.kind), before.lineage.cluster);
         writeln!(f, "State: {state} (cluster ID {cluster}).")?;
         write!(f, "Keeps: {znodes} znodes, up to zxid {}", tip.zxid)?;
         match &recovery.quarantined {
             Some(entry) => writeln!(f, ", from the quarantine entry {}.", entry.display())?,
             None => writeln!(f, ".")?,
         }
+        let (servers, alternatives) = match self.kind {
+            ServerKind::Standalone => ("The server", "a backup"),
+            ServerKind::Member => ("All members", "another member's data or a backup"),
+        };
         if tip.zxid == Zxid::ZERO {
             writeln!(
                 f,
-                "Warning: this directory is empty. All members will have an empty tree."
+                "Warning: this directory is empty. {servers} will have an empty tree."
             )?;
         }
         if let Some(end) = recovery.unlogged_end {
             writeln!(
                 f,
                 "Warning: the snapshot also contains parts of the transactions up to {end}, which \
-                 are not in the logs. Prefer another member's data or a backup."
+                 are not in the logs. Prefer {alternatives}."
             )?;
         }
         if let Some(missing) = &recovery.missing {
@@ -203,6 +258,13 @@ impl fmt::Display for RecoveryPreview {
                 write!(f, " up to {last}")?;
             }
             writeln!(f, ", because {missing}.")?;
+            writeln!(
+                f,
+                "Warning: no recovery is needed if dataLogDir is wrong or its volume is not mounted."
+            )?;
+        }
+        if self.kind == ServerKind::Standalone {
+            return Ok(());
         }
         writeln!(
             f,

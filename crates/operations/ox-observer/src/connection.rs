@@ -7,6 +7,7 @@
 
 use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
@@ -83,6 +84,26 @@ pub struct LeaderConnection {
     /// Present while the leader would not drop a frozen learner.
     watchdog: Option<FreezeWatchdog>,
 }
+
+/// The error of [`LeaderConnection::open`] if no voter accepts an observer.
+#[derive(Debug)]
+pub struct NoLeaderError {
+    refusals: Vec<String>,
+}
+
+impl fmt::Display for NoLeaderError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "no member responded as leader on its quorum port ({}). There may be no leader, the \
+             ports may be unreachable from this host, or they may require TLS or SASL; in the \
+             last case, pass a member's zoo.cfg, and check the key stores and JAAS file that it uses",
+            self.refusals.join("; ")
+        )
+    }
+}
+
+impl std::error::Error for NoLeaderError {}
 
 impl LeaderConnection {
     /// Finds the leader among `voters`, and requests the transactions after `after`, or the entire
@@ -203,13 +224,7 @@ impl LeaderConnection {
                 .values()
                 .map(|(_, name)| format!("{name}: no response")),
         );
-        Err(format!(
-            "no member responded as leader on its quorum port ({}). There may be no leader, the \
-             ports may be unreachable from this host, or they may require TLS or SASL; in the \
-             last case, pass a member's zoo.cfg, and check the key stores and JAAS file that it uses",
-            refusals.join("; ")
-        )
-        .into())
+        Err(NoLeaderError { refusals }.into())
     }
 
     /// Waits for the next event. This is cancel safe.

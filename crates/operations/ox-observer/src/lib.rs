@@ -12,6 +12,6 @@ mod members;
 mod shadow;
 mod watchdog;
 
-pub use connection::{BACKUP_ID, LeaderConnection, LeaderEvent};
+pub use connection::{BACKUP_ID, LeaderConnection, LeaderEvent, NoLeaderError};
 pub use members::VotingMembers;
 pub use shadow::{ProgressSink, Shadow, ShadowStats, prepare_shadow_dir};

@@ -27,6 +27,12 @@ const MAX_WORD_RESPONSE_BYTES: usize = 256 << 10;
 const WRONG_DIGEST_ADVICE: &str =
     "The digest user name or password does not match the server's superDigest";
 
+const CREDENTIALS_ADVICE: &str = "Pass the member's zoo.cfg on its machine, or a superuser's \
+    credentials with --digest-auth-file or in CLIENT_JVMFLAGS";
+
+const MISSING_SCHEME_ADVICE: &str = "This also applies to a superuser. Authenticate with one of \
+    them, or pass the member's zoo.cfg on its machine to use its token";
+
 #[derive(clap::Args)]
 pub(crate) struct TargetArgs {
     /// Any member: its zoo.cfg, the HOST:PORT of its client port, or a connect string
@@ -48,8 +54,8 @@ pub(crate) struct Target {
     /// The member's ID and ensemble according to its `zoo.cfg`.
     pub(super) membership: Option<(ServerId, EnsembleConfig)>,
     credentials: Credentials,
-    /// Advice for a caller who is denied.
-    advice: String,
+    /// Why the token did not authorize a caller who is denied, if a `zoo.cfg` or `dataDir` was given.
+    token_advice: Option<String>,
     /// Whether the caller chose the port, which may therefore not be a client port.
     is_port_explicit: bool,
 }
@@ -76,11 +82,7 @@ impl Target {
             _ => return Err(format!("{member}: expected a zoo.cfg file or HOST:PORT").into()),
         };
         let endpoint = select_server(&servers, words.tls.as_ref())?;
-        let mut data_dir = arguments.data_dir.clone().ok_or_else(|| {
-            "Pass the member's zoo.cfg on its machine, or a superuser's credentials with \
-             --digest-auth-file or in CLIENT_JVMFLAGS"
-                .to_owned()
-        });
+        let mut data_dir = arguments.data_dir.clone().ok_or(None);
         let mut membership = None;
         if is_config_file {
             let server = Launch::direct(options.system_properties(), vec![member.clone()]).sources;
@@ -92,23 +94,17 @@ impl Target {
                 Err(errors) => {
                     let errors = format_config_errors(&errors);
                     let advice = format!("Pass --data-dir, because {member} is invalid:\n{errors}");
-                    data_dir = data_dir.or(Err(advice));
+                    data_dir = data_dir.or(Err(Some(advice)));
                 }
             }
         }
-        let has_data_dir = data_dir.is_ok();
-        let (token, advice) = match data_dir.map(|dir| read_token(&dir)) {
-            Ok(found) => found,
+        let (token, token_advice) = match data_dir.map(|dir| read_token(&dir)) {
+            Ok((token, advice)) => (token, Some(advice)),
             Err(advice) => (None, advice),
-        };
-        let advice = match (digests.is_empty(), has_data_dir) {
-            (true, _) => advice,
-            (false, false) => WRONG_DIGEST_ADVICE.to_owned(),
-            (false, true) => format!("{WRONG_DIGEST_ADVICE}. {advice}"),
         };
         Ok(Self {
             membership,
-            advice,
+            token_advice,
             is_port_explicit: !is_config_file,
             ..Self::new(endpoint, client, digests, token)
         })
@@ -133,7 +129,7 @@ impl Target {
                 digests,
                 sasl,
             },
-            advice: String::new(),
+            token_advice: None,
             is_port_explicit: false,
         }
     }
@@ -197,7 +193,7 @@ impl Target {
         let result = result.unwrap_or_else(|_| Err(timed_out(time_limit).into()));
         result.map_err(|error| {
             let advice = match &error {
-                CallError::Denied(_) => format!(". {}", self.advice),
+                CallError::Denied(_) => format!(". {}", self.advice_for_denial(&error)),
                 CallError::Io(error) if is_change && is_connected => {
                     let cause = match error.kind() {
                         ErrorKind::TimedOut => self.suggest_cause(error),
@@ -213,6 +209,18 @@ impl Target {
                 is_denial: matches!(error, CallError::Denied(_)),
             }
         })
+    }
+
+    fn advice_for_denial(&self, denial: &CallError) -> String {
+        let cause = if denial.is_missing_scheme() {
+            Some(MISSING_SCHEME_ADVICE)
+        } else {
+            (!self.credentials.digests.is_empty()).then_some(WRONG_DIGEST_ADVICE)
+        };
+        match (cause, self.token_advice.as_deref()) {
+            (Some(cause), Some(token)) => format!("{cause}. {token}"),
+            (cause, token) => cause.or(token).unwrap_or(CREDENTIALS_ADVICE).to_owned(),
+        }
     }
 
     /// Returns a sentence to append to a connection error, or an empty string.

@@ -192,6 +192,7 @@ impl Network for TcpNetwork {
             let view = MemberView {
                 client_address: address.and_then(Endpoint::parse),
                 has_leader: member.is_serving(),
+                is_uninitialized: member.is_uninitialized(),
                 data_fault: member
                     .data_fault()
                     .map(|(state, reason)| (state.to_owned(), reason.to_owned())),

@@ -186,7 +186,7 @@ impl fmt::Display for CorruptionEvidence {
             Self::Unexplained => write!(f, "acknowledged records may be lost"),
             Self::Synced(offset) => write!(
                 f,
-                "oxkeeper.synced shows that the log was intact up to offset {offset}"
+                "oxkeeper.synced shows that the log was synced up to offset {offset}"
             ),
             Self::ValidRecordFollows { offset, zxid } => {
                 write!(f, "a valid record follows at offset {offset}, zxid {zxid}")

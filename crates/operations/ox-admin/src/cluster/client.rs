@@ -11,7 +11,7 @@ use ox_server::service::ControlEndpoint;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-use super::control::Rejection;
+use super::control::{MISSING_SCHEME, Rejection};
 use super::token::Proof;
 use super::{AdminToken, Command};
 
@@ -54,6 +54,14 @@ pub enum CallError {
     /// The connection failed. The command may have been executed.
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl CallError {
+    /// Returns whether the caller was denied because it used none of the required authentication
+    /// schemes. Such a denial says nothing about a password for another scheme.
+    pub fn is_missing_scheme(&self) -> bool {
+        matches!(self, Self::Denied(reason) if reason.starts_with(MISSING_SCHEME))
+    }
 }
 
 /// Sends a command on a new connection to a client port of `host`, and returns its result.

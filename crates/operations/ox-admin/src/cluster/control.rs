@@ -25,6 +25,10 @@ const MAX_LIST_LEN: usize = 50_000;
 /// The user name that is recorded for a caller with the token.
 const TOKEN_USER: &str = "token";
 
+/// The start of the denial for a caller that has used none of the required schemes. Clients of other
+/// releases match on it.
+pub(super) const MISSING_SCHEME: &str = "the server requires one of these authentication schemes: ";
+
 /// A command for a member. Its name is that of the `oxkeeper cluster` subcommand.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "command", rename_all = "kebab-case")]
@@ -168,9 +172,7 @@ impl ClusterService {
         let auth = &self.context.security.auth;
         if !auth.has_required_identity(&request.ids) {
             let schemes = auth.required_schemes.join(", ");
-            return Err(format!(
-                "the server requires one of these authentication schemes: {schemes}"
-            ));
+            return Err(format!("{MISSING_SCHEME}{schemes}"));
         }
         match command {
             _ if is_superuser(&request.ids) => Ok(()),

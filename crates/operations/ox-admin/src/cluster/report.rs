@@ -16,7 +16,7 @@ use super::digests::{DigestSamples, compare_digests};
 use super::disclosure::HiddenFields;
 use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
-use super::status::NO_QUORUM;
+use super::status::{NO_QUORUM, UNINITIALIZED};
 use super::{ClusterService, ClusterStatus, Health, MemberError, MemberStatus, Role, Source};
 use crate::address::{console_url, is_wildcard, reachable_address};
 
@@ -181,6 +181,9 @@ impl ClusterService {
         if matches!(state, "recovering" | "fenced") {
             status.add_data_fault(state, reason);
         }
+        if status.voter && self.is_uninitialized(&server).await {
+            status.problems.push(UNINITIALIZED.to_owned());
+        }
         self.report_certificates(&mut status).await;
 
         let peers: BTreeMap<_, _> = context.metrics.peers.all_entries().into_iter().collect();
@@ -205,6 +208,21 @@ impl ClusterService {
                 Vec::new()
             },
         }
+    }
+
+    /// Returns whether this member has no vote because it is empty and `db.autocreate` is false.
+    async fn is_uninitialized(&self, server: &ServerStatus) -> bool {
+        let ensemble = self.context.config.ensemble.as_ref();
+        if server.has_leader()
+            || server.data.state != "empty"
+            || ensemble.is_none_or(|ensemble| ensemble.settings.create_database)
+        {
+            return false;
+        }
+        // A member that found an `initialize` file has written a snapshot of its empty tree.
+        let dirs = self.context.storage.dirs.clone();
+        let listed = tokio::task::spawn_blocking(move || ox_txnlog::list_snapshots(&dirs)).await;
+        matches!(listed, Ok(Ok(snapshots)) if snapshots.is_empty())
     }
 
     /// Returns the recent digests, and the current one, which allows idle members to be compared.

@@ -13,6 +13,11 @@ const MAX_HEALTHY_LAG: i64 = 10_000;
 
 pub(super) const NO_QUORUM: &str = "there is no quorum";
 
+/// The problem of an empty voter that may not start a new ensemble. Clients of other releases match
+/// on it.
+pub(super) const UNINITIALIZED: &str = "has no data, and cannot vote because db.autocreate is false. \
+    Check its volume. Only for a new ensemble, create the file \"initialize\" in dataDir and restart";
+
 /// The health of a member or of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -159,6 +164,11 @@ impl MemberStatus {
                 .strip_suffix(')')?
                 .split_once(" (")
         })
+    }
+
+    /// Returns whether the member reports that `db.autocreate=false` keeps it from voting.
+    pub fn is_uninitialized(&self) -> bool {
+        self.problems.iter().any(|problem| problem == UNINITIALIZED)
     }
 
     /// Returns whether the member was assessed as healthy or degraded.

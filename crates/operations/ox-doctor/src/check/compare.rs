@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::Path;
 
 use ox_proto::{DataState, TxnRecord, Zxid};
 use ox_toolkit::directory::DataDirListing;
@@ -82,6 +83,40 @@ pub(super) fn compare_directories(
         let found = Finding::new_problem(id, what).with_path(&best.place.data_dir);
         report.findings.push(found.with_zxid(last));
     }
+}
+
+/// Reports a target that shares a directory with an earlier one, and returns whether it does.
+pub(super) fn report_repeated_directory(
+    checked: &[DirectorySummary],
+    place: &ServerDirs,
+    report: &mut DiagnosticReport,
+) -> bool {
+    let resolve = |dir: &Path| dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
+    let resolve_all =
+        |place: &ServerDirs| [&place.data_dir, &place.data_log_dir].map(|dir| resolve(dir));
+    let dirs = resolve_all(place);
+    for earlier in checked.iter().map(|summary| resolve_all(&summary.place)) {
+        let Some(shared) = dirs.iter().find(|dir| earlier.contains(dir)) else {
+            continue;
+        };
+        let text = format!(
+            "several targets use {}, so only the data of the first was checked. Servers cannot \
+             share a directory. In a zoo.cfg from another host, point dataDir and dataLogDir at \
+             copies of that member's directories",
+            shared.display()
+        );
+        // Nothing is skipped if a standalone server is named twice.
+        let messages = if earlier == dirs && !place.data_dir.join("myid").exists() {
+            &mut report.notes
+        } else {
+            &mut report.unchecked
+        };
+        if !messages.contains(&text) {
+            messages.push(text);
+        }
+        return true;
+    }
+    false
 }
 
 /// Reports members with the same server ID.

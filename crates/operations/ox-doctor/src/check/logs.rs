@@ -173,7 +173,7 @@ fn replay_error_finding(error: &ReplayError, history: &LogHistory, after_zxid: Z
     };
     let cost = match (history.lost.is_empty(), history.may_have_epoch_gap) {
         (false, _) => format!(
-            "The data is intact up to {}; {} would be lost",
+            "The data is intact up to {}. The following would be lost: {}",
             history.last, history.lost
         ),
         (true, true) => format!("The last transactions before {} may be lost", history.last),
@@ -181,7 +181,7 @@ fn replay_error_finding(error: &ReplayError, history: &LogHistory, after_zxid: Z
             format!("The snapshot at {after_zxid} contains all readable transactions")
         }
         (true, false) => format!(
-            "The data is intact up to {}, the last readable transaction",
+            "All transactions up to {} can still be recovered from the snapshot and the logs",
             history.last
         ),
     };

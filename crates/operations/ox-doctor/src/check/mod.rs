@@ -72,6 +72,9 @@ pub fn check_files(
             // `ensemble::check` handles these.
             CheckTarget::Servers(_) => continue,
         };
+        if compare::report_repeated_directory(&summary, &place, &mut report) {
+            continue;
+        }
         let first_finding = report.findings.len();
         summary.push(directory::check_data_directory(
             place,

@@ -90,8 +90,10 @@ pub(super) fn check_recovery_state(
     }
     let has_logs = ox_txnlog::LogSpan::from_dirs(dirs).is_ok_and(|logs| logs.is_some());
     if missing.is_some() && !has_logs && dirs.snap == dirs.log {
-        what += ". If this server has a separate dataLogDir, ignore this finding and check its \
-                 zoo.cfg instead";
+        what += ". If this server has a separate dataLogDir, make sure that zoo.cfg sets it, and \
+                 check that zoo.cfg before you change any data";
+    } else if missing.is_some() {
+        what += ". First check that the log volume is mounted and that dataLogDir is correct";
     }
     what += &format!(
         ". To resynchronize from the other members, run: {} ; then restart this one. \

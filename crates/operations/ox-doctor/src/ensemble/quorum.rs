@@ -19,6 +19,8 @@ use crate::report::DiagnosticReport;
 struct Voters {
     serving: Vec<ServerId>,
     leaderless: Vec<ServerId>,
+    /// The leaderless ones that `db.autocreate=false` keeps from voting.
+    uninitialized: Vec<ServerId>,
     /// Their election ports refuse connections.
     stopped: Vec<ServerId>,
     unknown: Vec<ServerId>,
@@ -47,6 +49,13 @@ impl Voters {
                 _ => &mut voters.unknown,
             };
             group.push(id);
+            if ensemble
+                .views
+                .get(&id)
+                .is_some_and(|view| view.is_uninitialized)
+            {
+                voters.uninitialized.push(id);
+            }
         }
         voters
     }
@@ -120,6 +129,8 @@ fn describe_lost_quorum(voters: &Voters, total: usize) -> String {
     let (running, needed) = (voters.leaderless.len(), total / 2 + 1);
     let mut text = if running < needed {
         format!("no leader: {running} of {total} voters are running, but {needed} are needed")
+    } else if running < needed + voters.uninitialized.len() {
+        format!("no leader: {running} of {total} voters are running, but too few of them can vote")
     } else {
         format!(
             "no leader, although {running} of {total} voters are running; they cannot reach each \
@@ -133,6 +144,14 @@ fn describe_lost_quorum(voters: &Voters, total: usize) -> String {
         if !ids.is_empty() {
             text += &format!(". {label}: {}", list(ids));
         }
+    }
+    if !voters.uninitialized.is_empty() {
+        text += &format!(
+            ". No data, and no vote because db.autocreate is false: {}. Check their volumes. Only \
+             for a new ensemble, create the file \"initialize\" in each dataDir and restart the \
+             members; it needs no recovery",
+            list(&voters.uninitialized)
+        );
     }
     text
 }

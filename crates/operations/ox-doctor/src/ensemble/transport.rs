@@ -77,6 +77,8 @@ pub struct EnsembleView {
 pub struct MemberView {
     pub client_address: Option<Endpoint>,
     pub has_leader: bool,
+    /// Whether it has no vote because it is empty and `db.autocreate` is false.
+    pub is_uninitialized: bool,
     /// The data state and its reason, if the member is known to be fenced or recovering.
     pub data_fault: Option<(String, String)>,
 }

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use ox_proto::Zxid;
 use ox_txnlog::{
     CallerError, DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
-    SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, set_mode_if_supported,
-    shell_quote,
+    SnapshotCompression, SnapshotError, SnapshotFile, SnapshotWriter, meta, parse_log_name,
+    parse_snapshot_name, set_mode_if_supported, shell_quote,
 };
 
 use super::{RebuiltState, build_metadata_files, highest_epoch};
@@ -21,28 +21,26 @@ use crate::directory_in_use::running_server_pid;
 use crate::logs::VERSION_DIR_NAME;
 use crate::new_file::AtomicFileWriter;
 
-/// The file names that may already exist in the target directory. These are the auxiliary files of
-/// a `dataDir` and the entries of a newly created volume. A trailing `*` matches any suffix.
-const ALLOWED_EXISTING_FILE_NAMES: [&str; 12] = [
-    VERSION_DIR_NAME,
+/// The name prefixes of directories that no server reads, although they may contain old data.
+const UNUSED_DIR_PREFIXES: [&str; 7] = [
     STAGING_DIR,
-    "before*",
-    "doctor-backup-*",
-    "initialize",
+    "before",
+    "doctor-backup-",
     "lost+found",
-    "myid",
-    "oxkeeper-backup.*",
-    "oxkeeper.addresses",
-    "oxkeeper.members",
-    "oxkeeper.token",
-    "zookeeper_server.pid",
+    "oxkeeper-backup.",
+    "oxkeeper.quarantine",
+    "version-2.",
 ];
+
+/// The number of directory levels that are searched for a nested `dataDir` or `dataLogDir`. The
+/// limit also ends cycles of symbolic links.
+const MAX_SEARCH_DEPTH: usize = 4;
 
 /// The name of the staging directory. Files left behind by an interrupted restore are deleted by
 /// the next restore.
 const STAGING_DIR: &str = "oxkeeper-restoring";
 
-/// A validated, empty restore destination.
+/// A validated restore destination, which contains no data.
 #[derive(Debug)]
 pub struct RestoreTarget {
     dir: PathBuf,
@@ -53,8 +51,25 @@ pub struct RestoreTarget {
 /// The reason a restore cannot write to a directory.
 #[derive(Debug, thiserror::Error)]
 pub enum TargetError {
-    #[error("{} is not empty, and existing files are never overwritten; choose a new directory", .0.display())]
-    NotEmpty(PathBuf),
+    #[error(
+        "{} is a snapshot or log outside version-2, so the destination may not be a dataDir; \
+         move the file away, or choose another directory", .0.display()
+    )]
+    StrayDataFile(PathBuf),
+    #[error(
+        "the destination has no myid, but {} has one; use that directory if it is the dataDir, \
+         or choose a new one", .0.display()
+    )]
+    NestedDataDir(PathBuf),
+    #[error(
+        "{data} is not empty. If it is in a dataDir, choose another destination. If it is in this \
+         server's dataLogDir, the old logs conflict with the new data; move them away: mv {} {}",
+        shell_quote(data), shell_quote(suggested_path), data = data.display()
+    )]
+    NestedData {
+        data: PathBuf,
+        suggested_path: PathBuf,
+    },
     #[error(
         "{dir} already contains data, which is never overwritten. Stop the server \
          and move the data away: mv {} {}", shell_quote(&dir.join(VERSION_DIR_NAME)), shell_quote(&dir.join(suggested_name)), dir = dir.display()
@@ -119,21 +134,13 @@ impl RestoreTarget {
             let dir = dir.to_path_buf();
             return Err(TargetError::InUse { dir, process });
         }
-        if !contains_only(dir, &ALLOWED_EXISTING_FILE_NAMES).io_context("list", dir)? {
-            return Err(TargetError::NotEmpty(dir.to_path_buf()));
-        }
-        let data = dir.join(VERSION_DIR_NAME);
-        if !contains_only(&data, &[]).io_context("list", &data)? {
-            let names = (1..).map(|number: u32| match number {
-                1 => "before".to_owned(),
-                number => format!("before{number}"),
-            });
-            let mut free = names.filter(|name| !dir.join(name).exists());
+        if has_data(dir)? {
             return Err(TargetError::HasData {
                 dir: dir.to_path_buf(),
-                suggested_name: free.next().unwrap_or_default(),
+                suggested_name: unused_name(dir),
             });
         }
+        check_other_entries(dir)?;
         Ok(Self {
             dir: dir.to_path_buf(),
             epoch: 0,
@@ -206,20 +213,71 @@ impl RestoreTarget {
     }
 }
 
-/// Returns whether a directory is missing or contains only entries that match `names`.
-fn contains_only(dir: &Path, names: &[&str]) -> io::Result<bool> {
-    let mut listed = match fs::read_dir(dir) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(true),
-        listed => listed?,
+/// Returns the sorted entries of a directory, or none if it is missing.
+fn list_entries(dir: &Path) -> Result<Vec<PathBuf>, IoFailure> {
+    let listed = match fs::read_dir(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+        listed => listed.io_context("list", dir)?,
     };
-    listed.try_fold(true, |so_far, entry| {
-        let name = entry?.file_name();
-        let is_known = |known: &&str| match known.strip_suffix('*') {
-            Some(begin) => name.to_string_lossy().starts_with(begin),
-            None => name == **known,
-        };
-        Ok(so_far && names.iter().any(is_known))
-    })
+    let paths: io::Result<Vec<_>> = listed.map(|entry| Ok(entry?.path())).collect();
+    let mut paths = paths.io_context("list", dir)?;
+    paths.sort();
+    Ok(paths)
+}
+
+fn has_data(dir: &Path) -> Result<bool, IoFailure> {
+    Ok(!list_entries(&dir.join(VERSION_DIR_NAME))?.is_empty())
+}
+
+/// Returns a name to which the operator can rename the `version-2` in `dir`.
+fn unused_name(dir: &Path) -> String {
+    let mut names = (1..=u32::MAX).map(|number| match number {
+        1 => "before".to_owned(),
+        number => format!("before{number}"),
+    });
+    names
+        .find(|name| !dir.join(name).exists())
+        .unwrap_or_default()
+}
+
+/// Fails if an entry shows that `dir` is not a `dataDir`, or may hold logs that a server would
+/// replay onto the restored data.
+fn check_other_entries(dir: &Path) -> Result<(), TargetError> {
+    let has_id = |dir: &Path| dir.join("myid").exists();
+    for entry in list_entries(dir)? {
+        let name = entry.file_name().unwrap_or_default();
+        if parse_log_name(name).is_some() || parse_snapshot_name(name).is_some() {
+            return Err(TargetError::StrayDataFile(entry));
+        }
+        if may_be_server_dir(&entry) && has_id(&entry) && !has_id(dir) {
+            return Err(TargetError::NestedDataDir(entry));
+        }
+        check_nested_data(&entry, 1)?;
+    }
+    Ok(())
+}
+
+fn check_nested_data(path: &Path, depth: usize) -> Result<(), TargetError> {
+    if depth > MAX_SEARCH_DEPTH || !may_be_server_dir(path) {
+        return Ok(());
+    }
+    if has_data(path)? {
+        return Err(TargetError::NestedData {
+            data: path.join(VERSION_DIR_NAME),
+            suggested_path: path.join(unused_name(path)),
+        });
+    }
+    list_entries(path)?
+        .iter()
+        .try_for_each(|entry| check_nested_data(entry, depth + 1))
+}
+
+fn may_be_server_dir(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    !UNUSED_DIR_PREFIXES
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
+        && path.is_dir()
 }
 
 /// Creates a directory with owner-only permissions if it does not exist. Missing parent directories

@@ -257,6 +257,13 @@ impl Recovery {
             return;
         }
         let theirs = record.status.unwrap_or_default().lineage.cluster;
+        let caution = match refusal {
+            RefusalReason::OtherCluster | RefusalReason::Empty => {
+                "First check which members have your znodes: if a majority restarted with empty \
+                 directories, do not repair the rest, which hold the only copy. "
+            }
+            _ => "",
+        };
         let advice = if view.is_serving {
             "If that member's directory is wrong, run 'oxkeeper repair-from-peers zoo.cfg' there \
                  and restart it."
@@ -266,7 +273,7 @@ impl Recovery {
         tracing::error!(
             sid = server.0,
             "cannot vote for or follow server {}: {refusal} (peer cluster ID: {theirs}, \
-             local cluster ID: {}). {advice} (oxkeeper doctor explain ID-1)",
+             local cluster ID: {}). {caution}{advice} (oxkeeper doctor explain ID-1)",
             server.0,
             self.cluster_id(),
         );

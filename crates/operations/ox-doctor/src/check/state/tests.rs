@@ -169,8 +169,12 @@ impl DataDirFixture {
     fn run_recover(&self) -> Result<String, String> {
         let mut shown = String::new();
         let settings = recover::recovery_store_settings(1, 1);
-        let applied =
-            recover::apply_recovery(&self.place, &settings, &mut |it| shown += &it.to_string());
+        let applied = recover::apply_recovery(
+            &self.place,
+            recover::ServerKind::Member,
+            &settings,
+            &mut |it| shown += &it.to_string(),
+        );
         applied.map(|_| shown).map_err(|it| it.to_string())
     }
 }
@@ -519,8 +523,11 @@ fn recover_reports_and_quarantines_discarded_data() {
         let original = fs::read(data.log_path(7)).unwrap();
         mutations[1..].iter().for_each(|(_, mutate)| mutate(&data));
         let before = data.run_doctor().findings;
-        let preview =
-            recover::preview_recovery(&data.place, &recover::recovery_store_settings(1, 1));
+        let preview = recover::preview_recovery(
+            &data.place,
+            recover::ServerKind::Member,
+            &recover::recovery_store_settings(1, 1),
+        );
         let preview = preview.unwrap().to_string();
         assert!(preview.contains(lost), "{preview}");
         assert_eq!(data.run_doctor().findings, before);

@@ -272,9 +272,6 @@ fn restore_never_overwrites_existing_files() {
     fs::create_dir(&other).unwrap();
     fs::write(other.join("myid"), "1").unwrap();
     assert!(RestoreTarget::validate_dir(&other, &source).is_ok());
-    fs::write(other.join("letter"), "").unwrap();
-    assert!(error_for("data2").to_string().contains("not empty"));
-    fs::remove_file(other.join("letter")).unwrap();
     write_fuzzy_snapshot(&other, 4, 4);
     let text = error_for("data2").to_string();
     assert!(text.contains("data2/version-2 "), "{text}");
