@@ -177,3 +177,9 @@ fn plan_round_trips_through_json() {
         assert_eq!(run(&read).hash, run(&plan).hash);
     }
 }
+
+/// A connection closes during a listing whose own watch has already fired.
+#[test]
+fn cancelled_listing_sends_no_later_event() {
+    assert_eq!(run(&generate_small_plan(78_280_892)).failure, None);
+}

@@ -2,7 +2,7 @@
 //!
 //! Invariant: the response follows the output that was queued before the read began, and precedes
 //! all later output. The connection takes the former under the database lock, and takes nothing more
-//! from its queue until the response is complete.
+//! from its queue until the response is complete. If it never is, the later output is discarded.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,9 +13,20 @@ use parking_lot::RwLockReadGuard;
 use super::reads::ReadRecorder;
 use super::{ClientConnection, CloseReason};
 use crate::clients::backlog::MemoryReservation;
+use crate::clients::client::ClientHandle;
 
 /// How long a large read runs before it releases the database lock and its thread.
 pub(super) const SLICE_DURATION: Duration = Duration::from_millis(1);
+
+/// Discards the output behind a listing that is cancelled. That output can contain an event for the
+/// listing's own watch, which the client registers only when it receives the response.
+struct DiscardOnCancel<'a>(&'a ClientHandle);
+
+impl Drop for DiscardOnCancel<'_> {
+    fn drop(&mut self) {
+        self.0.discard_output();
+    }
+}
 
 impl ClientConnection {
     /// Builds the response to the large listing at which [`Self::execute_reads`] has stopped, and
@@ -27,6 +38,7 @@ impl ClientConnection {
             return Ok(());
         };
         let _reserved = MemoryReservation::new(&context.clients.backlog, out.capacity());
+        let on_cancel = DiscardOnCancel(&self.client);
         loop {
             let paused = Instant::now();
             tokio::task::yield_now().await;
@@ -47,6 +59,7 @@ impl ClientConnection {
                 }
             }
         }
+        std::mem::forget(on_cancel);
         self.client.with_stats(|stats| {
             let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);
             recorder.record(&listing.request, &out[listing.frame_start..], stats);

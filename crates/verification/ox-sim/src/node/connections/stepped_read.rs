@@ -66,6 +66,10 @@ impl SteppedRead {
         matches!(self.stage, Stage::Queued)
     }
 
+    pub(super) fn is_listing(&self) -> bool {
+        matches!(self.stage, Stage::Listing(..))
+    }
+
     pub(super) fn blocks_core(&self) -> bool {
         matches!(self.stage, Stage::Reading(_))
     }

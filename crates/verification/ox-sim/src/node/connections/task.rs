@@ -11,6 +11,7 @@ use super::checks;
 use super::driver::FlowDriver;
 use super::socket::Disconnect;
 use super::state::SharedState;
+use super::stepped_read::SteppedRead;
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::paths::CodePath;
@@ -78,7 +79,15 @@ impl Task {
                     deadline,
                     leased_linger,
                 } => return send_last_output(cx, state, deadline, leased_linger),
-                _ if state.is_closing => *self = begin_closing(cx, state)?,
+                _ if state.is_closing => {
+                    if let Self::Serving(driver) = self
+                        && driver.stepped_read().is_some_and(SteppedRead::is_listing)
+                    {
+                        // The server discards the output behind a cancelled listing.
+                        state.queue.clear();
+                    }
+                    *self = begin_closing(cx, state)?;
+                }
                 Self::ReadingHandshake => {
                     buffer_early_input(state)?;
                     let Some(request) = state.protocol.connect_request().map_err(|_| Disconnect)?
