@@ -28,9 +28,6 @@ pub trait Platform: Sync {
     /// Opens a file for reading and writing, bypassing the page cache. Unsupported by the fallback.
     fn open_direct(&self, path: &Path) -> io::Result<File>;
 
-    /// Reads a page-aligned range into the page cache. The fallback does nothing.
-    fn prefetch_pages(&self, file: &File, offset: u64, length: usize) -> io::Result<()>;
-
     /// Returns a file's POSIX ACL, if it has one. The fallback finds none.
     fn read_posix_acl(&self, path: &Path) -> io::Result<Option<Vec<u8>>>;
 

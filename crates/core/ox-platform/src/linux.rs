@@ -12,7 +12,6 @@ use std::os::unix::net::SocketAddr as UnixAddress;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use memmap2::{Advice, MmapOptions};
 use nix::sys::signal::{SIGKILL, SigEvent, SigevNotify};
 use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
 use nix::time::ClockId;
@@ -54,16 +53,6 @@ impl Platform for Linux {
         let mut options = File::options();
         options.read(true).write(true).custom_flags(libc::O_DIRECT);
         options.open(path)
-    }
-
-    fn prefetch_pages(&self, file: &File, offset: u64, length: usize) -> io::Result<()> {
-        let map = MmapOptions::new()
-            .offset(offset)
-            .len(length)
-            .map_raw_read_only(file)?;
-        // Kernels before 5.14 do not support this, and fault the pages in on first write instead.
-        let _ = map.advise(Advice::PopulateRead);
-        Ok(())
     }
 
     fn read_posix_acl(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -48,10 +48,6 @@ impl Platform for Portable {
         Err(ErrorKind::Unsupported.into())
     }
 
-    fn prefetch_pages(&self, _: &File, _: u64, _: usize) -> io::Result<()> {
-        Ok(())
-    }
-
     fn read_posix_acl(&self, _: &Path) -> io::Result<Option<Vec<u8>>> {
         Ok(None)
     }

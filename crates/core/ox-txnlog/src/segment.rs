@@ -130,8 +130,7 @@ impl LogSegment {
         direct
             .sync_zeros()
             .io_context("sync zeros in", &self.path)?;
-        let read = direct.prefetch_pages(0).inspect_err(refused);
-        Ok(read.is_ok().then_some(direct))
+        Ok(Some(direct))
     }
 
     /// Appends a batch of encoded records to the file.
@@ -143,7 +142,7 @@ impl LogSegment {
                 .reserve_for_records(end)
                 .io_context("sync zeros in", &self.path)?;
         }
-        if self.is_small_enough_for_mapping(self.written, end) && self.map_window(end) {
+        if self.is_suitable_for_mapping(self.written, end) && self.map_window(end) {
             let window = self.window.as_mut().expect("the window was mapped above");
             window.store(self.written, batch);
         } else {
@@ -164,10 +163,10 @@ impl LogSegment {
             .write_at([batch, &ZERO_PAGE[..zeros]], self.written)
     }
 
-    /// Returns whether a range is small enough to be written and synced through the mapping.
-    fn is_small_enough_for_mapping(&self, start_offset: u64, end_offset: u64) -> bool {
-        // The header uses a regular write, because the file has no readers yet.
-        start_offset > 0
+    /// Returns whether a range is cheaper to write and sync through the mapping.
+    fn is_suitable_for_mapping(&self, start_offset: u64, end_offset: u64) -> bool {
+        // A page is begun by a regular write, which caches it. A page fault would read it from disk.
+        !start_offset.is_multiple_of(PAGE_BYTES)
             && end_offset.div_ceil(PAGE_BYTES) - start_offset / PAGE_BYTES <= MAX_MAPPED_BATCH_PAGES
     }
 
@@ -192,7 +191,7 @@ impl LogSegment {
         if self.options.sync && self.synced < self.written {
             match &self.window {
                 Some(window)
-                    if self.is_small_enough_for_mapping(self.synced, self.written)
+                    if self.is_suitable_for_mapping(self.synced, self.written)
                         && window.covers(self.synced, self.written) =>
                 {
                     window.sync(self.synced, self.written)

@@ -2,8 +2,7 @@
 //!
 //! Writing to allocated but uninitialized space costs an extra journal write per sync. The zeros
 //! use direct I/O, because large buffered writes would create huge pages in the page cache, and one
-//! small record would then dirty a megabyte. If records will be written through the mapping, the
-//! pages are prefetched afterwards.
+//! small record would then dirty a megabyte.
 //!
 //! Invariant: zero-filling never touches a block that the log has claimed. The log claims space
 //! before writing, and waits for any overlapping step. A failed sync on this thread also fails the
@@ -30,11 +29,6 @@ const RESUME_DISTANCE_BYTES: u64 = 4 * ZERO_FILL_STEP_BYTES;
 
 /// The pause between zero-fill writes, which keeps them from delaying log syncs.
 const ZERO_FILL_PAUSE: Duration = Duration::from_millis(5);
-
-/// The largest average batch size, in bytes, for which the log's pages are prefetched into the page
-/// cache. Larger batches use regular writes instead of the memory mapping, so they do not need the
-/// pages to be cached.
-const MAX_PREFETCH_BATCH_BYTES: u64 = 4 << 10;
 
 /// An aligned buffer for direct I/O.
 #[repr(align(4096))]
@@ -72,11 +66,6 @@ impl DirectFile {
     pub(crate) fn sync_zeros(&self) -> io::Result<()> {
         self.file.sync_data()
     }
-
-    /// Prefetches [`ZERO_FILL_STEP_BYTES`] bytes at offset `start` into the page cache.
-    pub(crate) fn prefetch_pages(&self, start: u64) -> io::Result<()> {
-        ox_platform::current().prefetch_pages(&self.file, start, ZERO_BUFFER.0.len())
-    }
 }
 
 /// A handle to the background thread that zero-fills a log's preallocated space ahead of the write
@@ -97,8 +86,6 @@ struct SharedState {
 struct ZeroFillState {
     /// The file offset up to which log records have been written or are being written.
     claimed: u64,
-    /// The average size of recent batches in bytes.
-    batch: u64,
     /// The length of the allocated space.
     allocated: u64,
     /// The offset up to which the file is zero-filled.
@@ -114,21 +101,8 @@ struct ZeroFillState {
 }
 
 impl ZeroFillState {
-    /// Records that the log is writing a batch that ends at `end`.
-    fn record_batch_end(&mut self, end: u64) {
-        /// The number of batches over which the moving average of the batch size is taken.
-        const MOVING_AVERAGE_BATCHES: u64 = 16;
-        let batch = end - self.claimed;
-        self.batch = (self.batch * (MOVING_AVERAGE_BATCHES - 1) + batch) / MOVING_AVERAGE_BATCHES;
-        self.claimed = end;
-    }
-
     fn check_error(&mut self) -> io::Result<()> {
         self.failed.take().map_or(Ok(()), Err)
-    }
-
-    fn has_small_batches(&self) -> bool {
-        self.batch <= MAX_PREFETCH_BATCH_BYTES
     }
 
     /// Returns the offset of the next range to zero-fill, or `None` if no zero-filling is needed
@@ -153,7 +127,6 @@ impl ZeroFiller {
         let shared = Arc::new(SharedState {
             state: Mutex::new(ZeroFillState {
                 claimed: write_offset,
-                batch: 0,
                 allocated: allocated_len,
                 zeroed: ZERO_FILL_STEP_BYTES,
                 step: None,
@@ -180,7 +153,7 @@ impl ZeroFiller {
     /// write to finish.
     pub(crate) fn reserve_for_records(&self, end: u64) -> io::Result<()> {
         let mut state = self.shared.lock_state();
-        state.record_batch_end(end);
+        state.claimed = end;
         while state.step.is_some_and(|start| start < end) {
             state = (self.shared.stepped.wait(state)).expect("the zero-fill thread does not panic");
         }
@@ -243,13 +216,12 @@ impl SharedState {
     fn run_zero_fill_loop(&self, direct: &DirectFile) {
         while let Some(start) = self.wait_for_next_range() {
             let zeroed = direct.write_zeros(start);
-            let has_small_batches = {
+            {
                 let mut state = self.lock_state();
                 state.step = None;
                 state.zeroed = start + ZERO_FILL_STEP_BYTES;
                 self.stepped.notify_one();
-                state.has_small_batches()
-            };
+            }
             let settled = zeroed.is_ok().then(|| direct.sync_zeros());
             if let Some(Err(error)) = settled {
                 // The failed sync also covered the log's records.
@@ -257,14 +229,7 @@ impl SharedState {
                 self.stepped.notify_one();
                 return;
             }
-            let ready = zeroed.and_then(|()| {
-                if has_small_batches {
-                    direct.prefetch_pages(start)
-                } else {
-                    Ok(())
-                }
-            });
-            if let Err(error) = ready {
+            if let Err(error) = zeroed {
                 // The log continues in uninitialized space.
                 tracing::warn!(path = %direct.path.display(), start, %error, "cannot zero-fill the preallocated log space; syncs may be slower");
                 return;
@@ -305,7 +270,6 @@ mod tests {
     fn build_state(write_offset: u64, zeroed: u64, allocated_len: u64) -> ZeroFillState {
         ZeroFillState {
             claimed: write_offset,
-            batch: 0,
             allocated: allocated_len,
             zeroed,
             step: None,
@@ -351,24 +315,6 @@ mod tests {
         let zeros = ZeroFiller::start(DirectFile { file, path }, 100, 1 << 30).unwrap();
         zeros.wait_until_idle();
         assert!(zeros.reserve_for_records(200).is_err());
-    }
-
-    #[test]
-    fn average_batch_size_tracks_recent_batches() {
-        let mut state = build_state(0, LOOKAHEAD_BYTES, 1 << 30);
-        let mut claim = |batch, times| {
-            for _ in 0..times {
-                state.record_batch_end(state.claimed + batch);
-            }
-            state.has_small_batches()
-        };
-        assert!(claim(MAX_PREFETCH_BATCH_BYTES / 2, 30));
-        assert!(
-            claim(4 * MAX_PREFETCH_BATCH_BYTES, 1),
-            "one large batch must not dominate the average"
-        );
-        assert!(!claim(2 * MAX_PREFETCH_BATCH_BYTES, 30));
-        assert!(claim(200, 30));
     }
 
     #[test]

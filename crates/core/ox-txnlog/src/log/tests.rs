@@ -420,20 +420,41 @@ fn small_sync_dirties_few_pages() {
     append_records(&mut log, [1], 150);
     log.sync().unwrap();
     log.segment.as_ref().unwrap().wait_until_zeroed();
-    let before = bytes_dirtied().expect("the kernel has I/O accounting");
+    let before = io_counter("write_bytes").expect("the kernel has I/O accounting");
     for zxid in 2..102 {
         append_records(&mut log, [zxid], 150);
         log.sync().unwrap();
     }
-    let per_sync = (bytes_dirtied().unwrap() - before) / 100;
+    let per_sync = (io_counter("write_bytes").unwrap() - before) / 100;
     assert!(per_sync <= 16 << 10, "{per_sync} bytes per sync");
 }
 
-/// Returns the page cache bytes dirtied by this thread, if the kernel reports them.
-fn bytes_dirtied() -> Option<u64> {
+#[test]
+#[cfg_attr(
+    not(all(target_os = "linux", target_arch = "x86_64")),
+    ignore = "needs /proc and 4 KiB pages"
+)]
+fn record_at_the_start_of_a_page_is_written_without_reading() {
+    const RECORD_BYTES: usize = 512;
+    let test_dir = TestDir::new();
+    let mut log = TxnLog::create(&test_dir.dirs, LogConfig::default());
+    let mut append = |zxid, bytes| {
+        let payload = vec![1; bytes - ENTRY_OVERHEAD];
+        log.append_record(Zxid(zxid), &payload).unwrap();
+        log.sync().unwrap();
+    };
+    append(1, RECORD_BYTES - HEADER_LENGTH);
+    append(2, RECORD_BYTES);
+    let before = io_counter("read_bytes").expect("the kernel has I/O accounting");
+    (3..50).for_each(|zxid| append(zxid, RECORD_BYTES));
+    assert_eq!(io_counter("read_bytes"), Some(before));
+}
+
+/// Returns one of this thread's I/O counters, if the kernel reports them.
+fn io_counter(name: &str) -> Option<u64> {
     let counters = fs::read_to_string("/proc/thread-self/io").ok()?;
     let counter = counters
         .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "))?;
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))?;
     counter.parse().ok()
 }
