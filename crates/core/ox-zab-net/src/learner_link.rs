@@ -139,13 +139,9 @@ impl<E: From<LinkEvent> + Send + 'static> LearnerTransport<E> {
     ) -> QuorumLink {
         let shared = SharedLinkState::new(self.mesh.stop.child_token(), &self.mesh.settings);
         let mesh = Arc::clone(&self.mesh);
-        self.mesh.tasks.spawn(dial::run_leader_connection(
-            mesh,
-            Arc::clone(&shared),
-            leader_endpoints,
-            route,
-            sink,
-        ));
+        let connection =
+            dial::run_leader_connection(mesh, Arc::clone(&shared), leader_endpoints, route, sink);
+        self.mesh.tasks.spawn(ox_net::chained(connection));
         QuorumLink::new(shared)
     }
 

@@ -191,9 +191,10 @@ impl CoreTask {
             }
             // The runtime schedules this task right after the first task that wakes it. Yield to
             // other ready connections, so that their writes share a batch and an fsync (decision
-            // 0027).
-            let has_responses = matches!(turn.first(), Some(CoreInput::Flushed(_)));
-            if busy_turns > 0 && !has_responses && messages.len() < MAX_MESSAGES_PER_BATCH {
+            // 0027). Writes that are already in the log or with the peers gain nothing from that.
+            let continues_writes = matches!(turn.first(), Some(CoreInput::Flushed(_)))
+                || matches!(turn.last(), Some(CoreInput::Peer(_)));
+            if busy_turns > 0 && !continues_writes && messages.len() < MAX_MESSAGES_PER_BATCH {
                 tokio::task::yield_now().await;
             }
             while turn.len() < MAX_PACKETS_PER_BATCH
@@ -447,6 +448,8 @@ impl CoreTask {
     }
 
     async fn process_inputs(&mut self, inputs: &mut Vec<CoreInput>) {
+        // The output of the previous turn must not wait for this one.
+        ox_net::release_chain();
         let mut now = self.context.clock.now();
         self.latency.on_iteration_start(inputs);
         let context = Arc::clone(&self.context);
