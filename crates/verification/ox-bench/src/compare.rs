@@ -1,5 +1,6 @@
 //! Measures rows on several servers in interleaved rounds, and checks for regressions.
 
+use rand::seq::SliceRandom as _;
 use rustix::process::{Resource, getrlimit};
 
 use crate::contender::Contender;
@@ -95,8 +96,8 @@ fn measure_rows(
                     let sample = contenders[index].measure(plan, row)?;
                     results.servers[index].samples.push(sample);
                 }
-                // A server's background work can slow down the next one, so the order alternates.
-                supported.reverse();
+                // The disk can still be busy from the previous server's round.
+                supported.shuffle(&mut rand::rng());
             }
             if batch.end == count {
                 results.print_values();

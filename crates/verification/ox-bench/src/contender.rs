@@ -69,11 +69,13 @@ impl Contender {
         if is_jvm && !std::mem::replace(&mut self.has_warmed_up, true) {
             self.warm_up_new_jvm(plan)?;
         }
-        let client_warm_up = match row.workload {
+        let first_round = match row.workload {
             Workload::Locks => plan.measure * 3,
+            // Handshakes are so slow that their code is compiled late.
+            Workload::Handshakes if is_jvm => plan.warm_up * 3,
             _ => plan.measure / 4,
         };
-        self.run_round(plan, row, client_warm_up)?;
+        self.run_round(plan, row, first_round)?;
         if !is_jvm {
             return Ok(true);
         }
@@ -118,8 +120,7 @@ impl Contender {
     ) -> Result<BenchmarkSample, Error> {
         let mut duration = plan.measure;
         // These rows complete few requests per connection, or few overall.
-        let is_slow = matches!(row.workload.load_pattern(), LoadPattern::FixedRate(..1000));
-        if is_slow || row.concurrency.connections >= 10_000 {
+        if !(9..10_000).contains(&row.concurrency.connections) {
             duration *= 2;
         }
         // The floor server has no snapshots or garbage collection to average out.
@@ -207,12 +208,28 @@ impl Contender {
     }
 }
 
-/// Runs `load` and measures what `cluster` uses meanwhile.
+/// Runs `load` and measures what `cluster` uses for it.
 fn sample(
     cluster: &Cluster,
     load: impl FnOnce() -> Result<LoadResult, Error>,
 ) -> Result<BenchmarkSample, Error> {
     let meter = UsageMeter::start(cluster)?;
     let result = load()?;
+    wait_for_background_work(cluster)?;
     Ok(BenchmarkSample::new(&result, meter.finish()?))
+}
+
+/// Waits until `cluster` is idle, so that a snapshot or a garbage collection counts against its own
+/// round and does not slow down the next server.
+fn wait_for_background_work(cluster: &Cluster) -> Result<(), Error> {
+    const INTERVAL: Duration = Duration::from_millis(20);
+    const TIME_LIMIT: Duration = Duration::from_secs(1);
+    let started = Instant::now();
+    loop {
+        let before = cluster.cpu_time()?;
+        std::thread::sleep(INTERVAL);
+        if cluster.cpu_time()? - before < INTERVAL / 20 || TIME_LIMIT <= started.elapsed() {
+            return Ok(());
+        }
+    }
 }

@@ -15,20 +15,20 @@ const QUANTITIES: [&str; 2] = ["context switches", "system calls"];
 /// The budgets for [`QUANTITIES`] per write, for the release build on two idle cores. Lower a
 /// budget after an optimization.
 const STANDALONE_BUDGETS: [(Workload, [f64; 2]); 5] = [
-    (Workload::OneSet, [10.0, 16.0]),
-    (Workload::EightSets, [5.0, 8.0]),
-    (Workload::Set100, [12.0, 18.0]),
-    (Workload::Set1000, [10.0, 16.0]),
-    (Workload::Set5000, [10.0, 16.0]),
+    (Workload::OneSet, [6.5, 9.0]),
+    (Workload::EightSets, [2.5, 6.0]),
+    (Workload::Set100, [6.5, 11.0]),
+    (Workload::Set1000, [6.5, 10.0]),
+    (Workload::Set5000, [6.5, 11.0]),
 ];
 
 /// The same for the sum of three members.
 const ENSEMBLE_BUDGETS: [(Workload, [f64; 2]); 5] = [
-    (Workload::OneSet, [34.0, 62.0]),
-    (Workload::EightSets, [17.0, 31.0]),
-    (Workload::Set100, [40.0, 70.0]),
-    (Workload::Set1000, [34.0, 62.0]),
-    (Workload::Set5000, [17.0, 31.0]),
+    (Workload::OneSet, [24.0, 44.0]),
+    (Workload::EightSets, [9.0, 18.0]),
+    (Workload::Set100, [26.0, 47.0]),
+    (Workload::Set1000, [24.0, 44.0]),
+    (Workload::Set5000, [13.0, 25.0]),
 ];
 
 /// Prints the counts of the `measured` rows that have budgets, and checks those of the first
