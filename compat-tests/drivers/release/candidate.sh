@@ -26,6 +26,7 @@ good:
 > $(SIDE_EFFECT)
 flaky:
 > mkdir -p $(OX_RESULTS)/app-suites
+> [ $(FAILURES) = 1 ] || echo '| `hbase` | second attempt |' >$(OX_RESULTS)/app-suites/hbase
 > echo '| `kafka` | $(FAILURES) failures |' >$(OX_RESULTS)/app-suites/kafka
 > echo '7 passed, $(FAILURES) failed, 0 skipped'; exit $(FAILURES)
 killed:
@@ -33,6 +34,7 @@ killed:
 absent:
 > printf 'test pods ... skipped: requires root\n0 passed, 0 failed, 1 skipped\n'; false
 partial:
+> $(SIDE_EFFECT)
 > printf 'test arm ... skipped: no $(CURDIR)/qemu\n1 passed, 0 failed, 1 skipped\n'
 END
 commit_all .
@@ -51,6 +53,16 @@ for text in '`make flaky` | 7 | 1 | 0 |' '| failed, then passed |' '| interrupte
     assert_contains "$(<$summary)" "$text"
 done
 assert_contains "$(<$applications)" '| `kafka` | 1 failures |'
+assert_contains "$(<$applications)" '| `hbase` | second attempt |'
+
+echo "== an interrupted rerun is resumed, also after the fuzzer has saved an input"
+rm ../killed
+assert_fails_with "2 passed, 0 failed, 3 skipped" candidate killed
+install -D /dev/null crates/verification/ox-fuzz/regressions/finding
+assert_contains "$(candidate)" "killed: running"
+
+echo "== a skip after a failed download is a failure"
+SIDE_EFFECT="echo fetch: qemu not available: timeout" assert_fails_with "3 passed, 1 failed, 1 skipped" candidate partial
 
 echo "== results belong to one commit"
 assert_fails_with "no suite named typo" candidate typo

@@ -16,6 +16,7 @@ from pathlib import Path
 
 TOTALS = re.compile(r"^(\d+) passed, (\d+) failed, (\d+) skipped\b", re.MULTILINE)
 SKIP = re.compile(r"^(?:\[\d+/\d+\] )?(?:test )?(.+?) \.\.\. skipped: (.*)", re.MULTILINE)
+MISSING_DOWNLOAD = re.compile(r"^fetch: .* not available: ", re.MULTILINE)
 # These would shorten a suite, test another binary, or turn a skip into a failure.
 OVERRIDES = re.compile(
     r"OX_(?!CACHE$|LANES$).*|OXKEEPER_BIN|MAKE(FLAGS|LEVEL|OVERRIDES)|MFLAGS"
@@ -51,6 +52,10 @@ class Suite:
     def finished(self) -> list[Attempt]:
         return [attempt for attempt in self.attempts() if attempt.date]
 
+    def verdict(self) -> str | None:
+        """Returns the verdict of the last attempt, unless it was interrupted."""
+        return next((last.verdict for last in self.attempts()[-1:] if last.date), None)
+
     def read_attempt(self, directory: Path) -> Attempt:
         log, record = directory / "log", directory / "exit.json"
         output = log.read_text(errors="replace") if log.exists() else ""
@@ -63,7 +68,9 @@ class Suite:
         for name, reason in SKIP.findall(output):
             if self.other_targets.isdisjoint(re.findall(r"\bmake ([a-z-]+)", reason)):
                 skips.setdefault(reason, []).append(name)
-        if totals[:2] == [0, 0]:
+        if skips and MISSING_DOWNLOAD.search(output):
+            verdict = "failed"
+        elif totals[:2] == [0, 0]:
             # Most runners exit with an error if they had to skip every test.
             verdict = "skipped" if skips else "failed"
         elif code:

@@ -13,6 +13,8 @@ import tables
 from attempts import Suite
 
 SUITES = Path("docker/release/candidate/suites.txt")
+# The fuzzer saves failing inputs here, which must not prevent resuming.
+FINDINGS = "/crates/verification/ox-fuzz/regressions/"
 
 
 class CandidateError(Exception):
@@ -52,8 +54,7 @@ def report(suites: list[Suite]) -> bool:
     print()
     for suite in suites:
         print(f"{suite.name}: {tables.history(suite)}", *tables.skip_lines(suite), sep="\n")
-        finished = suite.finished()
-        counts[finished[-1].verdict if finished else "unfinished"] += 1
+        counts[suite.verdict() or "unfinished"] += 1
     passed, failed = counts["passed"], counts["failed"]
     print(f"{passed} passed, {failed} failed, {len(suites) - passed - failed} skipped")
     return passed > 0 and not failed and not counts["unfinished"]
@@ -64,14 +65,14 @@ def run(state: Path, names: list[str]) -> bool:
     suites = read_suites(state / commit)
     if unknown := set(names) - {suite.name for suite in suites}:
         raise CandidateError(f"{SUITES} has no suite named {', '.join(sorted(unknown))}")
-    if untracked := git("ls-files", "--others", "--exclude-standard").splitlines():
+    if untracked := git("ls-files", "--others", "--exclude-standard", "-x", FINDINGS).splitlines():
         raise CandidateError(f"{untracked[0]} is not in commit {commit}: commit or remove it")
     check_source(commit)
     if tables.END not in tables.SUMMARY_PAGE.read_text().partition(tables.BEGIN)[2]:
         raise CandidateError(f"{tables.SUMMARY_PAGE} lacks the lines\n{tables.BEGIN}{tables.END}")
     try:
         for suite in suites:
-            if suite.name in names or not (names or suite.finished()):
+            if suite.name in names or not (names or suite.verdict()):
                 suite.run(lambda: check_source(commit))
                 print(f"{suite.name}: {tables.history(suite)}", flush=True)
     except KeyboardInterrupt:

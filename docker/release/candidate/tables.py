@@ -4,6 +4,7 @@ import math
 import os
 import platform
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -58,9 +59,12 @@ def write(commit: str, suites: list[Suite]) -> None:
     before, _, rest = SUMMARY_PAGE.read_text().partition(BEGIN)
     SUMMARY_PAGE.write_text(before + BEGIN + summary(commit, suites) + rest[rest.index(END) :])
     for suite in suites:
-        # An attempt that could not run has no rows.
-        rows = (attempt.directory / "rows" for attempt in suite.finished())
-        if first := next(filter(Path.exists, rows), None):
+        # Each row comes from the first attempt that ran its test.
+        rows = suite.directory / "rows"
+        for attempt in reversed(suite.finished()):
+            if (attempt.directory / "rows").exists():
+                shutil.copytree(attempt.directory / "rows", rows, dirs_exist_ok=True)
+        if rows.exists():
             for page in ROW_PAGES:
-                command = ["env", "-u", "APACHE", "compat-tests/docs.sh", str(first), str(page)]
+                command = ["env", "-u", "APACHE", "compat-tests/docs.sh", str(rows), str(page)]
                 subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
