@@ -228,7 +228,8 @@ differential: test-programs fetch ## compare Oxkeeper with Apache on random requ
 .PHONY: model
 model: ## model-check Zab on a small ensemble, within bounds (slow)
 	cargo test --locked --profile quick -p ox-zab --test integration \
-	    within_larger_bounds -- --ignored --nocapture --test-threads=1
+	    within_larger_bounds -- --ignored --nocapture --test-threads=1 \
+	    | sed -E 's/^test result: .* ([0-9]+ passed); ([0-9]+ failed); ([0-9]+) ignored.*/\1, \2, \3 skipped/'
 
 # The number of rounds for each type of fault in the full-length suite.
 FAULTS := OX_ENSEMBLE_KILLS=200 OX_PAUSES=24 OX_PARTITIONS=55 OX_INJECTIONS=100000 \

@@ -75,6 +75,4 @@ fn invariants_hold_within_larger_bounds() {
             delays: delays.first().copied(),
         });
     }
-    let count = bounds.len();
-    println!("{count} passed, 0 failed, 0 skipped");
 }
