@@ -37,6 +37,7 @@ mod handler;
 mod link_traffic;
 mod listen;
 mod memory;
+mod monitor_thread;
 mod pipeline;
 mod quorum;
 mod reload;

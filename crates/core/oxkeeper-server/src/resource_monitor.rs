@@ -1,17 +1,19 @@
 //! Samples the free disk space, and logs alarms and rejected requests.
 //!
-//! Invariant: no caller waits for the disk, because only the monitor task queries it.
+//! Invariant: no caller waits for the disk, because only the monitor thread queries it.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ox_metrics::resources::{Alarm, ResourceStatus};
 use ox_net::LogRateLimiter;
 use ox_replica::{Limit, LimitRejections};
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::context::ServerContext;
+use crate::memory::spawn_memory_monitor;
+use crate::monitor_thread::MonitorThread;
 use crate::resources::{MIB, fullest_volume};
 
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,31 +21,42 @@ const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of monitor intervals after which the cgroup's limit is read again.
 const INTERVALS_PER_LIMIT_CHECK: u64 = 5;
 
-/// Samples the disk and the available memory, and logs changes, until `stop` is cancelled.
-pub(crate) async fn run_monitor(context: Arc<ServerContext>, stop: CancellationToken) {
-    let monitor = async {
-        let mut log = ResourceLog::default();
-        for interval in 1_u64.. {
-            let has_resident_alarm = context.extension_metrics.has_resident_memory_alarm();
-            log.log_changes(&context.resource_status(), has_resident_alarm);
-            {
-                let database = context.storage.database.read();
-                context.metrics.namespaces.remove_deleted(&database.tree);
-            }
-            tokio::time::sleep(MONITOR_INTERVAL).await;
-            let storage = Arc::clone(&context.storage);
-            if let Ok(volume) = spawn_blocking(move || fullest_volume(&storage.dirs)).await {
-                *context.disk_space.0.lock() = volume;
-            }
-            if interval.is_multiple_of(INTERVALS_PER_LIMIT_CHECK) {
-                let context = Arc::clone(&context);
-                if let Ok(Some(change)) = spawn_blocking(move || context.refresh_limits()).await {
-                    tracing::info!("{change}");
-                }
-            }
+/// Starts this monitor and that of the memory. They run until `stop` is cancelled, which the returned
+/// task waits for, or until that task is dropped.
+pub(crate) fn start_monitors(
+    context: Arc<ServerContext>,
+    stop: CancellationToken,
+) -> io::Result<impl Future<Output = ()>> {
+    let (resources, memory) = (
+        spawn_resource_monitor(&context)?,
+        spawn_memory_monitor(&context)?,
+    );
+    Ok(async move {
+        while let Some(()) = stop.run_until_cancelled(context.tree_growth.wait()).await {
+            memory.wake();
         }
-    };
-    stop.run_until_cancelled(monitor).await;
+        tokio::join!(resources.stop(), memory.stop());
+    })
+}
+
+/// Starts to sample the disk and the available memory, and to log changes.
+fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
+    let (mut log, mut checks) = (ResourceLog::default(), 0_u64);
+    MonitorThread::spawn("Resource Monitor", context, move |context| {
+        let volume = fullest_volume(&context.storage.dirs);
+        *context.disk_space.0.lock() = volume;
+        checks += 1;
+        if checks.is_multiple_of(INTERVALS_PER_LIMIT_CHECK)
+            && let Some(change) = context.refresh_limits()
+        {
+            tracing::info!("{change}");
+        }
+        let has_resident_alarm = context.extension_metrics.has_resident_memory_alarm();
+        log.log_changes(&context.resource_status(), has_resident_alarm);
+        let database = context.storage.database.read();
+        context.metrics.namespaces.remove_deleted(&database.tree);
+        MONITOR_INTERVAL
+    })
 }
 
 /// The alarms and rejections that have been logged.

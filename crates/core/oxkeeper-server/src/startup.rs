@@ -28,10 +28,10 @@ use crate::context::{CurrentConfig, ServerContext};
 use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::handler::HandlerSlot;
-use crate::memory::{AvailableMemory, GrowthTrigger, run_memory_monitor};
+use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
-use crate::resource_monitor::run_monitor;
+use crate::resource_monitor::start_monitors;
 use crate::resources::{self, DiskSpace};
 use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
@@ -233,6 +233,8 @@ impl LoadedState {
         let requested_snapshots = snapshots.clone();
         let queue = Arc::new(LogQueue::default());
 
+        let monitors =
+            start_monitors(Arc::clone(&context), stop.clone()).map_err(ServeError::Start)?;
         let spawner = ThreadSpawner {
             lifecycle: Arc::clone(&lifecycle),
             reports: to_reports.clone(),
@@ -316,8 +318,7 @@ impl LoadedState {
                 stop.clone(),
             ));
         }
-        tasks.spawn(run_monitor(Arc::clone(&context), stop.clone()));
-        tasks.spawn(run_memory_monitor(Arc::clone(&context), stop.clone()));
+        tasks.spawn(monitors);
         tasks.spawn(clickhouse::forward_snapshot_requests(
             Arc::clone(storage),
             requested_snapshots,

@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use procfs::process::{MountInfo, Process};
 use procfs::{Current, Meminfo, ProcessCGroup};
@@ -15,14 +16,15 @@ pub(super) fn memory_limit() -> u64 {
     let host = rustix::system::sysinfo();
     let host = (host.totalram as u64).saturating_mul(host.mem_unit.into());
     let cgroups = Process::myself().and_then(|process| process.cgroups());
-    let cgroup = (cgroups.ok()).and_then(|cgroups| cgroup_memory_limit(&cgroups.0, &read_mounts()));
+    let cgroup =
+        (cgroups.ok()).and_then(|cgroups| cgroup_memory_limit(&cgroups.0, cgroup_mounts()?));
     cgroup.map_or(host, |limit| limit.min(host))
 }
 
 pub(super) fn available_memory() -> Option<u64> {
     let host = Meminfo::current().ok()?.mem_available?;
     let cgroups = Process::myself().and_then(|process| process.cgroups());
-    let cgroup = (cgroups.ok()).and_then(|cgroups| cgroup_headroom(&cgroups.0, &read_mounts()));
+    let cgroup = (cgroups.ok()).and_then(|cgroups| cgroup_headroom(&cgroups.0, cgroup_mounts()?));
     Some(cgroup.map_or(host, |headroom| headroom.min(host)))
 }
 
@@ -139,6 +141,21 @@ pub(super) fn swap_usage() -> Option<SwapUsage> {
 
 pub(super) fn mount_points() -> Vec<PathBuf> {
     read_mounts().into_iter().map(|it| it.mount_point).collect()
+}
+
+/// Returns the cgroup mounts that can limit memory, or `None` while there are none. They are cached,
+/// because the limit is read periodically, and a host can have thousands of other mounts.
+fn cgroup_mounts() -> Option<&'static [MountInfo]> {
+    static MOUNTS: OnceLock<Vec<MountInfo>> = OnceLock::new();
+    if let Some(mounts) = MOUNTS.get() {
+        return Some(mounts);
+    }
+    let mut mounts = read_mounts();
+    mounts.retain(|mount| {
+        mount.fs_type == "cgroup2"
+            || mount.fs_type == "cgroup" && mount.super_options.contains_key("memory")
+    });
+    (!mounts.is_empty()).then(|| MOUNTS.get_or_init(|| mounts).as_slice())
 }
 
 fn read_mounts() -> Vec<MountInfo> {

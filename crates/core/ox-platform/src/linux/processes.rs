@@ -1,7 +1,8 @@
 //! Reads information about processes and threads from `/proc`.
 
 use std::ffi::OsStr;
-use std::io::{self, ErrorKind};
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -151,9 +152,17 @@ pub(super) fn resident_memory_of(pid: u32) -> Option<u64> {
 /// Parses only one line, because this is called often. `statm` would need the page size, whose lookup
 /// in rustix crashes under valgrind.
 pub(super) fn anonymous_memory() -> Option<u64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let (_, rest) = status.split_once("RssAnon:")?;
-    let kib: u64 = rest.split_ascii_whitespace().next()?.parse().ok()?;
+    // The file reports no size, so `read_to_string` would take many small reads.
+    let mut status = BufReader::new(File::open("/proc/self/status").ok()?);
+    let mut line = String::new();
+    while !line.starts_with("RssAnon:") {
+        line.clear();
+        status
+            .read_line(&mut line)
+            .ok()
+            .filter(|&bytes| 0 < bytes)?;
+    }
+    let kib: u64 = line.split_ascii_whitespace().nth(1)?.parse().ok()?;
     kib.checked_mul(1024)
 }
 

@@ -33,7 +33,7 @@ impl GrowthTrigger {
         self.tree_bytes.store(tree_bytes + growth, Relaxed);
     }
 
-    pub(super) async fn wait(&self) {
+    pub(crate) async fn wait(&self) {
         self.reached.notified().await;
     }
 }

@@ -1,19 +1,18 @@
 //! Keeps the memory of the process close to that of the live data, and below the host's limit.
 //!
-//! Invariant: this task never changes the content of the database, and holds its lock only briefly.
+//! Invariant: the monitor never changes the content of the database, and holds its lock only briefly.
 
 mod compactor;
 mod growth;
 mod guard;
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use tokio::task::spawn_blocking;
-use tokio_util::sync::CancellationToken;
-
 use crate::context::ServerContext;
+use crate::monitor_thread::MonitorThread;
 use compactor::Compactor;
 pub use compactor::{Defragmenter, set_defragmenter};
 pub(crate) use growth::GrowthTrigger;
@@ -49,24 +48,17 @@ impl AvailableMemory {
     }
 }
 
-/// Samples the memory of the process and reacts to it, until `stop` is cancelled.
-pub(crate) async fn run_memory_monitor(context: Arc<ServerContext>, stop: CancellationToken) {
-    let mut monitor = MemoryMonitor {
-        context,
-        guard: MemoryGuard::default(),
-        compactor: Compactor::default(),
-    };
-    while let Ok((pause, returned)) = spawn_blocking(move || (monitor.poll(), monitor)).await {
-        monitor = returned;
-        let pause = tokio::time::timeout(pause, monitor.context.tree_growth.wait());
-        if stop.is_cancelled() || stop.run_until_cancelled(pause).await.is_none() {
-            return;
-        }
-    }
+/// Starts to sample the memory of the process and react to it. The caller must wake the thread for the
+/// [`GrowthTrigger`].
+pub(crate) fn spawn_memory_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
+    let mut monitor = MemoryMonitor::default();
+    MonitorThread::spawn("Memory Monitor", context, move |context| {
+        monitor.poll(context)
+    })
 }
 
+#[derive(Default)]
 struct MemoryMonitor {
-    context: Arc<ServerContext>,
     guard: MemoryGuard,
     compactor: Compactor,
 }
@@ -83,11 +75,8 @@ struct MemorySample {
 
 impl MemoryMonitor {
     /// Handles one sample, and returns the time until the next. Blocks.
-    fn poll(&mut self) -> Duration {
-        let (database, metrics) = (
-            &self.context.storage.database,
-            &self.context.extension_metrics,
-        );
+    fn poll(&mut self, context: &ServerContext) -> Duration {
+        let (database, metrics) = (&context.storage.database, &context.extension_metrics);
         let (generation, tree, previous) = {
             let database = database.read();
             let tree = database.tree.memory_bytes();
@@ -96,7 +85,7 @@ impl MemoryMonitor {
         let mut sample = MemorySample {
             tree: tree as u64,
             resident: ox_platform::current().anonymous_memory(),
-            available: self.context.available_memory.bytes(),
+            available: context.available_memory.bytes(),
         };
         if guard::is_high(sample) {
             // Pages that the allocator has yet to return must not raise the alarm.
@@ -105,7 +94,7 @@ impl MemoryMonitor {
         }
 
         let ceiling = guard::next_ceiling(sample, previous);
-        self.context.tree_growth.on_sample(tree, ceiling);
+        context.tree_growth.on_sample(tree, ceiling);
         if ceiling != previous {
             let mut database = database.write();
             if database.generation == generation {
