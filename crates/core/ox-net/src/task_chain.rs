@@ -55,7 +55,8 @@ struct Task {
 }
 
 enum Stage {
-    Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
+    /// The future and its waker. The waker refers to the task, so the owner must end this stage.
+    Pending(Pin<Box<dyn Future<Output = ()> + Send>>, Option<Waker>),
     Panicked(Box<dyn std::any::Any + Send>),
     Finished,
 }
@@ -69,7 +70,7 @@ struct Owner(Arc<Task>);
 pub fn chained(future: impl Future<Output = ()> + Send + 'static) -> impl Future<Output = ()> {
     Owner(Arc::new(Task {
         state: AtomicU8::new(WOKEN),
-        stage: Mutex::new(Stage::Pending(Box::pin(future))),
+        stage: Mutex::new(Stage::Pending(Box::pin(future), None)),
         owner: OnceLock::new(),
     }))
 }
@@ -123,11 +124,11 @@ impl Task {
             return;
         }
         let mut stage = self.stage.lock();
-        let Stage::Pending(future) = &mut *stage else {
+        let Stage::Pending(future, waker) = &mut *stage else {
             return;
         };
-        let waker = Waker::from(Arc::clone(self));
-        let poll = || future.as_mut().poll(&mut Context::from_waker(&waker));
+        let waker = waker.get_or_insert_with(|| Waker::from(Arc::clone(self)));
+        let poll = || future.as_mut().poll(&mut Context::from_waker(waker));
         match catch_unwind(AssertUnwindSafe(poll)) {
             Ok(Poll::Pending) => {
                 drop(stage);
@@ -195,7 +196,7 @@ impl Future for Owner {
         }
         match self.take_stage() {
             Stage::Panicked(panic) => resume_unwind(panic),
-            Stage::Pending(_) | Stage::Finished => Poll::Ready(()),
+            Stage::Pending(..) | Stage::Finished => Poll::Ready(()),
         }
     }
 }

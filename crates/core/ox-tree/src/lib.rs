@@ -32,6 +32,7 @@ pub use owner::{
     CONTAINER_OWNER, MAX_TTL_MS, OwnerKind, TreeOptions, ephemeral_owner_for_ttl, owner_kind,
 };
 pub use owner_index::TtlNodeCounters;
+pub use prefetch::PrefetchRange;
 pub use quota::{
     QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack, SubtreeQuota, accepts_quota_data,
 };

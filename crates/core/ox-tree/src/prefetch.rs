@@ -17,3 +17,34 @@ pub(crate) fn prefetch<T>(address: *const T) {
         std::arch::asm!("prfm pldl1keep, [{}]", in(reg) address, options(readonly, nostack, preserves_flags));
     }
 }
+
+/// The location of a value that is about to be used. Unlike a reference, it does not borrow the value.
+#[derive(Clone, Copy, Debug)]
+pub struct PrefetchRange {
+    start: usize,
+    end: usize,
+}
+
+impl PrefetchRange {
+    const CACHE_LINE_BYTES: usize = 64;
+
+    /// Returns the current location of `value`.
+    #[inline]
+    pub fn of<T>(value: &T) -> Self {
+        let address = std::ptr::from_ref(value).addr();
+        Self {
+            start: address - address % Self::CACHE_LINE_BYTES,
+            end: address + size_of::<T>(),
+        }
+    }
+
+    /// Starts to load all of its cache lines, so that their misses overlap.
+    #[inline]
+    pub fn prefetch(self) {
+        let mut line = self.start;
+        while line < self.end {
+            prefetch(std::ptr::without_provenance::<u8>(line));
+            line += Self::CACHE_LINE_BYTES;
+        }
+    }
+}

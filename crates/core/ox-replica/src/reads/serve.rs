@@ -297,7 +297,9 @@ fn execute_exists(
             watch: Some(WatchKind::Data),
         };
     };
-    if !auth.has_permission(node.acl(), Acl::READ, ids) {
+    if let Some(acl) = node.restricted_acl()
+        && !auth.has_permission(acl, Acl::READ, ids)
+    {
         return ReadResult::without_watch(ErrorCode::NoAuth);
     }
     node.stat().encode(out);
@@ -314,13 +316,15 @@ fn with_readable_node(
     path: &str,
     write_body: impl FnOnce(&NodeRef<'_>) -> Option<WatchKind>,
 ) -> ReadResult {
-    match database.tree.get_node(path) {
-        None => ReadResult::without_watch(ErrorCode::NoNode),
-        Some(node) if !is_permitted(node.acl()) => ReadResult::without_watch(ErrorCode::NoAuth),
-        Some(node) => ReadResult {
-            error: ErrorCode::Ok,
-            watch: write_body(&node),
-        },
+    let Some(node) = database.tree.get_node(path) else {
+        return ReadResult::without_watch(ErrorCode::NoNode);
+    };
+    if !node.restricted_acl().is_none_or(is_permitted) {
+        return ReadResult::without_watch(ErrorCode::NoAuth);
+    }
+    ReadResult {
+        error: ErrorCode::Ok,
+        watch: write_body(&node),
     }
 }
 

@@ -49,7 +49,7 @@ impl ClientConnection {
                         self.sampler
                             .sample_request(request, &context.metrics.hot_paths);
                     }
-                    self.submit_requests(&mut flow, requests).await?;
+                    self.submit_requests(&mut flow, &context, requests).await?;
                 }
                 ConnectionAction::Send => {
                     let (count, has_more) = self.send()?;

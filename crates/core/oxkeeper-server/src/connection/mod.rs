@@ -27,6 +27,7 @@ mod throttling;
 mod tls;
 mod waits;
 
+use std::future::poll_fn;
 use std::io::{self, ErrorKind};
 use std::pin::pin;
 use std::sync::Arc;
@@ -38,6 +39,7 @@ use ox_replica::{
     HIGH_WATER_MARK_BYTES, PacketLimits, ProtocolError,
 };
 use ox_tls::TLS_HANDSHAKE_RECORD_TYPE;
+use ox_tree::PrefetchRange;
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -86,9 +88,18 @@ async fn run_client_connection(
     };
     let mut connection =
         ClientConnection::new(accepted, Arc::clone(&client), Arc::clone(&context), core_tx);
-    let served = shutdown
-        .run_until_raised(pin!(connection.serve_client()))
-        .await;
+    let served = {
+        let (handle, state) = (PrefetchRange::of(&*client), PrefetchRange::of(&connection));
+        let mut serve = pin!(connection.serve_client());
+        // With many connections, the state of each leaves the CPU cache between two polls.
+        let serve = poll_fn(move |cx| {
+            handle.prefetch();
+            PrefetchRange::of(&*serve).prefetch();
+            state.prefetch();
+            serve.as_mut().poll(cx)
+        });
+        shutdown.run_until_raised(serve).await
+    };
     let close_reason = served.unwrap_or(Err(CloseReason::Stop));
     Box::pin(connection.close(close_reason, &shutdown)).await;
 }

@@ -77,7 +77,7 @@ impl ClientSocket {
     /// Writes as many bytes as possible. Returns `WouldBlock` if the send buffer is full.
     pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            Self::Plain(tcp) => tcp.try_write(bytes),
+            Self::Plain(tcp) => send_available(tcp, bytes),
             Self::Tls(socket) => socket.send(bytes),
         }
     }
@@ -157,6 +157,24 @@ fn read_available(stream: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
         Err(error) if received == 0 => Err(error),
         Ok(()) | Err(_) => Ok(received),
     }
+}
+
+/// Sends as many bytes as fit. Unlike the C library's `send`, the system call is no cancellation point,
+/// which saves two atomic operations.
+#[cfg(target_os = "linux")]
+fn send_available(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    stream.try_io(Interest::WRITABLE, || {
+        Ok(rustix::net::send(
+            stream,
+            bytes,
+            rustix::net::SendFlags::NOSIGNAL,
+        )?)
+    })
+}
+
+#[cfg(not(target_os = "linux"))]
+fn send_available(stream: &TcpStream, bytes: &[u8]) -> io::Result<usize> {
+    stream.try_write(bytes)
 }
 
 /// A TLS session over a TCP socket.
@@ -316,13 +334,13 @@ struct SocketWriter<'a>(&'a TcpStream);
 
 impl io::Write for SocketWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.try_write(bytes)
+        send_available(self.0, bytes)
     }
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         match parts {
             // Unlike `writev`, `send` bypasses the kernel's file layer.
-            [part] => self.0.try_write(part),
+            [part] => send_available(self.0, part),
             _ => self.0.try_write_vectored(parts),
         }
     }

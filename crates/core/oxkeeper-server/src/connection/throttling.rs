@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::{ClientConnection, CloseReason, server_is_stopping};
 use crate::clients::message::CoreMessage;
 use crate::clock::ms_from_micros;
+use crate::context::ServerContext;
 use crate::throttle::MAX_IN_FLIGHT_BYTES;
 use crate::throttle::connections::SessionRequest;
 use crate::throttle::permit::RequestPermit;
@@ -94,9 +95,9 @@ impl ClientConnection {
     pub(super) async fn submit_requests(
         &mut self,
         flow: &mut ConnectionFlow,
+        context: &ServerContext,
         mut requests: Vec<ClientRequest>,
     ) -> Result<(), CloseReason> {
-        let context = Arc::clone(&self.context);
         while !requests.is_empty() {
             let mut later = Vec::new();
             if let Some(throttle) = &context.throttles.requests {
@@ -235,8 +236,14 @@ impl ClientConnection {
         let permit = u32::try_from(bytes)
             .unwrap_or(MAX_IN_FLIGHT_BYTES)
             .min(MAX_IN_FLIGHT_BYTES);
+        // This fails while any other connection waits, so the order stays fair.
+        if let Ok(intake) =
+            Arc::clone(&self.context.throttles.intake).try_acquire_many_owned(permit)
+        {
+            return Ok(RequestPermit::new(intake, large));
+        }
         let intake = Arc::clone(&self.context.throttles.intake);
-        let intake = self.wait_with_checks(flow, intake.acquire_many_owned(permit));
+        let intake = Box::pin(self.wait_with_checks(flow, intake.acquire_many_owned(permit)));
         let intake = intake.await.map_err(server_is_stopping)?;
         Ok(RequestPermit::new(intake, large))
     }

@@ -17,7 +17,7 @@ use ox_proto::{OpCode, PeerState, Zxid};
 use ox_replica::{Core, CoreInput, CoreOutput, CurrentTime, ServerMode};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
-use ox_tree::TtlNodeCounters;
+use ox_tree::{PrefetchRange, TtlNodeCounters};
 use ox_zab::{DiskCompletion, DiskRequest, QuarantinePolicy, TransferTarget};
 use parking_lot::RwLockWriteGuard;
 use tokio::sync::{mpsc, oneshot};
@@ -383,6 +383,9 @@ impl CoreTask {
                 requests,
                 permit,
             } => {
+                if let Some(request) = requests.first() {
+                    PrefetchRange::of(request).prefetch();
+                }
                 match &mut self.permit {
                     Some(taken) => taken.merge(permit),
                     None => self.permit = Some(permit),
@@ -457,6 +460,7 @@ impl CoreTask {
             Some(gate) => gate,
             None => Box::pin(self.wait_for_large_reads(&context)).await,
         };
+        self.prefetch_znodes(inputs);
         let mut inputs = inputs.drain(..);
         let (started_ms, mut duration) = (now.monotonic_ms, SLICE_DURATION);
         let mut is_long = false;
@@ -470,6 +474,25 @@ impl CoreTask {
         let workload = self.core.take_workload();
         if is_long {
             self.latency.on_long_iteration(&workload);
+        }
+    }
+
+    /// Prefetches the znodes that a leader looks up for clients with one request each, before it takes the
+    /// exclusive lock. The core does the same within a client's pipeline.
+    fn prefetch_znodes(&self, inputs: &[CoreInput]) {
+        if 1 < inputs.len() && self.core.peer().next_zxid().is_some() {
+            let paths = inputs.iter().filter_map(|input| match input {
+                CoreInput::Requests { requests, .. } if let [request] = &requests[..] => {
+                    request.work.path()
+                }
+                _ => None,
+            });
+            self.context
+                .storage
+                .database
+                .read()
+                .tree
+                .prefetch_paths(paths);
         }
     }
 
