@@ -43,13 +43,15 @@ pub(crate) fn sighup_applies_limits_and_log_level() -> Result<(), SkipReason> {
     let mut client = Client::connect(server.address());
     let lines = "logLevel=debug\nminSessionTimeout=70000\nmaxSessionTimeout=80000\n\
                  4lw.commands.whitelist=conf,mntr\nmaxEphemeralsPerSession=1\n\
-                 requestRate.1=1 /slow\nsnapCount=5000\n\
+                 requestRate.1=1 /slow\nsnapCount=5000\nmaxClientCnxn=3\nmaxResponseCacheSize=3\n\
                  DigestAuthenticationProvider.superDigest=super:hunter2\n";
     let log = reload(&server, home.path(), lines, RELOADED);
     for line in [
         "logLevel changed from the default to debug",
         "4lw.commands.whitelist changed from * to conf,mntr",
         "maxSessionTimeout changed from 40000 to 80000",
+        "maxClientCnxn: unknown key, no effect",
+        "maxResponseCacheSize: no effect",
         "after a restart: DigestAuthenticationProvider.superDigest, snapCount\n",
     ] {
         assert!(log.contains(line), "{line}\n{log}");

@@ -128,9 +128,15 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Strin
         .find_map(|line| line.strip_prefix("Mode: "));
     mode.map(str::to_owned).ok_or_else(|| {
         let said = response.lines().next().unwrap_or("nothing").escape_debug();
+        let is_not_serving = response.contains("not currently serving");
+        let verb = if is_not_serving {
+            "is running, but said"
+        } else {
+            "said"
+        };
         let advice = match data.map(|data| data.fault_id()) {
             Some(Some(id)) => format!("\nFor what to do, run: oxkeeper doctor explain {id}"),
-            None if response.contains("not currently serving") => {
+            None if is_not_serving => {
                 "\nTo see its data state, add mntr to 4lw.commands.whitelist, and leave \
                  4lw.mntr.dataState enabled."
                     .to_owned()
@@ -139,7 +145,7 @@ fn query_server_mode(server: &Endpoint, tls: Option<&TlsClient>) -> Result<Strin
         };
         (
             NO_RESPONSE_MESSAGE,
-            format!("{server} said: {said}{advice}"),
+            format!("{server} {verb}: {said}{advice}"),
         )
     })
 }

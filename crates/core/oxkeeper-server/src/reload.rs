@@ -80,6 +80,7 @@ impl ServerContext {
 }
 
 /// Lists the reloadable keys that differ from `old`, and the others that differ from `startup`.
+/// Omits unknown and ignored keys, which a restart would not apply either.
 fn compare_files(startup: &Config, old: &Config, new: &Config) -> ReloadReport {
     let describe = |key: &str| {
         let [old, new] = [old, new].map(|it| it.redacted.file_value(key).unwrap_or("the default"));
@@ -96,7 +97,7 @@ fn compare_files(startup: &Config, old: &Config, new: &Config) -> ReloadReport {
         Reload::Rewritten => rewrites_file,
     };
     let pending = startup.redacted.changed_keys(&new.redacted).into_iter();
-    let pending = pending.filter(|key| !is_handled(key));
+    let pending = pending.filter(|key| keys::is_read_by_server(key) && !is_handled(key));
     ReloadReport {
         applied: applied.map(describe).collect(),
         needs_restart: pending.map(str::to_owned).collect(),

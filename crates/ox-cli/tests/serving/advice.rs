@@ -141,8 +141,25 @@ fn missing_log_points_to_data_log_dir_before_recovery() {
     let log = home.run("serve zoo.cfg", 1);
     assert_mentions(first_error(&log), &["dataLogDir", "LOG-5", "--yes"]);
     for command in ["recover zoo.cfg", "doctor check zoo.cfg"] {
-        assert_mentions(&home.run(command, 3), &["dataLogDir", "--yes"]);
+        let text = home.run(command, 3);
+        assert_mentions(&text, &["dataLogDir", "--yes"]);
+        for phrase in ["other members", "all members", "A member is fenced"] {
+            assert!(!text.contains(phrase), "{text}");
+        }
     }
+}
+
+#[test]
+fn status_reports_that_a_fenced_member_is_running() {
+    let home = Home::with_members("4lw.commands.whitelist=mntr");
+    home.write("data1/version-2/oxkeeper.meta", "corrupt");
+    let _server = home.start("1.cfg");
+    let text = ox_launch::wait_for("the fenced state", || {
+        let text = home.run("status 1.cfg", 1);
+        text.contains("Data state: fenced").then_some(text)
+    });
+    assert_mentions(&text, &["is running, but", "explain ID-1"]);
+    assert!(text.contains("It is probably not running."), "{text}");
 }
 
 #[test]

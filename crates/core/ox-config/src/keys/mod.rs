@@ -45,6 +45,12 @@ pub fn reload_policy(name: &str) -> Reload {
     key.map_or(Reload::Restart, |key| key.reload)
 }
 
+/// Returns whether a server reads the key `name` in any configuration.
+pub fn is_read_by_server(name: &str) -> bool {
+    let mut matching = server_keys().filter(|key| key.matches_name(name));
+    matching.any(|key| key.support.is_read_by_parser() || key.support == SupportLevel::Family)
+}
+
 /// Returns whether `name` is a key of a server or a client, or matches a family of keys.
 pub fn is_known(name: &str) -> bool {
     all_keys().any(|key| key.matches_name(name))

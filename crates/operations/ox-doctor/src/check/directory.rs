@@ -25,6 +25,7 @@ const RECEIVED_SNAPSHOT_PREFIX: &str = "oxkeeper.received.";
 
 pub(super) fn check_data_directory(
     server_dirs: ServerDirs,
+    is_standalone: bool,
     with_digests: bool,
     report: &mut DiagnosticReport,
 ) -> DirectorySummary {
@@ -37,7 +38,7 @@ pub(super) fn check_data_directory(
         metadata: DataDirMetadata::default(),
         recover: String::new(),
     };
-    if let Err(failure) = inspect_directories(&mut summary, with_digests, report) {
+    if let Err(failure) = inspect_directories(&mut summary, is_standalone, with_digests, report) {
         report_io_error(report, &failure);
     }
     progress::clear();
@@ -91,6 +92,7 @@ fn open_dirs_or_report(
 /// Reports the faults found in a server's data directories, and fills in `summary`.
 fn inspect_directories(
     summary: &mut DirectorySummary,
+    is_standalone: bool,
     with_digests: bool,
     report: &mut DiagnosticReport,
 ) -> Result<(), IoFailure> {
@@ -109,7 +111,8 @@ fn inspect_directories(
     // The next start quarantines any files left by an unfinished repair.
     if survey.is_repairing() {
         let facts = survey.build_observations(LastZxidAndDigest::default(), false);
-        summary.metadata = state::check_recovery_state(&named, &survey, &facts, true, report);
+        summary.metadata =
+            state::check_recovery_state(&named, &survey, &facts, true, is_standalone, report);
         return Ok(());
     }
     let names = own.disk().list(&own.snap).io_context("list", &own.snap)?;
@@ -143,7 +146,8 @@ fn inspect_directories(
     let facts = survey
         .build_observations(tip, digest_mismatch)
         .with_snapshot_end(base.unlogged_end);
-    summary.metadata = state::check_recovery_state(&named, &survey, &facts, loads, report);
+    summary.metadata =
+        state::check_recovery_state(&named, &survey, &facts, loads, is_standalone, report);
     let is_suspect = matches!(
         summary.metadata.state,
         DataState::Forked | DataState::Unverified | DataState::Fenced(_)

@@ -76,8 +76,11 @@ pub fn check_files(
             continue;
         }
         let first_finding = report.findings.len();
+        let is_standalone =
+            matches!(target, CheckTarget::Config(_, config) if config.ensemble.is_none());
         summary.push(directory::check_data_directory(
             place,
+            is_standalone,
             with_digests,
             &mut report,
         ));

@@ -43,12 +43,13 @@ pub(super) fn read_metadata_and_markers(
 /// state would prevent it from serving or leading.
 ///
 /// `is_loadable` is false if the snapshots and logs cannot be loaded, which the caller has already
-/// reported.
+/// reported. `is_standalone` is false if the server's configuration is unknown.
 pub(super) fn check_recovery_state(
     dirs: &DataDirs,
     inspection: &DataDirInspection,
     facts: &DataDirObservations,
     is_loadable: bool,
+    is_standalone: bool,
     report: &mut DiagnosticReport,
 ) -> DataDirMetadata {
     let metadata = classify_data_dir(facts);
@@ -82,7 +83,7 @@ pub(super) fn check_recovery_state(
         ));
     }
     let mut what = causes.join("; ");
-    if is_loadable {
+    if is_loadable && !is_standalone {
         what += &format!(". {member}");
     }
     if is_foreign || !state.is_complete() {
@@ -95,12 +96,16 @@ pub(super) fn check_recovery_state(
     } else if missing.is_some() {
         what += ". First check that the log volume is mounted and that dataLogDir is correct";
     }
-    what += &format!(
-        ". To resynchronize from the other members, run: {} ; then restart this one. \
-         To keep this data, stop all members and run: {}",
-        ox_store::repair_command(dirs),
-        recover_command(dirs)
-    );
+    let recover = recover_command(dirs);
+    if is_standalone {
+        what += &format!(". To continue with this data, stop the server and run: {recover}");
+    } else {
+        what += &format!(
+            ". To resynchronize from the other members, run: {} ; then restart this one. \
+             To keep this data, stop all members and run: {recover}",
+            ox_store::repair_command(dirs)
+        );
+    }
     let found = Finding::new_problem(startup_errors::state_fault_id(state), what);
     report.findings.push(match missing {
         Some(log) => found.with_path(&log.path).with_zxid(log.first),
