@@ -230,6 +230,13 @@ impl ConfigReader {
         self.parse_bool(key, key.default_value(), is_in_file)
     }
 
+    /// Parses a boolean like [`Self::read_bool`], but also accepts `yes`, `on` and `1`. Used for
+    /// Oxkeeper's own safeguards, which an attempt to enable them must not disable.
+    pub(crate) fn read_lenient_bool(&mut self, key: Key) -> bool {
+        let value = self.read_string(key).to_ascii_lowercase();
+        matches!(value.as_str(), "yes" | "on" | "1") || self.read_bool(key)
+    }
+
     fn parse_bool(&mut self, key: Key, default: bool, is_strict: bool) -> bool {
         debug_assert!(key.kind == ValueType::Bool, "{key} is not a boolean");
         let Some(RawSetting { value, origin }) = self.read_setting(key) else {

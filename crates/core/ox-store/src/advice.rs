@@ -161,13 +161,13 @@ pub(crate) fn log_unhealthy_data_state(
         (DataState::Recovering(_), Some(missing_log)) => tracing::error!(
             "{missing_log}. Writes starting at zxid {} may be missing. This member cannot \
              be elected until a leader has synchronized it. Check that the volume is mounted \
-             and that dataLogDir is correct. If no leader is elected: {advice} (oxkeeper \
-             doctor explain LOG-5)",
+             and that dataLogDir is correct. Take the following steps only if no leader is \
+             elected. {advice} (oxkeeper doctor explain LOG-5)",
             missing_log.first
         ),
         (DataState::Recovering(_), None) => tracing::error!(
-            "{what}: this member cannot be elected until a leader has synchronized it. If no leader is \
-             elected: {advice} (oxkeeper doctor explain LOG-5)"
+            "{what}: this member cannot be elected until a leader has synchronized it. Take the \
+             following steps only if no leader is elected. {advice} (oxkeeper doctor explain LOG-5)"
         ),
         (DataState::Fenced(fence), _) => {
             let id = fence_fault_id(fence);

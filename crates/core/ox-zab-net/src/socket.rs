@@ -129,7 +129,8 @@ async fn bind_endpoint(
     listeners.map_err(|error| {
         let mut text = format!("cannot listen on {endpoint}: {error}");
         if error.kind() == io::ErrorKind::AddrNotAvailable {
-            text += "; if it is a NAT or service address, set quorumListenOnAllIPs=true";
+            text += "; correct the address or myid, or if it is a NAT or service address, \
+                     set quorumListenOnAllIPs=true";
         }
         io::Error::new(error.kind(), text)
     })

@@ -73,7 +73,7 @@ impl MemberSettings {
             learner: LearnerSettings::read(reader, init_limit),
             observer_master: ObserverMasterSettings::read(reader),
             local_sessions: read_local_sessions_mode(reader),
-            session_leases: reader.read_bool(keys::SESSION_LEASES),
+            session_leases: reader.read_lenient_bool(keys::SESSION_LEASES),
             read_only: reader.is_true(keys::READ_ONLY_MODE),
             create_database: reader.read_bool(keys::DB_AUTOCREATE),
         }
@@ -180,7 +180,7 @@ impl LeaderSettings {
         let kept = reader.read_number_at_least(keys::COMMIT_LOG_COUNT, Self::MIN_COMMIT_LOG_COUNT);
         Self {
             serves_clients: reader.read_string(keys::LEADER_SERVES) != "no",
-            keeps_connections: reader.read_bool(keys::KEEP_CONNECTIONS_ON_LEADER_CHANGE),
+            keeps_connections: reader.read_lenient_bool(keys::KEEP_CONNECTIONS_ON_LEADER_CHANGE),
             failure_timeout: (failure_ms > 0).then(|| duration_from_ms(failure_ms)),
             max_time_to_wait_for_epoch: (wait_ms >= 0).then(|| duration_from_ms(wait_ms)),
             max_concurrent_snap_syncs: snaps.unsigned_abs(),

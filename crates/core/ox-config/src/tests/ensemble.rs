@@ -934,3 +934,20 @@ fn emptied_dynamic_file_is_named() {
         ],
     );
 }
+
+#[test]
+fn affirmative_values_keep_the_safeguards_enabled() {
+    for (values, expected) in [(["yes", "ON", "1"], true), (["false", "off", "0"], false)] {
+        for value in values {
+            let text = format!(
+                "dataDir={{dir}}\ninitLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:1:2;11\n\
+                 server.2=127.0.0.1:3:4;12\nserver.3=127.0.0.1:5:6;13\n\
+                 sessionLeases={value}\nkeepConnectionsOnLeaderChange={value}"
+            );
+            let fixture = ConfigFixture::with_file(&text).add_file("myid", "1");
+            let settings = load_ensemble_settings(&fixture).settings;
+            assert_eq!(settings.session_leases, expected, "{value}");
+            assert_eq!(settings.leader.keeps_connections, expected, "{value}");
+        }
+    }
+}
