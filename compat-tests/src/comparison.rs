@@ -50,8 +50,8 @@ pub struct SuiteInfo {
     pub version: &'static str,
     /// The origin of the test suite.
     pub from: &'static str,
-    /// The minimum number of tests that must pass against the reference server. A lower count
-    /// indicates a broken run.
+    /// The minimum number of tests that must pass on the server under test. A lower count
+    /// indicates a broken run. It must leave room for all excused tests to fail.
     pub passing: usize,
     pub excuses: &'static [Excuse],
 }
@@ -111,18 +111,37 @@ pub fn check_results(
     for line in &found.remarks {
         print_line(format!("   {line}"));
     }
-    let passed = OutcomeCounts::from_outcomes(reference.unwrap_or(outcomes)).0;
-    assert!(
-        suite.passing <= passed,
-        "{suite}: {passed} passed, expected at least {}",
-        suite.passing
-    );
     assert!(
         found.regressions.is_empty(),
         "{suite}: {} tests fail on the server under test:\n{}",
         found.regressions.len(),
         found.regressions.join("\n")
     );
+    assert_enough_passed(suite, outcomes, reference);
+}
+
+/// Detects a broken run. The reference needs only a majority of the minimum, which tolerates its
+/// flaky tests but not a server that failed to start.
+#[track_caller]
+fn assert_enough_passed(
+    suite: SuiteInfo,
+    outcomes: &TestOutcomes,
+    reference: Option<&TestOutcomes>,
+) {
+    let passed = OutcomeCounts::from_outcomes(outcomes).0;
+    assert!(
+        suite.passing <= passed,
+        "{suite}: {passed} passed, expected at least {}",
+        suite.passing
+    );
+    if let Some(reference) = reference {
+        let passed = OutcomeCounts::from_outcomes(reference).0;
+        let majority = suite.passing / 2 + 1;
+        assert!(
+            majority <= passed,
+            "{suite}: {passed} passed on Apache, expected at least {majority}"
+        );
+    }
 }
 
 /// The result of comparing a suite's outcomes on the two server implementations.
@@ -249,6 +268,15 @@ mod tests {
         },
     };
 
+    const SUITE: SuiteInfo = SuiteInfo {
+        suite: "none",
+        name: "none",
+        version: "1",
+        from: "nowhere",
+        passing: 3,
+        excuses: &[],
+    };
+
     fn no_results(_: &str) -> TestOutcomes {
         TestOutcomes::new()
     }
@@ -307,16 +335,37 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "0 passed, expected at least 1")]
+    #[should_panic(expected = "0 passed, expected at least 3")]
     fn empty_results_fail() {
-        let subject = SuiteInfo {
-            suite: "none",
-            name: "none",
-            version: "1",
-            from: "nowhere",
-            passing: 1,
-            excuses: &[],
-        };
-        check_results(subject, &TestOutcomes::new(), None, no_results);
+        check_results(SUITE, &TestOutcomes::new(), None, no_results);
+    }
+
+    #[test]
+    fn apache_flake_does_not_count_against_the_minimum() {
+        let here = parse_outcomes(&["ok a", "ok b", "ok c"]);
+        let there = parse_outcomes(&["ok a", "ok b", "FAILED c: late"]);
+        assert_enough_passed(SUITE, &here, Some(&there));
+    }
+
+    #[test]
+    #[should_panic(expected = "2 passed, expected at least 3")]
+    fn too_few_tests_on_both_servers_fail() {
+        let both = parse_outcomes(&["ok a", "ok b", "skipped c: filtered"]);
+        assert_enough_passed(SUITE, &both, Some(&both));
+    }
+
+    #[test]
+    #[should_panic(expected = "1 passed on Apache, expected at least 2")]
+    fn broken_apache_run_fails() {
+        let here = parse_outcomes(&["ok a", "ok b", "ok c"]);
+        let there = parse_outcomes(&["ok a", "FAILED b: refused", "FAILED c: refused"]);
+        assert_enough_passed(SUITE, &here, Some(&there));
+    }
+
+    #[test]
+    #[should_panic(expected = "1 tests fail on the server under test")]
+    fn unexcused_failure_fails_above_the_minimum() {
+        let here = parse_outcomes(&["ok a", "ok b", "ok c", "FAILED d: wrong"]);
+        check_results(SUITE, &here, None, no_results);
     }
 }

@@ -5,12 +5,14 @@ from dataclasses import dataclass
 
 # How often a test is repeated after it has lost a race.
 REPEATS = 20
+# How many runs Apache gets to reproduce the failure of a test that always fails on Oxkeeper.
+APACHE_ATTEMPTS = 3
 
 
 @dataclass
 class Excuse:
     cause: str
-    # Text that the JVM prints if the test fails for this cause.
+    # Text that the test prints if it fails for this cause.
     symptom: str
     # The recorded rate on Oxkeeper. A test that always fails must fail on Apache too.
     failures: int
@@ -23,13 +25,25 @@ class Excuse:
         return min(REPEATS - 1, math.ceil(expected + 3 * math.sqrt(expected * (1 - rate))))
 
 
+# A 200 ms pause between the two steps fails the tests on both servers, unless they are swapped.
+KAFKA_EXPIRY_RACE = (
+    "injectSessionExpiration queues the Expired event before it marks the client as closed, "
+    "so Kafka can find the client alive and never open a new session"
+)
+KAFKA_MISSING_ACLS = "operation=WRITE, permissionType=ALLOW))> but was: <Set()>"
+
 EXCUSES = {
     "AclAuthorizerWithZkSaslTest.testAclUpdateWithAuthFailure()": Excuse(
-        cause="a race between the steps of the client's injectSessionExpiration",
-        # No message has been recorded, so only the rate is checked.
-        symptom="",
-        failures=6,
-        runs=10,
+        cause=KAFKA_EXPIRY_RACE,
+        symptom=KAFKA_MISSING_ACLS,
+        failures=8,
+        runs=30,
+    ),
+    "AclAuthorizerWithZkSaslTest.testAclUpdateWithSessionExpiration()": Excuse(
+        cause=KAFKA_EXPIRY_RACE,
+        symptom=KAFKA_MISSING_ACLS,
+        failures=2,
+        runs=16,
     ),
     "TestZKDelegationTokenSecretManager.testNodesLoadedAfterRestart": Excuse(
         cause="Hadoop reads a Curator cache without waiting for it to load",

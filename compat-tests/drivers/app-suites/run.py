@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from excuses import EXCUSES, REPEATS
+from excuses import APACHE_ATTEMPTS, EXCUSES, REPEATS, Excuse
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -52,6 +52,20 @@ class Result:
     reason: str
     # Everything that the JVM printed. A fixture's thread may report a refusal after its test ended.
     output: str
+    # The output since the previous result, which ends with this test's stack trace.
+    own_output: str = ""
+
+    def matches(self, excuse: Excuse) -> bool:
+        return self.status == "FAILED" and excuse.symptom in self.own_output
+
+
+def parse_results(printed: str) -> list[Result]:
+    results = []
+    parts = re.split(r"\n@result\t(.*)", printed)
+    for own_output, line in zip(parts[::2], parts[1::2]):
+        status, packets, test, name, reason = line.split("\t", 4)
+        results.append(Result(status, int(packets), test, name, reason[:200], printed, own_output))
+    return results
 
 
 @dataclass
@@ -84,10 +98,7 @@ class Suite:
         # A server that a test left running may still be writing.
         shutil.rmtree(directory, ignore_errors=True)
         printed = log.read_text(errors="replace")
-        results = []
-        for line in re.findall(r"\n@result\t(.*)", printed):
-            status, packets, test, name, reason = line.split("\t", 4)
-            results.append(Result(status, int(packets), test, name, reason[:200], printed))
+        results = parse_results(printed)
         if not results or "\n@finished" not in printed:
             results.append(Result("CRASHED", 0, selector, "*", f"incomplete run; see {log}", ""))
         return results
@@ -110,20 +121,24 @@ class Suite:
         if label in REFUSED and f"oxkeeper: {REFUSED[label]} is not supported" in result.output:
             return "failed", f"refused {REFUSED[label]}"
         excuse = EXCUSES.get(f"{label}.{result.name}")
-        if not excuse or excuse.symptom not in result.output:
+        if not excuse or not result.matches(excuse):
             apache = self.repeat("apache", label, result.selector, 1)
             return "error", f"{'fails' if apache else 'passes'} on Apache; {result.reason}"
         if excuse.failures == excuse.runs:
-            failures = self.repeat("apache", label, result.selector, 1)
-            is_excused, rate = bool(failures), f"{'fails' if failures else 'passes'} on Apache"
-        else:
-            failures = self.repeat("oxkeeper", label, result.selector, REPEATS)
-            is_excused = len(failures) <= excuse.limit()
-            rate = f"{len(failures)} of {REPEATS} repeats failed, and {excuse.limit()} may"
+            return self.confirm_on_apache(label, result.selector, excuse)
+        failures = self.repeat("oxkeeper", label, result.selector, REPEATS)
         for failure in failures:
-            if failure.status != "FAILED" or excuse.symptom not in failure.output:
+            if not failure.matches(excuse):
                 return "error", f"a repeat failed differently: {failure.reason}"
-        return "failed" if is_excused else "error", f"{rate}; {excuse.cause}"
+        rate = f"{len(failures)} of {REPEATS} repeats failed, and {excuse.limit()} may"
+        return "failed" if len(failures) <= excuse.limit() else "error", f"{rate}; {excuse.cause}"
+
+    def confirm_on_apache(self, label: str, selector: str, excuse: Excuse) -> tuple[str, str]:
+        """Excuses a test that always fails if Apache shows the same symptom."""
+        for attempt in range(1, APACHE_ATTEMPTS + 1):
+            if any(run.matches(excuse) for run in self.repeat("apache", label, selector, 1)):
+                return "failed", f"fails on Apache in attempt {attempt}; {excuse.cause}"
+        return "error", f"not reproduced on Apache in {APACHE_ATTEMPTS} attempts; {excuse.cause}"
 
     def run_class(self, name: str) -> Counter[str]:
         label = name.rpartition(".")[2]

@@ -49,6 +49,10 @@ const TESTS: &[(&str, TestFn)] = &[
         python::package_passes_linters,
     ),
     (
+        "app_suite_runner_excuses_only_known_failures",
+        python::app_suite_runner_passes_tests,
+    ),
+    (
         "python_tests_run_with_the_wheel",
         python::wheel_passes_tests,
     ),

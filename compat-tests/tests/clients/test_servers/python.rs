@@ -50,6 +50,18 @@ pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
     Ok(())
 }
 
+pub(crate) fn app_suite_runner_passes_tests() -> Result<(), SkipReason> {
+    let tools = tools_dir("python")?;
+    let project = TestProject::new();
+    assert_succeeds(
+        project
+            .command(tools.join("bin/python"))
+            .args(["-B", "-m", "pytest", "-p", "no:cacheprovider"])
+            .arg(cache::repository_root().join("compat-tests/drivers/app-suites")),
+    );
+    Ok(())
+}
+
 pub(crate) fn wheel_passes_tests() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
