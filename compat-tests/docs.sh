@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # docs.sh FOLDER FILE writes the rows that the suites `matrix`, `peers`, `apps` and `app-suites` have left in the
 # folder into the file, between the lines "<!-- begin <table> -->" and "<!-- end <table> -->", each with
-# the day of its run. A table without results stays as it is, and so does an application that was not run.
+# the day of its run. A table without results stays as it is, and so does a client or application without one.
 # docs.sh FOLDER prints the applications that were run.
 set -euo pipefail
 export LC_ALL=C
@@ -32,6 +32,11 @@ old_rows() { # table
     [ -z "$file" ] || sed -n "/^<!-- begin $1 -->/,/^<!-- end $1 -->/{/^|/p}" "$file" | tail -n +3
 }
 
+# Keeps the rows of the clients that have no new row.
+without_results() { # table
+    awk -F ' [|] ' 'NR == FNR { has_result[$1]; next } !($1 in has_result)' <(new_rows "$1") -
+}
+
 # Joins consecutive rows that differ only in the version.
 join_versions() {
     awk -F ' [|] ' -v OFS=' | ' '
@@ -47,7 +52,7 @@ table() { # table
     heading "$1"
     case $1 in
     app*) { new_rows "$1" && old_rows "$1"; } | sort --stable --unique -t '`' -k 2,2 ;;
-    *) new_rows "$1" | sort -V | join_versions ;;
+    *) { new_rows "$1" && old_rows "$1" | without_results "$1"; } | sort -V | join_versions ;;
     esac
 }
 

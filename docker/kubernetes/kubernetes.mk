@@ -11,4 +11,4 @@ compat-kubernetes: ## test the Helm chart on a single-node Kubernetes cluster (n
 compat-kubernetes: $(if $(filter $(QUICK),$(KUBERNETES_BIN)),quick) $(KUBERNETES_PREVIOUS_BIN)
 	compat-tests/fetch.sh kubernetes
 	docker/kubernetes/run.sh --binary $(KUBERNETES_BIN) --previous-binary $(KUBERNETES_PREVIOUS_BIN) \
-	    --previous-commit $(PREVIOUS) --logs $(TARGET)/kubernetes-logs --jobs $(or $(JOBS),3) $(ONLY)
+	    --previous-commit $(PREVIOUS) --logs $(TARGET)/kubernetes-logs/$(PREVIOUS) --jobs $(or $(JOBS),3) $(ONLY)

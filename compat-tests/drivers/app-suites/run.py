@@ -123,7 +123,8 @@ class Suite:
         excuse = EXCUSES.get(f"{label}.{result.name}")
         if not excuse or not result.matches(excuse):
             apache = self.repeat("apache", label, result.selector, 1)
-            return "error", f"{'fails' if apache else 'passes'} on Apache; {result.reason}"
+            outcome = apache[0].reason if apache else "passes"
+            return "error", f"{result.reason}; alone on Apache: {outcome}"
         if excuse.failures == excuse.runs:
             return self.confirm_on_apache(label, result.selector, excuse)
         failures = self.repeat("oxkeeper", label, result.selector, REPEATS)

@@ -64,6 +64,21 @@ assert_contains "$(candidate)" "killed: running"
 echo "== a skip after a failed download is a failure"
 SIDE_EFFECT="echo fetch: qemu not available: timeout" assert_fails_with "3 passed, 1 failed, 1 skipped" candidate partial
 
+echo "== a terminated run stops every process of its suite"
+mkfifo ../suite
+SIDE_EFFECT="sleep 600 >../suite; true" python3 -B "$root/docker/release/candidate/main.py" ../state good >/dev/null &
+{
+    kill $!
+    timeout 30 cat
+} <../suite
+wait
+
+echo "== a client without a result keeps its dated row"
+clients=docs/reference/compatibility.md
+install -D /dev/stdin ../rows/peers/kazoo <<<'| kazoo | 99.0 | PyPI |'
+compat-tests/docs.sh ../rows $clients
+assert_equal "$(git diff --unified=0 $clients | grep -o '^[-+]| [^|]*|')" $'-| kazoo |\n+| kazoo |'
+
 echo "== results belong to one commit"
 assert_fails_with "no suite named typo" candidate typo
 SIDE_EFFECT="echo edit >>$summary" assert_fails_with "$summary differs from commit" candidate good

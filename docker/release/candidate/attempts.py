@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import os
 import re
+import signal
 import subprocess
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -90,12 +92,19 @@ class Suite:
         start = time.monotonic()
         with (directory / "log").open("w") as log:
             make = subprocess.Popen(
-                ["make", *self.arguments], env=env, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+                ["make", *self.arguments],
+                env=env,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
             )
             try:
                 make.wait()
             finally:
-                make.terminate()
+                # A signal to make alone would not reach the commands of a compound recipe.
+                with suppress(ProcessLookupError):
+                    os.killpg(make.pid, signal.SIGTERM)
                 make.wait()
             os.fsync(log)
         if make.returncode < 0:

@@ -88,7 +88,9 @@ def main() -> int:
     parser.add_argument("state", type=Path, help="the directory that keeps the attempts")
     parser.add_argument("suites", nargs="*", help="run only these, even if they have finished")
     arguments = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            signal.signal(number, signal.default_int_handler)
     try:
         arguments.state.mkdir(parents=True, exist_ok=True)
         with (arguments.state / "lock").open("w") as lock:

@@ -38,8 +38,7 @@ def summary(commit: str, suites: list[Suite]) -> str:
     cores = len(os.sched_getaffinity(0))
     lines = [
         f"`make release-candidate` tested commit `{commit}` on {cores} {platform.machine()} cores.",
-        "The counts are those of the first finished attempt. They include excused failures, and",
-        "tests that one suite skips because another runs them.",
+        "The counts are those of the first finished attempt.",
         "",
         "| Command | Passed | Failed | Skipped | Minutes | Date | Attempts |",
         "| --- " * 7 + "|",
