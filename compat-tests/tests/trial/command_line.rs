@@ -100,6 +100,21 @@ pub(super) fn targets_are_shared() -> Result<(), SkipReason> {
     ] {
         run(dir, &format!("{arguments} --json")).expect(code, &[expected]);
     }
+
+    write_file(dir.join("data/myid"), "1\n");
+    for (rest, is_electable) in [
+        ("participant", true),
+        ("observer", false),
+        ("participant\ngroup.1=1:2:3\nweight.1=0", false),
+    ] {
+        let config = format!(
+            "dataDir=data\ndataLogDir=logs\ninitLimit=5\nsyncLimit=5\nclientPort=7\n\
+             server.3=127.0.0.1:5:6\nserver.2=127.0.0.1:3:4\nserver.1=127.0.0.1:1:2:{rest}\n"
+        );
+        write_file(dir.join("member.cfg"), &config);
+        let text = run(dir, "recover member.cfg").expect(3, &["Nothing was changed"]);
+        assert_eq!(text.contains("cannot lead"), !is_electable, "{text}");
+    }
     Ok(())
 }
 

@@ -6,10 +6,11 @@ use std::process::ExitCode;
 
 use jiff::Timestamp;
 use ox_doctor::recover::{self, ServerKind};
+use ox_doctor::target::CheckTarget;
 use ox_toolkit::output::write_json_line;
 use serde_json::json;
 
-use crate::doctor::{EXIT_UNCONFIRMED, resolve_server};
+use crate::doctor::{EXIT_UNCONFIRMED, resolve_data_target, resolve_server};
 use crate::output::{self, ignore_broken_pipe};
 
 const NEXT_STEPS: &str = "\
@@ -18,6 +19,11 @@ Next steps:
   2. Start this server.
   3. On each other member, run 'oxkeeper repair-from-peers zoo.cfg', and then start it.
 A standalone server needs only step 2.";
+
+/// This is not an error, because an operator may promote the member after the recovery.
+const UNELECTABLE_WARNING: &str = "Warning: this member is an observer or has zero weight, so it \
+    cannot lead. Before you start the voters, replace their version-2 directories with copies of \
+    this member's.\n";
 
 #[derive(clap::Args)]
 pub(crate) struct RecoverArgs {
@@ -42,13 +48,19 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
             ServerKind::Standalone => ("the server", "Next step: start the server."),
             ServerKind::Member => ("all members", NEXT_STEPS),
         };
+        let warning = if is_unelectable(&arguments.target) {
+            UNELECTABLE_WARNING
+        } else {
+            ""
+        };
         let settings =
             recover::recovery_store_settings(rand::random(), Timestamp::now().as_millisecond());
         if !arguments.yes {
             let preview =
                 recover::preview_recovery(&place, kind, &settings).map_err(|it| it.to_string())?;
+            let preview = format!("{preview}{warning}");
             ignore_broken_pipe(if arguments.json {
-                write_json_line(out, &json!({"applied": false, "plan": preview.to_string()}))
+                write_json_line(out, &json!({"applied": false, "plan": preview}))
             } else {
                 writeln!(
                     out,
@@ -67,14 +79,26 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
         });
         let cluster = applied.map_err(|refusal| refusal.to_string())?;
         if arguments.json {
-            let result = json!({"applied": true, "plan": plan, "clusterId": cluster.to_string()});
+            let result =
+                json!({"applied": true, "plan": plan + warning, "clusterId": cluster.to_string()});
             write_json_line(out, &result)?;
             return Ok(ExitCode::SUCCESS);
         }
         writeln!(
             out,
-            "The data in {place} is now authoritative, with the new cluster ID {cluster}.\n{next_steps}"
+            "The data in {place} is now authoritative, with the new cluster ID {cluster}.\n\
+             {warning}{next_steps}"
         )?;
         Ok(ExitCode::SUCCESS)
+    })
+}
+
+/// Returns whether `target` is the `zoo.cfg` of a member that cannot become the leader.
+fn is_unelectable(target: &str) -> bool {
+    let Ok(CheckTarget::Config(_, config)) = resolve_data_target(target, None) else {
+        return false;
+    };
+    config.ensemble.is_some_and(|ensemble| {
+        !ensemble.members.is_voter(ensemble.id) || ensemble.members.voting_weight(ensemble.id) <= 0
     })
 }

@@ -41,10 +41,11 @@ pub(crate) fn run(arguments: &RepairFromPeersArgs) -> ExitCode {
             );
             ("requested", text)
         } else if request.remove()? {
-            (
-                "cancelled",
-                format!("Cancelled the repair request for {shown}."),
-            )
+            let text = format!(
+                "Cancelled the repair request for {shown}. If the member has already started with \
+                 it, the repair continues."
+            );
+            ("cancelled", text)
         } else {
             ("absent", format!("There is no repair request for {shown}."))
         };

@@ -77,6 +77,12 @@ impl MemberView<'_> {
     fn is_voter(&self) -> bool {
         self.configs.required_quorums().is_voter(self.own)
     }
+
+    /// Returns whether the committed configuration allows this member to be elected.
+    fn can_lead(&self) -> bool {
+        let config = self.configs.committed();
+        config.is_voter(self.own) && config.voting_weight(self.own) > 0
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -267,8 +267,12 @@ impl Recovery {
         let advice = if view.is_serving {
             "If that member's directory is wrong, run 'oxkeeper repair-from-peers zoo.cfg' there \
                  and restart it."
-        } else {
+        } else if view.can_lead() {
             &self.startup.advice
+        } else {
+            "If the other members have the right data, run 'oxkeeper repair-from-peers zoo.cfg', \
+             and restart this member. It cannot lead, so to keep its data instead, stop all members \
+             and replace the voters' version-2 directories with copies of its own"
         };
         tracing::error!(
             sid = server.0,
@@ -300,9 +304,7 @@ impl Recovery {
         }
         let DataStatus { state, tip, .. } = self.status(view.history);
         // Empty voters yield to a member with data, but only if they can elect it.
-        let (own, config) = (view.own, view.configs.committed());
-        let is_electable =
-            state.is_complete() && config.is_voter(own) && config.voting_weight(own) > 0;
+        let is_electable = state.is_complete() && view.can_lead();
         if refusal == RefusalReason::Empty && is_electable {
             return;
         }
