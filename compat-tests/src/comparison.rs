@@ -261,8 +261,8 @@ mod tests {
     const RACE: Excuse = Excuse {
         tests: &["a"],
         cause: "startup race",
+        messages: &["late"],
         kind: ExcuseKind::Race {
-            messages: &["late"],
             failures: 1,
             runs: 10,
         },

@@ -12,6 +12,8 @@ const REPEATS: u32 = 20;
 pub struct Excuse {
     pub tests: &'static [&'static str],
     pub cause: &'static str,
+    /// Parts of the messages that the cause leads to. Any other message is a real failure.
+    pub messages: &'static [&'static str],
     pub kind: ExcuseKind,
 }
 
@@ -20,12 +22,7 @@ pub enum ExcuseKind {
     /// The test cannot pass in this harness, so it must fail on the reference too.
     AlwaysFails,
     /// The test lost a race in `failures` of `runs` on Oxkeeper.
-    Race {
-        /// Parts of the messages that the race causes. Any other message is a real failure.
-        messages: &'static [&'static str],
-        failures: u32,
-        runs: u32,
-    },
+    Race { failures: u32, runs: u32 },
 }
 
 impl Excuse {
@@ -39,26 +36,21 @@ impl Excuse {
         reference: &TestOutcome,
         mut repeat: impl FnMut() -> TestOutcome,
     ) -> Result<String, String> {
-        let ExcuseKind::Race {
-            messages,
-            failures,
-            runs,
-        } = self.kind
-        else {
+        let is_known = |message: &str| self.messages.iter().any(|part| message.contains(part));
+        if !is_known(message) {
+            return Err("not the known failure".into());
+        }
+        let ExcuseKind::Race { failures, runs } = self.kind else {
             return match reference {
                 TestOutcome::Failed(_) => Ok(format!("fails on both: {}", self.cause)),
                 _ => Err("does not fail on Apache".into()),
             };
         };
-        let is_race = |message: &str| messages.iter().any(|part| message.contains(part));
-        if !is_race(message) {
-            return Err("not the known race".into());
-        }
         let mut lost = 0;
         for _ in 0..REPEATS {
             match repeat() {
                 TestOutcome::Passed => {}
-                TestOutcome::Failed(why) if is_race(&why) => lost += 1,
+                TestOutcome::Failed(why) if is_known(&why) => lost += 1,
                 TestOutcome::Failed(why) | TestOutcome::Skipped(why) => {
                     return Err(format!("a repeat failed differently: {why}"));
                 }
@@ -89,6 +81,7 @@ mod tests {
         Excuse {
             tests: &[],
             cause: "traced",
+            messages: &["late"],
             kind,
         }
     }
@@ -96,7 +89,6 @@ mod tests {
     /// Checks a first failure, after which the first repeats fail with the given messages.
     fn is_excused(percent: u32, first: &str, repeats: &[&str]) -> bool {
         let race = excuse(ExcuseKind::Race {
-            messages: &["late"],
             failures: percent,
             runs: 100,
         });
@@ -120,9 +112,11 @@ mod tests {
     }
 
     #[test]
-    fn permanent_failure_must_occur_on_the_reference() {
-        let check = |reference| excuse(ExcuseKind::AlwaysFails).check("", &reference, || Passed);
-        assert!(check(Failed("same".into())).is_ok());
-        assert!(check(Passed).is_err());
+    fn permanent_failure_must_have_its_message_and_occur_on_the_reference() {
+        let excuse = excuse(ExcuseKind::AlwaysFails);
+        let check = |message, reference| excuse.check(message, &reference, || Passed);
+        assert!(check("late", Failed("late".into())).is_ok());
+        assert!(check("wrong", Failed("late".into())).is_err());
+        assert!(check("late", Passed).is_err());
     }
 }

@@ -17,8 +17,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
         ],
         cause: "kazoo's start() wakes up on connection and then rechecks the state, and the \
                 rejection may arrive in between",
+        messages: &["KazooTimeoutError"],
         kind: Race {
-            messages: &["KazooTimeoutError"],
             failures: 23,
             runs: 340,
         },
@@ -29,8 +29,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
         tests: &["TestPersistentEphemeralNode.testRecreatesNodeWhenSessionReconnectsMultipleTimes"],
         cause: "the test mistakes a late Curator write for the znode's deletion and checks \
                 twice, and the session may end in between",
+        messages: &["node should exist: /test/foo"],
         kind: Race {
-            messages: &["node should exist: /test/foo"],
             failures: 2,
             runs: 231,
         },
@@ -39,9 +39,10 @@ pub(super) const EXCUSES: &[Excuse] = &[
     Excuse {
         tests: &["TestSharedCount.testMultiClients"],
         cause: "the test reads a znode to flush the connection event before adding its listener, \
-                but the response may overtake the event, so one extra value is delivered",
+                but the response may overtake the event, so the listener also receives the initial \
+                value, 10",
+        messages: &["expected: <[10, "],
         kind: Race {
-            messages: &["expected: <["],
             failures: 20,
             runs: 54,
         },
@@ -51,8 +52,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
         tests: &["TestSharedCount.testDisconnectReconnectEventDoesNotFireValueWatcher"],
         cause: "the test counts events that arrive on a different thread than the response it \
                 waits for",
+        messages: &["expected: <2> but was: <1>"],
         kind: Race {
-            messages: &["expected: <2> but was: <1>"],
             failures: 2,
             runs: 8,
         },
@@ -63,21 +64,33 @@ pub(super) const EXCUSES: &[Excuse] = &[
         cause: "the test resets two latches: one deletes its znode, while the other first \
                 releases leadership on a new thread. With a faster server, the second becomes \
                 leader earlier and then releases the leadership that the test expects",
+        messages: &[
+            "expected: <true> but was: <false>",
+            "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
+        ],
         kind: Race {
-            messages: &[
-                "expected: <true> but was: <false>",
-                "but was: <TestEvent{eventType=LOST_LEADERSHIP, id='id1'}>",
-            ],
             failures: 2,
             runs: 24,
+        },
+    },
+    // Apache: 0 of 10. The same steps with timeouts of 80 ms failed in 456 of 1,500 rounds, and in
+    // 398 on Apache. The second thread never had the lock before the first began to release it.
+    Excuse {
+        tests: &["TestInterProcessMutex.testReentrant2Threads"],
+        cause: "one thread holds the lock for 10 s while another waits 10 s for it, so the second \
+                may acquire it before the first asserts that it is free",
+        messages: &["expected: <false> but was: <true>"],
+        kind: Race {
+            failures: 1,
+            runs: 20,
         },
     },
     // Apache: 2 of 8.
     Excuse {
         tests: &["TestLeaderLatch.testCallbackNotifyLeader"],
         cause: "the test reads a counter before its executor has run the last callback",
+        messages: &["expected: <16> but was: <17>"],
         kind: Race {
-            messages: &["expected: <16> but was: <17>"],
             failures: 2,
             runs: 16,
         },
@@ -90,8 +103,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
             "TestReconfiguration.testAddAsync",
         ],
         cause: ENSEMBLE_TRACKER_RACE,
+        messages: &["> but was: <127.0.0.1:"],
         kind: Race {
-            messages: &["> but was: <127.0.0.1:"],
             failures: 14,
             runs: 32,
         },
@@ -99,8 +112,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
     Excuse {
         tests: &["TestReconfiguration.testRemoveWithChroot"],
         cause: ENSEMBLE_TRACKER_RACE,
+        messages: &["/pretty-long-chroot> but was: <127.0.0.1:"],
         kind: Race {
-            messages: &["/pretty-long-chroot> but was: <127.0.0.1:"],
             failures: 14,
             runs: 32,
         },
@@ -110,8 +123,8 @@ pub(super) const EXCUSES: &[Excuse] = &[
         tests: &["TestIntegration_DNSHostProviderReconnect"],
         cause: "the test kills its server and sends a write at once, which fails if the client \
                 has not noticed the disconnect yet",
+        messages: &["zk: connection closed"],
         kind: Race {
-            messages: &["zk: connection closed"],
             failures: 1,
             runs: 22,
         },
@@ -123,6 +136,10 @@ pub(super) const EXCUSES: &[Excuse] = &[
             "TestLeaderSelectorEdges.flappingTest",
         ],
         cause: "the test loads its own Java class into the server",
+        messages: &[
+            "Connection has not been lost",
+            "Callback has not been called",
+        ],
         kind: AlwaysFails,
     },
     Excuse {
@@ -131,12 +148,14 @@ pub(super) const EXCUSES: &[Excuse] = &[
             "test_zookeeper_old_server::case_2_version_3_4",
         ],
         cause: "the test needs ZooKeeper 3.3 or 3.4",
+        messages: &["tests/zookeeper.rs:1258:"],
         kind: AlwaysFails,
     },
     Excuse {
         tests: &["ReconfigBackupTest.testBackupStatic"],
         cause: "the test compares zoo.cfg.bak with the file that it wrote, to which the harness \
                 must add reconfigEnabled",
+        messages: &["  reconfigEnabled=true  standaloneEnabled=true >"],
         kind: AlwaysFails,
     },
 ];
