@@ -87,8 +87,10 @@ pub(crate) const PROCEDURES: &[RunbookProcedure] = &[
     new_procedure("rejoin_after_standalone_reads", rejoin_after_standalone_reads, "aB ab ab").expect_no_data_loss("ab ab ab"),
     new_procedure("restore_data_dir_keep_logs", restore_data_dirs_and_keep_logs, "ab ab ab"),
     new_procedure("two_members_lose_history", remove_logs_and_snapshots_from_two_members, "a a a").expect_refusal("- - -", 1, "a"),
-    new_procedure("log_disk_lost_peer_current", |c| simulate_log_disk_loss(c, false), "ab ab"),
-    new_procedure("log_disk_lost_peer_stale", |c| simulate_log_disk_loss(c, true), "a a").expect_refusal("- -", 1, "a"),
+    new_procedure("log_disk_lost_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::stop), "ab ab"),
+    new_procedure("log_disk_lost_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::stop), "a a").expect_refusal("- -", 1, "a"),
+    new_procedure("log_disk_lost_in_crash_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::kill), "ab ab").expect_refusal("- -", 1, "ab"),
+    new_procedure("log_disk_lost_in_crash_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::kill), "a a").expect_refusal("- -", 1, "a"),
     new_procedure("restore_history_files", restore_logs_and_snapshots, "a a a").expect_refusal("- - -", 1, "a"),
     new_procedure("restore_data_dir_only", restore_data_dirs_and_delete_logs, "0 0 0").expect_refusal("- - -", 1, "0"),
     new_procedure("reset_standalone", |c| reset_all_data(c, &STANDALONE_MEMBER), "0").expect_refusal("-", 1, "0"),
@@ -628,13 +630,17 @@ fn remove_logs_and_snapshots_from_two_members(cluster: &mut RunbookCluster) -> S
 
 /// Simulates member 2 losing its log disk while member 3 is down. If `is_peer_stale` is set, member
 /// 1 has missed the second batch of writes (`b`).
-fn simulate_log_disk_loss(cluster: &mut RunbookCluster, is_peer_stale: bool) -> StepResult {
+fn simulate_log_disk_loss(
+    cluster: &mut RunbookCluster,
+    is_peer_stale: bool,
+    terminate: fn(&mut RunbookCluster, &[ServerId]),
+) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     let absent = if is_peer_stale { 1 } else { 3 };
     cluster.stop(&[absent]);
     cluster.write('b');
-    cluster.stop(&[2]);
-    cluster.stop(&[3]);
+    terminate(cluster, &[2]);
+    terminate(cluster, &[3]);
     remove_dir(&cluster.data_dirs(2).logs);
     if is_peer_stale {
         cluster.start(&[1])?;

@@ -44,9 +44,12 @@ pub(crate) struct ExpectedRefusal {
     pub(crate) recovered: &'static str,
 }
 
-/// The name of the only operator procedure after which Oxkeeper refuses to serve even though Apache
-/// ZooKeeper loses no data. See `docs/reference/differences.md`.
-const UNVERIFIABLE_PROCEDURE: &str = "two_members_lose_history";
+/// The only operator procedures after which Oxkeeper refuses to serve even though Apache ZooKeeper
+/// loses no data. See `docs/reference/differences.md`.
+const UNVERIFIABLE_PROCEDURES: [&str; 2] = [
+    "two_members_lose_history",
+    "log_disk_lost_in_crash_peer_current",
+];
 
 /// The maximum number of members that any procedure uses.
 const MAX_MEMBERS: usize = 6;
@@ -58,10 +61,13 @@ pub(crate) fn tests() -> Vec<TestCase> {
     if std::env::var("OX_RUNBOOKS").as_deref() == Ok("full") {
         kinds.push(("apache", ServerKind::reference()));
     }
-    let mut tests = vec![TestCase::new(
-        "all_results_are_documented",
-        procedures_are_documented,
-    )];
+    let mut tests = vec![
+        TestCase::new("all_results_are_documented", procedures_are_documented),
+        TestCase::new("needless_refusal_is_rejected", || {
+            needless_refusal_is_rejected();
+            Ok(())
+        }),
+    ];
     for (prefix, kind) in kinds {
         for procedure in PROCEDURES {
             let name = format!("{prefix}::{}", procedure.name);
@@ -89,9 +95,8 @@ fn check_procedure(procedure: &RunbookProcedure, kind: ServerKind) -> Result<(),
         }
         (_, OxkeeperResult::Refuses(refusal)) => refusal,
     };
-    let mut on_apache = procedure.apache.split(' ');
     assert!(
-        on_apache.any(|served| served != everything) != (procedure.name == UNVERIFIABLE_PROCEDURE),
+        is_refusal_allowed(procedure.name, procedure.apache, &everything),
         "{}: Oxkeeper may refuse only where Apache loses data",
         procedure.name
     );
@@ -104,6 +109,21 @@ fn check_procedure(procedure: &RunbookProcedure, kind: ServerKind) -> Result<(),
     let is_kept = stored.is_subset(&cluster.stored_znodes());
     assert!(is_kept, "{}: the runbook destroyed data", procedure.name);
     check_accepts_writes(&mut cluster)
+}
+
+/// Returns whether either Apache ZooKeeper loses data, or the procedure is listed as unverifiable.
+fn is_refusal_allowed(name: &str, on_apache: &str, acknowledged: &str) -> bool {
+    let apache_loses_data = on_apache.split(' ').any(|served| served != acknowledged);
+    apache_loses_data != UNVERIFIABLE_PROCEDURES.contains(&name)
+}
+
+fn needless_refusal_is_rejected() {
+    assert!(!is_refusal_allowed(
+        "log_disk_lost_peer_current",
+        "ab ab",
+        "ab"
+    ));
+    assert!(is_refusal_allowed("log_disk_lost_peer_stale", "a a", "ab"));
 }
 
 /// Waits until exactly the expected members are serving and the others have refused to serve, then
