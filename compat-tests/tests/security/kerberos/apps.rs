@@ -122,10 +122,21 @@ pub(crate) fn run_hadoop_elector_scenario() -> Result<(), SkipReason> {
     let flags = SystemProperties::for_client(&kdc, &keytab_login(&kdc, node));
     for kind in implementations_to_test() {
         let mut ensemble = start(&kdc, kind)?;
-        let [first, second] = [("first", "ACTIVE"), ("second", "STANDBY")].map(|(name, role)| {
+        let leader = ensemble.wait_for_leader();
+        // An elector reports its role again only after it reconnects, and Oxkeeper's followers keep
+        // their connections. The first elector therefore connects to the leader.
+        let electors = [
+            (
+                "first",
+                "ACTIVE",
+                ensemble.client_address(leader).to_string(),
+            ),
+            ("second", "STANDBY", ensemble.connect_string()),
+        ];
+        let [first, second] = electors.map(|(name, role, servers)| {
             let args = [
                 "ElectorMember",
-                &ensemble.connect_string(),
+                &servers,
                 SESSION_TIMEOUT_MS,
                 "/hadoop-ha",
                 name,
@@ -135,7 +146,8 @@ pub(crate) fn run_hadoop_elector_scenario() -> Result<(), SkipReason> {
             elector.wait_for_line(role);
             elector
         });
-        ensemble.kill(ensemble.wait_for_leader());
+        ensemble.kill(leader);
+        ensemble.start(leader)?;
         first.wait_for_line("ACTIVE");
         drop(first);
         second.wait_for_line("FENCES first");
