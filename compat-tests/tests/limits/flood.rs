@@ -236,13 +236,7 @@ fn sessions_fail_over_during_flood() -> Result<(), SkipReason> {
     let count = count_from_env("OX_FLOOD_SESSIONS", 300);
     let addresses = ensemble.client_addresses();
     let timeout_ms = 20_000;
-    let ids: Vec<i64> = (0..count)
-        .map(|number| {
-            let address = addresses[number % addresses.len()];
-            let client = Client::handshake(address, 0, &[0; 16], timeout_ms);
-            client.expect("a session").session
-        })
-        .collect();
+    let ids = open_detached_sessions(&addresses, count, timeout_ms);
     let leader = ensemble.wait_for_leader();
     let others: Vec<SocketAddr> = ensemble
         .learner_ids()
@@ -279,6 +273,26 @@ fn sessions_fail_over_during_flood() -> Result<(), SkipReason> {
     ));
     drop(clients);
     Ok(())
+}
+
+/// Opens sessions, disconnects from them, and returns their IDs. They are opened concurrently, or
+/// on a slow machine the first would expire before the last exists.
+fn open_detached_sessions(servers: &[SocketAddr], count: usize, timeout_ms: i32) -> Vec<i64> {
+    const THREADS: usize = 50;
+    let open = |number: usize| {
+        let client = Client::handshake(servers[number % servers.len()], 0, &[0; 16], timeout_ms);
+        client.expect("a session").session
+    };
+    thread::scope(|scope| {
+        let threads: Vec<_> = (0..THREADS)
+            .map(|first| (first..count).step_by(THREADS))
+            .map(|numbers| scope.spawn(move || numbers.map(open).collect::<Vec<_>>()))
+            .collect();
+        threads
+            .into_iter()
+            .flat_map(|thread| thread.join().expect("the thread does not panic"))
+            .collect()
+    })
 }
 
 /// Resumes a session on one of `servers`, retrying until one of them is serving.
