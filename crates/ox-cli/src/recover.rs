@@ -22,8 +22,8 @@ A standalone server needs only step 2.";
 
 /// This is not an error, because an operator may promote the member after the recovery.
 const UNELECTABLE_WARNING: &str = "Warning: this member is an observer or has zero weight, so it \
-    cannot lead. Before you start the voters, replace their version-2 directories with copies of \
-    this member's.\n";
+    cannot lead. Before you start the voters, move their version-2 directories to a backup \
+    location, and replace them with copies of this member's.\n";
 
 #[derive(clap::Args)]
 pub(crate) struct RecoverArgs {

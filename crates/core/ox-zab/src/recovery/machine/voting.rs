@@ -271,8 +271,9 @@ impl Recovery {
             &self.startup.advice
         } else {
             "If the other members have the right data, run 'oxkeeper repair-from-peers zoo.cfg', \
-             and restart this member. It cannot lead, so to keep its data instead, stop all members \
-             and replace the voters' version-2 directories with copies of its own"
+             and restart this member. It cannot lead, so to keep its data instead, stop all members, \
+             move the voters' version-2 directories to a backup location, and replace them with \
+             copies of its own"
         };
         tracing::error!(
             sid = server.0,
