@@ -5,6 +5,7 @@ use std::process::Command;
 use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
+use compat_tests::wire::Client;
 
 pub(super) fn only_a_failure_warns() -> Result<(), SkipReason> {
     const WARNING: &str = "observer master: connection lost";
@@ -14,6 +15,10 @@ pub(super) fn only_a_failure_warns() -> Result<(), SkipReason> {
         .write_configs(home.path());
     ensemble.start_all()?;
     let (leader, learners) = (ensemble.wait_for_leader(), ensemble.learner_ids());
+    // A follower with an empty log leaves its leader as soon as it receives the successor's vote,
+    // and logs that reason instead. The vote can arrive before the leader's connection closes.
+    Client::connect(ensemble.client_address(leader)).create("/data", b"", 0);
+    ensemble.wait_for_same_zxid();
     let output = Command::new(oxkeeper_binary())
         .args([
             "cluster",
