@@ -75,7 +75,7 @@ impl SharedLinkState {
 
 /// A connection that carries quorum packets to a peer. Queued data is sent in order, at the latest
 /// when [`Self::flush`] is called. No method blocks. Dropping this handle closes the connection and
-/// discards unsent data.
+/// discards the data that the socket does not accept immediately.
 #[derive(Debug)]
 pub struct QuorumLink {
     shared: Arc<SharedLinkState>,

@@ -1,9 +1,11 @@
 //! The task that reads and writes one link's socket.
 
+use std::future::{pending, poll_fn};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use ox_tls::MaybeTlsStream;
@@ -76,27 +78,33 @@ pub(super) async fn run_until_closed<E: From<LinkEvent>>(
     events: &mpsc::Sender<E>,
     connection_future: impl Future<Output = CloseReason>,
 ) {
-    let told = async {
+    let mut connection = pin!(async {
         let reason = connection_future.await;
         shared.outbound.close();
         tracing::debug!(link = shared.id.0, %reason, "link closed");
         let link = shared.id;
         emit_event(&shared, events, LinkEvent::Closed { link, reason }).await;
-    };
+    });
     tokio::select! {
-        () = shared.dropped.cancelled() => {}
-        () = told => {}
+        () = shared.dropped.cancelled() => {
+            // This task may not have run since the last flush. Write what the socket accepts now.
+            let _ = poll_fn(|cx| Poll::Ready(connection.as_mut().poll(cx))).await;
+        }
+        () = &mut connection => {}
     }
     shared.outbound.close();
 }
 
 /// Sends an event to the connection's owner, and closes the connection if the event receiver has
-/// been dropped.
+/// been dropped. Never completes if the connection's handle has been dropped.
 pub(super) async fn emit_event<E: From<LinkEvent>>(
     shared: &SharedLinkState,
     events: &mpsc::Sender<E>,
     event: LinkEvent,
 ) {
+    if shared.dropped.is_cancelled() {
+        return pending().await;
+    }
     if events.send(event.into()).await.is_err() {
         shared.dropped.cancel();
     }
@@ -276,6 +284,6 @@ async fn run_blocking<T: Send + 'static>(task: impl FnOnce() -> T + Send + 'stat
         Ok(done) => done,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, and this task with it.
-        Err(Err(_)) => std::future::pending().await,
+        Err(Err(_)) => pending().await,
     }
 }

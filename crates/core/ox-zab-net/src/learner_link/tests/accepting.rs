@@ -148,6 +148,23 @@ async fn dropped_link_closes_without_event() {
 }
 
 #[tokio::test]
+async fn packet_flushed_before_drop_is_delivered() {
+    let (_transport, mut events, port) = start_leader_transport(test_link_settings()).await;
+    let ping = QuorumPacket::without_data(PacketType::Ping, Zxid(1));
+    let expected = encode_packet(&ping);
+    // `select!` polls its branches in random order.
+    for _ in 0..32 {
+        let (mut stream, link) = connect_fake_learner(port, &mut events).await;
+        // The runtime has one thread, so the writer cannot run before the drop.
+        link.send(&ping);
+        link.flush();
+        drop(link);
+        assert_eq!(read_exactly(&mut stream, expected.len()).await, expected);
+        expect_closed(&mut stream).await;
+    }
+}
+
+#[tokio::test]
 async fn links_close_when_transport_or_receiver_is_dropped() {
     let (mesh, mut events, port) = start_leader_transport(test_link_settings()).await;
     let (mut stream, _link) = connect_fake_learner(port, &mut events).await;

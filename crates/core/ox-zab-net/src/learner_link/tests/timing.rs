@@ -5,7 +5,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::learner_link::inbound::InboundDecoder;
-use crate::learner_link::run::{run_receive_loop, run_send_loop};
+use crate::learner_link::run::{run_receive_loop, run_send_loop, run_until_closed};
 
 const LINK_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -124,4 +124,30 @@ async fn idle_writer_does_not_time_out() {
         run_send_loop(&shared, peer, None),
     );
     assert!(sending.await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_link_does_not_wait_for_a_stalled_peer() {
+    let (peer, _ours) = duplex(10);
+    let (events, _received) = mpsc::channel::<LinkEvent>(1);
+    let shared = new_shared_state();
+    let link = QuorumLink::new(Arc::clone(&shared));
+    link.send_encoded(&[1; 100]);
+    link.flush();
+    drop(link);
+    let sending = async {
+        let Err(reason) = run_send_loop(&shared, peer, None).await;
+        reason
+    };
+    let closing = run_until_closed(Arc::clone(&shared), &events, sending);
+    assert!(timeout(Duration::from_millis(1), closing).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn timeout_after_drop_emits_no_event() {
+    let (events, mut received) = mpsc::channel::<LinkEvent>(1);
+    let shared = new_shared_state();
+    drop(QuorumLink::new(Arc::clone(&shared)));
+    run_until_closed(shared, &events, async { CloseReason::ReadTimeout }).await;
+    assert!(received.try_recv().is_err());
 }
