@@ -74,8 +74,8 @@ impl SharedLinkState {
 }
 
 /// A connection that carries quorum packets to a peer. Queued data is sent in order, at the latest
-/// when [`Self::flush`] is called. No method blocks. Dropping this handle closes the connection and
-/// discards the data that the socket does not accept immediately.
+/// when [`Self::flush`] is called. No method blocks. Dropping this handle closes the connection.
+/// Flushed data is still written if the socket accepts it immediately; other data may be discarded.
 #[derive(Debug)]
 pub struct QuorumLink {
     shared: Arc<SharedLinkState>,
