@@ -29,6 +29,10 @@ pub(crate) const RECOVER_COMMAND: &str = "oxkeeper recover ";
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long to keep waiting for a member to start serving after it has logged that it refuses to
+/// serve.
+pub(crate) const REFUSAL_GRACE_PERIOD: Duration = Duration::from_secs(5);
+
 /// The znode paths that each started member serves, by server ID. The value is `None` for a member
 /// that is not serving.
 pub(crate) type ServedZnodes = BTreeMap<ServerId, Option<ZnodePaths>>;

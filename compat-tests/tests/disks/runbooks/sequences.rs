@@ -14,16 +14,12 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
 
 use crate::runbooks::actions::{ActionSequence, OperatorAction};
-use crate::runbooks::cluster::{RunbookCluster, ServedZnodes, VOTER_IDS};
+use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster, ServedZnodes, VOTER_IDS};
 use crate::runbooks::files::{DataDirs, ZnodePaths};
 
 /// How long to wait for a member to either start serving or log that it refuses to serve. After
 /// this time it is treated as not serving.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// How long to keep waiting for a member to start serving after it has logged that it refuses to
-/// serve.
-const REFUSAL_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The messages that Apache logs when a member cannot follow the leader.
 const APACHE_FOLLOWER_SYNC_ERRORS: [&str; 2] = [

@@ -10,7 +10,7 @@ use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
 
-use crate::runbooks::cluster::RunbookCluster;
+use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster};
 use crate::runbooks::procedures::PROCEDURES;
 
 pub(crate) struct RunbookProcedure {
@@ -152,6 +152,18 @@ pub(crate) fn assert_served_data(cluster: &mut RunbookCluster, expected: &str, c
             || serving == cluster.ensemble.active_members()
             || serving == up && has_refused(cluster)
     });
+    // A member can log the command at startup, before its first election.
+    if down
+        .iter()
+        .any(|&(sid, _)| cluster.ensemble.is_running(sid))
+    {
+        cluster.poll(REFUSAL_GRACE_PERIOD, |cluster| {
+            cluster
+                .serving_members()
+                .iter()
+                .any(|sid| !up.contains(sid))
+        });
+    }
     let served = cluster.describe_served_data(&cluster.served_znodes());
     assert_eq!(served, expected, "{context} on {}", cluster.kind);
     let is_explained = down.is_empty() || has_refused(cluster);
