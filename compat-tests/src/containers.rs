@@ -17,7 +17,7 @@ use crate::cache;
 use crate::faults::{self, namespaces};
 use crate::programs::{assert_succeeds, command_with_timeout};
 use crate::server::oxkeeper_binary;
-use crate::suite::{self, SkipReason, TestCase, TestFn, print_line};
+use crate::suite::{self, SkipReason, TestCase, print_line};
 use crate::wire::Client;
 
 pub const DROP_IN_IMAGE: &str = concat!("localhost/oxkeeper:", env!("CARGO_PKG_VERSION"));
@@ -30,10 +30,9 @@ const CLIENT_PORT: u16 = 2181;
 
 static PODMAN_ENGINE: OnceLock<Result<PodmanEngine, SkipReason>> = OnceLock::new();
 
-/// Converts a table of container tests. Each runs in its own namespaces, which hold the mounts and
-/// the network of its [`engine`].
-pub fn test_cases(tests: &[(&str, TestFn)]) -> Vec<TestCase> {
-    let tests = suite::test_cases(tests);
+/// Runs each container test in its own namespaces, which hold the mounts and the network of its
+/// [`engine`].
+pub fn in_namespaces(tests: Vec<TestCase>) -> Vec<TestCase> {
     match std::env::var_os(ENABLE_VAR) {
         Some(_) => suite::with_setup(namespaces::reexec_in_namespaces, tests),
         None => tests,

@@ -22,10 +22,32 @@ pub fn main(suites: Vec<(&str, Vec<TestCase>)>) -> ExitCode {
     ))
 }
 
-/// Converts a table of names and functions.
-pub fn test_cases(tests: &[(&str, TestFn)]) -> Vec<TestCase> {
-    let cases = tests.iter().map(|&(name, test)| TestCase::new(name, test));
-    cases.collect()
+/// Lists tests. A function's name is its test's name, and `"name" => call(arguments)` declares one
+/// case of a parameterized test.
+#[macro_export]
+macro_rules! test_cases {
+    (@case $name:expr => $body:expr) => {
+        $crate::suite::TestCase::new($name, || $body)
+    };
+    (@case $function:expr) => {
+        $crate::suite::named_after(stringify!($function), $function)
+    };
+    ($($test:expr $(=> $body:expr)?),+ $(,)?) => {
+        vec![$($crate::test_cases!(@case $test $(=> $body)?)),+]
+    };
+}
+
+/// Returns a test whose name is the last segment of `path`.
+pub fn named_after(path: &str, test: TestFn) -> TestCase {
+    TestCase::new(path.rsplit(':').next().unwrap_or(path).trim(), test)
+}
+
+/// Prepends `prefix` to the name of each test.
+pub fn with_prefix(prefix: &str, mut tests: Vec<TestCase>) -> Vec<TestCase> {
+    for test in &mut tests {
+        test.name.insert_str(0, prefix);
+    }
+    tests
 }
 
 /// Calls `setup` in the process of each test, before the test.

@@ -12,7 +12,8 @@ use std::fs;
 use std::path::Path;
 
 use compat_tests::cache;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use regex::Regex;
 
 /// Prefixes of the covered items, including the crates that are re-exported whole. The types that
@@ -49,13 +50,13 @@ const IGNORED_TRAITS: [&str; 4] = ["Freeze", "Unpin", "UnwindSafe", "StructuralP
 const FORMAT_VERSION: u64 = 57;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("released_rust_items_are_unchanged", check_items),
-        ("breaking_additions_are_refused", growth::check_additions),
-    ])
+    test_cases![
+        released_rust_items_are_unchanged,
+        growth::breaking_additions_are_refused,
+    ]
 }
 
-fn check_items() -> Result<(), SkipReason> {
+fn released_rust_items_are_unchanged() -> Result<(), SkipReason> {
     let dir = std::env::var_os("OX_RUSTDOC_DIR");
     let dir = dir.ok_or_else(|| SkipReason("needs rustdoc's output: run make test-full".into()))?;
     let current = exposed_items(read_items(Path::new(&dir))?);

@@ -5,19 +5,17 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::programs::assert_succeeds;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("scripts_pass_shellcheck", scripts_pass_shellcheck),
-        (
-            "cargo_deny_accepts_licenses_duplicates_and_sources",
-            dependencies_pass_cargo_deny,
-        ),
-    ])
+    test_cases![
+        scripts_pass_shellcheck,
+        cargo_deny_accepts_licenses_duplicates_and_sources,
+    ]
 }
 
-fn dependencies_pass_cargo_deny() -> Result<(), SkipReason> {
+fn cargo_deny_accepts_licenses_duplicates_and_sources() -> Result<(), SkipReason> {
     let fetched = cache::cache_dir().join("cargo-deny/bin/cargo-deny");
     let program = match cache::require_command("cargo-deny") {
         Ok(()) => Path::new("cargo-deny"),

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op};
 use differential::clusters::ClusterMode;
 use differential::runner::run_seeds;
@@ -35,11 +36,11 @@ fn check_matches_apache(mode: ClusterMode) -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn standalone_matches_apache() -> Result<(), SkipReason> {
+fn standalone() -> Result<(), SkipReason> {
     check_matches_apache(ClusterMode::Standalone)
 }
 
-fn ensemble_matches_apache() -> Result<(), SkipReason> {
+fn ensemble() -> Result<(), SkipReason> {
     check_matches_apache(ClusterMode::Ensemble)
 }
 
@@ -88,10 +89,6 @@ fn sessions_expire_on_time() -> Result<(), SkipReason> {
 }
 
 fn main() -> ExitCode {
-    let tests = suite::test_cases(&[
-        ("sessions_expire_on_time", sessions_expire_on_time),
-        ("standalone", standalone_matches_apache),
-        ("ensemble", ensemble_matches_apache),
-    ]);
+    let tests = test_cases![sessions_expire_on_time, standalone, ensemble,];
     suite::main(vec![("differential", tests)])
 }

@@ -42,7 +42,7 @@ const CASES: [(&str, &str, bool); 19] = [
     ("item", "impl Frozen { pub fn b(&self) {} }", true),
 ];
 
-pub(super) fn check_additions() -> Result<(), SkipReason> {
+pub(super) fn breaking_additions_are_refused() -> Result<(), SkipReason> {
     let recorded = items_of(RELEASED)?;
     for (place, code, is_accepted) in CASES {
         let current = items_of(&RELEASED.replace(&format!("/*{place}*/"), code))?;

@@ -6,7 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use compat_tests::fixtures;
-use compat_tests::suite::TestCase;
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::txnlog::adler32;
 use ox_jute::{Decoder, FrameSplitter, Jute};
 use ox_proto::{
@@ -18,25 +19,16 @@ use ox_proto::{
 use serde_json::Value;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let tests: [(&str, fn()); 2] = [
-        (
-            "captured_transactions_round_trip",
-            captured_transactions_round_trip,
-        ),
-        ("captured_packets_round_trip", captured_packets_round_trip),
-    ];
-    Vec::from(tests.map(|(name, test)| {
-        TestCase::new(name, move || {
-            test();
-            Ok(())
-        })
-    }))
+    test_cases![
+        captured_transactions_round_trip,
+        captured_packets_round_trip
+    ]
 }
 
 /// The maximum length of a string or buffer in the fixtures, in bytes.
 const MAX_FIELD_BYTES: usize = 8 << 20;
 
-fn captured_transactions_round_trip() {
+fn captured_transactions_round_trip() -> Result<(), SkipReason> {
     let mut records = 0;
     for name in archive_names(&fixtures::path("datadirs")) {
         let home = tempfile::tempdir().unwrap();
@@ -57,6 +49,7 @@ fn captured_transactions_round_trip() {
         }
     }
     assert!(records > 5_000, "only {records} records");
+    Ok(())
 }
 
 /// Returns the names of the archived data directory fixtures, as paths relative to `datadirs`.
@@ -128,7 +121,7 @@ const NONSTANDARD_EXCHANGES: &[&str] = &[
     "err_ro_connect_no_local_sessions",
 ];
 
-fn captured_packets_round_trip() {
+fn captured_packets_round_trip() -> Result<(), SkipReason> {
     let exchanges: Value = fixtures::read_json("client-exchanges.json");
     let (mut packets, mut connected) = (0, std::collections::BTreeSet::new());
     for exchange in exchanges.as_array().unwrap() {
@@ -172,6 +165,7 @@ fn captured_packets_round_trip() {
         }
     }
     assert!(packets > 300, "only {packets} packets");
+    Ok(())
 }
 
 fn decode_hex_frames(text: &str) -> Vec<Vec<u8>> {

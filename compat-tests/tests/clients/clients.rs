@@ -16,32 +16,24 @@ use compat_tests::programs::{
 };
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
 /// How long a client program may take.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(180);
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("kazoo_client_api", || run_kazoo_script("client_api.py")),
-        ("kazoo_recipes", || run_kazoo_script("recipes.py")),
-        ("java_client_api", java_client_api_works),
-        (
-            "java_client_data_survives_a_restart",
-            java_client_data_survives_restart,
-        ),
-        ("java_shell_commands", java_shell_runs_interactive_commands),
-        (
-            "java_shell_one_shot",
-            java_shell_runs_command_from_arguments,
-        ),
-        ("c_client_api", c_client_api_works),
-        ("c_shell", c_shell_runs_commands),
-        (
-            "idle_session_expires_after_a_read",
-            idle_session_expires_after_timeout,
-        ),
-    ])
+    test_cases![
+        "kazoo_client_api" => run_kazoo_script("client_api.py"),
+        "kazoo_recipes" => run_kazoo_script("recipes.py"),
+        java_client_api,
+        java_client_data_survives_a_restart,
+        java_shell_commands,
+        java_shell_one_shot,
+        c_client_api,
+        c_shell,
+        idle_session_expires_after_a_read,
+    ]
 }
 
 /// Returns a server setup with the settings that the client programs need: extended znode types and
@@ -88,7 +80,7 @@ fn run_kazoo_script(script: &str) -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn java_client_api_works() -> Result<(), SkipReason> {
+fn java_client_api() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let class_path = compile_java()?;
     let server = server_setup(&home.path().join("server")).start()?;
@@ -99,7 +91,7 @@ fn java_client_api_works() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn java_client_data_survives_restart() -> Result<(), SkipReason> {
+fn java_client_data_survives_a_restart() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let class_path = compile_java()?;
     let setup = server_setup(&home.path().join("server"));
@@ -204,7 +196,7 @@ const SHELL_SCRIPT: &[(&str, &[&str], &[&str])] = &[
     ("quit", &[], &[]),
 ];
 
-fn java_shell_runs_interactive_commands() -> Result<(), SkipReason> {
+fn java_shell_commands() -> Result<(), SkipReason> {
     let class_path = compile_java()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = server_setup(home.path()).start()?;
@@ -253,7 +245,7 @@ fn assert_in_order<'a>(output: &str, expected: impl Iterator<Item = (&'a str, &'
     }
 }
 
-fn java_shell_runs_command_from_arguments() -> Result<(), SkipReason> {
+fn java_shell_one_shot() -> Result<(), SkipReason> {
     let class_path = compile_java()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = server_setup(home.path()).start()?;
@@ -289,7 +281,7 @@ fn java_shell_runs_command_from_arguments() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn c_client_api_works() -> Result<(), SkipReason> {
+fn c_client_api() -> Result<(), SkipReason> {
     let root = cache::c_client_root()?;
     cache::require_command("cc")?;
     let libraries = find_c_library_dir(&root, "zookeeper_mt");
@@ -330,7 +322,7 @@ fn c_client_api_works() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn c_shell_runs_commands() -> Result<(), SkipReason> {
+fn c_shell() -> Result<(), SkipReason> {
     let root = cache::c_client_root()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = server_setup(home.path()).start()?;
@@ -362,7 +354,7 @@ fn c_shell_runs_commands() -> Result<(), SkipReason> {
 /// Checks that an idle session expires after its timeout and before twice its timeout. The margin
 /// is needed because the request processor learns of reads, and their arrival times, only at its
 /// next session check.
-fn idle_session_expires_after_timeout() -> Result<(), SkipReason> {
+fn idle_session_expires_after_a_read() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = server_setup(home.path()).start()?;
     let mut other =

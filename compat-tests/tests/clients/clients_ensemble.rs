@@ -13,7 +13,8 @@ use std::time::Duration;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder};
 use compat_tests::programs::{ClientProgram, compile_java, java_command, kazoo_command};
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 
 /// The timeout for a client program, including repeated steps.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(900);
@@ -22,23 +23,23 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(900);
 type SkippedSteps<'a> = &'a [(&'a str, &'a str)];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("kazoo_client_api", || {
+    test_cases![
+        "kazoo_client_api" => {
             let client = kazoo_command(WAIT_TIMEOUT, "client_api.py")?;
             let why = "it requires a standalone server with ID 1";
             run_with_leader_restarts(client, &[("session", why)])
-        }),
-        ("kazoo_recipes", || {
+        },
+        "kazoo_recipes" => {
             let client = kazoo_command(WAIT_TIMEOUT, "recipes.py")?;
             run_with_leader_restarts(client, &[])
-        }),
-        ("java_client_api", || {
+        },
+        "java_client_api" => {
             let class_path = compile_java()?;
             let client = java_command(WAIT_TIMEOUT, &class_path, "ClientApi");
             let why = "it requires the empty config of a standalone server";
             run_with_leader_restarts(client, &[("stepConfig", why)])
-        }),
-    ])
+        },
+    ]
 }
 
 /// Configures an ensemble with the settings that the client test programs need: extended znode

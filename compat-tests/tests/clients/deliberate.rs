@@ -7,29 +7,18 @@ use std::process::Command;
 
 use compat_tests::cache;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, create_request_body, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "four_letter_word_response_is_one_write",
-            four_letter_word_response_is_sent_in_one_write,
-        ),
-        (
-            "four_letter_words_are_not_logged",
-            four_letter_words_are_not_logged,
-        ),
-        (
-            "mntr_counts_slow_syncs",
-            mntr_reports_fsync_threshold_exceed_count,
-        ),
-        ("listen_backlog_is_large", check_listen_backlog),
-        (
-            "ttl_nodes_are_kept_without_extended_types",
-            startup_fails_with_ttl_nodes_and_extended_types_disabled,
-        ),
-    ])
+    test_cases![
+        four_letter_word_response_is_one_write,
+        four_letter_words_are_not_logged,
+        mntr_counts_slow_syncs,
+        listen_backlog_is_large,
+        ttl_nodes_are_kept_without_extended_types,
+    ]
 }
 
 /// Runs a check against a new server.
@@ -43,7 +32,7 @@ fn run_on_new_server(
     Ok(())
 }
 
-fn four_letter_word_response_is_sent_in_one_write() -> Result<(), SkipReason> {
+fn four_letter_word_response_is_one_write() -> Result<(), SkipReason> {
     run_on_new_server(|server| {
         for word in ["conf", "envi", "mntr", "srvr", "stat"] {
             let mut stream = TcpStream::connect(server.address()).expect("connect to the server");
@@ -77,7 +66,7 @@ fn four_letter_words_are_not_logged() -> Result<(), SkipReason> {
     })
 }
 
-fn mntr_reports_fsync_threshold_exceed_count() -> Result<(), SkipReason> {
+fn mntr_counts_slow_syncs() -> Result<(), SkipReason> {
     run_on_new_server(|server| {
         let response = server
             .four_letter_word("mntr")
@@ -89,7 +78,7 @@ fn mntr_reports_fsync_threshold_exceed_count() -> Result<(), SkipReason> {
     })
 }
 
-fn check_listen_backlog() -> Result<(), SkipReason> {
+fn listen_backlog_is_large() -> Result<(), SkipReason> {
     cache::require_command("ss")?;
     run_on_new_server(|server| {
         let filter = format!("sport = :{}", server.address().port());
@@ -106,7 +95,7 @@ fn check_listen_backlog() -> Result<(), SkipReason> {
     })
 }
 
-fn startup_fails_with_ttl_nodes_and_extended_types_disabled() -> Result<(), SkipReason> {
+fn ttl_nodes_are_kept_without_extended_types() -> Result<(), SkipReason> {
     const EXTENDED_TYPES_PROPERTY: &str = "zookeeper.extendedTypesEnabled";
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());

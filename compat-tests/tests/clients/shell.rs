@@ -19,58 +19,26 @@ use std::process::{Command, Output, Stdio};
 
 use compat_tests::cache;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("commands_run_once", || check_golden_file("once.txt")),
-        ("commands_typed", || check_golden_file("typed.txt")),
-        (
-            "session_survives_a_server_crash",
-            session_survives_server_crash,
-        ),
-        (
-            "quiet_mode_prints_only_values",
-            shell_extensions::quiet_mode_prints_only_values,
-        ),
-        (
-            "json_mode_prints_only_json",
-            shell_extensions::json_mode_prints_only_json,
-        ),
-        (
-            "walks_report_unreadable_subtrees",
-            shell_extensions::walks_report_unreadable_subtrees,
-        ),
-        (
-            "walks_handle_interruptions",
-            shell_extensions::walks_handle_interruptions,
-        ),
-        (
-            "deep_tree_is_copied_and_deleted",
-            shell_extensions::deep_tree_is_copied_and_deleted,
-        ),
-        (
-            "deleteall_handles_long_names_and_concurrent_deletes",
-            shell_extensions::deleteall_handles_long_names_and_concurrent_deletes,
-        ),
-        (
-            "deleteall_continues_after_a_server_restart",
-            shell_extensions::deleteall_continues_after_a_server_restart,
-        ),
-        (
-            "cp_copies_data_and_refuses_unsafe_targets",
-            shell_extensions::cp_copies_data_and_refuses_unsafe_targets,
-        ),
-        ("cp_preserves_acls", shell_extensions::cp_preserves_acls),
-        (
-            "history_is_kept_without_credentials",
-            shell_extensions::history_is_kept_without_credentials,
-        ),
-        (
-            "control_characters_are_escaped_on_a_terminal",
-            shell_extensions::control_characters_are_escaped_on_a_terminal,
-        ),
-    ])
+    test_cases![
+        "commands_run_once" => check_golden_file("once.txt"),
+        "commands_typed" => check_golden_file("typed.txt"),
+        session_survives_a_server_crash,
+        shell_extensions::quiet_mode_prints_only_values,
+        shell_extensions::json_mode_prints_only_json,
+        shell_extensions::walks_report_unreadable_subtrees,
+        shell_extensions::walks_handle_interruptions,
+        shell_extensions::deep_tree_is_copied_and_deleted,
+        shell_extensions::deleteall_handles_long_names_and_concurrent_deletes,
+        shell_extensions::deleteall_continues_after_a_server_restart,
+        shell_extensions::cp_copies_data_and_refuses_unsafe_targets,
+        shell_extensions::cp_preserves_acls,
+        shell_extensions::history_is_kept_without_credentials,
+        shell_extensions::control_characters_are_escaped_on_a_terminal,
+    ]
 }
 
 /// The input to the ZooKeeper shell: either a single command passed as arguments, or lines sent to
@@ -133,7 +101,7 @@ fn check_golden_file(file: &str) -> Result<(), SkipReason> {
 }
 
 /// Checks that the shell keeps its session, ephemeral znodes and watches across a server crash.
-fn session_survives_server_crash() -> Result<(), SkipReason> {
+fn session_survives_a_server_crash() -> Result<(), SkipReason> {
     let kind = ServerKind::under_test();
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(kind, home.path());

@@ -9,6 +9,7 @@ use compat_tests::containers::{
 };
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{self, JuteWriter, op};
 use tempfile::TempDir;
 
@@ -17,54 +18,21 @@ const CONFLUENT_PORT_OPTION: &str = "--env=ZOOKEEPER_CLIENT_PORT=2181";
 const NO_AUTH: i32 = -102;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    containers::test_cases(&[
-        (
-            "official_image_commands_and_tools_work",
-            replaces_official_image,
-        ),
-        ("bitnami_commands_and_paths_work", replaces_bitnami_image),
-        (
-            "confluent_volumes_commands_and_health_checks_work",
-            replaces_confluent_image,
-        ),
-        (
-            "confluent_variables_enable_sasl_and_tls",
-            confluent_variables_enable_sasl_and_tls,
-        ),
-        (
-            "confluent_variables_are_never_silently_ignored",
-            confluent_variables_are_never_silently_ignored,
-        ),
-        (
-            "three_containers_form_an_ensemble_in_each_notation",
-            containers_form_ensemble,
-        ),
-        (
-            "root_acl_is_set_even_if_the_first_start_is_killed",
-            root_acl_is_set_even_if_first_start_is_killed,
-        ),
-        (
-            "bitnami_variables_enable_client_and_quorum_tls",
-            bitnami_variables_enable_client_and_quorum_tls,
-        ),
-        (
-            "stray_variable_does_not_move_the_data_directory",
-            data_survives_unrelated_env_variable,
-        ),
-        (
-            "conflicting_settings_are_rejected",
-            conflicting_settings_are_rejected,
-        ),
-        ("images_run_as_any_user", runs_as_any_user),
-        (
-            "both_images_carry_the_license_notices",
-            check_license_notices,
-        ),
-        (
-            "minimal_image_health_check_uses_the_configuration",
-            check_health_probe,
-        ),
-        ("both_images_start_and_serve", measure_startup),
+    containers::in_namespaces(test_cases![
+        official_image_commands_and_tools_work,
+        bitnami_commands_and_paths_work,
+        confluent_volumes_commands_and_health_checks_work,
+        confluent_variables_enable_sasl_and_tls,
+        confluent_variables_are_never_silently_ignored,
+        three_containers_form_an_ensemble_in_each_notation,
+        root_acl_is_set_even_if_the_first_start_is_killed,
+        bitnami_variables_enable_client_and_quorum_tls,
+        stray_variable_does_not_move_the_data_directory,
+        conflicting_settings_are_rejected,
+        images_run_as_any_user,
+        both_images_carry_the_license_notices,
+        minimal_image_health_check_uses_the_configuration,
+        both_images_start_and_serve,
     ])
 }
 
@@ -88,7 +56,7 @@ fn assert_has_znode(container: &Container, path: &str) {
     assert!(client.get(path).is_some(), "{path} is gone");
 }
 
-fn replaces_official_image() -> Result<(), SkipReason> {
+fn official_image_commands_and_tools_work() -> Result<(), SkipReason> {
     let (data, logs) = (create_temp_dir(), create_temp_dir());
     let volumes = [
         &*volume_option(data.path(), "/data"),
@@ -138,7 +106,7 @@ fn replaces_official_image() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn replaces_bitnami_image() -> Result<(), SkipReason> {
+fn bitnami_commands_and_paths_work() -> Result<(), SkipReason> {
     let data = create_temp_dir();
     let mount = volume_option(data.path(), "/bitnami");
     let first = start(&[&mount, ALLOW_ANONYMOUS_OPTION])?;
@@ -178,7 +146,7 @@ fn replaces_bitnami_image() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn replaces_confluent_image() -> Result<(), SkipReason> {
+fn confluent_volumes_commands_and_health_checks_work() -> Result<(), SkipReason> {
     let (data, logs) = (create_temp_dir(), create_temp_dir());
     let options = [
         &*volume_option(data.path(), "/var/lib/zookeeper/data"),
@@ -364,7 +332,7 @@ fn start_members(
 
 const THREE_SERVERS_OPTION: &str = "--env=ZOO_SERVERS=zk1:2888:3888,zk2:2888:3888,zk3:2888:3888";
 
-fn containers_form_ensemble() -> Result<(), SkipReason> {
+fn three_containers_form_an_ensemble_in_each_notation() -> Result<(), SkipReason> {
     let lines = [1, 2, 3].map(|id| format!("server.{id}=zk{id}:2888:3888;2181"));
     let official = format!("--env=ZOO_SERVERS={}", lines.join(" "));
     let confluent = "--env=ZOOKEEPER_SERVERS=zk1:2888:3888;zk2:2888:3888;zk3:2888:3888";
@@ -384,7 +352,7 @@ fn containers_form_ensemble() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn root_acl_is_set_even_if_first_start_is_killed() -> Result<(), SkipReason> {
+fn root_acl_is_set_even_if_the_first_start_is_killed() -> Result<(), SkipReason> {
     let (data, secrets) = (create_temp_dir(), create_temp_dir());
     let passwords = secrets.path().join("passwords");
     fs::write(&passwords, "one,t\"w\\o$ä\n").expect("write the file");
@@ -452,7 +420,7 @@ fn bitnami_variables_enable_client_and_quorum_tls() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn data_survives_unrelated_env_variable() -> Result<(), SkipReason> {
+fn stray_variable_does_not_move_the_data_directory() -> Result<(), SkipReason> {
     let (data, logs) = (create_temp_dir(), create_temp_dir());
     let options = [
         &*volume_option(data.path(), "/data"),
@@ -502,7 +470,7 @@ fn conflicting_settings_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn runs_as_any_user() -> Result<(), SkipReason> {
+fn images_run_as_any_user() -> Result<(), SkipReason> {
     for (image, option) in [
         (MINIMAL_IMAGE, "--env=ZOO_MY_ID=1"),
         (DROP_IN_IMAGE, "--env=ZOO_MY_ID=1"),
@@ -520,7 +488,7 @@ fn runs_as_any_user() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_health_probe() -> Result<(), SkipReason> {
+fn minimal_image_health_check_uses_the_configuration() -> Result<(), SkipReason> {
     let check = |container: &Container| container.run_podman(&["healthcheck", "run"], &[]);
     let moved = ["--env=ZOO_SERVERS=server.1=zk:2888:3888;zk:2999"];
     let container = engine()?.run("zk", &moved, MINIMAL_IMAGE, &[]);
@@ -541,7 +509,7 @@ fn check_health_probe() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_license_notices() -> Result<(), SkipReason> {
+fn both_images_carry_the_license_notices() -> Result<(), SkipReason> {
     for image in [MINIMAL_IMAGE, DROP_IN_IMAGE] {
         let container = engine()?.run("zk", &[], image, &[]);
         let copies = create_temp_dir();
@@ -564,7 +532,7 @@ fn check_license_notices() -> Result<(), SkipReason> {
 }
 
 /// Measures and prints the startup figures of the images.
-fn measure_startup() -> Result<(), SkipReason> {
+fn both_images_start_and_serve() -> Result<(), SkipReason> {
     let engine = engine()?;
     for (image, options) in [
         (MINIMAL_IMAGE, &[][..]),

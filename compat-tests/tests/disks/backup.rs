@@ -20,7 +20,8 @@ use compat_tests::load::WriteLoad;
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{expect_failure, expect_success, run_oxkeeper};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::tree;
 use compat_tests::txnlog;
 use compat_tests::wire::{Client, connect_request, session_password};
@@ -30,47 +31,20 @@ use rustix::process::{Pid, Signal, kill_process};
 const WRITER_COUNT: usize = 16;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "backup_of_directory_under_load",
-            backup_from_data_dir_restores,
-        ),
-        (
-            "backup_of_ensemble_under_load",
-            full_backup_from_oxkeeper_restores,
-        ),
-        (
-            "backup_of_apache_ensemble_under_load",
-            full_backup_from_apache_restores,
-        ),
-        (
-            "incremental_backup",
-            incremental_backup_from_oxkeeper_restores,
-        ),
-        (
-            "incremental_backup_of_apache",
-            incremental_backup_from_apache_restores,
-        ),
-        (
-            "backup_with_quorum_tls_and_sasl",
-            backup_works_with_tls_and_sasl,
-        ),
-        ("unrestored_member_is_fenced", unrestored_member_is_refused),
-        (
-            "restores_from_different_and_repeated_backups",
-            check_repeated_restores,
-        ),
-        ("backups_stream_through_pipes", streams::backups_round_trip),
-        (
-            "broken_streams_are_errors",
-            streams::broken_streams_are_errors,
-        ),
-        (
-            "systemd_unit_keeps_verified_backups",
-            scheduled::unit_command_rotates_backups,
-        ),
-        ("usage_errors_are_explained", usage_errors_are_reported),
-    ])
+    test_cases![
+        backup_of_directory_under_load,
+        backup_of_ensemble_under_load,
+        backup_of_apache_ensemble_under_load,
+        incremental_backup,
+        incremental_backup_of_apache,
+        backup_with_quorum_tls_and_sasl,
+        unrestored_member_is_fenced,
+        restores_from_different_and_repeated_backups,
+        streams::backups_stream_through_pipes,
+        streams::broken_streams_are_errors,
+        scheduled::systemd_unit_keeps_verified_backups,
+        usage_errors_are_explained,
+    ]
 }
 
 /// The metadata in a backup.
@@ -147,11 +121,11 @@ fn restore_member(ensemble: &Ensemble, sid: ServerId, backups: &[&str]) {
     expect_success(&[&["restore"], backups, &["--to", data]].concat());
 }
 
-fn full_backup_from_oxkeeper_restores() -> Result<(), SkipReason> {
+fn backup_of_ensemble_under_load() -> Result<(), SkipReason> {
     check_ensemble_backup(ServerKind::under_test())
 }
 
-fn full_backup_from_apache_restores() -> Result<(), SkipReason> {
+fn backup_of_apache_ensemble_under_load() -> Result<(), SkipReason> {
     check_ensemble_backup(ServerKind::reference())
 }
 
@@ -201,7 +175,7 @@ fn check_ensemble_backup(kind: ServerKind) -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn backup_from_data_dir_restores() -> Result<(), SkipReason> {
+fn backup_of_directory_under_load() -> Result<(), SkipReason> {
     cache::reference_class_path()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let logs = home.path().join("logs").display().to_string();
@@ -243,11 +217,11 @@ fn backup_from_data_dir_restores() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn incremental_backup_from_oxkeeper_restores() -> Result<(), SkipReason> {
+fn incremental_backup() -> Result<(), SkipReason> {
     check_incremental_backup(ServerKind::under_test())
 }
 
-fn incremental_backup_from_apache_restores() -> Result<(), SkipReason> {
+fn incremental_backup_of_apache() -> Result<(), SkipReason> {
     check_incremental_backup(ServerKind::reference())
 }
 
@@ -303,7 +277,7 @@ fn check_incremental_backup(kind: ServerKind) -> Result<(), SkipReason> {
 
 /// Checks that backups work with the TLS and SASL settings from a member's zoo.cfg, while Apache
 /// ZooKeeper is the leader.
-fn backup_works_with_tls_and_sasl() -> Result<(), SkipReason> {
+fn backup_with_quorum_tls_and_sasl() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let kinds = [
         ServerKind::under_test(),
@@ -349,7 +323,7 @@ fn backup_works_with_tls_and_sasl() -> Result<(), SkipReason> {
 
 /// Checks that a member that was not restored cannot join two members that were restored from a
 /// backup, because it has newer transactions than they do.
-fn unrestored_member_is_refused() -> Result<(), SkipReason> {
+fn unrestored_member_is_fenced() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .write_configs(&home.path().join("ensemble"));
@@ -395,7 +369,7 @@ fn unrestored_member_is_refused() -> Result<(), SkipReason> {
 
 /// Tests repeated restores: each member is restored from its own backup, and then all but one are
 /// restored again from the first backup.
-fn check_repeated_restores() -> Result<(), SkipReason> {
+fn restores_from_different_and_repeated_backups() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .write_configs(&home.path().join("ensemble"));
@@ -449,7 +423,7 @@ fn check_repeated_restores() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn usage_errors_are_reported() -> Result<(), SkipReason> {
+fn usage_errors_are_explained() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let logs = home.path().join("logs").display().to_string();
     let setup = ServerSetup::new(ServerKind::under_test(), &home.path().join("server"))

@@ -14,7 +14,8 @@ use std::{fs, thread};
 use compat_tests::ensemble::EnsembleBuilder;
 use compat_tests::programs::{assert_succeeds, expect_failure, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::tree;
 use compat_tests::wire::{AclEntry, Client, JuteWriter, OPEN_ACL, op};
 
@@ -23,20 +24,11 @@ use crate::export::expect_success;
 const EPHEMERAL_SEQUENTIAL: i32 = 3;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let mut tests = suite::test_cases(&[
-        (
-            "mixed_ensemble_starts_from_a_copy_of_apache",
-            copy_is_lossless,
-        ),
-        (
-            "changes_fail_the_copy_but_new_sessions_do_not",
-            changes_are_detected,
-        ),
-        (
-            "unreadable_source_or_used_destination_is_refused",
-            bad_input_is_refused,
-        ),
-    ]);
+    let mut tests = test_cases![
+        mixed_ensemble_starts_from_a_copy_of_apache,
+        changes_fail_the_copy_but_new_sessions_do_not,
+        unreadable_source_or_used_destination_is_refused,
+    ];
     tests.extend(completeness::tests());
     tests
 }
@@ -56,7 +48,7 @@ fn set_data(client: &mut Client, path: &str) {
     client.call_expecting_success(op::SET_DATA, &body.write_int(-1));
 }
 
-fn copy_is_lossless() -> Result<(), SkipReason> {
+fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = start(ServerKind::reference(), home.path())?;
     let mut client = Client::connect(source.address());
@@ -162,7 +154,7 @@ fn copy_through_proxy(
     output
 }
 
-fn changes_are_detected() -> Result<(), SkipReason> {
+fn changes_fail_the_copy_but_new_sessions_do_not() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(source.address());
@@ -221,7 +213,7 @@ fn changes_are_detected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn bad_input_is_refused() -> Result<(), SkipReason> {
+fn unreadable_source_or_used_destination_is_refused() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(source.address());

@@ -11,7 +11,8 @@ use std::path::Path;
 use compat_tests::fixtures;
 use compat_tests::server::{Server, ServerKind, ServerSetup, StartupFailure};
 use compat_tests::state::{logged_digest, read_session_dump};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Stat, op};
 use serde::{Deserialize, Deserializer};
@@ -132,28 +133,19 @@ const EXPECTED_WARNINGS: &[(&str, &str)] = &[
 ];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "each_directory_loads_or_fails_as_expected",
-            every_fixture_loads_as_expected,
-        ),
-        (
-            "each_snapshot_yields_the_same_state",
-            each_snapshot_loads_separately,
-        ),
-        (
-            "logs_without_snapshot_load_with_trust_empty",
-            logs_load_when_empty_snapshot_is_trusted,
-        ),
-        ("every_deviation_is_documented", deviations_are_documented),
-    ])
+    test_cases![
+        each_directory_loads_or_fails_as_expected,
+        each_snapshot_yields_the_same_state,
+        logs_without_snapshot_load_with_trust_empty,
+        every_deviation_is_documented,
+    ]
 }
 
 fn load_expected_state(name: &str) -> ExpectedState {
     fixtures::read_json(&format!("datadirs/{name}/expected.json"))
 }
 
-fn every_fixture_loads_as_expected() -> Result<(), SkipReason> {
+fn each_directory_loads_or_fails_as_expected() -> Result<(), SkipReason> {
     let names = fixtures::data_dir_names();
     assert_eq!(names.len(), 50, "directories of the fixtures");
     let (mut loaded, mut refused, mut failures) = (0, 0, Vec::new());
@@ -378,7 +370,7 @@ fn expected_node(node: &ExpectedNode) -> ZnodeState {
     }
 }
 
-fn each_snapshot_loads_separately() -> Result<(), SkipReason> {
+fn each_snapshot_yields_the_same_state() -> Result<(), SkipReason> {
     let mut starts = 0;
     for name in fixtures::data_dir_names() {
         let want = load_expected_state(&name);
@@ -429,7 +421,7 @@ fn snapshot_files(setup: &ServerSetup) -> Vec<std::path::PathBuf> {
         .collect()
 }
 
-fn logs_load_when_empty_snapshot_is_trusted() -> Result<(), SkipReason> {
+fn logs_without_snapshot_load_with_trust_empty() -> Result<(), SkipReason> {
     let name = "i-snapshot-fallback/logs-without-snapshot";
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = setup_for_fixture(name, home.path())
@@ -438,7 +430,7 @@ fn logs_load_when_empty_snapshot_is_trusted() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn deviations_are_documented() -> Result<(), SkipReason> {
+fn every_deviation_is_documented() -> Result<(), SkipReason> {
     let path = compat_tests::cache::repository_root().join("docs/reference/differences.md");
     let text = fs::read_to_string(&path).expect("read the file");
     for (name, _) in FIXTURE_DEVIATIONS {

@@ -11,30 +11,22 @@ use std::process::Command;
 
 use compat_tests::programs::{expect_failure, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
     AclEntry, Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body,
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let mut tests = suite::test_cases(&[
-        (
-            "subtree_round_trips_between_apache_and_oxkeeper",
-            export_and_import_preserve_znodes,
-        ),
-        (
-            "directory_export_matches_live_export",
-            export_reads_data_directory,
-        ),
-        ("many_and_large_znodes_round_trip", large_import_is_batched),
-        (
-            "sequence_counters_survive_or_are_reported",
-            counters_survive,
-        ),
-        ("json_summary_is_separate_from_the_export", json_summary),
-        ("invalid_input_changes_nothing", usage_errors_are_reported),
-    ]);
+    let mut tests = test_cases![
+        subtree_round_trips_between_apache_and_oxkeeper,
+        directory_export_matches_live_export,
+        many_and_large_znodes_round_trip,
+        sequence_counters_survive_or_are_reported,
+        json_summary_is_separate_from_the_export,
+        invalid_input_changes_nothing,
+    ];
     tests.extend(counter_limits::tests());
     tests.extend(inputs::tests());
     tests
@@ -123,7 +115,7 @@ fn assert_znodes_equal(
     assert_eq!(strip(left, ""), strip(right, prefix));
 }
 
-fn export_and_import_preserve_znodes() -> Result<(), SkipReason> {
+fn subtree_round_trips_between_apache_and_oxkeeper() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let apache = start(ServerKind::reference(), &home.path().join("apache"))?;
     let ours = start(ServerKind::under_test(), &home.path().join("ours"))?;
@@ -179,7 +171,7 @@ fn export_and_import_preserve_znodes() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn export_reads_data_directory() -> Result<(), SkipReason> {
+fn directory_export_matches_live_export() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = server_setup(ServerKind::under_test(), home.path());
     let server = setup.start()?;
@@ -214,7 +206,7 @@ fn export_reads_data_directory() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn large_import_is_batched() -> Result<(), SkipReason> {
+fn many_and_large_znodes_round_trip() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(server.address());
@@ -254,7 +246,7 @@ fn large_import_is_batched() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn counters_survive() -> Result<(), SkipReason> {
+fn sequence_counters_survive_or_are_reported() -> Result<(), SkipReason> {
     const EPHEMERAL_SEQUENTIAL: i32 = 3;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = server_setup(ServerKind::under_test(), home.path());
@@ -315,7 +307,7 @@ fn counters_survive() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn json_summary() -> Result<(), SkipReason> {
+fn json_summary_is_separate_from_the_export() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::under_test(), home.path())?;
     let mut client = Client::connect(server.address());
@@ -339,7 +331,7 @@ fn json_summary() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn usage_errors_are_reported() -> Result<(), SkipReason> {
+fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::under_test(), &home.path().join("server"))?;
     create_test_znodes(&server);

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use compat_tests::load::{WriteLoad, WriterProgress};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -15,10 +16,7 @@ use rand::{RngExt, SeedableRng};
 const WRITER_COUNT: usize = 4;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[(
-        "no_acknowledged_write_is_lost",
-        no_acknowledged_write_is_lost,
-    )])
+    test_cases![no_acknowledged_write_is_lost,]
 }
 
 fn no_acknowledged_write_is_lost() -> Result<(), SkipReason> {

@@ -9,81 +9,34 @@ use std::time::{Duration, SystemTime};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, set_data_body};
 
 /// The number of writes acknowledged before the operator error.
 const WRITE_COUNT: usize = 50;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "directory_of_another_ensemble",
-            member_with_foreign_data_dir_does_not_serve,
-        ),
-        (
-            "stale_copy_of_the_directory",
-            member_restored_from_old_copy_catches_up,
-        ),
-        ("swapped_directories", check_swapped_data_dirs),
-        (
-            "two_members_without_dataLogDir",
-            missing_log_dirs_lose_no_writes,
-        ),
-        (
-            "two_members_with_foreign_dataLogDir",
-            members_with_foreign_log_dirs_are_not_elected,
-        ),
-        (
-            "dataLogDir_temporarily_unset",
-            unsetting_data_log_dir_loses_no_writes,
-        ),
-        (
-            "two_members_without_snapshots_and_old_logs",
-            missing_snapshots_lose_no_writes,
-        ),
-        ("member_without_newest_log", member_recovers_missing_log),
-        (
-            "standalone_without_newest_log",
-            standalone_fails_to_start_without_newest_log,
-        ),
-        (
-            "two_of_three_reinitialized",
-            old_member_needs_repair_after_majority_is_reinitialized,
-        ),
-        (
-            "standalone_grows_to_three",
-            standalone_server_can_be_expanded_to_ensemble,
-        ),
-        (
-            "one_server_joins_two_with_other_data",
-            standalone_joins_existing_ensemble,
-        ),
-        (
-            "member_run_standalone",
-            member_with_standalone_writes_does_not_follow,
-        ),
-        (
-            "foreign_directory_without_cluster_id",
-            foreign_data_dir_without_cluster_id_is_rejected,
-        ),
-        (
-            "rolled_back_majority_reuses_an_epoch",
-            reused_epoch_does_not_discard_transactions,
-        ),
-        (
-            "ordinary_snapshots_leave_no_permanent_quarantine",
-            quarantine_directory_growth_is_bounded,
-        ),
-        (
-            "missed_leaders_leave_only_an_expiring_entry",
-            missed_leaders_leave_only_an_expiring_entry,
-        ),
-        (
-            "foreign_directory_with_corrupt_metadata",
-            foreign_data_dir_with_corrupt_metadata_is_rejected,
-        ),
-    ])
+    test_cases![
+        directory_of_another_ensemble,
+        stale_copy_of_the_directory,
+        swapped_directories,
+        two_members_without_dataLogDir,
+        two_members_with_foreign_dataLogDir,
+        dataLogDir_temporarily_unset,
+        two_members_without_snapshots_and_old_logs,
+        member_without_newest_log,
+        standalone_without_newest_log,
+        two_of_three_reinitialized,
+        standalone_grows_to_three,
+        one_server_joins_two_with_other_data,
+        member_run_standalone,
+        foreign_directory_without_cluster_id,
+        rolled_back_majority_reuses_an_epoch,
+        ordinary_snapshots_leave_no_permanent_quarantine,
+        missed_leaders_leave_only_an_expiring_entry,
+        foreign_directory_with_corrupt_metadata,
+    ]
 }
 
 /// Starts a three-member ensemble and writes test data. Returns the ensemble and the paths of the
@@ -167,7 +120,7 @@ fn replace_dir(from: &Path, to: &Path) {
 
 /// Tests restarting a follower with a data directory from another ensemble that has much higher
 /// epochs.
-fn member_with_foreign_data_dir_does_not_serve() -> Result<(), SkipReason> {
+fn directory_of_another_ensemble() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut other, _) = start_three_members(&home.path().join("other"), "other")?;
     for _ in 0..3 {
@@ -197,7 +150,7 @@ fn member_with_foreign_data_dir_does_not_serve() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn member_restored_from_old_copy_catches_up() -> Result<(), SkipReason> {
+fn stale_copy_of_the_directory() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members(home.path(), "before")?;
     let old = ensemble.learner_ids()[0];
@@ -214,7 +167,7 @@ fn member_restored_from_old_copy_catches_up() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_swapped_data_dirs() -> Result<(), SkipReason> {
+fn swapped_directories() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, written) = start_three_members(home.path(), "written")?;
     stop_all(&mut ensemble);
@@ -261,7 +214,7 @@ fn start_three_members_with_log_dirs(
 
 /// Checks that no writes are lost when two of three members start first with their log volumes not
 /// mounted.
-fn missing_log_dirs_lose_no_writes() -> Result<(), SkipReason> {
+fn two_members_without_dataLogDir() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, written) = start_three_members_with_log_dirs(home.path(), "written")?;
     for sid in [1, 2] {
@@ -276,7 +229,7 @@ fn missing_log_dirs_lose_no_writes() -> Result<(), SkipReason> {
 }
 
 /// Tests mounting another ensemble's log volumes on two of three members.
-fn members_with_foreign_log_dirs_are_not_elected() -> Result<(), SkipReason> {
+fn two_members_with_foreign_dataLogDir() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (theirs, ours) = (home.path().join("theirs"), home.path().join("ours"));
     start_three_members_with_log_dirs(&theirs, "theirs")?;
@@ -296,7 +249,7 @@ fn members_with_foreign_log_dirs_are_not_elected() -> Result<(), SkipReason> {
 }
 
 /// Tests removing `dataLogDir` from the configuration and later restoring it.
-fn unsetting_data_log_dir_loses_no_writes() -> Result<(), SkipReason> {
+fn dataLogDir_temporarily_unset() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members_with_log_dirs(home.path(), "before")?;
     let snapshots = ensemble.data_dir(1);
@@ -329,7 +282,7 @@ fn unsetting_data_log_dir_loses_no_writes() -> Result<(), SkipReason> {
 
 /// Checks that no writes are lost when two members lose their snapshots and oldest log, and start
 /// with `snapshot.trust.empty`.
-fn missing_snapshots_lose_no_writes() -> Result<(), SkipReason> {
+fn two_members_without_snapshots_and_old_logs() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members(home.path(), "before")?;
     stop_all(&mut ensemble);
@@ -382,7 +335,7 @@ fn newest_log(dir: &Path) -> PathBuf {
     list_txn_logs(dir).pop().expect("a log")
 }
 
-fn member_recovers_missing_log() -> Result<(), SkipReason> {
+fn member_without_newest_log() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, written) = start_three_members(home.path(), "written")?;
     let without = ensemble.wait_for_leader();
@@ -395,7 +348,7 @@ fn member_recovers_missing_log() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn standalone_fails_to_start_without_newest_log() -> Result<(), SkipReason> {
+fn standalone_without_newest_log() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::under_test(), home.path());
     for name in ["first", "second"] {
@@ -428,7 +381,7 @@ fn standalone_fails_to_start_without_newest_log() -> Result<(), SkipReason> {
 
 /// Tests the case in which two members lose all data and form a new quorum, and the third then
 /// returns with the old data.
-fn old_member_needs_repair_after_majority_is_reinitialized() -> Result<(), SkipReason> {
+fn two_of_three_reinitialized() -> Result<(), SkipReason> {
     for name in ["few", "many"] {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let (mut ensemble, _) = start_three_members(home.path(), "old")?;
@@ -485,7 +438,7 @@ fn replace_first_member_with_standalone_data(
     Ok(written)
 }
 
-fn standalone_server_can_be_expanded_to_ensemble() -> Result<(), SkipReason> {
+fn standalone_grows_to_three() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]).write_configs(home.path());
@@ -496,7 +449,7 @@ fn standalone_server_can_be_expanded_to_ensemble() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn standalone_joins_existing_ensemble() -> Result<(), SkipReason> {
+fn one_server_joins_two_with_other_data() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]).write_configs(home.path());
@@ -521,7 +474,7 @@ fn standalone_joins_existing_ensemble() -> Result<(), SkipReason> {
 }
 
 /// Tests temporarily running a member as a standalone server that accepts client writes.
-fn member_with_standalone_writes_does_not_follow() -> Result<(), SkipReason> {
+fn member_run_standalone() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members(home.path(), "before")?;
     stop_all(&mut ensemble);
@@ -543,7 +496,7 @@ fn member_with_standalone_writes_does_not_follow() -> Result<(), SkipReason> {
 
 /// Tests restarting a follower with another ensemble's data directory that has no cluster ID, such
 /// as one written by Apache ZooKeeper.
-fn foreign_data_dir_without_cluster_id_is_rejected() -> Result<(), SkipReason> {
+fn foreign_directory_without_cluster_id() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut other = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .write_configs(&home.path().join("other"));
@@ -575,7 +528,7 @@ fn foreign_data_dir_without_cluster_id_is_rejected() -> Result<(), SkipReason> {
 
 /// Checks that a member with another ensemble's data directory cannot join or affect the ensemble,
 /// even if it starts first. The directory has higher epochs and a truncated metadata file.
-fn foreign_data_dir_with_corrupt_metadata_is_rejected() -> Result<(), SkipReason> {
+fn foreign_directory_with_corrupt_metadata() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut other, _) = start_three_members(&home.path().join("other"), "other")?;
     stop_all(&mut other);
@@ -600,7 +553,7 @@ fn foreign_data_dir_with_corrupt_metadata_is_rejected() -> Result<(), SkipReason
 /// Checks that a member keeps its transactions when a new leader reuses its current epoch. This
 /// happens after the other two members are restored from an old copy. The member must not assume
 /// that the new leader's snapshot contains its transactions.
-fn reused_epoch_does_not_discard_transactions() -> Result<(), SkipReason> {
+fn rolled_back_majority_reuses_an_epoch() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.forceSnapshotSync", "true");
@@ -693,7 +646,7 @@ fn missed_leaders_leave_only_an_expiring_entry() -> Result<(), SkipReason> {
 
 /// Checks that repeated SNAP syncs do not make the quarantine directory grow without bound, even if
 /// the workload overwrites the same znode every time.
-fn quarantine_directory_growth_is_bounded() -> Result<(), SkipReason> {
+fn ordinary_snapshots_leave_no_permanent_quarantine() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.forceSnapshotSync", "true");

@@ -8,7 +8,8 @@ use std::time::Instant;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::txnlog::files_with_prefix;
 use compat_tests::wire::Client;
 
@@ -17,45 +18,20 @@ use compat_tests::wire::Client;
 const WRITES_PER_PHASE: usize = 300;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("corrupt_record", || {
-            corrupt_and_repair("log.", |file| corrupt_byte(file, 100))
-        }),
-        ("zeroed_page_in_a_log", || {
-            corrupt_and_repair("log.", zero_page)
-        }),
-        ("corrupt_snapshots", || {
-            corrupt_and_repair("snapshot.", |file| corrupt_byte(file, 30))
-        }),
-        ("corrupt_current_epoch", || {
-            corrupt_and_repair("currentEpoch", truncate_file)
-        }),
-        ("corrupt_accepted_epoch", || {
-            corrupt_and_repair("acceptedEpoch", truncate_file)
-        }),
-        (
-            "two_wiped_members_do_not_form_a_quorum",
-            members_with_empty_data_dirs_form_no_quorum,
-        ),
-        (
-            "request_lasts_until_the_member_joins",
-            request_lasts_until_the_member_joins,
-        ),
-        (
-            "one_lost_disk_can_lose_writes_by_default",
-            one_lost_disk_can_lose_writes_by_default,
-        ),
-        (
-            "one_lost_disk_loses_nothing_without_autocreate",
-            one_lost_disk_loses_nothing_without_autocreate,
-        ),
-        ("stale_request_is_discarded", stale_request_is_discarded),
-        ("repair_keeps_java_env", repair_keeps_java_env),
-        (
-            "live_apache_directory_is_refused",
-            live_apache_directory_is_refused,
-        ),
-    ])
+    test_cases![
+        "corrupt_record" => corrupt_and_repair("log.", |file| corrupt_byte(file, 100)),
+        "zeroed_page_in_a_log" => corrupt_and_repair("log.", zero_page),
+        "corrupt_snapshots" => corrupt_and_repair("snapshot.", |file| corrupt_byte(file, 30)),
+        "corrupt_current_epoch" => corrupt_and_repair("currentEpoch", truncate_file),
+        "corrupt_accepted_epoch" => corrupt_and_repair("acceptedEpoch", truncate_file),
+        two_wiped_members_do_not_form_a_quorum,
+        request_lasts_until_the_member_joins,
+        one_lost_disk_can_lose_writes_by_default,
+        one_lost_disk_loses_nothing_without_autocreate,
+        stale_request_is_discarded,
+        repair_keeps_java_env,
+        live_apache_directory_is_refused,
+    ]
 }
 
 const REQUEST_FILE: &str = "oxkeeper.repair-request";
@@ -330,7 +306,7 @@ fn one_lost_disk_loses_nothing_without_autocreate() -> Result<(), SkipReason> {
 
 /// Checks that with `db.autocreate=false`, two members with empty data directories cannot form a
 /// quorum.
-fn members_with_empty_data_dirs_form_no_quorum() -> Result<(), SkipReason> {
+fn two_wiped_members_do_not_form_a_quorum() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.db.autocreate", "false");

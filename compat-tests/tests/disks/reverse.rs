@@ -17,7 +17,8 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::load::WriteLoad;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::state::{logged_digest, read_session_dump};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::wire::{
     AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body,
@@ -25,26 +26,14 @@ use compat_tests::wire::{
 };
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("plain_after_a_clean_stop", || {
-            check_data_dir_round_trip("CHECKED", StopMode::Clean)
-        }),
-        ("plain_after_kill_9_under_load", || {
-            check_data_dir_round_trip("CHECKED", StopMode::Kill)
-        }),
-        ("gz_after_a_clean_stop", || {
-            check_data_dir_round_trip("gz", StopMode::Clean)
-        }),
-        ("gz_after_kill_9_under_load", || {
-            check_data_dir_round_trip("gz", StopMode::Kill)
-        }),
-        ("snappy_after_a_clean_stop", || {
-            check_data_dir_round_trip("snappy", StopMode::Clean)
-        }),
-        ("snappy_after_kill_9_under_load", || {
-            check_data_dir_round_trip("snappy", StopMode::Kill)
-        }),
-    ])
+    test_cases![
+        "plain_after_a_clean_stop" => check_data_dir_round_trip("CHECKED", StopMode::Clean),
+        "plain_after_kill_9_under_load" => check_data_dir_round_trip("CHECKED", StopMode::Kill),
+        "gz_after_a_clean_stop" => check_data_dir_round_trip("gz", StopMode::Clean),
+        "gz_after_kill_9_under_load" => check_data_dir_round_trip("gz", StopMode::Kill),
+        "snappy_after_a_clean_stop" => check_data_dir_round_trip("snappy", StopMode::Clean),
+        "snappy_after_kill_9_under_load" => check_data_dir_round_trip("snappy", StopMode::Kill),
+    ]
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

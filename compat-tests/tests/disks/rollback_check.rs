@@ -12,7 +12,8 @@ use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::tracer::{self, AttachedTracer, FaultInjection, SyscallFault};
 use compat_tests::programs::{assert_succeeds, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::txnlog::{files_by_zxid, files_with_prefix};
 use compat_tests::wire::{Client, create_request_body, op};
 use rustix::process::Signal;
@@ -20,24 +21,15 @@ use rustix::process::Signal;
 use crate::startup::tear_newest_log;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("slow_shutdown_is_awaited", slow_shutdown_is_awaited),
-        (
-            "fenced_member_is_unsafe_until_repaired",
-            fenced_member_is_unsafe_until_repaired,
-        ),
-        ("unfinished_work_is_unsafe", unfinished_work_is_unsafe),
-        (
-            "crash_damage_is_unsafe_until_a_restart",
-            crash_damage_is_unsafe_until_a_restart,
-        ),
-        ("relative_data_dir_needs_data", relative_data_dir_needs_data),
-        ("files_of_root_are_unsafe", files_of_root_are_unsafe),
-        (
-            "newer_transactions_rule_out_3_4",
-            newer_transactions_rule_out_3_4,
-        ),
-    ])
+    test_cases![
+        slow_shutdown_is_awaited,
+        fenced_member_is_unsafe_until_repaired,
+        unfinished_work_is_unsafe,
+        crash_damage_is_unsafe_until_a_restart,
+        relative_data_dir_needs_data,
+        files_of_root_are_unsafe,
+        newer_transactions_rule_out_3_4,
+    ]
 }
 
 fn check_command(home: &Path) -> Command {

@@ -11,7 +11,8 @@ use compat_tests::ensemble::{ClientPorts, ENSEMBLE_TIMEOUT, EnsembleBuilder, wai
 use compat_tests::faults::{require_root_and_commands, tracer};
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::txnlog::files_by_zxid;
 use compat_tests::wire::{Client, create_request_body, op};
 use tempfile::TempDir;
@@ -41,30 +42,15 @@ const WITHOUT_CHMOD: [&str; 10] = [
 ];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("standalone_starts_after_root", standalone_starts_after_root),
-        ("members_rejoin_after_root", members_rejoin_after_root),
-        (
-            "running_server_of_root_is_refused",
-            running_server_of_root_is_refused,
-        ),
-        (
-            "server_with_relative_paths_is_identified_by_its_port",
-            server_with_relative_paths_is_identified_by_its_port,
-        ),
-        (
-            "server_and_tools_work_without_chmod",
-            server_and_tools_work_without_chmod,
-        ),
-        (
-            "only_version_2_must_be_writable",
-            only_version_2_must_be_writable,
-        ),
-        (
-            "epoch_update_of_3_4_is_completed",
-            epoch_update_of_3_4_is_completed,
-        ),
-    ])
+    test_cases![
+        standalone_starts_after_root,
+        members_rejoin_after_root,
+        running_server_of_root_is_refused,
+        server_with_relative_paths_is_identified_by_its_port,
+        server_and_tools_work_without_chmod,
+        only_version_2_must_be_writable,
+        epoch_update_of_3_4_is_completed,
+    ]
 }
 
 fn create_home() -> Result<TempDir, SkipReason> {

@@ -15,20 +15,18 @@ use std::time::Duration;
 use compat_tests::apache::ApacheVersion;
 use compat_tests::programs::{compile_java_sources, driver_source_path, java_command};
 use compat_tests::server::oxkeeper_binary;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::{cache, fixtures};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("log_dump_matches_apache", log_dumps_match),
-        ("log_chop_matches_apache", chopped_logs_match),
-        ("snapshot_dump_matches_apache", snapshot_dumps_match),
-        ("snapshot_json_matches_apache", snapshot_json_matches),
-        (
-            "snapshot_comparison_matches_apache",
-            snapshot_comparisons_match,
-        ),
-    ])
+    test_cases![
+        log_dump_matches_apache,
+        log_chop_matches_apache,
+        snapshot_dump_matches_apache,
+        snapshot_json_matches_apache,
+        snapshot_comparison_matches_apache,
+    ]
 }
 
 /// Files on which Apache's tool throws an exception and Oxkeeper's does not, with the reason.
@@ -221,7 +219,7 @@ fn first_difference(apache_output: &str, oxkeeper_output: &str) -> String {
     unreachable!("they differ")
 }
 
-fn log_dumps_match() -> Result<(), SkipReason> {
+fn log_dump_matches_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let files = distinct_fixture_files(home.path(), "log.");
     let job = |(name, path): &(String, PathBuf)| {
@@ -235,7 +233,7 @@ fn log_dumps_match() -> Result<(), SkipReason> {
     compare_tool_outputs(home.path(), &jobs, str::to_owned)
 }
 
-fn chopped_logs_match() -> Result<(), SkipReason> {
+fn log_chop_matches_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let log = fixtures::unpack_data_dir("b-rich-clean", home.path()).join("version-2/log.1");
     let path = log.to_str().expect("the path is valid UTF-8");
@@ -256,7 +254,7 @@ fn chopped_logs_match() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn snapshot_dumps_match() -> Result<(), SkipReason> {
+fn snapshot_dump_matches_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut jobs = Vec::new();
     for (name, path) in distinct_fixture_files(home.path(), "snapshot.") {
@@ -281,7 +279,7 @@ fn snapshot_dumps_match() -> Result<(), SkipReason> {
 
 /// Checks the JSON dump of a snapshot against output recorded from Apache 3.8.0. Recorded output is
 /// used because Apache's tool needs a JSON library that is not in the download cache.
-fn snapshot_json_matches() -> Result<(), SkipReason> {
+fn snapshot_json_matches_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let snapshot =
         fixtures::unpack_data_dir("b-rich-clean", home.path()).join("version-2/snapshot.81");
@@ -302,7 +300,7 @@ fn snapshot_json_matches() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn snapshot_comparisons_match() -> Result<(), SkipReason> {
+fn snapshot_comparison_matches_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let files = distinct_fixture_files(home.path(), "snapshot.");
     let mut jobs = Vec::new();

@@ -8,7 +8,8 @@ use std::fs;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, JuteWriter, OPEN_ACL, create_request_body, op, set_acl_body, set_data_body,
 };
@@ -42,7 +43,7 @@ const TTL_FLAG: i32 = 5;
 const TTL_SEQUENTIAL_FLAG: i32 = 6;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[("audit_log_matches_apache", audit_log_matches_apache)])
+    test_cases![audit_log_matches_apache,]
 }
 
 fn audit_log_matches_apache() -> Result<(), SkipReason> {

@@ -6,13 +6,14 @@ use std::process::Command;
 use compat_tests::cache;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[("telegraf_gathers_as_from_apache", compare_telegraf)])
+    test_cases![telegraf_gathers_as_from_apache,]
 }
 
 #[derive(Debug, Deserialize)]
@@ -49,7 +50,7 @@ fn gather_in_each_state(telegraf: &Path, kind: ServerKind) -> Result<[Gathered; 
     Ok([from_leader, from_follower, gather(1)])
 }
 
-fn compare_telegraf() -> Result<(), SkipReason> {
+fn telegraf_gathers_as_from_apache() -> Result<(), SkipReason> {
     let telegraf = cache::telegraf_path()?;
     let apache = gather_in_each_state(&telegraf, ServerKind::reference())?;
     let oxkeeper = gather_in_each_state(&telegraf, ServerKind::Oxkeeper)?;

@@ -16,6 +16,7 @@ use compat_tests::http::{HttpResponse, send_raw_request, send_request};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
 use rustix::process::Signal;
 
@@ -39,107 +40,39 @@ const CHILD_COUNT: usize = 3000;
 const SCREENSHOTS_VAR: &str = "OX_PICTURES";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("pages_pass_type_check_and_lint", pages_pass_linters),
-        ("console_works_in_a_browser", run_browser_checks),
-        ("console_enforces_acls", console_enforces_acls),
-        (
-            "history_of_deleted_znodes_needs_a_known_acl",
-            check_deleted_znode_history,
-        ),
-        (
-            "slow_and_oversized_bodies_are_refused",
-            slow_and_oversized_request_bodies_are_rejected,
-        ),
-        (
-            "cross_origin_requests_are_rejected",
-            cross_site_requests_are_rejected,
-        ),
-        (
-            "console_is_read_only_by_default",
-            read_only_console_rejects_changes,
-        ),
-        (
-            "recursive_delete_keeps_to_its_preview",
-            recursive_delete_keeps_to_its_preview,
-        ),
-        (
-            "status_follows_the_acl_and_the_whitelists",
-            disclosure::status_follows_the_acl_and_the_whitelists,
-        ),
-        (
-            "denial_by_a_member_without_a_leader_is_reported",
-            disclosure::denial_by_a_member_without_a_leader_is_reported,
-        ),
-        (
-            "wiped_member_hides_the_membership",
-            disclosure::wiped_member_hides_the_membership,
-        ),
-        (
-            "only_superusers_see_sessions",
-            disclosure::only_superusers_see_sessions,
-        ),
-        (
-            "cluster::users_are_listed_without_secrets",
-            cluster_commands::users_are_listed_without_secrets,
-        ),
-        (
-            "cluster::status_replaces_wildcard_hosts",
-            cluster_commands::status_replaces_wildcard_hosts,
-        ),
-        (
-            "cluster::status_follows_member_failures",
-            cluster_commands::status_follows_member_failures,
-        ),
-        (
-            "cluster::stuck_lock_is_found_and_released",
-            cluster_commands::stuck_lock_is_found_and_released,
-        ),
-        (
-            "cluster::flooding_local_session_is_found_and_closed",
-            cluster_commands::flooding_local_session_is_found_and_closed,
-        ),
-        (
-            "cluster::leadership_is_transferred_through_any_member",
-            cluster_commands::leadership_is_transferred_through_any_member,
-        ),
-        (
-            "cluster::commands_require_the_token_or_a_superuser",
-            cluster_commands::commands_require_the_token_or_a_superuser,
-        ),
-        (
-            "cluster::malformed_control_requests_are_rejected",
-            cluster_commands::malformed_control_requests_are_rejected,
-        ),
-        (
-            "cluster::status_reports_alarms_and_a_slow_disk",
-            cluster_commands::status_reports_alarms_and_a_slow_disk,
-        ),
-        (
-            "cluster::commands_work_with_only_a_tls_port",
-            cluster_commands::commands_work_with_only_a_tls_port,
-        ),
-        (
-            "cluster::denial_records_are_short_and_counted",
-            cluster_commands::denial_records_are_short_and_counted,
-        ),
-        (
-            "cluster::status_names_members_with_unknown_client_ports",
-            cluster_commands::status_names_members_with_unknown_client_ports,
-        ),
-        (
-            "cluster::timeout_suggests_the_client_port",
-            cluster_commands::timeout_suggests_the_client_port,
-        ),
-        (
-            "cluster::kill_session_needs_only_one_free_connection",
-            cluster_commands::kill_session_needs_only_one_free_connection,
-        ),
-        (
-            "cluster::commands_work_in_a_mixed_ensemble",
-            cluster_commands::commands_work_in_a_mixed_ensemble,
-        ),
-    ])
+    let mut tests = test_cases![
+        pages_pass_type_check_and_lint,
+        console_works_in_a_browser,
+        console_enforces_acls,
+        history_of_deleted_znodes_needs_a_known_acl,
+        slow_and_oversized_bodies_are_refused,
+        cross_origin_requests_are_rejected,
+        console_is_read_only_by_default,
+        recursive_delete_keeps_to_its_preview,
+        disclosure::status_follows_the_acl_and_the_whitelists,
+        disclosure::denial_by_a_member_without_a_leader_is_reported,
+        disclosure::wiped_member_hides_the_membership,
+        disclosure::only_superusers_see_sessions,
+    ];
+    let commands = test_cases![
+        cluster_commands::users_are_listed_without_secrets,
+        cluster_commands::status_replaces_wildcard_hosts,
+        cluster_commands::status_follows_member_failures,
+        cluster_commands::stuck_lock_is_found_and_released,
+        cluster_commands::flooding_local_session_is_found_and_closed,
+        cluster_commands::leadership_is_transferred_through_any_member,
+        cluster_commands::commands_require_the_token_or_a_superuser,
+        cluster_commands::malformed_control_requests_are_rejected,
+        cluster_commands::status_reports_alarms_and_a_slow_disk,
+        cluster_commands::commands_work_with_only_a_tls_port,
+        cluster_commands::denial_records_are_short_and_counted,
+        cluster_commands::status_names_members_with_unknown_client_ports,
+        cluster_commands::timeout_suggests_the_client_port,
+        cluster_commands::kill_session_needs_only_one_free_connection,
+        cluster_commands::commands_work_in_a_mixed_ensemble
+    ];
+    tests.extend(suite::with_prefix("cluster::", commands));
+    tests
 }
 
 /// Creates a temporary directory with the web console's pages and the tools that lint and test
@@ -166,7 +99,7 @@ fn prepare_workspace() -> Result<tempfile::TempDir, SkipReason> {
     Ok(prepare_workspace)
 }
 
-fn pages_pass_linters() -> Result<(), SkipReason> {
+fn pages_pass_type_check_and_lint() -> Result<(), SkipReason> {
     let prepare_workspace = prepare_workspace()?;
     for (program, arguments) in [
         ("typescript/bin/tsc", ["--project", "."]),
@@ -232,7 +165,7 @@ fn create_private_znode(client: &mut Client, path: &str, data: &[u8]) {
     );
 }
 
-fn run_browser_checks() -> Result<(), SkipReason> {
+fn console_works_in_a_browser() -> Result<(), SkipReason> {
     let prepare_workspace = prepare_workspace()?;
     let (browser, libraries) = cache::chromium_paths()?;
     let (home, server, port) = start("write")?;
@@ -447,7 +380,7 @@ fn recursive_delete_keeps_to_its_preview() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_deleted_znode_history() -> Result<(), SkipReason> {
+fn history_of_deleted_znodes_needs_a_known_acl() -> Result<(), SkipReason> {
     let (home, server, port) = start("read")?;
     let mut ann = connect_as(&server, "ann:secret");
     create_private_znode(&mut ann, "/private", b"");
@@ -536,7 +469,7 @@ fn check_deleted_znode_history() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn slow_and_oversized_request_bodies_are_rejected() -> Result<(), SkipReason> {
+fn slow_and_oversized_bodies_are_refused() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
@@ -568,7 +501,7 @@ fn slow_and_oversized_request_bodies_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn cross_site_requests_are_rejected() -> Result<(), SkipReason> {
+fn cross_origin_requests_are_rejected() -> Result<(), SkipReason> {
     let (_home, server, port) = start("write")?;
     let set =
         r#"{"what": "create", "path": "/a", "data": "", "kind": "persistent", "private": false}"#;
@@ -595,7 +528,7 @@ fn cross_site_requests_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn read_only_console_rejects_changes() -> Result<(), SkipReason> {
+fn console_is_read_only_by_default() -> Result<(), SkipReason> {
     let (_home, server, port) = start("read")?;
     let history = get(&port, HOST_HEADER, "history?path=/");
     assert_eq!(history.status, 200, "without a log: {}", history.body);

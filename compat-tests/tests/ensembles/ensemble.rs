@@ -11,7 +11,8 @@ use compat_tests::ensemble::{
 use compat_tests::load::{WriteLoad, WriterProgress};
 use compat_tests::server::ServerKind;
 use compat_tests::service;
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, connect_request, create_request_body, op};
 
 /// The per-server connection timeout during failover.
@@ -21,28 +22,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const WRITERS_PER_MEMBER: usize = 2;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("three_voters_and_an_observer_are_consistent", || {
+    test_cases![
+        "three_voters_and_an_observer_are_consistent" => {
             check_consistency(3, ClientPorts::InServerLines)
-        }),
-        ("five_voters_and_an_observer_are_consistent", || {
+        },
+        "five_voters_and_an_observer_are_consistent" => {
             check_consistency(5, ClientPorts::InClientPortKey)
-        }),
-        (
-            "quorum_loss_blocks_writes_and_loses_nothing",
-            writes_fail_without_quorum,
-        ),
-        (
-            "learners_accept_writes_beyond_their_own_limits",
-            followers_replicate_writes_beyond_their_own_limits,
-        ),
-        ("failover_of_three_loses_no_acknowledged_write", || {
-            check_leader_failover(3)
-        }),
-        ("failover_of_five_loses_no_acknowledged_write", || {
-            check_leader_failover(5)
-        }),
-    ])
+        },
+        quorum_loss_blocks_writes_and_loses_nothing,
+        learners_accept_writes_beyond_their_own_limits,
+        "failover_of_three_loses_no_acknowledged_write" => check_leader_failover(3),
+        "failover_of_five_loses_no_acknowledged_write" => check_leader_failover(5),
+    ]
 }
 
 fn ensemble_builder_with_observer(voters: usize) -> EnsembleBuilder {
@@ -77,7 +68,7 @@ fn check_consistency(voters: usize, client_ports: ClientPorts) -> Result<(), Ski
 }
 
 /// Tests an ensemble in which only the leader has a raised `jute.maxbuffer` and TTL nodes enabled.
-fn followers_replicate_writes_beyond_their_own_limits() -> Result<(), SkipReason> {
+fn learners_accept_writes_beyond_their_own_limits() -> Result<(), SkipReason> {
     if ServerKind::under_test() != ServerKind::Oxkeeper {
         return Err(SkipReason(
             "Apache ZooKeeper keeps re-electing the same leader".into(),
@@ -154,7 +145,7 @@ fn followers_replicate_writes_beyond_their_own_limits() -> Result<(), SkipReason
     Ok(())
 }
 
-fn writes_fail_without_quorum() -> Result<(), SkipReason> {
+fn quorum_loss_blocks_writes_and_loses_nothing() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = ensemble_builder_with_observer(3).write_configs(home.path());
     ensemble.start_all()?;

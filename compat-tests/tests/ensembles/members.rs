@@ -13,7 +13,8 @@ use compat_tests::ensemble::{
     ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for,
 };
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, Connection, JuteWriter, OPEN_ACL, ReceiveResult, WAIT_TIMEOUT, connect_request,
     create_request_body, op, session_password, set_watches_request_body,
@@ -28,70 +29,46 @@ const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 const EPHEMERAL_FLAG: i32 = 1;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "server_255_joins_by_reconfiguration",
-            server_255_joins_by_reconfiguration,
-        ),
-        (
-            "four_letter_words_report_the_role",
-            members_answer_four_letter_words,
-        ),
-        (
-            "operation_counters_match_apache",
-            operation_counters_match_apache,
-        ),
-        (
-            "clients_are_rejected_without_a_leader",
-            member_without_leader_does_not_serve,
-        ),
-        (
-            "disconnect_during_election_creates_no_session",
-            disconnect_during_election_leaves_no_session,
-        ),
-        (
-            "read_only_mode_serves_without_a_leader",
-            read_only_member_rejects_writes,
-        ),
-        (
-            "leader_loss_closes_client_connections",
-            leader_loss_closes_connections,
-        ),
-        (
-            "leader_serves_can_be_disabled",
-            leader_rejects_clients_if_leader_serves_is_off,
-        ),
-        ("local_sessions_stay_on_one_server", || {
+    test_cases![
+        server_255_joins_by_reconfiguration,
+        four_letter_words_report_the_role,
+        operation_counters_match_apache,
+        clients_are_rejected_without_a_leader,
+        disconnect_during_election_creates_no_session,
+        read_only_mode_serves_without_a_leader,
+        leader_loss_closes_client_connections,
+        leader_serves_can_be_disabled,
+        "local_sessions_stay_on_one_server" => {
             check_local_sessions(&three_voter_ensemble_builder())
-        }),
-        ("first_ephemeral_upgrades_a_local_session", || {
+        },
+        "first_ephemeral_upgrades_a_local_session" => {
             check_local_session_upgrade(&three_voter_ensemble_builder())
-        }),
-        ("local_sessions_where_apache_leads", || {
+        },
+        "local_sessions_where_apache_leads" => {
             check_local_sessions(&ensemble_builder_with_leader(
                 ServerKind::reference(),
                 ServerKind::under_test(),
             ))
-        }),
-        ("local_sessions_where_apache_follows", || {
+        },
+        "local_sessions_where_apache_follows" => {
             check_local_sessions(&ensemble_builder_with_leader(
                 ServerKind::under_test(),
                 ServerKind::reference(),
             ))
-        }),
-        ("upgraded_sessions_where_apache_leads", || {
+        },
+        "upgraded_sessions_where_apache_leads" => {
             check_local_session_upgrade(&ensemble_builder_with_leader(
                 ServerKind::reference(),
                 ServerKind::under_test(),
             ))
-        }),
-        ("upgraded_sessions_where_apache_follows", || {
+        },
+        "upgraded_sessions_where_apache_follows" => {
             check_local_session_upgrade(&ensemble_builder_with_leader(
                 ServerKind::under_test(),
                 ServerKind::reference(),
             ))
-        }),
-    ])
+        },
+    ]
 }
 
 fn three_voter_ensemble_builder() -> EnsembleBuilder {
@@ -111,7 +88,7 @@ fn start(plan: &EnsembleBuilder, work_dir: &Path) -> Result<Ensemble, SkipReason
     Ok(ensemble)
 }
 
-fn members_answer_four_letter_words() -> Result<(), SkipReason> {
+fn four_letter_words_report_the_role() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let ensemble = start(
         &three_voter_ensemble_builder().with_observers(&[ServerKind::under_test()]),
@@ -372,7 +349,7 @@ fn read_only_connect_request(session: i64, last_zxid: i64) -> Vec<u8> {
     request
 }
 
-fn member_without_leader_does_not_serve() -> Result<(), SkipReason> {
+fn clients_are_rejected_without_a_leader() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = three_voter_ensemble_builder().write_configs(home.path());
     ensemble.start(1)?;
@@ -388,7 +365,7 @@ fn member_without_leader_does_not_serve() -> Result<(), SkipReason> {
 
 /// Tests how clients are disconnected during an election. Clients that connect at that time may be
 /// kept waiting until a new leader is elected.
-fn disconnect_during_election_leaves_no_session() -> Result<(), SkipReason> {
+fn disconnect_during_election_creates_no_session() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = three_voter_ensemble_builder().write_configs(home.path());
     ensemble.start(1)?;
@@ -410,7 +387,7 @@ fn disconnect_during_election_leaves_no_session() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn read_only_member_rejects_writes() -> Result<(), SkipReason> {
+fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = three_voter_ensemble_builder()
         .with_property("readonlymode.enabled", "true")
@@ -485,7 +462,7 @@ fn read_only_member_rejects_writes() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn leader_loss_closes_connections() -> Result<(), SkipReason> {
+fn leader_loss_closes_client_connections() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = three_voter_ensemble_builder().with_config("keepConnectionsOnLeaderChange", "false");
     let mut ensemble = start(&plan, home.path())?;
@@ -519,7 +496,7 @@ fn leader_loss_closes_connections() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn leader_rejects_clients_if_leader_serves_is_off() -> Result<(), SkipReason> {
+fn leader_serves_can_be_disabled() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = three_voter_ensemble_builder()
         .with_config("leaderServes", "no")

@@ -21,7 +21,8 @@ use compat_tests::http::loopback_address;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, op, set_data_body};
 use ox_launch::Process;
 use serde_json::Value;
@@ -85,56 +86,20 @@ quota_bytes_usage_per_namespace / quota_bytes_limit_per_namespace
 "#;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "every_expression_returns_series",
-            every_promql_expression_returns_data,
-        ),
-        (
-            "a_slow_request_is_logged_with_its_stage",
-            slow_request_is_logged_with_its_stages,
-        ),
-        (
-            "subtree_figures_are_exact",
-            metric_values::subtree_figures_are_exact,
-        ),
-        (
-            "namespace_traffic_follows_acls",
-            metric_values::namespace_traffic_follows_acls,
-        ),
-        (
-            "counters_follow_apache_definitions",
-            metric_values::counters_follow_apache_definitions,
-        ),
-        (
-            "json_log_goes_to_a_file_that_is_reopened",
-            server_log::json_log_goes_to_a_file_that_is_reopened,
-        ),
-        (
-            "rolling_file_replaces_stdout_after_startup",
-            server_log::rolling_file_replaces_stdout_after_startup,
-        ),
-        (
-            "log_file_that_is_stdout_has_no_duplicates",
-            server_log::log_file_that_is_stdout_has_no_duplicates,
-        ),
-        (
-            "blocked_stdout_does_not_stop_the_server",
-            server_log::blocked_stdout_does_not_stop_the_server,
-        ),
-        (
-            "proxy_protocol_header_is_named",
-            server_log::proxy_protocol_header_is_named,
-        ),
-        (
-            "tcp_health_checks_are_not_logged",
-            server_log::tcp_health_checks_are_not_logged,
-        ),
-        (
-            "mntr_can_omit_the_data_state",
-            metric_values::mntr_can_omit_the_data_state,
-        ),
-    ])
+    test_cases![
+        every_expression_returns_series,
+        a_slow_request_is_logged_with_its_stage,
+        metric_values::subtree_figures_are_exact,
+        metric_values::namespace_traffic_follows_acls,
+        metric_values::counters_follow_apache_definitions,
+        server_log::json_log_goes_to_a_file_that_is_reopened,
+        server_log::rolling_file_replaces_stdout_after_startup,
+        server_log::log_file_that_is_stdout_has_no_duplicates,
+        server_log::blocked_stdout_does_not_stop_the_server,
+        server_log::proxy_protocol_header_is_named,
+        server_log::tcp_health_checks_are_not_logged,
+        metric_values::mntr_can_omit_the_data_state,
+    ]
 }
 
 /// Returns the body of an HTTP response, or `None` if the request fails.
@@ -320,7 +285,7 @@ fn generate_activity(ensemble: &Ensemble) {
     client.close();
 }
 
-fn every_promql_expression_returns_data() -> Result<(), SkipReason> {
+fn every_expression_returns_series() -> Result<(), SkipReason> {
     let programs = cache::prometheus_bin_dir()?;
     let checked = Command::new(programs.join("promtool"))
         .args(["check", "rules"])
@@ -420,7 +385,7 @@ fn check_metric_values(prometheus: &PrometheusProcess) {
     assert_eq!(stages, 18.0, "each server has measured six stages");
 }
 
-fn slow_request_is_logged_with_its_stages() -> Result<(), SkipReason> {
+fn a_slow_request_is_logged_with_its_stage() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(home.path());

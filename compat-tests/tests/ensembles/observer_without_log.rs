@@ -9,26 +9,18 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::http::{loopback_address, run_curl};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
 const OBSERVER_SID: ServerId = 4;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "observer_stays_current_without_a_log",
-            observer_stays_up_to_date,
-        ),
-        (
-            "promoted_observer_loses_nothing",
-            promoted_observer_persists_data,
-        ),
-        (
-            "observer_restarts_after_a_snapshot_download",
-            observer_restarts_after_a_snapshot_download,
-        ),
-    ])
+    test_cases![
+        observer_stays_current_without_a_log,
+        promoted_observer_loses_nothing,
+        observer_restarts_after_a_snapshot_download,
+    ]
 }
 
 fn list_observer_log_files(ensemble: &Ensemble) -> Vec<String> {
@@ -54,7 +46,7 @@ fn wait_for_znode(ensemble: &Ensemble, path: &str) {
     });
 }
 
-fn observer_stays_up_to_date() -> Result<(), SkipReason> {
+fn observer_stays_current_without_a_log() -> Result<(), SkipReason> {
     for observer in [ServerKind::under_test(), ServerKind::reference()] {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
@@ -87,7 +79,7 @@ fn observer_stays_up_to_date() -> Result<(), SkipReason> {
 
 /// Checks that after an observer is promoted to a voter, it has persisted every transaction that it
 /// acknowledges, as well as all earlier state.
-fn promoted_observer_persists_data() -> Result<(), SkipReason> {
+fn promoted_observer_loses_nothing() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
     let plan = EnsembleBuilder::with_voters(&[ours; 3]).with_observers(&[ours]);

@@ -10,7 +10,8 @@ use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::history::RecordedWorkload;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 
 const WRITER_COUNT: usize = 6;
 
@@ -22,17 +23,17 @@ const WRITES_PER_STEP: u64 = 300;
 const SESSION_TIMEOUT_MS: i32 = 40_000;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("rolling_migration_and_rollback_lose_nothing", || {
+    test_cases![
+        "rolling_migration_and_rollback_lose_nothing" => {
             let round = [ServerKind::under_test(), ServerKind::reference()];
             let kinds = round.repeat(count_from_env("OX_ROLLINGS", 1));
             replace_all_members(ServerKind::reference(), &kinds)
-        }),
-        ("from_3.4.14", || migrate_from(ApacheVersion::V3_4_14)),
-        ("from_3.5.10", || migrate_from(ApacheVersion::V3_5_10)),
-        ("from_3.6.4", || migrate_from(ApacheVersion::V3_6_4)),
-        ("from_3.7.2", || migrate_from(ApacheVersion::V3_7_2)),
-    ])
+        },
+        "from_3.4.14" => migrate_from(ApacheVersion::V3_4_14),
+        "from_3.5.10" => migrate_from(ApacheVersion::V3_5_10),
+        "from_3.6.4" => migrate_from(ApacheVersion::V3_6_4),
+        "from_3.7.2" => migrate_from(ApacheVersion::V3_7_2),
+    ]
 }
 
 /// Migrates, rolls back and migrates again, because the final check needs digests.

@@ -20,7 +20,7 @@ use crate::faults::power::ExitCounts;
 /// large enough for any test round.
 const REPAIRED_DISK_SIZE: &str = "size=600m";
 
-pub(crate) fn writeback_errors_lose_no_acknowledged_writes() -> Result<(), SkipReason> {
+pub(crate) fn write_back_errors() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_WRITE_BACK_ERRORS", 2);
     let mut random = seeded_rng();
     let mut exits = ExitCounts::default();

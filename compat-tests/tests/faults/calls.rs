@@ -61,7 +61,7 @@ const PER_FILE_SYSCALL_FAULTS: [(&str, &str, &[&str]); 6] = [
 ];
 
 /// Injects system call failures into all server threads, beginning at startup.
-pub(crate) fn fail_syscalls_from_startup() -> Result<(), SkipReason> {
+pub(crate) fn every_syscall_fails_once() -> Result<(), SkipReason> {
     require_strace()?;
     let sweep = FaultInjectionSweep::new()?;
     let counts = sweep.count_syscalls(&sweep.home.path().join("counted"))?;
@@ -82,7 +82,7 @@ pub(crate) fn fail_syscalls_from_startup() -> Result<(), SkipReason> {
 
 /// Injects system call failures into the snapshot thread only. Other threads are excluded because
 /// they would hit the same failures first and stop the server.
-pub(crate) fn fail_syscalls_in_snapshot_thread() -> Result<(), SkipReason> {
+pub(crate) fn every_snapshot_syscall_fails_once() -> Result<(), SkipReason> {
     require_strace()?;
     let sweep = FaultInjectionSweep::new()?;
     let mut plan = Vec::new();
@@ -114,7 +114,7 @@ const EPOCH_FILE_SYSCALL_FAULTS: [(&str, &str, &[&str]); 8] = [
 const ROUNDS_PER_ENSEMBLE: usize = 34;
 
 /// Injects system call failures into one ensemble member, beginning at startup.
-pub(crate) fn fail_syscalls_in_member() -> Result<(), SkipReason> {
+pub(crate) fn every_member_syscall_fails_once() -> Result<(), SkipReason> {
     require_strace()?;
     let mut random = seeded_rng();
     let mut plan = Vec::new();

@@ -27,7 +27,7 @@ const LARGE_DISK_MOUNT_OPTIONS: &str = "size=400m,nr_inodes=10000";
 
 /// Alternately exhausts the disk space and the inodes of a standalone server, in some rounds before
 /// the server has started.
-pub(crate) fn fill_standalone_disk() -> Result<(), SkipReason> {
+pub(crate) fn full_disk_standalone() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_FULL_DISKS", 4);
     let mut random = seeded_rng();
     let mut exits = ExitCounts::default();
@@ -109,7 +109,7 @@ fn check_exit(limits: &str, status: Option<ExitStatus>, log: &str) {
 }
 
 /// Fills the disk of a follower or the leader, and checks that the other members keep serving.
-pub(crate) fn fill_member_disk() -> Result<(), SkipReason> {
+pub(crate) fn full_disk_ensemble() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_FULL_MEMBERS", 2);
     let mut random = seeded_rng();
     let home = tempfile::tempdir().expect("create a temporary directory");

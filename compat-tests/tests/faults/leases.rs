@@ -44,7 +44,7 @@ fn is_closed_by(client: &mut Client, deadline: Instant) -> bool {
     matches!(received, ReceiveResult::Closed)
 }
 
-pub(crate) fn followers_serve_while_the_leader_is_paused() -> Result<(), SkipReason> {
+pub(crate) fn leases_with_a_paused_leader() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_config("syncLimit", "120")
@@ -70,7 +70,7 @@ pub(crate) fn followers_serve_while_the_leader_is_paused() -> Result<(), SkipRea
     Ok(())
 }
 
-pub(crate) fn saturated_member_disconnects_clients() -> Result<(), SkipReason> {
+pub(crate) fn leases_with_full_queues() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = configure_ensemble(home.path());
     ensemble.start_all()?;
@@ -118,7 +118,7 @@ pub(crate) fn saturated_member_disconnects_clients() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn restoring_leader_disconnects_clients() -> Result<(), SkipReason> {
+pub(crate) fn leases_during_a_restore() -> Result<(), SkipReason> {
     require_strace()?;
     require_command("curl")?;
     let home = tempfile::tempdir().expect("create a temporary directory");

@@ -30,7 +30,7 @@ const ROUNDS_PER_DIRECTORY: usize = 8;
 const PAGE_BYTES: u64 = 4096;
 
 /// Simulates power losses on a standalone server during writes or startup.
-pub(crate) fn standalone_survives_power_failure() -> Result<(), SkipReason> {
+pub(crate) fn power_loss_standalone() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_POWER_CUTS", 4);
     let mut random = seeded_rng();
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -100,7 +100,7 @@ pub(crate) fn standalone_survives_power_failure() -> Result<(), SkipReason> {
 
 /// Verifies the test harness: with fsync disabled, a power loss must lose acknowledged writes, and
 /// the harness must detect the loss.
-pub(crate) fn data_loss_without_syncs_is_detected() -> Result<(), SkipReason> {
+pub(crate) fn power_loss_without_fsync_loses_data() -> Result<(), SkipReason> {
     /// The maximum number of rounds. It is high enough to observe data loss even if the kernel
     /// writes most dirty pages back early.
     const MAX_ROUNDS: usize = 20;
@@ -145,7 +145,7 @@ pub(crate) fn data_loss_without_syncs_is_detected() -> Result<(), SkipReason> {
 }
 
 /// Simulates a simultaneous power loss on one, two or all three members of an ensemble.
-pub(crate) fn ensemble_survives_power_failure() -> Result<(), SkipReason> {
+pub(crate) fn power_loss_ensemble() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_ENSEMBLE_POWER_CUTS", 2);
     let mut random = seeded_rng();
     let home = tempfile::tempdir().expect("create a temporary directory");

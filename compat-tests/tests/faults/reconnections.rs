@@ -17,7 +17,7 @@ const SESSION_TIMEOUT_MS: i32 = 2_000;
 /// Longer than the session timeout and a tick.
 const STALL: Duration = Duration::from_secs(3);
 
-pub(crate) fn standalone() -> Result<(), SkipReason> {
+pub(crate) fn session_order_standalone() -> Result<(), SkipReason> {
     require_strace()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::under_test(), home.path());
@@ -30,7 +30,7 @@ pub(crate) fn standalone() -> Result<(), SkipReason> {
 }
 
 /// The server takes no further requests, but an idle session can still be resumed.
-pub(crate) fn at_the_outstanding_limit() -> Result<(), SkipReason> {
+pub(crate) fn session_is_resumed_at_the_outstanding_limit() -> Result<(), SkipReason> {
     require_strace()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::under_test(), home.path());
@@ -49,12 +49,12 @@ pub(crate) fn at_the_outstanding_limit() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn local_session() -> Result<(), SkipReason> {
+pub(crate) fn session_order_local_session() -> Result<(), SkipReason> {
     let builder = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 2]);
     reconnect_to_follower(&builder.with_config("localSessionsEnabled", "true"))
 }
 
-pub(crate) fn apache_leader() -> Result<(), SkipReason> {
+pub(crate) fn session_order_apache_leader() -> Result<(), SkipReason> {
     let kinds = [ServerKind::under_test(), ServerKind::reference()];
     reconnect_to_follower(&EnsembleBuilder::with_voters(&kinds))
 }

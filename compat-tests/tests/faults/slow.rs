@@ -46,7 +46,7 @@ fn ping_until_closed(mut clients: [&mut Client; 2], done: &Receiver<()>) {
 
 /// Sessions on a standalone server must survive log syncs that take longer than the session
 /// timeout.
-pub(crate) fn sessions_survive_slow_syncs() -> Result<(), SkipReason> {
+pub(crate) fn sessions_outlast_slow_syncs() -> Result<(), SkipReason> {
     require_strace()?;
     let rounds = count_from_env("OX_SLOW_SYNCS", 2);
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -156,7 +156,7 @@ pub(crate) fn slow_down_member_disk(load: Load) -> Result<(), SkipReason> {
 
 /// Moves the wall clock forward and backward by up to a month, while the monotonic clock runs
 /// normally.
-pub(crate) fn ensemble_tolerates_clock_jumps() -> Result<(), SkipReason> {
+pub(crate) fn clock_jumps() -> Result<(), SkipReason> {
     let library = find_faketime_library()?;
     let rounds = count_from_env("OX_CLOCK_JUMPS", 4);
     let mut random = seeded_rng();

@@ -43,7 +43,7 @@ fn wait_for_compaction(server: &Server, client: &mut Client, fresh: u64, percent
 }
 
 /// Each generation fills the tree to 185 MiB with larger values, of which one in eight stays.
-pub(super) fn drifting_values_fit_in_512_mib() -> Result<(), SkipReason> {
+pub(super) fn cgroup_drifting_values_fit_in_512_mib() -> Result<(), SkipReason> {
     let create = |(path, size): &(String, usize)| create_request_body(path, &vec![7; *size], 0);
     let (mut rng, mut kept) = (seeded_rng(), Vec::new());
     let generations = [830, 1100, 1600, 2200, 3200].map(|size| {

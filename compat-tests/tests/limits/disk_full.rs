@@ -5,18 +5,15 @@ use std::time::Duration;
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::load::WriteLoad;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("disk_fills_with_log_records", || {
-            check_full_disk("100000", "256")
-        }),
-        ("disk_fills_with_snapshots_and_new_logs", || {
-            check_full_disk("2000", "64")
-        }),
-    ])
+    test_cases![
+        "disk_fills_with_log_records" => check_full_disk("100000", "256"),
+        "disk_fills_with_snapshots_and_new_logs" => check_full_disk("2000", "64"),
+    ]
 }
 
 /// Fills a small disk until the server exits. The server must restart once there is more space.

@@ -16,6 +16,7 @@ use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, JuteWriter, WAIT_TIMEOUT, connect_request, op, session_password, set_data_body,
 };
@@ -32,20 +33,11 @@ const CONNECTIONS_PER_THREAD: usize = 200;
 const SESSIONS_PER_THREAD: usize = 5;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "pings_succeed_during_a_connection_flood",
-            sessions_survive_connection_flood,
-        ),
-        (
-            "pings_succeed_during_a_tls_handshake_flood",
-            sessions_survive_tls_handshake_flood,
-        ),
-        (
-            "sessions_fail_over_during_a_connection_flood",
-            sessions_fail_over_during_flood,
-        ),
-    ])
+    test_cases![
+        pings_succeed_during_a_connection_flood,
+        pings_succeed_during_a_tls_handshake_flood,
+        sessions_fail_over_during_a_connection_flood,
+    ]
 }
 
 fn flood_duration() -> Duration {
@@ -173,7 +165,7 @@ fn check_sessions_survive_flood(server: &Server, clients: &mut [Client], flood: 
     }
 }
 
-fn sessions_survive_connection_flood() -> Result<(), SkipReason> {
+fn pings_succeed_during_a_connection_flood() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::under_test(), home.path()).start()?;
     let mut clients = open_sessions(server.address(), 100);
@@ -190,7 +182,7 @@ fn sessions_survive_connection_flood() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn sessions_survive_tls_handshake_flood() -> Result<(), SkipReason> {
+fn pings_succeed_during_a_tls_handshake_flood() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("authority"))?;
     authority.issue("server", "CN=server", CertificateValidity::Now);
@@ -228,7 +220,7 @@ fn client_hello() -> Vec<u8> {
     bytes
 }
 
-fn sessions_fail_over_during_flood() -> Result<(), SkipReason> {
+fn sessions_fail_over_during_a_connection_flood() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]);
     let mut ensemble = plan.write_configs(home.path());

@@ -17,50 +17,24 @@ use compat_tests::hosts::{self, PrivateHostsFile};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, op, set_data_body};
 use rustix::process::Signal;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let tests = suite::test_cases(&[
-        ("soft_file_limit_is_raised", soft_file_limit_is_raised),
-        (
-            "file_descriptors_are_reserved_for_storage",
-            file_descriptors_are_reserved,
-        ),
-        (
-            "clients_reach_every_address_of_a_name",
-            client_port_listens_on_all_resolved_addresses,
-        ),
-        (
-            "ipv4_address_does_not_listen_on_ipv6",
-            ipv4_address_does_not_listen_on_ipv6,
-        ),
-        ("start_waits_for_the_end_of_a_dns_outage", waits_for_dns),
-        (
-            "systemd_does_not_wait_for_dns",
-            systemd_does_not_wait_for_dns,
-        ),
-        (
-            "unresolved_host_name_is_retried",
-            responds_before_name_resolves,
-        ),
-        (
-            "elections_survive_the_loss_of_one_network",
-            survives_network_outage,
-        ),
-        (
-            "moved_members_rejoin_despite_stale_dns",
-            moved_members::rejoin_in_plaintext,
-        ),
-        (
-            "moved_members_rejoin_with_host_verification",
-            moved_members::rejoin_with_tls,
-        ),
-        (
-            "sigquit_dumps_threads_and_keeps_running",
-            sigquit_prints_thread_dump,
-        ),
-    ]);
+    let tests = test_cases![
+        soft_file_limit_is_raised,
+        file_descriptors_are_reserved_for_storage,
+        clients_reach_every_address_of_a_name,
+        ipv4_address_does_not_listen_on_ipv6,
+        start_waits_for_the_end_of_a_dns_outage,
+        systemd_does_not_wait_for_dns,
+        unresolved_host_name_is_retried,
+        elections_survive_the_loss_of_one_network,
+        moved_members::moved_members_rejoin_despite_stale_dns,
+        moved_members::moved_members_rejoin_with_host_verification,
+        sigquit_dumps_threads_and_keeps_running,
+    ];
     suite::with_setup(namespaces::reexec_in_namespaces, tests)
 }
 
@@ -89,7 +63,7 @@ fn soft_file_limit_is_raised() -> Result<(), SkipReason> {
 
 /// Checks that the server keeps enough file descriptors in reserve to write snapshots and
 /// transaction logs.
-fn file_descriptors_are_reserved() -> Result<(), SkipReason> {
+fn file_descriptors_are_reserved_for_storage() -> Result<(), SkipReason> {
     if ServerKind::under_test() != ServerKind::Oxkeeper {
         return Err(SkipReason(
             "Apache ZooKeeper reserves no file descriptors".into(),
@@ -140,7 +114,7 @@ fn setup_with_host_name(
         .with_config("clientPortAddress", "localhost"))
 }
 
-fn client_port_listens_on_all_resolved_addresses() -> Result<(), SkipReason> {
+fn clients_reach_every_address_of_a_name() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let server = setup_with_host_name(&home, &port)?.start()?;
@@ -175,7 +149,7 @@ fn ipv4_address_does_not_listen_on_ipv6() -> Result<(), SkipReason> {
 
 /// Checks that the server responds before its own host name resolves. This is required because
 /// Kubernetes publishes a pod's DNS name only once the pod is ready.
-fn responds_before_name_resolves() -> Result<(), SkipReason> {
+fn unresolved_host_name_is_retried() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let hosts = PrivateHostsFile::create(home.path(), "127.0.0.1 localhost\n")?;
     let name = "zk.headless.default.svc.cluster.local";
@@ -199,7 +173,7 @@ fn responds_before_name_resolves() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn waits_for_dns() -> Result<(), SkipReason> {
+fn start_waits_for_the_end_of_a_dns_outage() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let hosts = PrivateHostsFile::create(home.path(), "")?;
     let enter = hosts.wrapper_command();
@@ -255,7 +229,7 @@ fn systemd_does_not_wait_for_dns() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn survives_network_outage() -> Result<(), SkipReason> {
+fn elections_survive_the_loss_of_one_network() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let network = VirtualNetwork::create(3)?;
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
@@ -284,7 +258,7 @@ fn survives_network_outage() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn sigquit_prints_thread_dump() -> Result<(), SkipReason> {
+fn sigquit_dumps_threads_and_keeps_running() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut server = ServerSetup::new(ServerKind::under_test(), home.path()).start()?;
     server.send_signal(Signal::QUIT);

@@ -10,7 +10,8 @@ use std::path::Path;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::faults::{require_root_and_commands, run};
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 
 static ZNODE_DATA: [u8; 50_000] = [7; 50_000];
@@ -24,48 +25,18 @@ shift
 exec "$@""#;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "rejoining_by_snapshot_needs_one_tree",
-            rejoining_by_snapshot_needs_one_tree,
-        ),
-        (
-            "limit_follows_a_resized_cgroup",
-            limit_follows_a_resized_cgroup,
-        ),
-        (
-            "cgroup_drifting_values_fit_in_512_mib",
-            compaction::drifting_values_fit_in_512_mib,
-        ),
-        (
-            "spike_of_znodes_is_returned",
-            compaction::spike_of_znodes_is_returned,
-        ),
-        (
-            "spike_of_ephemerals_with_acls_is_returned",
-            compaction::spike_of_ephemerals_with_acls_is_returned,
-        ),
-        (
-            "cgroup_growth_is_rejected_before_the_kernel_kills",
-            resident::growth_is_rejected_before_the_kernel_kills,
-        ),
-        (
-            "cgroup_burst_is_rejected_before_the_kernel_kills",
-            resident::burst_is_rejected_before_the_kernel_kills,
-        ),
-        (
-            "cgroup_page_cache_and_snapshots_raise_no_alarm",
-            resident::page_cache_and_snapshots_raise_no_alarm,
-        ),
-        (
-            "cgroup_restore_raises_no_alarm",
-            resident::restore_raises_no_alarm,
-        ),
-        (
-            "cgroup_stalled_learner_raises_no_alarm",
-            resident::stalled_learner_raises_no_alarm,
-        ),
-    ])
+    test_cases![
+        rejoining_by_snapshot_needs_one_tree,
+        limit_follows_a_resized_cgroup,
+        compaction::cgroup_drifting_values_fit_in_512_mib,
+        compaction::spike_of_znodes_is_returned,
+        compaction::spike_of_ephemerals_with_acls_is_returned,
+        resident::cgroup_growth_is_rejected_before_the_kernel_kills,
+        resident::cgroup_burst_is_rejected_before_the_kernel_kills,
+        resident::cgroup_page_cache_and_snapshots_raise_no_alarm,
+        resident::cgroup_restore_raises_no_alarm,
+        resident::cgroup_stalled_learner_raises_no_alarm,
+    ]
 }
 
 fn require_oxkeeper() -> Result<(), SkipReason> {

@@ -16,6 +16,7 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::faults::seeded_rng;
 use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT, connect_from, connect_request,
     create_request_body, encode_request, op, set_data_body,
@@ -43,7 +44,7 @@ const IDLE_THRESHOLD_RESPONSE_COUNT: u64 = 50;
 /// never completes their handshakes.
 const HALF_OPEN_CLIENT_ARG: &str = "half-open-client";
 
-/// Runs the client of [`half_open_connections_use_bounded_memory`] and exits, if this process was
+/// Runs the client of [`ten_thousand_half_open_handshakes`] and exits, if this process was
 /// started for that.
 pub(crate) fn take_over_if_requested() {
     let arguments: Vec<String> = std::env::args().collect();
@@ -59,54 +60,21 @@ pub(crate) fn take_over_if_requested() {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "a_client_that_never_reads_its_replies",
-            unread_responses_use_bounded_memory,
-        ),
-        (
-            "a_client_that_never_reads_its_events",
-            unread_watch_events_use_bounded_memory,
-        ),
-        (
-            "hundreds_of_clients_that_never_read",
-            many_non_reading_clients_use_bounded_memory,
-        ),
-        (
-            "hundreds_of_clients_that_write_and_never_read",
-            unread_responses_queued_after_writes_use_bounded_memory,
-        ),
-        (
-            "hundreds_of_partial_requests",
-            many_partial_requests_use_bounded_memory,
-        ),
-        (
-            "large_write_among_partial_requests",
-            large_write_succeeds_despite_stalled_clients,
-        ),
-        (
-            "a_burst_of_events_for_clients_that_read",
-            watch_event_burst_uses_bounded_memory,
-        ),
-        (
-            "clients_that_send_a_byte_at_a_time",
-            slow_senders_are_served,
-        ),
-        (
-            "clients_that_announce_the_longest_frame_and_stop",
-            incomplete_frames_use_bounded_memory,
-        ),
-        (
-            "ten_thousand_half_open_handshakes",
-            half_open_connections_use_bounded_memory,
-        ),
-        ("random_bytes", server_survives_random_bytes),
-        ("requests_with_flipped_bits", server_survives_flipped_bits),
-        (
-            "writes_whose_replies_are_never_read",
-            pipelined_writes_use_bounded_memory,
-        ),
-    ])
+    test_cases![
+        a_client_that_never_reads_its_replies,
+        a_client_that_never_reads_its_events,
+        hundreds_of_clients_that_never_read,
+        hundreds_of_clients_that_write_and_never_read,
+        hundreds_of_partial_requests,
+        large_write_among_partial_requests,
+        a_burst_of_events_for_clients_that_read,
+        clients_that_send_a_byte_at_a_time,
+        clients_that_announce_the_longest_frame_and_stop,
+        ten_thousand_half_open_handshakes,
+        random_bytes,
+        requests_with_flipped_bits,
+        writes_whose_replies_are_never_read,
+    ]
 }
 
 /// A server under load, together with a well-behaved client that checks its responsiveness.
@@ -343,7 +311,7 @@ impl WellBehavedClient {
 
 /// Memory usage stays bounded when clients request 1 MB responses as fast as the server allows and
 /// never read them.
-fn unread_responses_use_bounded_memory() -> Result<(), SkipReason> {
+fn a_client_that_never_reads_its_replies() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let requests: Vec<u8> = (0..100)
         .flat_map(|xid| {
@@ -376,7 +344,7 @@ fn unread_responses_use_bounded_memory() -> Result<(), SkipReason> {
 
 /// Memory usage stays bounded when clients watch all znodes and never read their events while
 /// another client writes.
-fn unread_watch_events_use_bounded_memory() -> Result<(), SkipReason> {
+fn a_client_that_never_reads_its_events() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut watchers: Vec<Client> = (0..4)
         .map(|_| {
@@ -423,15 +391,15 @@ fn unread_watch_events_use_bounded_memory() -> Result<(), SkipReason> {
 
 /// The combined memory usage of many clients that never read is bounded, and a client that does
 /// read still receives large responses.
-fn many_non_reading_clients_use_bounded_memory() -> Result<(), SkipReason> {
+fn hundreds_of_clients_that_never_read() -> Result<(), SkipReason> {
     let get = JuteWriter::new().write_string("/big").write_bool(false);
     let requests = (0..20).flat_map(|xid| encode_request(xid, op::GET_DATA, &get));
     run_many_clients("hundreds that do not read", &requests.collect::<Vec<_>>())
 }
 
-/// Checks that memory usage stays bounded as in `many_non_reading_clients_use_bounded_memory`, but with the reads
+/// Checks that memory usage stays bounded as in `hundreds_of_clients_that_never_read`, but with the reads
 /// queued behind writes, so that they go through the request processor.
-fn unread_responses_queued_after_writes_use_bounded_memory() -> Result<(), SkipReason> {
+fn hundreds_of_clients_that_write_and_never_read() -> Result<(), SkipReason> {
     let get = JuteWriter::new().write_string("/big").write_bool(false);
     let set = set_data_body("/", b"x", -1);
     let requests = (0..20).flat_map(|xid| {
@@ -445,7 +413,7 @@ fn unread_responses_queued_after_writes_use_bounded_memory() -> Result<(), SkipR
 }
 
 /// Memory stays bounded when hundreds of clients start large requests and never complete them.
-fn many_partial_requests_use_bounded_memory() -> Result<(), SkipReason> {
+fn hundreds_of_partial_requests() -> Result<(), SkipReason> {
     run_many_clients("hundreds of partial requests", &partial_request())
 }
 
@@ -458,7 +426,7 @@ fn partial_request() -> Vec<u8> {
 
 /// A large write succeeds even when incomplete requests exhaust the memory budget for large
 /// requests, because the stalled clients are eventually disconnected.
-fn large_write_succeeds_despite_stalled_clients() -> Result<(), SkipReason> {
+fn large_write_among_partial_requests() -> Result<(), SkipReason> {
     let mut stressed = StressedServer::start(|setup| setup.with_config("maxClientCnxns", "0"))?;
     stressed.growth = MAX_MEMORY_GROWTH_WITH_MANY_CLIENTS_BYTES;
     let clients = connect_stalled_clients(&stressed, 50, &partial_request());
@@ -512,7 +480,7 @@ fn connect_stalled_clients(server: &StressedServer, count: usize, bytes: &[u8]) 
 
 /// Triggers a burst of watch events by closing a session that owns many ephemeral znodes, each
 /// watched by several clients.
-fn watch_event_burst_uses_bounded_memory() -> Result<(), SkipReason> {
+fn a_burst_of_events_for_clients_that_read() -> Result<(), SkipReason> {
     const ZNODE_COUNT: usize = 20_000;
     let mut stressed = StressedServer::start(|setup| setup)?;
     // As many znodes and four times as many watches need memory too, besides the events.
@@ -559,7 +527,7 @@ fn watch_event_burst_uses_bounded_memory() -> Result<(), SkipReason> {
 
 /// Checks that the server serves many connections that send their handshakes and requests one byte
 /// at a time, at 50 bytes per second.
-fn slow_senders_are_served() -> Result<(), SkipReason> {
+fn clients_that_send_a_byte_at_a_time() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut bytes = connect_request(0, &[0; 16], 30_000, 0);
     bytes.extend(encode_request(
@@ -592,7 +560,7 @@ fn slow_senders_are_served() -> Result<(), SkipReason> {
 
 /// Checks that memory usage stays bounded when 300 clients each send the length prefix of a frame
 /// of nearly a megabyte, followed by only the start of that frame.
-fn incomplete_frames_use_bounded_memory() -> Result<(), SkipReason> {
+fn clients_that_announce_the_longest_frame_and_stop() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut clients: Vec<Client> = (0..300)
         .map(|_| Client::connect(stressed.server.address()))
@@ -619,7 +587,7 @@ fn incomplete_frames_use_bounded_memory() -> Result<(), SkipReason> {
 
 /// Memory usage stays bounded when clients from 200 addresses connect and never complete their
 /// handshakes.
-fn half_open_connections_use_bounded_memory() -> Result<(), SkipReason> {
+fn ten_thousand_half_open_handshakes() -> Result<(), SkipReason> {
     let count = 10_000;
     let files = getrlimit(Resource::Nofile);
     let needed = count + 500;
@@ -704,7 +672,7 @@ fn open_half_open_connections(address: SocketAddr, count: usize) {
 }
 
 /// The server survives random bytes before and after the handshake.
-fn server_survives_random_bytes() -> Result<(), SkipReason> {
+fn random_bytes() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut random = seeded_rng();
     for _ in 0..count_from_env("OX_NOISE", 1000) {
@@ -734,7 +702,7 @@ fn server_survives_random_bytes() -> Result<(), SkipReason> {
 }
 
 /// The server survives valid requests with a few flipped bits.
-fn server_survives_flipped_bits() -> Result<(), SkipReason> {
+fn requests_with_flipped_bits() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup)?;
     let mut random = seeded_rng();
     let end = JuteWriter::new().write_multi_end();
@@ -783,7 +751,7 @@ fn server_survives_flipped_bits() -> Result<(), SkipReason> {
 
 /// Checks that memory usage stays bounded when a client pipelines far more large writes than the
 /// server's outstanding request limit allows, and reads no responses.
-fn pipelined_writes_use_bounded_memory() -> Result<(), SkipReason> {
+fn writes_whose_replies_are_never_read() -> Result<(), SkipReason> {
     let stressed = StressedServer::start(|setup| setup.with_config("snapCount", "10000000"))?;
     let mut client = Client::connect(stressed.server.address());
     client.create("/written", b"", 0);

@@ -48,7 +48,7 @@ fn assert_no_alarm(server: &Server) {
     assert!(!log.contains("memory alarm"), "{log}");
 }
 
-pub(super) fn growth_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
+pub(super) fn cgroup_growth_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(256)?;
@@ -82,7 +82,7 @@ pub(super) fn growth_is_rejected_before_the_kernel_kills() -> Result<(), SkipRea
 }
 
 /// The values have a size for which the allocator needs a fifth more than the tree's estimate.
-pub(super) fn burst_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
+pub(super) fn cgroup_burst_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(256)?;
@@ -105,7 +105,7 @@ pub(super) fn burst_is_rejected_before_the_kernel_kills() -> Result<(), SkipReas
     Ok(())
 }
 
-pub(super) fn page_cache_and_snapshots_raise_no_alarm() -> Result<(), SkipReason> {
+pub(super) fn cgroup_page_cache_and_snapshots_raise_no_alarm() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(256)?;
@@ -124,7 +124,7 @@ pub(super) fn page_cache_and_snapshots_raise_no_alarm() -> Result<(), SkipReason
     Ok(())
 }
 
-pub(super) fn restore_raises_no_alarm() -> Result<(), SkipReason> {
+pub(super) fn cgroup_restore_raises_no_alarm() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     require_command("curl")?;
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -141,7 +141,7 @@ pub(super) fn restore_raises_no_alarm() -> Result<(), SkipReason> {
 }
 
 /// The tree is close to the default limit of 256 MiB, and the learner's queue overflows.
-pub(super) fn stalled_learner_raises_no_alarm() -> Result<(), SkipReason> {
+pub(super) fn cgroup_stalled_learner_raises_no_alarm() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(512)?;

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{
     Client, JuteWriter, create_request_body, encode_request, op, set_data_body,
 };
@@ -17,45 +18,18 @@ use compat_tests::wire::{
 const THROTTLED_ERROR_CODE: i32 = -127;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "connect_requests_consume_tokens",
-            connection_tokens_limit_sessions,
-        ),
-        (
-            "large_requests_share_a_limit",
-            large_request_limit_is_enforced,
-        ),
-        (
-            "requests_above_the_limit_wait",
-            throttle_queues_excess_requests,
-        ),
-        ("subtree_rate_limit_is_enforced", request_rate_is_limited),
-        (
-            "leader_rejects_growth_until_data_is_deleted",
-            overload::leader_rejects_growth_until_data_is_deleted,
-        ),
-        (
-            "data_above_the_memory_limit_is_loaded",
-            overload::data_above_the_memory_limit_is_loaded,
-        ),
-        (
-            "rejected_multi_read_is_logged_with_its_key",
-            multi_read::rejected_multi_read_is_logged_with_its_key,
-        ),
-        (
-            "sighup_applies_limits_and_log_level",
-            reload::sighup_applies_limits_and_log_level,
-        ),
-        (
-            "invalid_file_changes_nothing",
-            reload::invalid_file_changes_nothing,
-        ),
-        (
-            "sighup_replaces_sasl_passwords",
-            reload::sighup_replaces_sasl_passwords,
-        ),
-    ])
+    test_cases![
+        connect_requests_consume_tokens,
+        large_requests_share_a_limit,
+        requests_above_the_limit_wait,
+        subtree_rate_limit_is_enforced,
+        overload::leader_rejects_growth_until_data_is_deleted,
+        overload::data_above_the_memory_limit_is_loaded,
+        multi_read::rejected_multi_read_is_logged_with_its_key,
+        reload::sighup_applies_limits_and_log_level,
+        reload::invalid_file_changes_nothing,
+        reload::sighup_replaces_sasl_passwords,
+    ]
 }
 
 fn parse_mntr_metric(mntr: &str, name: &str) -> Option<f64> {
@@ -72,7 +46,7 @@ pub(crate) fn fetch_metric(server: &Server, name: &str) -> f64 {
     parse_mntr_metric(&mntr, name).unwrap_or_else(|| panic!("no {name}:\n{mntr}"))
 }
 
-fn connection_tokens_limit_sessions() -> Result<(), SkipReason> {
+fn connect_requests_consume_tokens() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     // Enough tokens for two new sessions and a renewal, without refill.
     let server = ServerSetup::new(ServerKind::under_test(), home.path())
@@ -97,7 +71,7 @@ fn connection_tokens_limit_sessions() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn large_request_limit_is_enforced() -> Result<(), SkipReason> {
+fn large_requests_share_a_limit() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::under_test(), home.path())
         .with_config("largeRequestThreshold", "1000")
@@ -117,7 +91,7 @@ fn large_request_limit_is_enforced() -> Result<(), SkipReason> {
 
 /// Tests the request throttle while the quorum is paused: one request is outstanding, two more are
 /// queued, and the client of one queued request disconnects.
-fn throttle_queues_excess_requests() -> Result<(), SkipReason> {
+fn requests_above_the_limit_wait() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_config("request_throttle_max_requests", "1")
@@ -188,7 +162,7 @@ fn throttle_queues_excess_requests() -> Result<(), SkipReason> {
 
 /// Checks that, of ten simultaneous requests, the rate limiter admits two immediately and rejects
 /// those that would have to wait longer than 4 s.
-fn request_rate_is_limited() -> Result<(), SkipReason> {
+fn subtree_rate_limit_is_enforced() -> Result<(), SkipReason> {
     if ServerKind::under_test() != ServerKind::Oxkeeper {
         return Err(SkipReason("ZooKeeper has no such limit".into()));
     }

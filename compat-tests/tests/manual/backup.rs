@@ -12,7 +12,7 @@ use super::site::{Site, assert_serves};
 const AWS: &str =
     r#"aws() { if [ "$3" = - ]; then cat > "s3-${4##*/}"; else cat "s3-${3##*/}"; fi; }"#;
 
-pub(super) fn follow() -> Result<(), SkipReason> {
+pub(super) fn backup_page_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("docs/operating/backup.md");
     let site = Site::create(3, "dataLogDir=/logs")?;
     site.control_all("start");

@@ -10,7 +10,7 @@ use super::site::{Site, ZNODE, assert_serves};
 
 const APACHE: &str = "/srv/zookeeper/bin/zkServer.sh";
 
-pub(super) fn follow() -> Result<(), SkipReason> {
+pub(super) fn evaluation_page_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("docs/getting-started/evaluating.md");
     let site = Site::create(3, "dataLogDir=/logs")?;
     for host in &site.members {

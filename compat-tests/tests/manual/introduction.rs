@@ -5,7 +5,7 @@ use compat_tests::suite::SkipReason;
 use super::page::Page;
 use super::site::{Site, assert_serves};
 
-pub(super) fn follow_readme() -> Result<(), SkipReason> {
+pub(super) fn readme_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("README.md");
     page.omit("make run", "it builds the server");
     page.omit("make dist-test-servers", "it builds the server");
@@ -29,7 +29,7 @@ pub(super) fn follow_readme() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn follow_concepts() -> Result<(), SkipReason> {
+pub(super) fn concepts_page_can_be_followed() -> Result<(), SkipReason> {
     let site = Site::create(0, "")?;
     let host = &site.scratch;
     let mut quick_start = Page::read("docs/getting-started/quick-start.md");

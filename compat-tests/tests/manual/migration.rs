@@ -42,7 +42,7 @@ const LAUNCHERS: [Launcher; 5] = [
     },
 ];
 
-pub(super) fn follow() -> Result<(), SkipReason> {
+pub(super) fn migration_page_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("docs/getting-started/migration.md");
     let site = Site::create(5, "dataLogDir=/logs")?;
     let mut members: Vec<_> = site.members.iter().zip(&LAUNCHERS).collect();

@@ -13,18 +13,16 @@ mod site;
 
 use compat_tests::faults::namespaces::reexec_in_namespaces;
 use compat_tests::suite::{self, TestCase};
+use compat_tests::test_cases;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let tests = suite::test_cases(&[
-        ("readme_can_be_followed", introduction::follow_readme),
-        (
-            "concepts_page_can_be_followed",
-            introduction::follow_concepts,
-        ),
-        ("evaluation_page_can_be_followed", evaluating::follow),
-        ("migration_page_can_be_followed", migration::follow),
-        ("backup_page_can_be_followed", backup::follow),
-        ("recovery_page_can_be_followed", recovery::follow),
-    ]);
+    let tests = test_cases![
+        introduction::readme_can_be_followed,
+        introduction::concepts_page_can_be_followed,
+        evaluating::evaluation_page_can_be_followed,
+        migration::migration_page_can_be_followed,
+        backup::backup_page_can_be_followed,
+        recovery::recovery_page_can_be_followed,
+    ];
     suite::with_setup(reexec_in_namespaces, tests)
 }

@@ -7,7 +7,7 @@ use super::site::{Site, assert_serves};
 
 const REPAIR: &str = "oxkeeper repair-from-peers zoo.cfg";
 
-pub(super) fn follow() -> Result<(), SkipReason> {
+pub(super) fn recovery_page_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("docs/operating/recovery.md");
     replay_the_example(&mut page, &Site::create(3, "")?);
     let site = Site::create(3, "dataLogDir=/logs")?;

@@ -18,24 +18,21 @@ use compat_tests::programs::{
     ClientProgram, assert_succeeds, command_with_timeout, driver_source_path,
 };
 use compat_tests::server::{budget_binary, oxkeeper_binary};
-use compat_tests::suite::{SkipReason, TestCase, TestFn};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 use crate::packages::system::{RootFileSystem, TestContainer, find_download_dir};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
 const PACKAGE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-const LOCAL_TESTS: [(&str, TestFn); 3] = [
-    (
-        "unpacked_tarball_serves_from_any_directory",
-        unpacked_tarball_works,
-    ),
-    ("tarball_is_reproducible", packages_are_reproducible),
-    (
-        "allocator_settings_are_built_in",
+fn local_tests() -> Vec<TestCase> {
+    test_cases![
+        unpacked_tarball_serves_from_any_directory,
+        tarball_is_reproducible,
         allocator_settings_are_built_in,
-    ),
-];
+    ]
+}
 
 /// The test cases that run in a fresh container, as (name, root file system, script).
 const FRESH_SYSTEM_CASES: [(&str, RootFileSystem, &str); 13] = [
@@ -107,7 +104,7 @@ const FRESH_SYSTEM_CASES: [(&str, RootFileSystem, &str); 13] = [
 ];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let mut cases = Vec::from(LOCAL_TESTS.map(|(name, test)| TestCase::new(name, test)));
+    let mut cases = local_tests();
     cases.extend(release::test_cases());
     if let Some(dist) = std::env::var_os("OX_DIST").map(PathBuf::from) {
         cases.extend(FRESH_SYSTEM_CASES.map(|(name, root, script)| {
@@ -121,7 +118,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     cases
 }
 
-fn unpacked_tarball_works() -> Result<(), SkipReason> {
+fn unpacked_tarball_serves_from_any_directory() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let home = home.path().join("with blanks");
     assert_succeeds(&mut packaging_command(
@@ -200,7 +197,7 @@ fn check_arm64_tarball(dist: &Path) -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn packages_are_reproducible() -> Result<(), SkipReason> {
+fn tarball_is_reproducible() -> Result<(), SkipReason> {
     let name = "apache-zookeeper-3.9.5-bin";
     let sums = [(); 2].map(|()| {
         let out = tempfile::tempdir().expect("create a temporary directory");

@@ -3,7 +3,8 @@
 use std::net::SocketAddr;
 
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteReader, JuteWriter, encode_request, op, set_data_body};
 
 /// The xid of an auth packet.
@@ -12,12 +13,10 @@ const AUTH_XID: i32 = -4;
 const PROVIDER_PACKAGE: &str = "org.apache.zookeeper.server.auth.";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("key", || assert_same_responses("/key", probe_key_provider)),
-        ("ensemble", || {
-            assert_same_responses("ensembleAuthName", probe_ensemble_provider)
-        }),
-    ])
+    test_cases![
+        "key" => assert_same_responses("/key", probe_key_provider),
+        "ensemble" => assert_same_responses("ensembleAuthName", probe_ensemble_provider),
+    ]
 }
 
 /// Runs the same requests against both servers, and compares the responses.

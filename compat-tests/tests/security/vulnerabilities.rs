@@ -11,7 +11,8 @@ use compat_tests::ensemble::wait_for;
 use compat_tests::http;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{AclEntry, Client, JuteReader, JuteWriter, OPEN_ACL, op, set_acl_body};
 use tempfile::TempDir;
 
@@ -24,37 +25,16 @@ const ALL_PERMISSIONS: i32 = 31;
 const CREATOR_ONLY_ACL: &[AclEntry<'_>] = &[(ALL_PERMISSIONS, "auth", "")];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("access_matrix_leaks_no_secret", access::check_access_matrix),
-        (
-            "access_exceptions_are_in_the_threat_model",
-            access::exceptions_are_documented,
-        ),
-        (
-            "cve_2025_58457_snapshot_and_restore_need_every_permission",
-            admin_commands_require_all_permissions,
-        ),
-        (
-            "cve_2024_51504_forwarded_header_is_ignored",
-            forwarded_for_header_is_ignored,
-        ),
-        (
-            "cve_2024_23944_watches_require_read_permission",
-            watches_require_read_permission,
-        ),
-        (
-            "cve_2019_0201_acl_hashes_require_admin_permission",
-            digest_hashes_are_masked,
-        ),
-        (
-            "cve_2017_5637_watch_commands_are_disabled_by_default",
-            default_whitelist_blocks_commands,
-        ),
-        (
-            "cve_2016_5017_shell_accepts_a_long_command",
-            shell_accepts_long_command,
-        ),
-    ])
+    test_cases![
+        access::access_matrix_leaks_no_secret,
+        access::access_exceptions_are_in_the_threat_model,
+        cve_2025_58457_snapshot_and_restore_need_every_permission,
+        cve_2024_51504_forwarded_header_is_ignored,
+        cve_2024_23944_watches_require_read_permission,
+        cve_2019_0201_acl_hashes_require_admin_permission,
+        cve_2017_5637_watch_commands_are_disabled_by_default,
+        cve_2016_5017_shell_accepts_a_long_command,
+    ]
 }
 
 fn start(change: impl FnOnce(ServerSetup) -> ServerSetup) -> Result<(TempDir, Server), SkipReason> {
@@ -111,7 +91,7 @@ fn fetch_http_status(port: &ReservedPort, (method, path): (&str, &str), headers:
     http::send_request(port.number(), method, path, &headers, "").status
 }
 
-fn admin_commands_require_all_permissions() -> Result<(), SkipReason> {
+fn cve_2025_58457_snapshot_and_restore_need_every_permission() -> Result<(), SkipReason> {
     let port = ReservedPort::reserve();
     let (_home, server) = start_with_admin_server(&port)?;
     let mut owner = connect_as_owner(&server);
@@ -134,7 +114,7 @@ fn admin_commands_require_all_permissions() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn forwarded_for_header_is_ignored() -> Result<(), SkipReason> {
+fn cve_2024_51504_forwarded_header_is_ignored() -> Result<(), SkipReason> {
     let port = ReservedPort::reserve();
     let (_home, server) = start_with_admin_server(&port)?;
     let mut owner = connect_as_owner(&server);
@@ -160,7 +140,7 @@ fn forwarded_for_header_is_ignored() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn watches_require_read_permission() -> Result<(), SkipReason> {
+fn cve_2024_23944_watches_require_read_permission() -> Result<(), SkipReason> {
     const RECURSIVE_WATCH_MODE: i32 = 1;
     let (_home, server) = start(|setup| setup)?;
     let mut owner = connect_as_owner(&server);
@@ -198,7 +178,7 @@ fn watches_require_read_permission() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn digest_hashes_are_masked() -> Result<(), SkipReason> {
+fn cve_2019_0201_acl_hashes_require_admin_permission() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let (mut owner, mut other) = (connect_as_owner(&server), Client::connect(server.address()));
     create_znode(&mut owner, "/closed", CREATOR_ONLY_ACL);
@@ -219,7 +199,7 @@ fn digest_hashes_are_masked() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn default_whitelist_blocks_commands() -> Result<(), SkipReason> {
+fn cve_2017_5637_watch_commands_are_disabled_by_default() -> Result<(), SkipReason> {
     // Remove the whitelist that every test server has by default.
     let without = r#"sed -i /^4lw/d zoo.cfg && exec "$@""#;
     let (home, server) = start(|setup| setup.with_wrapper(&["sh", "-c", without, "sh"]))?;
@@ -234,7 +214,7 @@ fn default_whitelist_blocks_commands() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn shell_accepts_long_command() -> Result<(), SkipReason> {
+fn cve_2016_5017_shell_accepts_a_long_command() -> Result<(), SkipReason> {
     let (_home, server) = start(|setup| setup)?;
     let (path, data) = (format!("/{}", "p".repeat(5000)), "d".repeat(100_000));
     let mut shell = Command::new(oxkeeper_binary());

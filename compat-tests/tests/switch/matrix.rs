@@ -139,7 +139,7 @@ fn refuses_anonymous_writes(server: &Server) -> bool {
     !client.receive_reply().is_ok_and(|reply| reply.error == 0)
 }
 
-pub(super) fn ready_means_the_same_security_and_data() -> Result<(), SkipReason> {
+pub(super) fn matrix_ready_means_the_same_security_and_data() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let (real_home, stand_in) = (real_java_home()?, create_stand_in(home.path())?);
     let script = cache::repository_root().join("bin/zkServer.sh");
@@ -186,7 +186,7 @@ pub(super) fn ready_means_the_same_security_and_data() -> Result<(), SkipReason>
     Ok(())
 }
 
-pub(super) fn relative_data_dir_is_reported() -> Result<(), SkipReason> {
+pub(super) fn check_blocks_a_relative_data_dir() -> Result<(), SkipReason> {
     let dir = temporary_dir();
     let setup = ServerSetup::new(ServerKind::reference(), dir.path());
     let _server = setup.with_config("dataDir", "./data").start()?;

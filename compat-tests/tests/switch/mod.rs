@@ -12,53 +12,24 @@ use std::process::Command;
 use compat_tests::cache;
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::oxkeeper_binary;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "stand_in_gets_the_properties_of_the_real_jvm",
-            options::properties_match_the_real_jvm,
-        ),
-        (
-            "real_jvm_and_its_tools_run_through_the_stand_in",
-            options::real_tools_run,
-        ),
-        (
-            "check_names_the_replacement_for_jmx",
-            options::check_names_the_replacement_for_jmx,
-        ),
-        (
-            "check_blocks_a_relative_data_dir",
-            matrix::relative_data_dir_is_reported,
-        ),
-        (
-            "matrix_ready_means_the_same_security_and_data",
-            matrix::ready_means_the_same_security_and_data,
-        ),
-        (
-            "ensemble_switches_and_rolls_back_under_load",
-            restarts::ensemble_switches_under_load,
-        ),
-        (
-            "fenced_member_restarts_but_is_not_rolled_back",
-            restarts::fenced_member_is_not_rolled_back,
-        ),
-        (
-            "running_apache_is_awaited_and_then_refused",
-            restarts::running_apache_is_refused,
-        ),
-        (
-            "root_start_waits_for_a_server_on_a_hung_disk",
-            restarts::hung_disk_delays_both_directions,
-        ),
-        (
-            "root_start_stop_daemon_recognizes_the_server",
-            restarts::start_stop_daemon_recognizes_the_server,
-        ),
-    ])
+    test_cases![
+        options::stand_in_gets_the_properties_of_the_real_jvm,
+        options::real_jvm_and_its_tools_run_through_the_stand_in,
+        options::check_names_the_replacement_for_jmx,
+        matrix::check_blocks_a_relative_data_dir,
+        matrix::matrix_ready_means_the_same_security_and_data,
+        restarts::ensemble_switches_and_rolls_back_under_load,
+        restarts::fenced_member_restarts_but_is_not_rolled_back,
+        restarts::running_apache_is_awaited_and_then_refused,
+        restarts::root_start_waits_for_a_server_on_a_hung_disk,
+        restarts::root_start_stop_daemon_recognizes_the_server,
+    ]
 }
 
 fn temporary_dir() -> tempfile::TempDir {

@@ -10,7 +10,7 @@ use super::{MAIN_CLASS, create_stand_in, run, temporary_dir, write_file};
 /// A numeric property. Oxkeeper quotes an invalid value in a warning.
 const PROPERTY: &str = "zookeeper.maxCnxns";
 
-pub(super) fn properties_match_the_real_jvm() -> Result<(), SkipReason> {
+pub(super) fn stand_in_gets_the_properties_of_the_real_jvm() -> Result<(), SkipReason> {
     let dir = temporary_dir();
     let java = create_stand_in(dir.path())?.join("bin/java");
     let expand = |text: &str| text.replace("-DP", &format!("-D{PROPERTY}"));
@@ -60,7 +60,7 @@ pub(super) fn properties_match_the_real_jvm() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn real_tools_run() -> Result<(), SkipReason> {
+pub(super) fn real_jvm_and_its_tools_run_through_the_stand_in() -> Result<(), SkipReason> {
     let dir = temporary_dir();
     let home = create_stand_in(dir.path())?;
     let direct = run(Command::new("java").arg("-version"));

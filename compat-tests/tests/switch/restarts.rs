@@ -108,7 +108,7 @@ fn with_ensemble(
     test(&mut members)
 }
 
-pub(super) fn ensemble_switches_under_load() -> Result<(), SkipReason> {
+pub(super) fn ensemble_switches_and_rolls_back_under_load() -> Result<(), SkipReason> {
     with_ensemble(false, |members| {
         let addresses = members.iter().map(|member| member.server().address());
         let addresses: Vec<SocketAddr> = addresses.collect();
@@ -141,7 +141,7 @@ pub(super) fn ensemble_switches_under_load() -> Result<(), SkipReason> {
     })
 }
 
-pub(super) fn fenced_member_is_not_rolled_back() -> Result<(), SkipReason> {
+pub(super) fn fenced_member_restarts_but_is_not_rolled_back() -> Result<(), SkipReason> {
     with_ensemble(true, |members| {
         let member = &mut members[0];
         Client::connect(member.server().address()).create("/kept", b"", 0);
@@ -176,7 +176,7 @@ pub(super) fn fenced_member_is_not_rolled_back() -> Result<(), SkipReason> {
     })
 }
 
-pub(super) fn running_apache_is_refused() -> Result<(), SkipReason> {
+pub(super) fn running_apache_is_awaited_and_then_refused() -> Result<(), SkipReason> {
     let dir = temporary_dir();
     let setup = ServerSetup::new(ServerKind::reference(), dir.path());
     let mut member = Member::new(setup, &create_stand_in(dir.path())?);
@@ -218,7 +218,7 @@ impl Drop for FrozenDisk<'_> {
     }
 }
 
-pub(super) fn hung_disk_delays_both_directions() -> Result<(), SkipReason> {
+pub(super) fn root_start_waits_for_a_server_on_a_hung_disk() -> Result<(), SkipReason> {
     require_root_and_commands(&["fsfreeze"])?;
     let dir = temporary_dir();
     let disk = Ext4Image::create(&dir.path().join("image"), &dir.path().join("disk"), 256)?;
@@ -281,7 +281,7 @@ impl Drop for Daemon {
 }
 
 /// Uses the command lines of Debian's init script.
-pub(super) fn start_stop_daemon_recognizes_the_server() -> Result<(), SkipReason> {
+pub(super) fn root_start_stop_daemon_recognizes_the_server() -> Result<(), SkipReason> {
     require_root_and_commands(&["start-stop-daemon"])?;
     let dir = temporary_dir();
     let java = create_stand_in(dir.path())?.join("bin/java");

@@ -30,7 +30,7 @@ fn read_files(dirs: &[PathBuf]) -> BTreeMap<PathBuf, Vec<u8>> {
         .collect()
 }
 
-pub(super) fn running_jvm_is_inspected() -> Result<(), SkipReason> {
+pub(super) fn check_uses_the_running_jvm_and_changes_nothing() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let jmx = "-Dcom.sun.management.jmxremote.port=0 -Dcom.sun.management.jmxremote.host=127.0.0.1 \
@@ -87,7 +87,7 @@ pub(super) fn running_jvm_is_inspected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn edited_configuration_is_not_excused() -> Result<(), SkipReason> {
+pub(super) fn check_blocks_an_edited_configuration() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::reference(), dir)
@@ -122,7 +122,8 @@ pub(super) fn edited_configuration_is_not_excused() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn script_is_resolved_by_the_running_jvm() -> Result<(), SkipReason> {
+pub(super) fn check_uses_the_running_jvm_for_a_script_that_needs_a_shell() -> Result<(), SkipReason>
+{
     const DIGEST: &str = "zookeeper.DigestAuthenticationProvider.superDigest";
     let home = temporary_dir();
     let dir = home.path();
@@ -187,7 +188,7 @@ fn write_data(dir: &Path) -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn blockers_are_reported() -> Result<(), SkipReason> {
+pub(super) fn check_reports_planted_blockers() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     write_data(dir)?;
@@ -326,7 +327,7 @@ const ORDINARY_CONFIGS: [(&str, &str); 10] = [
     ),
 ];
 
-pub(super) fn ordinary_configurations_are_ready() -> Result<(), SkipReason> {
+pub(super) fn check_accepts_ordinary_configurations() -> Result<(), SkipReason> {
     for (name, keys) in ORDINARY_CONFIGS {
         let home = temporary_dir();
         let dir = home.path();

@@ -10,7 +10,7 @@ use compat_tests::wire::Client;
 
 use super::{ANN_DIGEST, Run, command, create_with_acl, run, setup, temporary_dir, write_file};
 
-pub(super) fn targets_are_shared() -> Result<(), SkipReason> {
+pub(super) fn zoo_cfg_and_the_default_target_serve_every_command() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -118,7 +118,7 @@ pub(super) fn targets_are_shared() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn tls_options_are_shared() -> Result<(), SkipReason> {
+pub(super) fn tls_options_serve_every_command() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let authority = create_openssl_authority(dir)?;
@@ -158,7 +158,7 @@ pub(super) fn shell_refuses_ambiguous_deletions() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn deleteall_is_undone() -> Result<(), SkipReason> {
+pub(super) fn history_prints_the_command_that_undoes_deleteall() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;

@@ -12,7 +12,7 @@ use super::{
     ANN_DIGEST, Run, command_with_mount, create_with_acl, run, setup, temporary_dir, write_file,
 };
 
-pub(super) fn files_are_aligned() -> Result<(), SkipReason> {
+pub(super) fn compare_aligns_files_and_reports_missing_data() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -29,7 +29,7 @@ pub(super) fn files_are_aligned() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn separate_servers_are_compared() -> Result<(), SkipReason> {
+pub(super) fn compare_reads_separate_servers_as_a_client() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let first = setup(ServerKind::Oxkeeper, &dir.join("a")).start()?;
@@ -99,7 +99,7 @@ pub(super) fn altered_member_is_found() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn missing_logs_are_not_equal() -> Result<(), SkipReason> {
+pub(super) fn compare_is_inconclusive_without_logs() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::reference(), dir).start()?;
@@ -132,7 +132,7 @@ pub(super) fn missing_logs_are_not_equal() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn stale_logs_are_detected() -> Result<(), SkipReason> {
+pub(super) fn stale_logs_are_neither_equal_nor_backed_up() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     // A new server has no logs, but nothing is missing.
@@ -163,7 +163,7 @@ pub(super) fn stale_logs_are_detected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn memory_is_bounded() -> Result<(), SkipReason> {
+pub(super) fn root_commands_stop_at_half_of_the_available_memory() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let meminfo = fs::read_to_string("/proc/meminfo").expect("read /proc/meminfo");

@@ -107,7 +107,7 @@ fn build_migrated_ensemble(dir: &Path, init_limit: &str) -> Ensemble {
     ensemble
 }
 
-pub(super) fn majority_wins() -> Result<(), SkipReason> {
+pub(super) fn differing_trees_yield_to_the_majority() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let mut ensemble = build_migrated_ensemble(home.path(), "600");
     let port = ReservedPort::reserve();
@@ -129,7 +129,8 @@ pub(super) fn majority_wins() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn wait_is_bounded() -> Result<(), SkipReason> {
+pub(super) fn differing_trees_without_a_majority_elect_after_init_limit() -> Result<(), SkipReason>
+{
     let home = temporary_dir();
     let mut ensemble = build_migrated_ensemble(home.path(), "10");
     ensemble.start(2)?;
@@ -205,7 +206,8 @@ fn assert_migrated(ensemble: &mut Ensemble) {
     assert_eq!(assert_same_tree(ensemble), ["/app/first"]);
 }
 
-pub(super) fn orphan_is_reported_and_migrated_member_by_member() -> Result<(), SkipReason> {
+pub(super) fn differing_trees_are_reported_and_migrated_member_by_member() -> Result<(), SkipReason>
+{
     let home = temporary_dir();
     let mut ensemble = start_apache_with_orphan(home.path())?;
     let text = check(&ensemble, 1);
@@ -238,7 +240,7 @@ pub(super) fn orphan_is_reported_and_migrated_member_by_member() -> Result<(), S
     Ok(())
 }
 
-pub(super) fn orphan_is_migrated_all_at_once() -> Result<(), SkipReason> {
+pub(super) fn differing_trees_are_migrated_all_at_once() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let mut ensemble = start_apache_with_orphan(home.path())?;
     change_apache_leader(&mut ensemble)?;
@@ -251,7 +253,7 @@ pub(super) fn orphan_is_migrated_all_at_once() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn busy_ensemble_raises_no_alarm() -> Result<(), SkipReason> {
+pub(super) fn differing_trees_are_not_reported_for_a_busy_ensemble() -> Result<(), SkipReason> {
     const EPHEMERAL_SEQUENTIAL: i32 = 3;
     let home = temporary_dir();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::reference(); 2])

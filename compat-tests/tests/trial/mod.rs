@@ -17,180 +17,67 @@ use compat_tests::apache::ApacheVersion::{V3_4_14, V3_5_10, V3_6_4, V3_7_2};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let mut tests = suite::test_cases(&[
-        (
-            "zoo_cfg_and_the_default_target_serve_every_command",
-            command_line::targets_are_shared,
-        ),
-        (
-            "tls_options_serve_every_command",
-            command_line::tls_options_are_shared,
-        ),
-        (
-            "shell_refuses_ambiguous_deletions",
-            command_line::shell_refuses_ambiguous_deletions,
-        ),
-        (
-            "history_prints_the_command_that_undoes_deleteall",
-            command_line::deleteall_is_undone,
-        ),
-        (
-            "compare_aligns_files_and_reports_missing_data",
-            compare::files_are_aligned,
-        ),
-        (
-            "compare_reads_separate_servers_as_a_client",
-            compare::separate_servers_are_compared,
-        ),
-        ("altered_member_is_found", compare::altered_member_is_found),
-        (
-            "check_uses_the_running_jvm_and_changes_nothing",
-            check::running_jvm_is_inspected,
-        ),
-        (
-            "check_reports_planted_blockers",
-            check::blockers_are_reported,
-        ),
-        (
-            "check_accepts_ordinary_configurations",
-            check::ordinary_configurations_are_ready,
-        ),
-        (
-            "replay_reproduces_the_tree_on_both_servers",
-            replay::tree_is_reproduced,
-        ),
-        (
-            "replay_keeps_the_original_pace_and_restrictions",
-            replay::pace_and_restrictions_are_kept,
-        ),
-        (
-            "replay_refuses_an_empty_server_with_history",
-            replay::used_server_is_refused,
-        ),
-        (
-            "replay_stops_at_the_initial_end_of_the_log",
-            replay::later_transactions_are_ignored,
-        ),
-        (
-            "compare_is_inconclusive_without_logs",
-            compare::missing_logs_are_not_equal,
-        ),
-        (
-            "check_blocks_an_edited_configuration",
-            check::edited_configuration_is_not_excused,
-        ),
-        (
-            "old_directories_migrate_and_roll_back",
-            old_versions::directories_migrate_and_roll_back,
-        ),
-        (
-            "old_3.4_member_without_snapshot_names_the_remedy",
-            old_versions::missing_snapshot_names_the_remedy,
-        ),
-        (
-            "old_3.4_reads_newer_transactions_after_a_restore",
-            old_versions::restore_allows_rollback_to_3_4,
-        ),
-        (
-            "old_3.4_snapshot_gains_the_config_znode",
-            old_versions::config_znode_is_added,
-        ),
-        (
-            "shadow_follows_apache_with_tls_sasl_and_reconfiguration",
-            shadow::secured_ensemble_is_followed,
-        ),
-        (
-            "shadow_failures_do_not_disturb_the_ensemble",
-            shadow::failures_do_not_disturb_the_ensemble,
-        ),
-        (
-            "shadow_never_counts_towards_a_quorum",
-            shadow::quorum_is_not_extended,
-        ),
-        (
-            "shadow_reports_a_digest_mismatch",
-            shadow::mismatch_is_reported,
-        ),
-        (
-            "shadow_rejects_bad_targets",
-            shadow::bad_targets_are_rejected,
-        ),
-        (
-            "old_3.4_is_shadowed_without_digests",
-            shadow::missing_digests_are_reported,
-        ),
-        (
-            "shadow_suspends_verification_after_a_known_digest_bug",
-            shadow::known_digest_bug_suspends_verification,
-        ),
-        (
-            "shadow_frozen_during_a_snapshot_transfer_is_killed",
-            shadow::freeze_during_a_snapshot_transfer_is_bounded,
-        ),
-        (
-            "root_shadow_exits_on_a_full_disk",
-            shadow::full_disk_ends_the_shadow,
-        ),
-        (
-            "root_commands_stop_at_half_of_the_available_memory",
-            compare::memory_is_bounded,
-        ),
-        (
-            "stale_logs_are_neither_equal_nor_backed_up",
-            compare::stale_logs_are_detected,
-        ),
-        (
-            "check_uses_the_running_jvm_for_a_script_that_needs_a_shell",
-            check::script_is_resolved_by_the_running_jvm,
-        ),
-        (
-            "old_servers_with_data_are_refused_by_replay",
-            replay::old_servers_with_data_are_refused,
-        ),
-        (
-            "old_3.4_logs_from_a_later_epoch_name_the_remedy",
-            old_versions::later_epoch_names_the_remedy,
-        ),
-        (
-            "old_3.4_ensemble_rolls_back_after_a_create2",
-            old_versions::ensemble_rolls_back_to_3_4,
-        ),
-        ("old_3.4_leader_is_not_disturbed_by_newer_requests", || {
+    let mut tests = test_cases![
+        command_line::zoo_cfg_and_the_default_target_serve_every_command,
+        command_line::tls_options_serve_every_command,
+        command_line::shell_refuses_ambiguous_deletions,
+        command_line::history_prints_the_command_that_undoes_deleteall,
+        compare::compare_aligns_files_and_reports_missing_data,
+        compare::compare_reads_separate_servers_as_a_client,
+        compare::altered_member_is_found,
+        check::check_uses_the_running_jvm_and_changes_nothing,
+        check::check_reports_planted_blockers,
+        check::check_accepts_ordinary_configurations,
+        replay::replay_reproduces_the_tree_on_both_servers,
+        replay::replay_keeps_the_original_pace_and_restrictions,
+        replay::replay_refuses_an_empty_server_with_history,
+        replay::replay_stops_at_the_initial_end_of_the_log,
+        compare::compare_is_inconclusive_without_logs,
+        check::check_blocks_an_edited_configuration,
+        old_versions::old_directories_migrate_and_roll_back,
+        shadow::shadow_follows_apache_with_tls_sasl_and_reconfiguration,
+        shadow::shadow_failures_do_not_disturb_the_ensemble,
+        shadow::shadow_never_counts_towards_a_quorum,
+        shadow::shadow_reports_a_digest_mismatch,
+        shadow::shadow_rejects_bad_targets,
+        shadow::shadow_suspends_verification_after_a_known_digest_bug,
+        shadow::shadow_frozen_during_a_snapshot_transfer_is_killed,
+        shadow::root_shadow_exits_on_a_full_disk,
+        compare::root_commands_stop_at_half_of_the_available_memory,
+        compare::stale_logs_are_neither_equal_nor_backed_up,
+        check::check_uses_the_running_jvm_for_a_script_that_needs_a_shell,
+        replay::old_servers_with_data_are_refused_by_replay,
+        "old_3.4_leader_is_not_disturbed_by_newer_requests" => {
             old_leaders::newer_requests_affect_only_their_sender(V3_4_14)
-        }),
-        ("old_3.5_leader_is_not_disturbed_by_newer_requests", || {
+        },
+        "old_3.5_leader_is_not_disturbed_by_newer_requests" => {
             old_leaders::newer_requests_affect_only_their_sender(V3_5_10)
-        }),
-        ("old_3.6_leader_is_not_disturbed_by_newer_requests", || {
+        },
+        "old_3.6_leader_is_not_disturbed_by_newer_requests" => {
             old_leaders::newer_requests_affect_only_their_sender(V3_6_4)
-        }),
-        ("old_3.7_leader_is_not_disturbed_by_newer_requests", || {
+        },
+        "old_3.7_leader_is_not_disturbed_by_newer_requests" => {
             old_leaders::newer_requests_affect_only_their_sender(V3_7_2)
-        }),
-        (
-            "differing_trees_yield_to_the_majority",
-            differing_trees::majority_wins,
-        ),
-        (
-            "differing_trees_without_a_majority_elect_after_init_limit",
-            differing_trees::wait_is_bounded,
-        ),
-        (
-            "differing_trees_are_reported_and_migrated_member_by_member",
-            differing_trees::orphan_is_reported_and_migrated_member_by_member,
-        ),
-        (
-            "differing_trees_are_migrated_all_at_once",
-            differing_trees::orphan_is_migrated_all_at_once,
-        ),
-        (
-            "differing_trees_are_not_reported_for_a_busy_ensemble",
-            differing_trees::busy_ensemble_raises_no_alarm,
-        ),
-    ]);
+        },
+        differing_trees::differing_trees_yield_to_the_majority,
+        differing_trees::differing_trees_without_a_majority_elect_after_init_limit,
+        differing_trees::differing_trees_are_reported_and_migrated_member_by_member,
+        differing_trees::differing_trees_are_migrated_all_at_once,
+        differing_trees::differing_trees_are_not_reported_for_a_busy_ensemble,
+    ];
+    let from_3_4 = test_cases![
+        old_versions::member_without_snapshot_names_the_remedy,
+        old_versions::reads_newer_transactions_after_a_restore,
+        old_versions::snapshot_gains_the_config_znode,
+        shadow::is_shadowed_without_digests,
+        old_versions::logs_from_a_later_epoch_name_the_remedy,
+        old_versions::ensemble_rolls_back_after_a_create2
+    ];
+    tests.extend(suite::with_prefix("old_3.4_", from_3_4));
     tests.extend(run::tests());
     tests.extend(replay::completeness::tests());
     tests.extend(shadow::leader_cost::tests());

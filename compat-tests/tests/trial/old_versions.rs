@@ -16,7 +16,7 @@ const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 const TRUST_EMPTY: &str = "snapshot.trust.empty";
 
-pub(super) fn directories_migrate_and_roll_back() -> Result<(), SkipReason> {
+pub(super) fn old_directories_migrate_and_roll_back() -> Result<(), SkipReason> {
     for version in [V3_4_14, V3_5_10, V3_6_4, V3_7_2] {
         let home = temporary_dir();
         let old = setup(ServerKind::Apache(version), home.path());
@@ -49,7 +49,7 @@ pub(super) fn directories_migrate_and_roll_back() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn missing_snapshot_names_the_remedy() -> Result<(), SkipReason> {
+pub(super) fn member_without_snapshot_names_the_remedy() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Apache(V3_4_14); 3])
         .client_ports(ClientPorts::InClientPortKey)
@@ -97,7 +97,7 @@ pub(super) fn missing_snapshot_names_the_remedy() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn config_znode_is_added() -> Result<(), SkipReason> {
+pub(super) fn snapshot_gains_the_config_znode() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let old = ServerKind::Apache(V3_4_14);
     let mut ensemble = EnsembleBuilder::with_voters(&[old; 3])
@@ -124,7 +124,7 @@ pub(super) fn config_znode_is_added() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn restore_allows_rollback_to_3_4() -> Result<(), SkipReason> {
+pub(super) fn reads_newer_transactions_after_a_restore() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let new = setup(ServerKind::Oxkeeper, dir);
@@ -181,7 +181,7 @@ fn assert_restored(dir: &Path, ensemble: &mut Ensemble) -> Result<(), SkipReason
     Ok(())
 }
 
-pub(super) fn later_epoch_names_the_remedy() -> Result<(), SkipReason> {
+pub(super) fn logs_from_a_later_epoch_name_the_remedy() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble = start_3_4_ensemble(dir)?;
@@ -209,7 +209,7 @@ pub(super) fn later_epoch_names_the_remedy() -> Result<(), SkipReason> {
     assert_restored(dir, &mut ensemble)
 }
 
-pub(super) fn ensemble_rolls_back_to_3_4() -> Result<(), SkipReason> {
+pub(super) fn ensemble_rolls_back_after_a_create2() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])

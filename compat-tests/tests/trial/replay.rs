@@ -16,7 +16,7 @@ use super::{ANN_DIGEST, create_with_acl, run, setup, temporary_dir, write_file};
 const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 
-pub(super) fn tree_is_reproduced() -> Result<(), SkipReason> {
+pub(super) fn replay_reproduces_the_tree_on_both_servers() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let source = setup(ServerKind::Oxkeeper, dir);
@@ -81,7 +81,7 @@ pub(super) fn tree_is_reproduced() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn pace_and_restrictions_are_kept() -> Result<(), SkipReason> {
+pub(super) fn replay_keeps_the_original_pace_and_restrictions() -> Result<(), SkipReason> {
     const LOGGED: Duration = Duration::from_secs(1);
     let home = temporary_dir();
     let dir = home.path();
@@ -114,7 +114,7 @@ pub(super) fn pace_and_restrictions_are_kept() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn used_server_is_refused() -> Result<(), SkipReason> {
+pub(super) fn replay_refuses_an_empty_server_with_history() -> Result<(), SkipReason> {
     for kind in [ServerKind::Oxkeeper, ServerKind::reference()] {
         let home = temporary_dir();
         let dir = home.path();
@@ -127,7 +127,7 @@ pub(super) fn used_server_is_refused() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn later_transactions_are_ignored() -> Result<(), SkipReason> {
+pub(super) fn replay_stops_at_the_initial_end_of_the_log() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -137,7 +137,7 @@ pub(super) fn later_transactions_are_ignored() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn old_servers_with_data_are_refused() -> Result<(), SkipReason> {
+pub(super) fn old_servers_with_data_are_refused_by_replay() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let source = setup(ServerKind::Oxkeeper, dir).start()?;

@@ -12,6 +12,7 @@ use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, EnsembleBuilder};
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::txnlog;
 use compat_tests::wire::{Client, JuteWriter, op, set_data_body};
 use ox_launch::Process;
@@ -24,41 +25,19 @@ const SEQUENTIAL: i32 = 2;
 const AUTH_XID: i32 = -4;
 
 pub(super) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "old_3.8_ensemble_is_judged_by_one_run",
-            apache_ensemble_is_judged,
-        ),
-        (
-            "run_reports_the_traffic_of_a_canary",
-            canary_traffic_is_reported,
-        ),
-        (
-            "run_reports_failures_and_leaves_only_its_report",
-            failures_are_reported,
-        ),
-        (
-            "run_quotes_no_secret_from_the_settings",
-            secrets_are_omitted,
-        ),
-        (
-            "run_uses_the_flags_of_a_canary",
-            launchers::canary_flags_are_used,
-        ),
-        (
-            "run_is_inconclusive_if_flags_are_unknown",
-            launchers::unknown_flags_are_not_a_fault,
-        ),
-        (
-            "run_is_blocked_by_rejected_quorum_credentials",
-            rejected_credentials_block,
-        ),
-        (
-            "run_reports_a_wrong_digest_and_a_lost_leader",
-            past_and_late_faults_are_reported,
-        ),
-        ("check_accepts_a_growing_log", growing_log_is_not_corrupt),
-    ])
+    let mut tests = test_cases![
+        run_reports_the_traffic_of_a_canary,
+        run_reports_failures_and_leaves_only_its_report,
+        run_quotes_no_secret_from_the_settings,
+        launchers::run_uses_the_flags_of_a_canary,
+        launchers::run_is_inconclusive_if_flags_are_unknown,
+        run_is_blocked_by_rejected_quorum_credentials,
+        run_reports_a_wrong_digest_and_a_lost_leader,
+        check_accepts_a_growing_log,
+    ];
+    let from_3_8 = test_cases![ensemble_is_judged_by_one_run];
+    tests.extend(suite::with_prefix("old_3.8_", from_3_8));
+    tests
 }
 
 /// Starts `oxkeeper trial` in `dir`, which is also its temporary directory, and waits until it follows the leader.
@@ -112,7 +91,7 @@ fn alter_log(data_dir: &Path) {
         .expect("write the log");
 }
 
-fn apache_ensemble_is_judged() -> Result<(), SkipReason> {
+fn ensemble_is_judged_by_one_run() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let plan = EnsembleBuilder::with_voters(&[ServerKind::Apache(ApacheVersion::V3_8_7); 2])
@@ -172,7 +151,7 @@ fn apache_ensemble_is_judged() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn canary_traffic_is_reported() -> Result<(), SkipReason> {
+fn run_reports_the_traffic_of_a_canary() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -225,7 +204,7 @@ fn canary_traffic_is_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn failures_are_reported() -> Result<(), SkipReason> {
+fn run_reports_failures_and_leaves_only_its_report() -> Result<(), SkipReason> {
     let (home, reports) = (temporary_dir(), temporary_dir());
     let (dir, log) = (reports.path(), |name: &str| home.path().join(name));
     let mut ensemble =
@@ -311,7 +290,7 @@ fn failures_are_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn rejected_credentials_block() -> Result<(), SkipReason> {
+fn run_is_blocked_by_rejected_quorum_credentials() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let plan =
@@ -342,7 +321,7 @@ fn rejected_credentials_block() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn past_and_late_faults_are_reported() -> Result<(), SkipReason> {
+fn run_reports_a_wrong_digest_and_a_lost_leader() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])
@@ -372,7 +351,7 @@ fn past_and_late_faults_are_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn growing_log_is_not_corrupt() -> Result<(), SkipReason> {
+fn check_accepts_a_growing_log() -> Result<(), SkipReason> {
     for kind in [ServerKind::reference(), ServerKind::Oxkeeper] {
         let home = temporary_dir();
         let server = setup(kind, home.path())
@@ -396,7 +375,7 @@ fn growing_log_is_not_corrupt() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn secrets_are_omitted() -> Result<(), SkipReason> {
+fn run_quotes_no_secret_from_the_settings() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(dir);

@@ -98,7 +98,7 @@ fn reconfigure(client: &mut Client, joining: Option<&str>, leaving: Option<&str>
     client.call_expecting_success(op::RECONFIG, &body.write_long(-1));
 }
 
-pub(super) fn secured_ensemble_is_followed() -> Result<(), SkipReason> {
+pub(super) fn shadow_follows_apache_with_tls_sasl_and_reconfiguration() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let plan = EnsembleBuilder::with_voters(&[ServerKind::reference(); 3])
@@ -148,7 +148,7 @@ pub(super) fn secured_ensemble_is_followed() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn failures_do_not_disturb_the_ensemble() -> Result<(), SkipReason> {
+pub(super) fn shadow_failures_do_not_disturb_the_ensemble() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -199,7 +199,7 @@ pub(super) fn failures_do_not_disturb_the_ensemble() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn quorum_is_not_extended() -> Result<(), SkipReason> {
+pub(super) fn shadow_never_counts_towards_a_quorum() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(dir);
@@ -233,7 +233,7 @@ pub(super) fn quorum_is_not_extended() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn mismatch_is_reported() -> Result<(), SkipReason> {
+pub(super) fn shadow_reports_a_digest_mismatch() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -269,7 +269,7 @@ pub(super) fn mismatch_is_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn missing_digests_are_reported() -> Result<(), SkipReason> {
+pub(super) fn is_shadowed_without_digests() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -287,7 +287,7 @@ pub(super) fn missing_digests_are_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn bad_targets_are_rejected() -> Result<(), SkipReason> {
+pub(super) fn shadow_rejects_bad_targets() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -309,7 +309,7 @@ pub(super) fn bad_targets_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn full_disk_ends_the_shadow() -> Result<(), SkipReason> {
+pub(super) fn root_shadow_exits_on_a_full_disk() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -340,7 +340,7 @@ pub(super) fn full_disk_ends_the_shadow() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn known_digest_bug_suspends_verification() -> Result<(), SkipReason> {
+pub(super) fn shadow_suspends_verification_after_a_known_digest_bug() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let mut ensemble =
@@ -368,7 +368,7 @@ pub(super) fn known_digest_bug_suspends_verification() -> Result<(), SkipReason>
     Ok(())
 }
 
-pub(super) fn freeze_during_a_snapshot_transfer_is_bounded() -> Result<(), SkipReason> {
+pub(super) fn shadow_frozen_during_a_snapshot_transfer_is_killed() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let leader = MockLeader::listen(dir);

@@ -17,7 +17,7 @@ use crate::bad_input::{
 /// The default `jute.maxbuffer`.
 const MAX_FRAME_BYTES: usize = 0xf_ffff;
 
-pub(crate) fn invalid_frame_length_closes_connection() -> Result<(), SkipReason> {
+pub(crate) fn invalid_frame_length_closes_the_connection() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let over = i32::try_from(MAX_FRAME_BYTES + 1).expect("the value is in range");
     for length in [-1, -5, i32::MIN, over, i32::MAX, 0] {
@@ -48,7 +48,7 @@ pub(crate) fn invalid_frame_length_closes_connection() -> Result<(), SkipReason>
     Ok(())
 }
 
-pub(crate) fn connection_limits_are_enforced() -> Result<(), SkipReason> {
+pub(crate) fn connections_over_the_limit_are_closed() -> Result<(), SkipReason> {
     let (_home, server) = start_server(|setup| setup.with_config("maxClientCnxns", "3"))?;
     // The startup probe's connection may still be counted.
     let mut clients = Vec::new();
@@ -113,7 +113,7 @@ pub(crate) fn connection_limits_are_enforced() -> Result<(), SkipReason> {
 
 /// Checks that a connection closed by the server no longer counts as open, even if the client keeps
 /// its side open.
-pub(crate) fn half_closed_connection_is_not_counted_as_open() -> Result<(), SkipReason> {
+pub(crate) fn half_closed_connections_are_not_counted() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut held = Vec::new();
     for _ in 0..5 {

@@ -8,7 +8,7 @@ use compat_tests::wire::{
 
 use crate::bad_input::{assert_closes_silently, default_settings, start_server};
 
-pub(crate) fn malformed_handshake_closes_connection() -> Result<(), SkipReason> {
+pub(crate) fn invalid_handshake_closes_the_connection_silently() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let complete = connect_request(0, &[0; 16], 10_000, 0);
     // The payload: 28 bytes, the password's length, the password, readOnly.
@@ -85,7 +85,7 @@ pub(crate) fn malformed_handshake_closes_connection() -> Result<(), SkipReason> 
     Ok(())
 }
 
-pub(crate) fn session_timeout_is_negotiated() -> Result<(), SkipReason> {
+pub(crate) fn timeouts_are_clamped() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     for (asked, granted) in [
         (-5, 4000),
@@ -108,7 +108,7 @@ pub(crate) fn session_timeout_is_negotiated() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn requests_can_follow_handshake_immediately() -> Result<(), SkipReason> {
+pub(crate) fn requests_pipelined_after_the_handshake_are_served() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut bytes = connect_request(0, &[0; 16], 10_000, 0);
     bytes.extend(encode_request(
@@ -139,7 +139,7 @@ pub(crate) fn requests_can_follow_handshake_immediately() -> Result<(), SkipReas
     Ok(())
 }
 
-pub(crate) fn invalid_session_is_rejected() -> Result<(), SkipReason> {
+pub(crate) fn invalid_session_is_rejected_and_disconnected() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let refused = |what: &str, session: i64, password: &[u8]| {
         let mut connection = Connection::open(server.address()).expect("connect to the server");

@@ -5,7 +5,7 @@ use compat_tests::wire::{Client, JuteWriter, ReceiveResult, WAIT_TIMEOUT, encode
 
 use crate::bad_input::{assert_session_closes_silently, default_settings, start_server};
 
-pub(crate) fn auth_packets_are_validated() -> Result<(), SkipReason> {
+pub(crate) fn auth_packets() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let auth = |scheme: Option<&str>, data: Option<&[u8]>| {
         JuteWriter::new()
@@ -80,7 +80,7 @@ pub(crate) fn auth_packets_are_validated() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn acl_ids_are_validated() -> Result<(), SkipReason> {
+pub(crate) fn ids_in_acls() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut client = Client::connect(server.address());
     let mut check = |scheme: &str, id: &str, valid: bool| {

@@ -11,66 +11,28 @@ mod records;
 mod requests;
 
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, Connection, JuteWriter, ReceiveResult, WAIT_TIMEOUT};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "invalid_frame_length_closes_the_connection",
-            connections::invalid_frame_length_closes_connection,
-        ),
-        (
-            "invalid_handshake_closes_the_connection_silently",
-            handshakes::malformed_handshake_closes_connection,
-        ),
-        (
-            "timeouts_are_clamped",
-            handshakes::session_timeout_is_negotiated,
-        ),
-        (
-            "requests_pipelined_after_the_handshake_are_served",
-            handshakes::requests_can_follow_handshake_immediately,
-        ),
-        (
-            "invalid_session_is_rejected_and_disconnected",
-            handshakes::invalid_session_is_rejected,
-        ),
-        ("auth_packets", identities::auth_packets_are_validated),
-        ("ids_in_acls", identities::acl_ids_are_validated),
-        (
-            "requests_that_close_the_connection",
-            requests::check_requests_that_close_connection,
-        ),
-        (
-            "invalid_requests_fail_and_keep_the_connection",
-            requests::invalid_requests_return_errors,
-        ),
-        (
-            "records_truncated_at_every_byte",
-            records::truncated_records_are_rejected,
-        ),
-        (
-            "huge_lengths_and_counts_are_rejected",
-            records::huge_lengths_do_not_allocate,
-        ),
-        (
-            "connections_over_the_limit_are_closed",
-            connections::connection_limits_are_enforced,
-        ),
-        (
-            "half_closed_connections_are_not_counted",
-            connections::half_closed_connection_is_not_counted_as_open,
-        ),
-        (
-            "connection_without_handshake_times_out",
-            connections::connection_without_handshake_times_out,
-        ),
-        (
-            "reserved_and_unknown_opcodes_are_rejected",
-            requests::unknown_opcode_closes_connection,
-        ),
-    ])
+    test_cases![
+        connections::invalid_frame_length_closes_the_connection,
+        handshakes::invalid_handshake_closes_the_connection_silently,
+        handshakes::timeouts_are_clamped,
+        handshakes::requests_pipelined_after_the_handshake_are_served,
+        handshakes::invalid_session_is_rejected_and_disconnected,
+        identities::auth_packets,
+        identities::ids_in_acls,
+        requests::requests_that_close_the_connection,
+        requests::invalid_requests_fail_and_keep_the_connection,
+        records::records_truncated_at_every_byte,
+        records::huge_lengths_and_counts_are_rejected,
+        connections::connections_over_the_limit_are_closed,
+        connections::half_closed_connections_are_not_counted,
+        connections::connection_without_handshake_times_out,
+        requests::reserved_and_unknown_opcodes_are_rejected,
+    ]
 }
 
 fn start_server(

@@ -98,7 +98,7 @@ fn sample_records() -> Vec<(&'static str, i32, JuteWriter)> {
     ]
 }
 
-pub(crate) fn truncated_records_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn records_truncated_at_every_byte() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut client = Client::connect(server.address());
     let mut cuts = 0;
@@ -134,7 +134,7 @@ pub(crate) fn truncated_records_are_rejected() -> Result<(), SkipReason> {
 
 /// Checks that huge length fields do not cause large allocations. Replaces every length and count
 /// in every record, one at a time, with 2^31-1 and similar values.
-pub(crate) fn huge_lengths_do_not_allocate() -> Result<(), SkipReason> {
+pub(crate) fn huge_lengths_and_counts_are_rejected() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut client = Client::connect(server.address());
     let before = server.anonymous_rss_bytes();

@@ -39,7 +39,7 @@ fn assert_response(
     }
 }
 
-pub(crate) fn check_requests_that_close_connection() -> Result<(), SkipReason> {
+pub(crate) fn requests_that_close_the_connection() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut client = Client::connect(server.address());
     let reply = client.call_expecting_success(op::CLOSE_SESSION, &JuteWriter::new());
@@ -74,7 +74,7 @@ pub(crate) fn check_requests_that_close_connection() -> Result<(), SkipReason> {
 
 /// Checks that the server answers an unknown opcode with error -6 (Unimplemented) and zxid -1, then
 /// closes the connection.
-pub(crate) fn unknown_opcode_closes_connection() -> Result<(), SkipReason> {
+pub(crate) fn reserved_and_unknown_opcodes_are_rejected() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     for opcode in [
         -1,
@@ -108,7 +108,7 @@ pub(crate) fn unknown_opcode_closes_connection() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn invalid_requests_return_errors() -> Result<(), SkipReason> {
+pub(crate) fn invalid_requests_fail_and_keep_the_connection() -> Result<(), SkipReason> {
     let (_home, server) = start_server(default_settings)?;
     let mut client = Client::connect(server.address());
     let null = || JuteWriter::new().write_buffer(None);

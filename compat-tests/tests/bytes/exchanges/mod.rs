@@ -24,7 +24,8 @@ use std::time::Duration;
 use compat_tests::fixtures;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Connection, ReceiveResult, WAIT_TIMEOUT, op, session_password};
 use serde::Deserialize;
 
@@ -327,13 +328,13 @@ fn replay_exchanges(version: &str) -> Result<usize, SkipReason> {
 
 /// Prints the intentional differences from the 3.8.0 and 3.9.5 captures, and checks that each one
 /// names a captured exchange.
-fn report_intentional_differences() -> Result<(), SkipReason> {
+fn intended_differences() -> Result<(), SkipReason> {
     let all: Vec<CapturedExchange> = fixtures::read_json("client-exchanges.json");
     differences::print_differences(&all.iter().map(|item| (item.name.as_str(), item)).collect());
     Ok(())
 }
 
-fn replay_3_8_0_captures() -> Result<(), SkipReason> {
+fn replay_3_8_0() -> Result<(), SkipReason> {
     print_line(format!(
         "   {} of 159 exchanges of 3.8.0 match",
         replay_exchanges("3.8.0")?
@@ -341,7 +342,7 @@ fn replay_3_8_0_captures() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn replay_3_9_5_captures() -> Result<(), SkipReason> {
+fn replay_3_9_5() -> Result<(), SkipReason> {
     print_line(format!(
         "   {} of 166 exchanges of 3.9.5 match",
         replay_exchanges("3.9.5")?
@@ -399,9 +400,5 @@ impl ReadOnlyMember {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("intended_differences", report_intentional_differences),
-        ("replay_3_8_0", replay_3_8_0_captures),
-        ("replay_3_9_5", replay_3_9_5_captures),
-    ])
+    test_cases![intended_differences, replay_3_8_0, replay_3_9_5,]
 }

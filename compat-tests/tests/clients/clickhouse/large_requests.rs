@@ -190,7 +190,7 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
 }
 
 /// Each response exceeds the memory limit for all other clients.
-pub(crate) fn unread_responses_are_bounded_and_block_no_bystander() -> Result<(), SkipReason> {
+pub(crate) fn unread_large_reads_are_bounded_and_block_no_bystander() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start_server(home.path(), 141_000_000)?;
     let mut bystander = ExtendedClient::connect(&server, XID_64);
@@ -223,7 +223,7 @@ pub(crate) fn unread_responses_are_bounded_and_block_no_bystander() -> Result<()
 }
 
 /// The client receives a response for longer than its session timeout.
-pub(crate) fn long_transfer_keeps_the_session() -> Result<(), SkipReason> {
+pub(crate) fn long_transfer_of_a_large_read_keeps_the_session() -> Result<(), SkipReason> {
     const READS: usize = 100;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())

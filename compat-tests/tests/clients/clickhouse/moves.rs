@@ -50,7 +50,7 @@ fn move_by_export(source: Server, target: &ServerSetup) -> Result<Server, SkipRe
 }
 
 /// Serial IDs depend on a znode's version, and transactions on a sequence counter.
-pub(crate) fn copy_keeps_serial_ids_and_committed_rows() -> Result<(), SkipReason> {
+pub(crate) fn chdb_copy_keeps_serial_ids_and_committed_rows() -> Result<(), SkipReason> {
     require_chdb()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let start = |server: &Server| {
@@ -90,7 +90,7 @@ pub(crate) fn copy_keeps_serial_ids_and_committed_rows() -> Result<(), SkipReaso
 }
 
 /// A part with a block number that was used before is covered by a merged part, and is discarded.
-pub(crate) fn moves_keep_block_numbers() -> Result<(), SkipReason> {
+pub(crate) fn slow_moves_keep_block_numbers() -> Result<(), SkipReason> {
     const INSERTS: u64 = 5;
     require_download("clickhouse-server")?;
     let home = tempfile::tempdir().expect("create a temporary directory");

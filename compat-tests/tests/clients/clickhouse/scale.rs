@@ -68,12 +68,12 @@ fn exercise_keeper_map(protocol: Protocol, rows: usize, width: usize) -> Result<
     Ok(())
 }
 
-pub(crate) fn keeper_map_with_many_rows() -> Result<(), SkipReason> {
+pub(crate) fn chdb_keeper_map_with_many_rows() -> Result<(), SkipReason> {
     exercise_keeper_map(STANDARD, 500_000, 1)
 }
 
 /// The response to a scan has 72 MB, which the default limit allows with 1 GiB of memory.
-pub(crate) fn keeper_map_with_wide_rows() -> Result<(), SkipReason> {
+pub(crate) fn chdb_keeper_map_with_wide_rows() -> Result<(), SkipReason> {
     exercise_keeper_map(COMPRESSED_XID_64, 7200, 10_000)
 }
 
@@ -101,7 +101,7 @@ fn wait_for_count(subject: &str, expected: u64, mut poll: impl FnMut() -> u64) {
 }
 
 /// The cleanup reads the metadata of all processed files to find the oldest.
-pub(crate) fn s3_queue_trims_many_files() -> Result<(), SkipReason> {
+pub(crate) fn chdb_s3_queue_trims_many_files() -> Result<(), SkipReason> {
     const FILES: u64 = 50_000;
     const TRACKED: u64 = FILES - 1000;
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -135,7 +135,7 @@ pub(crate) fn s3_queue_trims_many_files() -> Result<(), SkipReason> {
 
 /// Sends the request with which a replicated table's cleanup reads ten times the default
 /// `replicated_deduplication_window`. chdb cannot activate a replicated table.
-pub(crate) fn deduplication_window_is_read_at_once() -> Result<(), SkipReason> {
+pub(crate) fn slow_deduplication_window_is_read_at_once() -> Result<(), SkipReason> {
     const BLOCKS: usize = 100_000;
     const RESULT_BYTES: usize = 9 + 68;
     require_full_suite()?;

@@ -103,7 +103,7 @@ fn count_requests(protocol: Protocol, extensions: bool) -> Result<[u64; 3], Skip
     Ok([insert, scan.requests, delete])
 }
 
-pub(crate) fn workloads_need_fewer_requests() -> Result<(), SkipReason> {
+pub(crate) fn chdb_workloads_need_fewer_requests() -> Result<(), SkipReason> {
     require_chdb()?;
     print_line(
         "| Extensions | Handshake | Insert | Scan | Delete | Create replicated | \
@@ -121,7 +121,7 @@ pub(crate) fn workloads_need_fewer_requests() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn oversized_request_and_tracing_fail_clearly() -> Result<(), SkipReason> {
+pub(crate) fn chdb_oversized_request_and_tracing_fail_clearly() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan(ServerKind::Oxkeeper, true).with_property("jute.maxbuffer", "3000000");
     let ensemble = start(&plan, home.path())?;
@@ -147,7 +147,7 @@ pub(crate) fn oversized_request_and_tracing_fail_clearly() -> Result<(), SkipRea
     Ok(())
 }
 
-pub(crate) fn sessions_survive_leader_kills() -> Result<(), SkipReason> {
+pub(crate) fn chdb_sessions_survive_leader_kills() -> Result<(), SkipReason> {
     const MEMBER: ServerId = 1;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = start(&plan(ServerKind::Oxkeeper, true), home.path())?;
@@ -222,7 +222,7 @@ fn roll(
 }
 
 /// Follows the migration and rollback steps of `docs/getting-started/clickhouse.md`.
-pub(crate) fn migrates_from_apache_and_back() -> Result<(), SkipReason> {
+pub(crate) fn chdb_migrates_from_apache_and_back() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let apache = ServerKind::reference();
     let mut ensemble = start(&plan(apache, false), home.path())?;

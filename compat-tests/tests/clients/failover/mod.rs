@@ -14,7 +14,8 @@ use std::time::Instant;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::programs::assert_succeeds;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
 use crate::failover::driver::{Driver, RoundResult};
@@ -57,11 +58,11 @@ impl Fault {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("leader_kills", || measure(Fault::Kill)),
-        ("leadership_transfers", || measure(Fault::Transfer)),
-        ("frozen_leaders", || measure(Fault::Freeze)),
-    ])
+    test_cases![
+        "leader_kills" => measure(Fault::Kill),
+        "leadership_transfers" => measure(Fault::Transfer),
+        "frozen_leaders" => measure(Fault::Freeze),
+    ]
 }
 
 fn measure(fault: Fault) -> Result<(), SkipReason> {

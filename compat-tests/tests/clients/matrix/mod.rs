@@ -13,6 +13,7 @@ use clients::ClientLibrary;
 use compat_tests::comparison::check_results;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use driver_steps::run_all_steps;
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -24,11 +25,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
         name: client.test_name(),
         run: Box::new(move || run_case(&client, full)),
     });
-    let source_versions = TestCase {
-        name: "trial_check_lists_the_changes_from_old_servers".to_owned(),
-        run: Box::new(source_versions::check_lists_the_observed_changes),
-    };
-    cases.chain([source_versions]).collect()
+    let source_versions =
+        test_cases![source_versions::trial_check_lists_the_changes_from_old_servers];
+    cases.chain(source_versions).collect()
 }
 
 fn run_case(client: &ClientLibrary, is_full_run: bool) -> Result<(), SkipReason> {

@@ -43,7 +43,7 @@ fn observe(server: &Server, has_persistent_watches: bool) -> [(&'static str, boo
     ]
 }
 
-pub(super) fn check_lists_the_observed_changes() -> Result<(), SkipReason> {
+pub(super) fn trial_check_lists_the_changes_from_old_servers() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let new = ServerSetup::new(ServerKind::Oxkeeper, &home.path().join("new")).start()?;
     let after = observe(&new, true);

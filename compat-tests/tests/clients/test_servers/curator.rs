@@ -35,7 +35,7 @@ const CURATOR_TEST_GROUPS: [(&str, &[&str]); 2] = [
     ),
 ];
 
-pub(crate) fn recipes_pass_on_both_servers() -> Result<(), SkipReason> {
+pub(crate) fn curator_tests_pass_on_both_servers() -> Result<(), SkipReason> {
     let tests = cache::client_suite_dir("curator")?.join("curator-recipes-5.9.0-tests.jar");
     for (group, classes) in CURATOR_TEST_GROUPS {
         let project = TestProject::new();

@@ -16,7 +16,7 @@ use crate::test_servers::project::{TestProject, library_source_path, tools_dir};
 
 const STARTED: &str = "oxkeeper: started Oxkeeper instead of Apache ZooKeeper";
 
-pub(crate) fn sources_pass_checkstyle() -> Result<(), SkipReason> {
+pub(crate) fn java_passes_checkstyle() -> Result<(), SkipReason> {
     cache::require_command("java")?;
     let project = TestProject::new();
     let mut java = project.command("java");
@@ -30,11 +30,11 @@ pub(crate) fn sources_pass_checkstyle() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn oldest_and_newest_jars_work() -> Result<(), SkipReason> {
+pub(crate) fn java_fixtures_work_with_3_6_and_3_10() -> Result<(), SkipReason> {
     run_fixture_tests(&[ApacheVersion::V3_6_4, ApacheVersion::V3_10_0])
 }
 
-pub(crate) fn other_jars_work() -> Result<(), SkipReason> {
+pub(crate) fn java_fixtures_work_with_3_7_to_3_9() -> Result<(), SkipReason> {
     use ApacheVersion::{V3_7_2, V3_8_7, V3_9_5};
     run_fixture_tests(&[V3_7_2, V3_8_7, V3_9_5])
 }
@@ -76,7 +76,7 @@ enum Started {
     Nothing,
 }
 
-pub(crate) fn apache_never_starts_silently() -> Result<(), SkipReason> {
+pub(crate) fn java_adapters_never_start_apache_silently() -> Result<(), SkipReason> {
     use Started::{Apache, Nothing, Oxkeeper};
 
     let project = TestProject::new();

@@ -10,7 +10,7 @@ use crate::test_servers::project::{
     TestProject, library_source_path, read_docs_example, run_and_capture_stdout, tools_dir,
 };
 
-pub(crate) fn go_package_passes_tests() -> Result<(), SkipReason> {
+pub(crate) fn go_tests_run_with_the_archive() -> Result<(), SkipReason> {
     cache::require_command("go")?;
     let modules = tools_dir("go")?;
     let project = TestProject::new();

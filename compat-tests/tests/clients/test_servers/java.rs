@@ -79,7 +79,7 @@ pub(crate) fn run_junit(project: &TestProject, class_path: &str) -> TestOutcomes
     text.lines().filter_map(TestOutcome::parse_line).collect()
 }
 
-pub(crate) fn packaged_jars_pass_tests() -> Result<(), SkipReason> {
+pub(crate) fn java_tests_run_with_the_jars() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let ClassPaths { ours, curator } = ClassPaths::unpack(&project)?;
     let files = [
@@ -124,7 +124,7 @@ pub(crate) fn packaged_jars_pass_tests() -> Result<(), SkipReason> {
 
 /// Checks that a project builds with the Maven snippet from the documentation, a current JUnit
 /// version, and Maven's class path order.
-pub(crate) fn maven_project_passes_tests() -> Result<(), SkipReason> {
+pub(crate) fn maven_resolves_the_artifacts() -> Result<(), SkipReason> {
     cache::require_command("mvn")?;
     let project = TestProject::new();
     ClassPaths::unpack(&project)?;

@@ -11,7 +11,7 @@ use crate::test_servers::project::{
     tools_dir,
 };
 
-pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
+pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
     let runner = "../../../compat-tests/drivers/app-suites";
@@ -50,7 +50,7 @@ pub(crate) fn package_passes_linters() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn app_suite_runner_passes_tests() -> Result<(), SkipReason> {
+pub(crate) fn app_suite_runner_excuses_only_known_failures() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
     assert_succeeds(
@@ -62,7 +62,7 @@ pub(crate) fn app_suite_runner_passes_tests() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn wheel_passes_tests() -> Result<(), SkipReason> {
+pub(crate) fn python_tests_run_with_the_wheel() -> Result<(), SkipReason> {
     let tools = tools_dir("python")?;
     let project = TestProject::new();
     let python = install_in_venv(&project, &tools, &project.build_package("python"));
@@ -77,7 +77,7 @@ pub(crate) fn wheel_passes_tests() -> Result<(), SkipReason> {
 
 /// Checks that the Python package passes its tests when installed from the source checkout. Cargo
 /// has nothing to rebuild if `make quick` has run.
-pub(crate) fn checkout_install_passes_tests() -> Result<(), SkipReason> {
+pub(crate) fn pip_installs_a_checkout() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let python = install_in_venv(&project, &tools_dir("python")?, &cache::repository_root());
     run_pytest(&project, &python);

@@ -87,7 +87,7 @@ fn read_line(responses: &mut impl BufRead) -> String {
     responses.lines().next().expect("a response").expect("text")
 }
 
-pub(crate) fn restart_preserves_port_and_data() -> Result<(), SkipReason> {
+pub(crate) fn restart_keeps_port_and_data() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let mut server = SupervisorProcess::start(&project, &[]);
     for end in ["kill", "stop"] {
@@ -131,7 +131,7 @@ pub(crate) fn every_server_can_be_partitioned() -> Result<(), SkipReason> {
 
 /// Checks that election traffic still goes through the TCP proxies that simulate network
 /// partitions, after server 1 restarts and the other members reconnect to it.
-pub(crate) fn election_traffic_uses_relays() -> Result<(), SkipReason> {
+pub(crate) fn no_vote_crosses_a_partition() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let mut ensemble = SupervisorProcess::start(&project, &["--servers=3"]);
     let log = ensemble.send_command("log 1").split_off("ok ".len());
@@ -151,7 +151,7 @@ pub(crate) fn election_traffic_uses_relays() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn majority_of_five_servers_serves_during_partition() -> Result<(), SkipReason> {
+pub(crate) fn two_of_five_can_be_partitioned() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let mut ensemble = SupervisorProcess::start(&project, &["--servers=5"]);
     ensemble.assert_command_ok("partition 5 2");
@@ -163,7 +163,7 @@ pub(crate) fn majority_of_five_servers_serves_during_partition() -> Result<(), S
     Ok(())
 }
 
-pub(crate) fn invalid_commands_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn invalid_command_gets_one_error() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let mut server = SupervisorProcess::start(&project, &[]);
     for (line, printed) in [
@@ -186,7 +186,7 @@ pub(crate) fn invalid_commands_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn invalid_arguments_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn failed_start_reports_the_cause() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let listener = TcpListener::bind("127.0.0.1:0").expect("bind the socket");
     let taken = listener.local_addr().expect("get the local address").port();
@@ -238,7 +238,7 @@ pub(crate) fn invalid_arguments_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn custom_data_dir_is_preserved() -> Result<(), SkipReason> {
+pub(crate) fn user_data_directory_is_kept() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let start = || SupervisorProcess::start(&project, &["dataDir=dätä\\n"]);
     start().connect_client(1).create("/kept", b"", 0);
@@ -247,7 +247,7 @@ pub(crate) fn custom_data_dir_is_preserved() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn killed_supervisor_is_cleaned_up() -> Result<(), SkipReason> {
+pub(crate) fn killed_supervisor_leaves_nothing_behind() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let mut killed = SupervisorProcess::start(&project, &[]);
     let [abandoned] = project.server_dirs().try_into().expect("one directory");
@@ -271,7 +271,7 @@ pub(crate) fn killed_supervisor_is_cleaned_up() -> Result<(), SkipReason> {
 }
 
 /// Reports the time from process start to the first acknowledged write.
-pub(crate) fn measure_startup_time() -> Result<(), SkipReason> {
+pub(crate) fn repeated_starts_all_serve() -> Result<(), SkipReason> {
     let project = TestProject::new();
     for servers in ["--servers=1", "--servers=3"] {
         let mut times: [_; 100] = std::array::from_fn(|_| {

@@ -34,7 +34,7 @@ fn series_of(target: &str, ups: &[&str], is_serving: bool) -> Vec<Value> {
     series
 }
 
-pub(crate) fn rules_fire_on_missing_pods() -> Result<(), SkipReason> {
+pub(crate) fn alert_rules_fire_on_missing_pods() -> Result<(), SkipReason> {
     let promtool = cache::prometheus_bin_dir()?.join("promtool");
     let home = tempfile::tempdir().expect("create a temporary directory");
     let rules_of = |replicas: usize, rules: Value| -> Result<Value, SkipReason> {

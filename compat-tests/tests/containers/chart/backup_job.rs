@@ -17,7 +17,7 @@ fn job_pod(release: &HelmRelease) -> &Value {
     &release.find_object("CronJob", "zk-zookeeper-backup")["spec"]["jobTemplate"]["spec"]["template"]
 }
 
-pub(crate) fn check_rendered_job() -> Result<(), SkipReason> {
+pub(crate) fn backup_job_is_optional_and_restricted() -> Result<(), SkipReason> {
     // A release of an earlier chart that is upgraded with --reuse-values has no backup values.
     for values in [json!({}), json!({"backup": null})] {
         let objects = HelmRelease::render(&values)?.0;
@@ -65,7 +65,7 @@ pub(crate) fn check_rendered_job() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn job_backs_up_ensemble() -> Result<(), SkipReason> {
+pub(crate) fn backup_job_reaches_the_leader_with_tls_and_sasl() -> Result<(), SkipReason> {
     let mut values = values_with_all_features();
     values["backup"] = json!({"enabled": true, "keep": 1});
     let release = HelmRelease::render(&values)?;
@@ -119,7 +119,7 @@ pub(crate) fn job_backs_up_ensemble() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn job_backs_up_standalone_server() -> Result<(), SkipReason> {
+pub(crate) fn backup_job_reads_the_volumes_of_a_single_replica() -> Result<(), SkipReason> {
     let release =
         HelmRelease::render(&json!({"dataLogDir": "/txns", "backup": {"enabled": true}}))?;
     let spec = &job_pod(&release)["spec"];

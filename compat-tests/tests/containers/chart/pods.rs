@@ -23,7 +23,7 @@ fn values_with_replicas(count: usize) -> Value {
     json!({"replicaCount": count, "fourlwCommandsWhitelist": "conf"})
 }
 
-pub(crate) fn pods_rejoin_with_new_addresses() -> Result<(), SkipReason> {
+pub(crate) fn pods_find_each_other_at_new_addresses() -> Result<(), SkipReason> {
     let tag = concat!(env!("CARGO_PKG_VERSION"), "-minimal");
     let mut set = StatefulSet::install(&json!({"replicaCount": 3, "image": {"tag": tag}}))?;
     let mut writers = PodWriters::default();
@@ -40,7 +40,7 @@ pub(crate) fn pods_rejoin_with_new_addresses() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn scaling_up_and_down_loses_no_writes() -> Result<(), SkipReason> {
+pub(crate) fn scaling_from_1_to_3_to_5_and_back_loses_nothing() -> Result<(), SkipReason> {
     let mut set = StatefulSet::install(&values_with_replicas(1))?;
     let mut writers = PodWriters::default();
     writers.start_for_new_pods(&set);
@@ -63,7 +63,7 @@ pub(crate) fn scaling_up_and_down_loses_no_writes() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn operator_errors_lose_no_writes() -> Result<(), SkipReason> {
+pub(crate) fn too_few_pods_and_an_old_volume_lose_nothing() -> Result<(), SkipReason> {
     let mut set = StatefulSet::install(&values_with_replicas(1))?;
     let (data, copy) = (set.volume_dir("data", 0), set.volume_dir("copy", 0));
     set.pods.clear();
@@ -97,7 +97,7 @@ pub(crate) fn operator_errors_lose_no_writes() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn tls_and_sasl_are_configured_from_secrets() -> Result<(), SkipReason> {
+pub(crate) fn tls_and_sasl_come_from_secrets() -> Result<(), SkipReason> {
     let mut set = StatefulSet::install(&values_with_all_features())?;
     set.pods[&0].await_log("restricted the top-level znodes");
     let refused = set.pods[&1]
@@ -183,7 +183,7 @@ fn start_apache_pod(set: &StatefulSet, ordinal: u64) -> Result<Container, SkipRe
     ))
 }
 
-pub(crate) fn check_migration_from_apache() -> Result<(), SkipReason> {
+pub(crate) fn apache_pods_are_replaced_one_by_one() -> Result<(), SkipReason> {
     let mut set = StatefulSet::new(&values_with_replicas(3))?;
     for ordinal in 0..3 {
         set.pods.insert(ordinal, start_apache_pod(&set, ordinal)?);
@@ -205,7 +205,7 @@ pub(crate) fn check_migration_from_apache() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn mismatched_volume_layout_is_rejected() -> Result<(), SkipReason> {
+pub(crate) fn different_volume_layout_is_reported_and_configurable() -> Result<(), SkipReason> {
     let mut values = json!({"persistence": {"name": "datadir", "dataLogDir": {"name": ""}}});
     let mut set = StatefulSet::new(&values)?;
     let mount = volume_option(&set.volume_dir("datadir", 0), "/data");

@@ -11,7 +11,7 @@ use compat_tests::wire::Client;
 
 use crate::backup::expect_success;
 
-pub(crate) fn unit_command_rotates_backups() -> Result<(), SkipReason> {
+pub(crate) fn systemd_unit_keeps_verified_backups() -> Result<(), SkipReason> {
     let root = cache::repository_root();
     let unit = fs::read_to_string(root.join("docker/packages/service/zookeeper-backup.service"));
     let unit = unit.expect("read the unit");

@@ -31,7 +31,7 @@ fn run_script(dir: &Path, script: &str, code: i32, message: &str) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-pub(crate) fn backups_round_trip() -> Result<(), SkipReason> {
+pub(crate) fn backups_stream_through_pipes() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .write_configs(&home.path().join("ensemble"));

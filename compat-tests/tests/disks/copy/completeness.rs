@@ -1,30 +1,22 @@
 //! Tests that the commands that traverse a server count or name every znode that they omit.
 
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 use super::mock_keeper::{MockKeeper, Quirk};
 use crate::export::{expect_exit, expect_success};
 
 pub(super) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "wrong_child_counts_and_owners_hide_nothing",
-            stats_hide_nothing,
-        ),
-        (
-            "wrong_child_counts_hide_no_large_znode",
-            large_znodes_are_found,
-        ),
-        ("unreadable_znodes_are_named", unreadable_znodes_are_named),
-        (
-            "concurrent_deletions_are_only_counted",
-            deletions_are_counted,
-        ),
-        ("requests_grow_linearly_with_znodes", requests_grow_linearly),
-    ])
+    test_cases![
+        wrong_child_counts_and_owners_hide_nothing,
+        wrong_child_counts_hide_no_large_znode,
+        unreadable_znodes_are_named,
+        concurrent_deletions_are_only_counted,
+        requests_grow_linearly_with_znodes,
+    ]
 }
 
-fn stats_hide_nothing() -> Result<(), SkipReason> {
+fn wrong_child_counts_and_owners_hide_nothing() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let to = home.path().display().to_string();
     let znodes = [
@@ -84,7 +76,7 @@ fn unreadable_znodes_are_named() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn deletions_are_counted() -> Result<(), SkipReason> {
+fn concurrent_deletions_are_only_counted() -> Result<(), SkipReason> {
     let keeper = MockKeeper::start(&[
         ("/gone", Quirk::Deleted),
         ("/locks", Quirk::Busy),
@@ -100,7 +92,7 @@ fn deletions_are_counted() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn requests_grow_linearly() -> Result<(), SkipReason> {
+fn requests_grow_linearly_with_znodes() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let to = home.path().display().to_string();
     let [small, large] = [30, 300].map(|count| {
@@ -120,7 +112,7 @@ fn requests_grow_linearly() -> Result<(), SkipReason> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn large_znodes_are_found() -> Result<(), SkipReason> {
+fn wrong_child_counts_hide_no_large_znode() -> Result<(), SkipReason> {
     let keeper = MockKeeper::start(&[
         ("/negative", Quirk::ChildCount(-3)),
         ("/negative/queue", Quirk::ChildCount(50_000)),

@@ -12,7 +12,8 @@ use compat_tests::faults::tracer::{self, FaultInjection, SyscallFault, require_s
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{SkipReason, TestFn};
+use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, connect_request};
 use serde_json::Value;
 
@@ -20,50 +21,32 @@ use super::run_doctor;
 
 mod verdicts;
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    (
-        "healthy_ensemble_has_no_findings",
+pub(super) fn tests() -> Vec<TestCase> {
+    let mut tests = test_cases![
         healthy_ensemble_has_no_findings,
-    ),
-    ("missing_members_are_reported", missing_members_are_reported),
-    ("verdicts::fenced_member", verdicts::fenced_member),
-    ("verdicts::removed_member", verdicts::removed_member),
-    ("verdicts::silent_majority", verdicts::silent_majority),
-    ("verdicts::isolated_apache_member", || {
-        verdicts::isolated_member(ServerKind::reference())
-    }),
-    ("verdicts::isolated_oxkeeper_member", || {
-        verdicts::isolated_member(ServerKind::Oxkeeper)
-    }),
-    ("config_drift_is_reported", detects_config_mismatch),
-    ("client_overload_is_detected_on_apache", || {
-        detects_client_overload(ServerKind::reference())
-    }),
-    ("client_overload_is_detected_on_oxkeeper", || {
-        detects_client_overload(ServerKind::under_test())
-    }),
-    ("slow_disk_is_detected", detects_slow_disk),
-    (
-        "expired_certificate_is_detected",
-        detects_expired_certificate,
-    ),
-    (
-        "disabled_four_letter_words_are_reported",
-        check_disabled_four_letter_words,
-    ),
-    (
-        "other_service_on_the_port_is_reported",
-        handles_non_zookeeper_services,
-    ),
-    (
-        "configurations_are_validated_and_compared",
-        detects_config_errors,
-    ),
-    (
-        "wrong_protocol_is_detected_in_the_server_log",
-        detects_rejected_clients_in_server_log,
-    ),
-];
+        missing_members_are_reported,
+        "verdicts::isolated_apache_member" => verdicts::isolated_member(ServerKind::reference()),
+        "verdicts::isolated_oxkeeper_member" => verdicts::isolated_member(ServerKind::Oxkeeper),
+        config_drift_is_reported,
+        "client_overload_is_detected_on_apache" => detects_client_overload(ServerKind::reference()),
+        "client_overload_is_detected_on_oxkeeper" => {
+            detects_client_overload(ServerKind::under_test())
+        },
+        slow_disk_is_detected,
+        expired_certificate_is_detected,
+        disabled_four_letter_words_are_reported,
+        other_service_on_the_port_is_reported,
+        configurations_are_validated_and_compared,
+        wrong_protocol_is_detected_in_the_server_log,
+    ];
+    let verdicts = test_cases![
+        verdicts::fenced_member,
+        verdicts::removed_member,
+        verdicts::silent_majority
+    ];
+    tests.extend(suite::with_prefix("verdicts::", verdicts));
+    tests
+}
 
 /// The only four-letter words that `oxkeeper doctor` is allowed to use in these tests.
 pub(super) const ALLOWED_COMMANDS: &str = "srvr,mntr,conf,cons,hash";
@@ -148,7 +131,7 @@ fn missing_members_are_reported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_config_mismatch() -> Result<(), SkipReason> {
+fn config_drift_is_reported() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = configure_mixed_ensemble(home.path());
     ensemble.set_config_value(3, "maxSessionTimeout", "50000");
@@ -240,7 +223,7 @@ fn detects_client_overload(kind: ServerKind) -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_slow_disk() -> Result<(), SkipReason> {
+fn slow_disk_is_detected() -> Result<(), SkipReason> {
     require_strace()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = ServerSetup::new(ServerKind::under_test(), home.path())
@@ -266,7 +249,7 @@ fn detects_slow_disk() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_expired_certificate() -> Result<(), SkipReason> {
+fn expired_certificate_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("pki"))?;
     authority.issue("server", "CN=127.0.0.1", CertificateValidity::Past);
@@ -289,7 +272,7 @@ fn detects_expired_certificate() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_disabled_four_letter_words() -> Result<(), SkipReason> {
+fn disabled_four_letter_words_are_reported() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[
         ServerKind::reference(),
@@ -317,7 +300,7 @@ fn check_disabled_four_letter_words() -> Result<(), SkipReason> {
 }
 
 /// Checks that `oxkeeper doctor` handles non-ZooKeeper services that never close the connection.
-fn handles_non_zookeeper_services() -> Result<(), SkipReason> {
+fn other_service_on_the_port_is_reported() -> Result<(), SkipReason> {
     let listen = || TcpListener::bind("127.0.0.1:0").expect("bind the socket");
     let (silent, talking) = (listen(), listen());
     let name = |listener: &TcpListener| {
@@ -348,7 +331,7 @@ fn handles_non_zookeeper_services() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_config_errors() -> Result<(), SkipReason> {
+fn configurations_are_validated_and_compared() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let data = home.path().join("data");
     fs::create_dir_all(data.join("version-2")).expect("create the directory");
@@ -403,7 +386,7 @@ fn detects_config_errors() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_rejected_clients_in_server_log() -> Result<(), SkipReason> {
+fn wrong_protocol_is_detected_in_the_server_log() -> Result<(), SkipReason> {
     for kind in [ServerKind::under_test(), ServerKind::reference()] {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let server = ServerSetup::new(kind, home.path()).start()?;

@@ -7,15 +7,18 @@ use std::path::{Path, PathBuf};
 use compat_tests::apache::ApacheVersion;
 use compat_tests::fixtures;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{SkipReason, TestFn, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use serde_json::Value;
 
 use super::{CommandOutput, run_doctor};
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    ("fixture_directories_are_diagnosed", diagnose_fixtures),
-    ("repaired_directories_load_on_both_servers", repair_fixtures),
-];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        fixture_directories_are_diagnosed,
+        repaired_directories_load_on_both_servers,
+    ]
+}
 
 /// The fault IDs that `oxkeeper doctor` must report for each data directory fixture. Fixtures that
 /// are not listed must be reported as healthy. This includes `cut-mid-crc`, because its partial
@@ -111,7 +114,7 @@ impl DataDirFixture {
     }
 }
 
-fn diagnose_fixtures() -> Result<(), SkipReason> {
+fn fixture_directories_are_diagnosed() -> Result<(), SkipReason> {
     let mut wrong = Vec::new();
     for name in fixtures::data_dir_names() {
         let expected = EXPECTED_FAULTS.iter().find(|(fault, _)| *fault == name);
@@ -157,7 +160,7 @@ fn read_all_files(data: &DataDirFixture) -> BTreeSet<(PathBuf, Vec<u8>)> {
 
 /// Checks that `oxkeeper doctor` finds no faults in a repaired fixture, and that both
 /// implementations load the same state from it.
-fn repair_fixtures() -> Result<(), SkipReason> {
+fn repaired_directories_load_on_both_servers() -> Result<(), SkipReason> {
     let (mut repaired, mut seen) = (0, BTreeSet::new());
     for (name, id) in EXPECTED_FAULTS {
         let data = DataDirFixture::unpack(name);

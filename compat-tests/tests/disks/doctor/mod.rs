@@ -14,18 +14,13 @@ mod online_faults;
 use std::process::{Command, Output};
 
 use compat_tests::server::oxkeeper_binary;
-use compat_tests::suite;
 use compat_tests::suite::TestCase;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    let tests = [
-        files::TESTS,
-        offline_faults::TESTS,
-        ensembles::TESTS,
-        online_faults::TESTS,
-    ]
-    .concat();
-    let mut tests = suite::test_cases(&tests);
+    let mut tests = files::tests();
+    tests.extend(offline_faults::tests());
+    tests.extend(ensembles::tests());
+    tests.extend(online_faults::tests());
     tests.extend(advice::tests());
     tests
 }

@@ -8,41 +8,29 @@ use std::path::{Path, PathBuf};
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::fixtures;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{SkipReason, TestFn};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 
 use super::{CommandOutput, run_doctor, run_oxkeeper};
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    ("missing_log_is_detected", detects_missing_log),
-    ("recover_handles_a_corrupt_log", repairs_corrupt_log),
-    ("wrong_epochs", detects_invalid_epoch_files),
-    (
-        "misplaced_log_is_detected",
-        detects_files_in_wrong_directory,
-    ),
-    ("wrong_file_owner_is_detected", detects_wrong_file_owner),
-    ("wrong_myid_is_detected", detects_invalid_server_identity),
-    (
-        "repair_resumes_after_a_full_disk",
-        repair_resumes_after_full_disk,
-    ),
-    ("many_snapshots", repair_purges_excess_snapshots),
-    ("diverged_members_are_detected", detects_diverged_members),
-    (
-        "member_ahead_of_quorum_is_detected",
-        detects_member_ahead_of_quorum,
-    ),
-    ("lost_majority_is_detected", detects_data_loss_on_majority),
-    (
-        "directory_in_use_is_not_repaired",
-        repair_refuses_directory_in_use,
-    ),
-    (
-        "wrong_path_is_explained",
-        invalid_paths_and_arguments_are_rejected,
-    ),
-];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        missing_log_is_detected,
+        recover_handles_a_corrupt_log,
+        wrong_epochs,
+        misplaced_log_is_detected,
+        wrong_file_owner_is_detected,
+        wrong_myid_is_detected,
+        repair_resumes_after_a_full_disk,
+        many_snapshots,
+        diverged_members_are_detected,
+        member_ahead_of_quorum_is_detected,
+        lost_majority_is_detected,
+        directory_in_use_is_not_repaired,
+        wrong_path_is_explained,
+    ]
+}
 
 /// Starts a server on its existing data, runs `write` against it, and stops it. The server takes a
 /// snapshot at startup, so the newest snapshot contains exactly the data written before this call.
@@ -147,7 +135,7 @@ fn files_with_prefix(data_dir: &Path, prefix: &str) -> Vec<PathBuf> {
     compat_tests::txnlog::files_with_prefix(&data_dir.join("version-2"), prefix)
 }
 
-fn detects_missing_log() -> Result<(), SkipReason> {
+fn missing_log_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (setup, data) = prepare_stopped_server(ServerKind::Oxkeeper, home.path())?;
     assert_healthy(&[&data]);
@@ -169,7 +157,7 @@ fn detects_missing_log() -> Result<(), SkipReason> {
     write_to_server_and_stop(&setup, |client| assert!(client.get("/first").is_some()))
 }
 
-fn repairs_corrupt_log() -> Result<(), SkipReason> {
+fn recover_handles_a_corrupt_log() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (setup, data) = prepare_stopped_server(ServerKind::Oxkeeper, home.path())?;
     let recover = |args: &[&str]| run_oxkeeper(&[&["recover", path_to_str(&data)], args].concat());
@@ -236,7 +224,7 @@ fn repairs_corrupt_log() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_invalid_epoch_files() -> Result<(), SkipReason> {
+fn wrong_epochs() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let data = fixtures::unpack_data_dir("e-ensemble-follower", home.path());
     let epoch = |name: &str| data.join("version-2").join(name);
@@ -257,7 +245,7 @@ fn detects_invalid_epoch_files() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_files_in_wrong_directory() -> Result<(), SkipReason> {
+fn misplaced_log_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let logs = home.path().join("logs");
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
@@ -278,7 +266,7 @@ fn detects_files_in_wrong_directory() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_wrong_file_owner() -> Result<(), SkipReason> {
+fn wrong_file_owner_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (_, data) = prepare_stopped_server(ServerKind::Oxkeeper, home.path())?;
     let dir = data.join("version-2");
@@ -300,7 +288,7 @@ fn detects_wrong_file_owner() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_invalid_server_identity() -> Result<(), SkipReason> {
+fn wrong_myid_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let data = fixtures::unpack_data_dir("e-ensemble-follower", home.path());
     let other = copy_data_dir(&data, &home.path().join("other"));
@@ -317,7 +305,7 @@ fn detects_invalid_server_identity() -> Result<(), SkipReason> {
 
 /// Checks that a repair that runs out of disk space loses no data, and can be resumed with the same
 /// command.
-fn repair_resumes_after_full_disk() -> Result<(), SkipReason> {
+fn repair_resumes_after_a_full_disk() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let disk = Tmpfs::mount(&home.path().join("disk"), "size=8m")?;
     let from = fixtures::unpack_data_dir("d-torn/flip-payload-middle", home.path());
@@ -343,7 +331,7 @@ fn repair_resumes_after_full_disk() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn repair_purges_excess_snapshots() -> Result<(), SkipReason> {
+fn many_snapshots() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let data = fixtures::unpack_data_dir("b-rich-clean", home.path());
     let newest = data.join("version-2/snapshot.81");
@@ -358,7 +346,7 @@ fn repair_purges_excess_snapshots() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn detects_diverged_members() -> Result<(), SkipReason> {
+fn diverged_members_are_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (_, data) = prepare_stopped_server(ServerKind::reference(), &home.path().join("first"))?;
     let other = home.path().join("second");
@@ -384,7 +372,7 @@ fn detects_diverged_members() -> Result<(), SkipReason> {
 
 /// Checks that `oxkeeper doctor` detects a former leader whose log contains transactions that no
 /// other member has.
-fn detects_member_ahead_of_quorum() -> Result<(), SkipReason> {
+fn member_ahead_of_quorum_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let old =
         fixtures::unpack_data_dir("e-ensemble-old-leader", &create_subdir(home.path(), "old"));
@@ -405,7 +393,7 @@ fn create_subdir(parent_dir: &Path, name: &str) -> PathBuf {
     path
 }
 
-fn detects_data_loss_on_majority() -> Result<(), SkipReason> {
+fn lost_majority_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let names = [
         "e-ensemble-follower",
@@ -427,7 +415,7 @@ fn detects_data_loss_on_majority() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn repair_refuses_directory_in_use() -> Result<(), SkipReason> {
+fn directory_in_use_is_not_repaired() -> Result<(), SkipReason> {
     for kind in [ServerKind::Oxkeeper, ServerKind::reference()] {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let (setup, data) = prepare_stopped_server(kind, home.path())?;
@@ -452,7 +440,7 @@ fn repair_refuses_directory_in_use() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn invalid_paths_and_arguments_are_rejected() -> Result<(), SkipReason> {
+fn wrong_path_is_explained() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let data = fixtures::unpack_data_dir("b-rich-clean", home.path());
     assert_healthy(&[&data.join("version-2")]);

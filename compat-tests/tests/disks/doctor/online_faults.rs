@@ -7,30 +7,27 @@ use std::time::Duration;
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
 use compat_tests::fixtures;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
-use compat_tests::suite::{SkipReason, TestFn};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
 use super::ensembles::{ALLOWED_COMMANDS, findings_by_id};
 use super::offline_faults::{copy_data_dir, prepare_stopped_server};
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    ("digest_mismatch_is_detected", detects_digest_mismatch),
-    (
-        "member_with_higher_epoch_is_detected",
-        detects_member_in_later_epoch,
-    ),
-    (
-        "duplicate_member_address_is_detected",
-        detects_stale_address,
-    ),
-    ("exceeded_quota_is_detected", detects_exceeded_quota),
-    ("process_pause_is_detected", detects_process_pause),
-];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        digest_mismatch_is_detected,
+        member_with_higher_epoch_is_detected,
+        duplicate_member_address_is_detected,
+        exceeded_quota_is_detected,
+        process_pause_is_detected,
+    ]
+}
 
 /// Checks that `oxkeeper doctor` detects members whose data trees differ at the same last zxid. The
 /// servers themselves do not notice this until the next write.
-fn detects_digest_mismatch() -> Result<(), SkipReason> {
+fn digest_mismatch_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::reference(); 2])
         .with_config("4lw.commands.whitelist", ALLOWED_COMMANDS);
@@ -65,7 +62,7 @@ fn detects_digest_mismatch() -> Result<(), SkipReason> {
 /// Checks that `oxkeeper doctor` detects a member whose epoch is later than the rest of the
 /// ensemble's. In this scenario two members are reinitialized, while the third keeps running on the
 /// old data.
-fn detects_member_in_later_epoch() -> Result<(), SkipReason> {
+fn member_with_higher_epoch_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = start_two_of_three_members(&home.path().join("ensemble"), |_| {})?;
     let old = fixtures::unpack_data_dir("e-ensemble-leader2", home.path());
@@ -86,7 +83,7 @@ fn detects_member_in_later_epoch() -> Result<(), SkipReason> {
 
 /// Checks that `oxkeeper doctor` detects that the third member's `server.N` line has a stale
 /// address, which now belongs to the second member.
-fn detects_stale_address() -> Result<(), SkipReason> {
+fn duplicate_member_address_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let ensemble = start_two_of_three_members(home.path(), |ensemble| {
         let second = ensemble.server_line(2).to_owned();
@@ -130,7 +127,7 @@ fn read_mntr_metric(server: &Server, name: &str) -> usize {
 /// Checks that `oxkeeper doctor` detects an exceeded quota on a running Apache server. A running
 /// Oxkeeper server does not report this condition. Detection from data directories is tested
 /// separately.
-fn detects_exceeded_quota() -> Result<(), SkipReason> {
+fn exceeded_quota_is_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::reference(), home.path())
         .with_config("4lw.commands.whitelist", ALLOWED_COMMANDS)
@@ -159,7 +156,7 @@ fn detects_exceeded_quota() -> Result<(), SkipReason> {
 
 /// Checks that `oxkeeper doctor` detects a process pause. The test uses Apache ZooKeeper, because
 /// Oxkeeper has no pause monitor.
-fn detects_process_pause() -> Result<(), SkipReason> {
+fn process_pause_is_detected() -> Result<(), SkipReason> {
     /// How long the server is paused, which is longer than a tick.
     const PAUSE_DURATION: Duration = Duration::from_millis(800);
     let home = tempfile::tempdir().expect("create a temporary directory");

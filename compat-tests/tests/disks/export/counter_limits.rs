@@ -5,7 +5,8 @@ use std::{fs, thread};
 
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::Client;
 use rustix::process::Signal;
 
@@ -15,14 +16,11 @@ use super::{expect_exit, server_setup, start};
 const HUGE_THRESHOLD_MB: &str = "2000000000";
 
 pub(super) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("counters_have_a_total_limit", total_is_limited),
-        ("counters_are_skipped_at_a_disk_alarm", alarm_skips_counters),
-        (
-            "counters_stop_when_another_member_raises_its_disk_alarm",
-            alarm_stops_a_running_import,
-        ),
-    ])
+    test_cases![
+        counters_have_a_total_limit,
+        counters_are_skipped_at_a_disk_alarm,
+        counters_stop_when_another_member_raises_its_disk_alarm,
+    ]
 }
 
 /// Writes an export in which `/app/N` has the Nth counter, and returns its path.
@@ -40,7 +38,7 @@ fn read_counter(client: &mut Client, path: &str) -> Option<i32> {
     client.get(path).map(|(_, stat)| stat.cversion / 2)
 }
 
-fn total_is_limited() -> Result<(), SkipReason> {
+fn counters_have_a_total_limit() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::reference(), home.path())?;
     let address = server.connect_string();
@@ -61,7 +59,7 @@ fn total_is_limited() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn alarm_skips_counters() -> Result<(), SkipReason> {
+fn counters_are_skipped_at_a_disk_alarm() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = server_setup(ServerKind::Oxkeeper, home.path())
         .without_config("4lw.commands.whitelist")
@@ -96,7 +94,7 @@ fn alarm_skips_counters() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn alarm_stops_a_running_import() -> Result<(), SkipReason> {
+fn counters_stop_when_another_member_raises_its_disk_alarm() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble =
         EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2]).write_configs(home.path());

@@ -6,23 +6,18 @@ use std::process::{Command, Stdio};
 
 use compat_tests::programs::expect_failure;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op, set_acl_body};
 
 use super::{expect_exit, expect_success, start};
 
 pub(super) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("chroot_selects_a_subtree", chroot_selects_a_subtree),
-        (
-            "whitespace_in_credentials_is_kept_and_named",
-            credentials_are_literal,
-        ),
-        (
-            "invalid_exports_are_rejected_early_and_briefly",
-            invalid_exports_are_rejected,
-        ),
-    ])
+    test_cases![
+        chroot_selects_a_subtree,
+        whitespace_in_credentials_is_kept_and_named,
+        invalid_exports_are_rejected_early_and_briefly,
+    ]
 }
 
 fn chroot_selects_a_subtree() -> Result<(), SkipReason> {
@@ -83,7 +78,7 @@ fn chroot_selects_a_subtree() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn credentials_are_literal() -> Result<(), SkipReason> {
+fn whitespace_in_credentials_is_kept_and_named() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::under_test(), home.path())?;
     for (path, credentials) in [("/plain", "ann:secret"), ("/padded", "ann:secret ")] {
@@ -116,7 +111,7 @@ fn credentials_are_literal() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn invalid_exports_are_rejected() -> Result<(), SkipReason> {
+fn invalid_exports_are_rejected_early_and_briefly() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = start(ServerKind::under_test(), home.path())?;
     let (address, file) = (

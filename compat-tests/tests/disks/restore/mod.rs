@@ -22,6 +22,7 @@ use compat_tests::programs::{expect_failure, expect_success, run_oxkeeper};
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::state::read_session_dump;
 use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::tree::{self, ZnodeState};
 use compat_tests::txnlog;
 use compat_tests::wire::{Client, JuteWriter, connect_request, op, set_data_body};
@@ -30,30 +31,15 @@ use rand::RngExt;
 use model::StateModel;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "apache_opens_every_earlier_state",
-            restored_state_matches_model,
-        ),
-        (
-            "subtree_is_restored_into_a_running_server",
-            subtree_is_restored,
-        ),
-        (
-            "protected_queue_keeps_its_order",
-            restores_acl_protected_queue,
-        ),
-        ("restored_files_are_private", restored_files_are_private),
-        (
-            "clients_reconnect_after_ensemble_restore",
-            client_reconnects_to_restored_ensemble,
-        ),
-        (
-            "logs_from_a_diverged_history_are_detected",
-            diverged_log_is_rejected,
-        ),
-        ("usage_errors_are_explained", usage_errors_are_reported),
-    ])
+    test_cases![
+        apache_opens_every_earlier_state,
+        subtree_is_restored_into_a_running_server,
+        protected_queue_keeps_its_order,
+        restored_files_are_private,
+        clients_reconnect_after_ensemble_restore,
+        logs_from_a_diverged_history_are_detected,
+        usage_errors_are_explained,
+    ]
 }
 
 /// Configures a server that expires no sessions or znodes during a test.
@@ -71,7 +57,7 @@ fn server_setup(kind: ServerKind, work_dir: &Path) -> ServerSetup {
         .with_env_var("TZ", "UTC")
 }
 
-fn restored_state_matches_model() -> Result<(), SkipReason> {
+fn apache_opens_every_earlier_state() -> Result<(), SkipReason> {
     cache::reference_class_path()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let source = server_setup(ServerKind::under_test(), &home.path().join("source"));
@@ -146,7 +132,7 @@ fn read_app_subtree(server: &Server) -> BTreeMap<String, ZnodeContent> {
 
 /// Restores an ensemble as `docs/operating/backup.md` describes. A client that has seen later
 /// transactions must be able to reconnect.
-fn client_reconnects_to_restored_ensemble() -> Result<(), SkipReason> {
+fn clients_reconnect_after_ensemble_restore() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]);
     let mut ensemble = plan.write_configs(&home.path().join("ensemble"));
@@ -190,7 +176,7 @@ fn client_reconnects_to_restored_ensemble() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn subtree_is_restored() -> Result<(), SkipReason> {
+fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let setup = server_setup(ServerKind::under_test(), home.path());
     let server = setup.start()?;
@@ -272,7 +258,7 @@ fn subtree_is_restored() -> Result<(), SkipReason> {
 
 /// Checks that a partly consumed queue protected by a digest ACL can be restored and imported after
 /// it is deleted.
-fn restores_acl_protected_queue() -> Result<(), SkipReason> {
+fn protected_queue_keeps_its_order() -> Result<(), SkipReason> {
     const SEQUENTIAL_FLAG: i32 = 2;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let file = |name: &str| home.path().join(name).display().to_string();
@@ -363,7 +349,7 @@ fn restored_files_are_private() -> Result<(), SkipReason> {
 
 /// Checks that a restore rejects a transaction log from a diverged copy of the data directory, even
 /// though its zxids are contiguous with the other logs.
-fn diverged_log_is_rejected() -> Result<(), SkipReason> {
+fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let dir = |name: &str| home.path().join(name).join("data/version-2");
     let run = |name: &str, path: &str| -> Result<i64, SkipReason> {
@@ -405,7 +391,7 @@ fn diverged_log_is_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn usage_errors_are_reported() -> Result<(), SkipReason> {
+fn usage_errors_are_explained() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let logs = home.path().join("logs").display().to_string();
     let setup =

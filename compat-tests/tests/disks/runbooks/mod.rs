@@ -15,7 +15,7 @@ use compat_tests::suite::TestCase;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = sequences::tests();
-    tests.extend(compat_tests::suite::test_cases(upgrades::TESTS));
+    tests.extend(upgrades::tests());
     tests.extend(verdict::tests());
     tests
 }

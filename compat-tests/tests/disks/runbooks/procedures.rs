@@ -59,48 +59,55 @@ impl RunbookProcedure {
     }
 }
 
+/// Declares a procedure that is named after its function.
+macro_rules! procedure {
+    ($steps:ident, $on_apache:literal) => {
+        new_procedure(stringify!($steps), $steps, $on_apache)
+    };
+}
+
 #[rustfmt::skip]
 pub(crate) const PROCEDURES: &[RunbookProcedure] = &[
-    new_procedure("wipe_corrupt_member", wipe_corrupt_member, "ab ab ab"),
-    new_procedure("wipe_member_without_autocreate", wipe_without_autocreate, "ab ab ab"),
-    new_procedure("purge", purge_old_files, "abc abc abc"),
-    new_procedure("keep_newest_files", keep_newest_files, "abc abc abc"),
-    new_procedure("inspect_live_copy", inspect_live_copy, "a"),
-    new_procedure("fix_checksum", fix_checksum, "a"),
-    new_procedure("admin_server_restore", restore_through_admin_server, "a a a"),
-    new_procedure("trust_empty_snapshot", trust_empty_snapshot, "a a a"),
-    new_procedure("add_empty_snapshot", add_empty_snapshot, "a a a"),
-    new_procedure("delete_epoch_files", delete_epoch_files, "ab ab ab"),
-    new_procedure("move_directories", move_directories, "ab ab ab"),
-    new_procedure("replace_volumes", replace_volumes, "abcd abcd abcd"),
-    new_procedure("replace_host", replace_host, "ab ab ab"),
-    new_procedure("migrate_to_new_hosts", migrate_to_new_hosts, "ab ab ab"),
+    procedure!(wipe_corrupt_member, "ab ab ab"),
+    procedure!(wipe_member_without_autocreate, "ab ab ab"),
+    procedure!(purge, "abc abc abc"),
+    procedure!(keep_newest_files, "abc abc abc"),
+    procedure!(inspect_live_copy, "a"),
+    procedure!(fix_checksum, "a"),
+    procedure!(admin_server_restore, "a a a"),
+    procedure!(trust_empty_snapshot, "a a a"),
+    procedure!(add_empty_snapshot, "a a a"),
+    procedure!(delete_epoch_files, "ab ab ab"),
+    procedure!(move_directories, "ab ab ab"),
+    procedure!(replace_volumes, "abcd abcd abcd"),
+    procedure!(replace_host, "ab ab ab"),
+    procedure!(migrate_to_new_hosts, "ab ab ab"),
     new_procedure("restore_standalone", |c| restore_each_member_from_own_backup(c, &STANDALONE_MEMBER), "a"),
     new_procedure("restore_own_backups", |c| restore_each_member_from_own_backup(c, &VOTER_IDS), "a a a"),
-    new_procedure("restore_one_backup", restore_all_members_from_one_backup, "a a a"),
-    new_procedure("late_logs", delete_logs_after_restarts, "abc abc abc"),
-    new_procedure("copy_survivor", copy_survivor_data_to_others, "a a a"),
-    new_procedure("copy_standalone_survivor", copy_standalone_data_to_other_members, "ab ab ab"),
-    new_procedure("grow_standalone", expand_standalone_to_ensemble, "a a a"),
-    new_procedure("standalone_after_handover", standalone_after_handover, "ab ab ab"),
-    new_procedure("good_member_first", start_intact_member_first, "ab ab ab"),
-    new_procedure("rejoin_after_standalone_reads", rejoin_after_standalone_reads, "aB ab ab").expect_no_data_loss("ab ab ab"),
-    new_procedure("restore_data_dir_keep_logs", restore_data_dirs_and_keep_logs, "ab ab ab"),
-    new_procedure("two_members_lose_history", remove_logs_and_snapshots_from_two_members, "a a a").expect_refusal("- - -", 1, "a"),
+    procedure!(restore_one_backup, "a a a"),
+    procedure!(late_logs, "abc abc abc"),
+    procedure!(copy_survivor, "a a a"),
+    procedure!(copy_standalone_survivor, "ab ab ab"),
+    procedure!(grow_standalone, "a a a"),
+    procedure!(standalone_after_handover, "ab ab ab"),
+    procedure!(good_member_first, "ab ab ab"),
+    procedure!(rejoin_after_standalone_reads, "aB ab ab").expect_no_data_loss("ab ab ab"),
+    procedure!(restore_data_dir_keep_logs, "ab ab ab"),
+    procedure!(two_members_lose_history, "a a a").expect_refusal("- - -", 1, "a"),
     new_procedure("log_disk_lost_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::stop), "ab ab"),
     new_procedure("log_disk_lost_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::stop), "a a").expect_refusal("- -", 1, "a"),
     new_procedure("log_disk_lost_in_crash_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::kill), "ab ab").expect_refusal("- -", 1, "ab"),
     new_procedure("log_disk_lost_in_crash_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::kill), "a a").expect_refusal("- -", 1, "a"),
-    new_procedure("restore_history_files", restore_logs_and_snapshots, "a a a").expect_refusal("- - -", 1, "a"),
-    new_procedure("restore_data_dir_only", restore_data_dirs_and_delete_logs, "0 0 0").expect_refusal("- - -", 1, "0"),
+    procedure!(restore_history_files, "a a a").expect_refusal("- - -", 1, "a"),
+    procedure!(restore_data_dir_only, "0 0 0").expect_refusal("- - -", 1, "0"),
     new_procedure("reset_standalone", |c| reset_all_data(c, &STANDALONE_MEMBER), "0").expect_refusal("-", 1, "0"),
     new_procedure("reset_ensemble", |c| reset_all_data(c, &VOTER_IDS), "0 0 0").expect_refusal("- - -", 1, "0"),
     new_procedure("lose_logs_standalone", |c| simulate_txn_log_loss(c, &STANDALONE_MEMBER), "0").expect_refusal("-", 1, "0"),
     new_procedure("lose_logs_ensemble", |c| simulate_txn_log_loss(c, &VOTER_IDS), "0 0 0").expect_refusal("- - -", 1, "0"),
     new_procedure("chop_standalone", |c| chop_txn_logs(c, &STANDALONE_MEMBER), "a").expect_refusal("-", 1, "a"),
     new_procedure("chop_ensemble", |c| chop_txn_logs(c, &VOTER_IDS), "a a a").expect_refusal("- - -", 1, "a"),
-    new_procedure("rejoin_after_standalone_writes", rejoin_after_standalone_writes, "ac ac ac").expect_refusal("- ac ac", 1, "ab"),
-    new_procedure("standalone_after_missed_election", standalone_after_missed_election, "a a a").expect_refusal("- a a", 1, "ab"),
+    procedure!(rejoin_after_standalone_writes, "ac ac ac").expect_refusal("- ac ac", 1, "ab"),
+    procedure!(standalone_after_missed_election, "a a a").expect_refusal("- a a", 1, "ab"),
 ];
 
 /// Starts a standalone server or an ensemble, and writes the first batch of znodes (`a`).
@@ -172,7 +179,7 @@ fn wipe_corrupt_member(cluster: &mut RunbookCluster) -> StepResult {
     cluster.start(&[1])
 }
 
-fn wipe_without_autocreate(cluster: &mut RunbookCluster) -> StepResult {
+fn wipe_member_without_autocreate(cluster: &mut RunbookCluster) -> StepResult {
     for sid in VOTER_IDS {
         // The guide puts the file next to myid, but Apache looks for it in dataLogDir.
         let dirs = cluster.data_dirs(sid);
@@ -214,7 +221,7 @@ fn accumulate_snapshots(cluster: &mut RunbookCluster) -> StepResult {
     Ok(())
 }
 
-fn purge_old_files(cluster: &mut RunbookCluster) -> StepResult {
+fn purge(cluster: &mut RunbookCluster) -> StepResult {
     accumulate_snapshots(cluster)?;
     for sid in VOTER_IDS {
         let dirs = cluster.data_dirs(sid);
@@ -260,7 +267,7 @@ fn fix_checksum(cluster: &mut RunbookCluster) -> StepResult {
     cluster.start(&STANDALONE_MEMBER)
 }
 
-fn restore_through_admin_server(cluster: &mut RunbookCluster) -> StepResult {
+fn admin_server_restore(cluster: &mut RunbookCluster) -> StepResult {
     cache::require_command("curl")?;
     let ports = VOTER_IDS.map(|_| ReservedPort::reserve());
     cluster.set_config_value("admin.enableServer", "true");
@@ -428,7 +435,7 @@ fn restore_each_member_from_own_backup(
     cluster.start(members)
 }
 
-fn restore_all_members_from_one_backup(cluster: &mut RunbookCluster) -> StepResult {
+fn restore_one_backup(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     let backup = cluster.back_up_member(1, "backup");
     cluster.write('b');
@@ -439,7 +446,7 @@ fn restore_all_members_from_one_backup(cluster: &mut RunbookCluster) -> StepResu
     cluster.start(&VOTER_IDS)
 }
 
-fn delete_logs_after_restarts(cluster: &mut RunbookCluster) -> StepResult {
+fn late_logs(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.restart(&VOTER_IDS)?;
     cluster.restart(&VOTER_IDS)?;
@@ -472,7 +479,7 @@ fn copy_first_member_data_to_others(cluster: &mut RunbookCluster) -> StepResult 
     cluster.start(&VOTER_IDS)
 }
 
-fn copy_survivor_data_to_others(cluster: &mut RunbookCluster) -> StepResult {
+fn copy_survivor(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.kill(&[2, 3]);
     cluster.stop(&[1]);
@@ -494,19 +501,19 @@ fn run_standalone(
     Ok(())
 }
 
-fn copy_standalone_data_to_other_members(cluster: &mut RunbookCluster) -> StepResult {
+fn copy_standalone_survivor(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.stop(&VOTER_IDS);
     run_standalone(cluster, 1, |cluster| cluster.write('b'))?;
     copy_first_member_data_to_others(cluster)
 }
 
-fn expand_standalone_to_ensemble(cluster: &mut RunbookCluster) -> StepResult {
+fn grow_standalone(cluster: &mut RunbookCluster) -> StepResult {
     run_standalone(cluster, 1, |cluster| cluster.write('a'))?;
     start_in_order(cluster, &VOTER_IDS)
 }
 
-fn start_intact_member_first(cluster: &mut RunbookCluster) -> StepResult {
+fn good_member_first(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.restart(&VOTER_IDS)?;
     cluster.write('b');
@@ -600,12 +607,12 @@ fn restore_data_dirs(cluster: &mut RunbookCluster) -> StepResult {
     Ok(())
 }
 
-fn restore_data_dirs_and_keep_logs(cluster: &mut RunbookCluster) -> StepResult {
+fn restore_data_dir_keep_logs(cluster: &mut RunbookCluster) -> StepResult {
     restore_data_dirs(cluster)?;
     cluster.start(&VOTER_IDS)
 }
 
-fn restore_data_dirs_and_delete_logs(cluster: &mut RunbookCluster) -> StepResult {
+fn restore_data_dir_only(cluster: &mut RunbookCluster) -> StepResult {
     restore_data_dirs(cluster)?;
     for sid in VOTER_IDS {
         remove_dir(&cluster.data_dirs(sid).logs);
@@ -620,7 +627,7 @@ fn remove_logs_and_snapshots(cluster: &RunbookCluster, members: &[ServerId]) {
     }
 }
 
-fn remove_logs_and_snapshots_from_two_members(cluster: &mut RunbookCluster) -> StepResult {
+fn two_members_lose_history(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.kill(&VOTER_IDS);
     remove_logs_and_snapshots(cluster, &[2, 3]);
@@ -648,7 +655,7 @@ fn simulate_log_disk_loss(
     cluster.start(&[2])
 }
 
-fn restore_logs_and_snapshots(cluster: &mut RunbookCluster) -> StepResult {
+fn restore_history_files(cluster: &mut RunbookCluster) -> StepResult {
     start_with_data(cluster, &VOTER_IDS)?;
     let backup = cluster.back_up_member(1, "backup");
     cluster.write('b');

@@ -12,6 +12,7 @@ use compat_tests::cache;
 use compat_tests::ensemble::ServerId;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 
 use crate::runbooks::actions::{ActionSequence, OperatorAction};
 use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster, ServedZnodes, VOTER_IDS};
@@ -74,7 +75,7 @@ impl MissingDataReport {
     }
 }
 
-fn only_documented_difference_is_expected() {
+fn only_documented_difference_is_expected() -> Result<(), SkipReason> {
     let is_expected = |seed, served: &str, reason: &str, missing: &[&str]| {
         let report = MissingDataReport {
             served: served.into(),
@@ -92,6 +93,7 @@ fn only_documented_difference_is_expected() {
     assert!(!is_expected(181, "abc ab -", reason, &["/c"]));
     assert!(!is_expected(181, "ab ab -", "missing_log", &["/c"]));
     assert!(!is_expected(181, "ab ab -", reason, &["/c", "/e"]));
+    Ok(())
 }
 
 /// Returns a test for each of the `OX_SEQUENCES` seeds from `OX_SEED` on.
@@ -100,13 +102,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     let seeds = (first..).take(count_from_env("OX_SEQUENCES", 4));
     let test = |seed| TestCase::new(format!("random_sequences::{seed}"), move || check(seed));
     let mut tests: Vec<_> = seeds.map(test).collect();
-    tests.push(TestCase::new(
-        "only_documented_difference_is_expected",
-        || {
-            only_documented_difference_is_expected();
-            Ok(())
-        },
-    ));
+    tests.extend(test_cases![only_documented_difference_is_expected]);
     tests
 }
 

@@ -13,44 +13,40 @@ use std::time::Instant;
 use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId, wait_for};
 use compat_tests::load::WriterProgress;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
-use compat_tests::suite::{SkipReason, TestFn};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op};
 
 use crate::runbooks::cluster::{RunbookCluster, VOTER_IDS};
 use crate::runbooks::files::{DataDirs, remove_dir};
 use crate::runbooks::verdict::assert_served_data;
 
-pub(crate) const TESTS: &[(&str, TestFn)] = &[
-    ("upgrade::under_load_with_the_leader_first", || {
-        check_upgrade_under_load(0)
-    }),
-    ("upgrade::under_load_with_the_leader_last", || {
-        check_upgrade_under_load(2)
-    }),
-    ("upgrade::rolling_with_rollback_to_the_release", || {
-        check_upgrade_and_rollback(ServerVersion::Released)
-    }),
-    ("upgrade::rolling_with_rollback_to_apache", || {
-        check_upgrade_and_rollback(ServerVersion::Apache)
-    }),
-    ("upgrade::after_the_release_replaced_the_data", || {
-        check_reset_after_rollback(ServerVersion::Released)
-    }),
-    ("upgrade::after_apache_replaced_the_data", || {
-        check_reset_after_rollback(ServerVersion::Apache)
-    }),
-    (
-        "upgrade::the_release_does_not_vote_with_corrupt_metadata",
-        || {
+pub(crate) fn tests() -> Vec<TestCase> {
+    test_cases![
+        "upgrade::under_load_with_the_leader_first" => check_upgrade_under_load(0),
+        "upgrade::under_load_with_the_leader_last" => check_upgrade_under_load(2),
+        "upgrade::rolling_with_rollback_to_the_release" => {
+            check_upgrade_and_rollback(ServerVersion::Released)
+        },
+        "upgrade::rolling_with_rollback_to_apache" => {
+            check_upgrade_and_rollback(ServerVersion::Apache)
+        },
+        "upgrade::after_the_release_replaced_the_data" => {
+            check_reset_after_rollback(ServerVersion::Released)
+        },
+        "upgrade::after_apache_replaced_the_data" => {
+            check_reset_after_rollback(ServerVersion::Apache)
+        },
+        "upgrade::the_release_does_not_vote_with_corrupt_metadata" => {
             check_fenced_member_rollback(|dirs| {
                 fs::write(dirs.data.join(METADATA_FILE), "corrupt").expect("write the file")
             })
         },
-    ),
-    ("upgrade::the_release_does_not_vote_after_lost_logs", || {
-        check_fenced_member_rollback(|dirs| remove_dir(&dirs.logs))
-    }),
-];
+        "upgrade::the_release_does_not_vote_after_lost_logs" => {
+            check_fenced_member_rollback(|dirs| remove_dir(&dirs.logs))
+        },
+    ]
+}
 
 /// The number of writes that one session of the background load sends.
 const WRITES_PER_SESSION: usize = 100;

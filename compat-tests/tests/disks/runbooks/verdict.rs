@@ -9,6 +9,7 @@ use compat_tests::cache;
 use compat_tests::ensemble::{ENSEMBLE_TIMEOUT, ServerId};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 
 use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster};
 use crate::runbooks::procedures::PROCEDURES;
@@ -61,13 +62,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     if std::env::var("OX_RUNBOOKS").as_deref() == Ok("full") {
         kinds.push(("apache", ServerKind::reference()));
     }
-    let mut tests = vec![
-        TestCase::new("all_results_are_documented", procedures_are_documented),
-        TestCase::new("needless_refusal_is_rejected", || {
-            needless_refusal_is_rejected();
-            Ok(())
-        }),
-    ];
+    let mut tests = test_cases![all_results_are_documented, needless_refusal_is_rejected];
     for (prefix, kind) in kinds {
         for procedure in PROCEDURES {
             let name = format!("{prefix}::{}", procedure.name);
@@ -117,13 +112,14 @@ fn is_refusal_allowed(name: &str, on_apache: &str, acknowledged: &str) -> bool {
     apache_loses_data != UNVERIFIABLE_PROCEDURES.contains(&name)
 }
 
-fn needless_refusal_is_rejected() {
+fn needless_refusal_is_rejected() -> Result<(), SkipReason> {
     assert!(!is_refusal_allowed(
         "log_disk_lost_peer_current",
         "ab ab",
         "ab"
     ));
     assert!(is_refusal_allowed("log_disk_lost_peer_stale", "a a", "ab"));
+    Ok(())
 }
 
 /// Waits until exactly the expected members are serving and the others have refused to serve, then
@@ -186,7 +182,7 @@ fn check_accepts_writes(cluster: &mut RunbookCluster) -> Result<(), SkipReason> 
 
 /// Checks that `docs/operating/runbooks.md` has a row for each procedure, with the results that its
 /// tests assert.
-fn procedures_are_documented() -> Result<(), SkipReason> {
+fn all_results_are_documented() -> Result<(), SkipReason> {
     let page = fs::read_to_string(cache::repository_root().join("docs/operating/runbooks.md"));
     let page = page.expect("read docs/operating/runbooks.md");
     for procedure in PROCEDURES {

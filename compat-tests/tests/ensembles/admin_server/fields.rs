@@ -79,7 +79,7 @@ pub(crate) fn write_configs(
     (home, ensemble, ports)
 }
 
-pub(crate) fn member_fields_match_apache() -> Result<(), SkipReason> {
+pub(crate) fn member_responses_match_apache() -> Result<(), SkipReason> {
     let (_home, mut ensemble, ports) =
         write_configs(EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]));
     let sids = ensemble.server_ids();
@@ -180,7 +180,7 @@ fn compare_with_recorded_responses(state: &str, port: u16) -> usize {
     compared_values
 }
 
-pub(crate) fn standalone_fields_match_apache() -> Result<(), SkipReason> {
+pub(crate) fn standalone_responses_match_apache() -> Result<(), SkipReason> {
     let (_home, server, port) = crate::admin_server::start_standalone()?;
     let mut client = Client::connect(server.address());
     client.create("/a", b"", EPHEMERAL_FLAG);
@@ -194,7 +194,7 @@ pub(crate) fn standalone_fields_match_apache() -> Result<(), SkipReason> {
 }
 
 /// Checks the AdminServer responses of a member that has no quorum and runs in read-only mode.
-pub(crate) fn check_read_only_member_responses() -> Result<(), SkipReason> {
+pub(crate) fn read_only_responses_match_apache() -> Result<(), SkipReason> {
     let plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_property("readonlymode.enabled", "true");
     let (_home, mut ensemble, ports) = write_configs(plan);

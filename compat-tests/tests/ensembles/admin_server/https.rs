@@ -47,7 +47,7 @@ fn start(
 
 /// Checks that Oxkeeper and Apache ZooKeeper respond identically to HTTPS requests on the ports
 /// that both of them serve.
-pub(crate) fn https_responses_match_apache() -> Result<(), SkipReason> {
+pub(crate) fn https_and_port_unification_match_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = create_test_authority(home.path())?;
     let path = |name| {
@@ -123,7 +123,7 @@ pub(crate) fn https_responses_match_apache() -> Result<(), SkipReason> {
 
 /// Checks that the TLS handshake uses `ssl.quorum.trustStore`, and that X.509 authentication also
 /// requires `ssl.trustStore`.
-pub(crate) fn x509_auth_requires_client_trust_store() -> Result<(), SkipReason> {
+pub(crate) fn x509_identity_needs_the_client_trust_store() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = create_test_authority(home.path())?;
     let other = CertificateAuthority::new(&home.path().join("other"))?;
@@ -159,7 +159,7 @@ pub(crate) fn x509_auth_requires_client_trust_store() -> Result<(), SkipReason> 
     Ok(())
 }
 
-pub(crate) fn check_certificate_renewal() -> Result<(), SkipReason> {
+pub(crate) fn certificates_are_renewed() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = create_test_authority(home.path())?;
     let forced = [("admin.forceHttps", "true")];

@@ -13,7 +13,8 @@ use std::net::TcpStream;
 use compat_tests::ensemble::wait_for;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_acl_body};
 use serde_json::Value;
 
@@ -23,70 +24,25 @@ use compat_tests::http::{get, loopback_address, read, send, send_raw_request};
 const MAX_CONNECTIONS: usize = 256;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "member_responses_match_apache",
-            fields::member_fields_match_apache,
-        ),
-        (
-            "standalone_responses_match_apache",
-            fields::standalone_fields_match_apache,
-        ),
-        (
-            "read_only_responses_match_apache",
-            fields::check_read_only_member_responses,
-        ),
-        (
-            "observer_counts_match_apache",
-            fields::observer_counts_match_apache,
-        ),
-        (
-            "https_and_port_unification_match_apache",
-            https::https_responses_match_apache,
-        ),
-        (
-            "x509_identity_needs_the_client_trust_store",
-            https::x509_auth_requires_client_trust_store,
-        ),
-        ("certificates_are_renewed", https::check_certificate_renewal),
-        (
-            "snapshots_are_interchangeable_with_apache",
-            snapshots::snapshots_are_interchangeable,
-        ),
-        (
-            "snapshot_rejections_match_apache",
-            snapshots::invalid_requests_are_rejected,
-        ),
-        (
-            "restore_is_durable_and_visible_to_clients",
-            snapshots::restore_is_durable_and_visible_to_clients,
-        ),
-        (
-            "leader_restores_the_entire_ensemble",
-            snapshots::restore_applies_to_all_members,
-        ),
-        (
-            "all_command_aliases_are_supported",
-            all_command_aliases_are_supported,
-        ),
-        (
-            "shedding_connections_requires_all_permissions",
-            check_connection_shedding,
-        ),
-        (
-            "invalid_requests_get_the_right_status",
-            check_http_status_codes,
-        ),
-        (
-            "idle_connections_do_not_block_requests",
-            idle_connections_do_not_block_requests,
-        ),
-        (
-            "port_conflict_is_reported",
-            startup_fails_if_admin_port_is_in_use,
-        ),
-        ("dashboard_metrics_are_exported", check_prometheus_metrics),
-    ])
+    test_cases![
+        fields::member_responses_match_apache,
+        fields::standalone_responses_match_apache,
+        fields::read_only_responses_match_apache,
+        fields::observer_counts_match_apache,
+        https::https_and_port_unification_match_apache,
+        https::x509_identity_needs_the_client_trust_store,
+        https::certificates_are_renewed,
+        snapshots::snapshots_are_interchangeable_with_apache,
+        snapshots::snapshot_rejections_match_apache,
+        snapshots::restore_is_durable_and_visible_to_clients,
+        snapshots::leader_restores_the_entire_ensemble,
+        all_command_aliases_are_supported,
+        shedding_connections_requires_all_permissions,
+        invalid_requests_get_the_right_status,
+        idle_connections_do_not_block_requests,
+        port_conflict_is_reported,
+        dashboard_metrics_are_exported,
+    ]
 }
 
 fn start_standalone() -> Result<
@@ -136,7 +92,7 @@ fn all_command_aliases_are_supported() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_connection_shedding() -> Result<(), SkipReason> {
+fn shedding_connections_requires_all_permissions() -> Result<(), SkipReason> {
     let (_home, server, port) = start_standalone()?;
     let post = |header: &str, body: &str| {
         let length = body.len();
@@ -189,7 +145,7 @@ fn check_connection_shedding() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn check_http_status_codes() -> Result<(), SkipReason> {
+fn invalid_requests_get_the_right_status() -> Result<(), SkipReason> {
     let (_home, server, port) = start_standalone()?;
     let port = port.number();
     let page = send(port, "GET", "/");
@@ -258,7 +214,7 @@ fn idle_connections_do_not_block_requests() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn startup_fails_if_admin_port_is_in_use() -> Result<(), SkipReason> {
+fn port_conflict_is_reported() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let there = std::net::TcpListener::bind(loopback_address(0)).expect("bind the socket");
     let port = there
@@ -283,7 +239,7 @@ const DASHBOARD_METRICS: &str = "znode_count num_alive_connections approximate_d
     avg_latency uptime jvm_memory_bytes_used{area=\"heap\"} jvm_memory_bytes_max{area=\"heap\"} \
     jvm_threads_deadlocked jvm_gc_collection_seconds_sum{gc=\"none\"}";
 
-fn check_prometheus_metrics() -> Result<(), SkipReason> {
+fn dashboard_metrics_are_exported() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let class = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";

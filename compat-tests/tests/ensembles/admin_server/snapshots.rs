@@ -66,7 +66,7 @@ fn header_value<'a>(response: &'a HttpResponse, name: &str) -> &'a str {
 
 /// Checks that Oxkeeper and Apache ZooKeeper can restore each other's snapshots, and that Oxkeeper
 /// accepts every compression format.
-pub(crate) fn snapshots_are_interchangeable() -> Result<(), SkipReason> {
+pub(crate) fn snapshots_are_interchangeable_with_apache() -> Result<(), SkipReason> {
     require_command("curl")?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (ours, java) = (ServerKind::Oxkeeper, ServerKind::reference());
@@ -121,7 +121,7 @@ pub(crate) fn snapshots_are_interchangeable() -> Result<(), SkipReason> {
 
 /// Checks that Oxkeeper and Apache ZooKeeper reject the same invalid requests, and that Oxkeeper's
 /// response includes the reason.
-pub(crate) fn invalid_requests_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn snapshot_rejections_match_apache() -> Result<(), SkipReason> {
     require_command("curl")?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     for kind in [ServerKind::Oxkeeper, ServerKind::reference()] {
@@ -276,7 +276,7 @@ pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReas
 
 /// Checks that a follower redirects a restore request to the leader, which applies it to all
 /// members.
-pub(crate) fn restore_applies_to_all_members() -> Result<(), SkipReason> {
+pub(crate) fn leader_restores_the_entire_ensemble() -> Result<(), SkipReason> {
     require_command("curl")?;
     let kinds = [
         ServerKind::Oxkeeper,

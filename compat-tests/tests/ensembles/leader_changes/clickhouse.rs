@@ -81,7 +81,8 @@ fn batch(opcode: i32, operations: &[Operation]) -> Operation {
     (opcode, terminate(body))
 }
 
-pub(crate) fn operations_and_apache_replay() -> Result<(), SkipReason> {
+pub(crate) fn clickhouse_operations_leave_a_directory_that_apache_opens() -> Result<(), SkipReason>
+{
     let mut cluster = Cluster::start(&ENABLED)?;
     let (leader, [follower, _]) = cluster.roles();
     let mut first_zxid = i64::MAX;
@@ -242,7 +243,7 @@ fn send_rounds(session: &mut Session, rounds: std::ops::Range<i32>) {
 
 /// Kills the leader while a follower has extended writes in every state: committed without its
 /// knowledge, lost on the way to the leader, and sent after the kill.
-pub(crate) fn writes_across_kill() -> Result<(), SkipReason> {
+pub(crate) fn clickhouse_writes_complete_once_across_kill() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&ENABLED)?;
     let (leader, [lagging, current]) = cluster.roles();
     let mut observer = Session::open(&cluster, current);

@@ -22,11 +22,11 @@ const DELAY_MICROSECONDS: u64 = 1_000_000_000;
 const SNAPSHOT_REQUEST: &str = "GET /commands/snapshot?streaming=false HTTP/1.1\r\n\
     Host: 127.0.0.1\r\nAuthorization: ip\r\nConnection: close\r\n\r\n";
 
-pub(crate) fn leader() -> Result<(), SkipReason> {
+pub(crate) fn hung_leader_disk_delays_only_snapshots() -> Result<(), SkipReason> {
     check_hung_disk(|cluster| cluster.roles().0)
 }
 
-pub(crate) fn follower() -> Result<(), SkipReason> {
+pub(crate) fn hung_follower_disk_delays_only_snapshots() -> Result<(), SkipReason> {
     check_hung_disk(|cluster| cluster.roles().1[0])
 }
 

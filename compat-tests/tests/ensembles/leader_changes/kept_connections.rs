@@ -20,7 +20,7 @@ const DELETED: i32 = 2;
 const DATA_CHANGED: i32 = 3;
 const CHILDREN_CHANGED: i32 = 4;
 
-pub(crate) fn connection_state_survives_kill() -> Result<(), SkipReason> {
+pub(crate) fn watches_credentials_and_ephemerals_survive_kill() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&[])?;
     let (leader, followers) = cluster.roles();
     let mut sessions = followers.map(|sid| Session::open(&cluster, sid));
@@ -93,7 +93,7 @@ fn add_watches(session: &mut Session) {
 }
 
 /// Sessions that only ping must outlive an idle session with a longer timeout.
-pub(crate) fn pings_renew_session() -> Result<(), SkipReason> {
+pub(crate) fn pings_renew_session_under_next_leader() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&SHORT_TICK)?;
     let (leader, followers) = cluster.roles();
     let mut observer = Session::open(&cluster, followers[0]);
@@ -116,7 +116,7 @@ pub(crate) fn pings_renew_session() -> Result<(), SkipReason> {
 
 /// Kills the leader while one follower has requests in every state: committed without its
 /// knowledge, lost on the way to the leader, and sent after the kill.
-pub(crate) fn writes_across_kill() -> Result<(), SkipReason> {
+pub(crate) fn pipelined_writes_complete_once_across_kill() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&[])?;
     let (leader, [lagging, current]) = cluster.roles();
     let mut writer = PipelinedWriter::open(&cluster, lagging);
@@ -142,7 +142,7 @@ fn wait_until_committed(observer: &mut Session, path: &str, version: i32) {
     })
 }
 
-pub(crate) fn writes_across_sigterm() -> Result<(), SkipReason> {
+pub(crate) fn pipelined_writes_complete_once_across_sigterm() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&[])?;
     let (leader, [first, second]) = cluster.roles();
     let mut writers = [
@@ -166,7 +166,7 @@ pub(crate) fn writes_across_sigterm() -> Result<(), SkipReason> {
 }
 
 /// Delays the commits of a follower's requests until its shutdown has begun.
-pub(crate) fn shutdown_answers_requests() -> Result<(), SkipReason> {
+pub(crate) fn stopping_member_answers_requests_in_flight() -> Result<(), SkipReason> {
     const WRITES: i32 = 20;
     let mut cluster = Cluster::start(&[])?;
     let (leader, [follower, _]) = cluster.roles();
@@ -195,7 +195,7 @@ pub(crate) fn shutdown_answers_requests() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn disabled_by_configuration() -> Result<(), SkipReason> {
+pub(crate) fn connections_close_if_keeping_is_disabled() -> Result<(), SkipReason> {
     let mut cluster = Cluster::start(&[("keepConnectionsOnLeaderChange", "false")])?;
     let (leader, followers) = cluster.roles();
     let mut sessions = followers.map(|sid| Session::open(&cluster, sid));

@@ -7,7 +7,7 @@ use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::Client;
 
-pub(super) fn only_a_failure_warns() -> Result<(), SkipReason> {
+pub(super) fn transfer_is_not_logged_as_a_lost_connection() -> Result<(), SkipReason> {
     const WARNING: &str = "observer master: connection lost";
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])

@@ -27,7 +27,7 @@ const FIRST_LEADER: ServerId = 3;
 const NO_SESSION: i64 = 0;
 const SESSION_MOVED: i32 = -118;
 
-pub(crate) fn run() -> Result<(), SkipReason> {
+pub(crate) fn mixed_ensemble_with_apache() -> Result<(), SkipReason> {
     let ours = ServerKind::Oxkeeper;
     let cluster = &mut Cluster::configure([ServerKind::reference(), ours, ours], &[]);
     sync_through_apache_follower(cluster)?;

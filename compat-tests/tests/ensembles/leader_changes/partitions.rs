@@ -27,7 +27,7 @@ fn start_without_relayed_reports() -> Result<Cluster, SkipReason> {
 }
 
 /// A lock holder's session is much shorter than `syncLimit`, and its follower still answers pings.
-pub(crate) fn disconnect_precedes_expiry() -> Result<(), SkipReason> {
+pub(crate) fn partitioned_member_disconnects_before_expiry() -> Result<(), SkipReason> {
     let cluster = start_without_relayed_reports()?;
     let (leader, follower) = (cluster.roles().0, 1);
     let mut rival = Session::open(&cluster, leader);
@@ -53,7 +53,8 @@ pub(crate) fn disconnect_precedes_expiry() -> Result<(), SkipReason> {
 }
 
 /// A response would restart the client's timer, which is its only warning if the member freezes.
-pub(crate) fn responses_stop_before_the_close() -> Result<(), SkipReason> {
+pub(crate) fn partitioned_member_stops_responding_before_it_disconnects() -> Result<(), SkipReason>
+{
     const TIMEOUT_MS: u16 = 9000;
     let cluster = start_without_relayed_reports()?;
     let (leader, follower) = (cluster.roles().0, 1);
@@ -75,7 +76,7 @@ pub(crate) fn responses_stop_before_the_close() -> Result<(), SkipReason> {
 }
 
 /// The followers elect another leader while the old one is unaware of the partition.
-pub(crate) fn sync_on_deposed_leader() -> Result<(), SkipReason> {
+pub(crate) fn sync_on_deposed_leader_returns_no_stale_data() -> Result<(), SkipReason> {
     let cluster = Cluster::start(&[("tickTime", "500"), ("syncLimit", "16")])?;
     let (deposed, followers) = cluster.roles();
     let mut reader = Session::open(&cluster, deposed);
@@ -103,7 +104,7 @@ pub(crate) fn sync_on_deposed_leader() -> Result<(), SkipReason> {
 }
 
 /// Member 3 wins every election in which it takes part, but its quorum port is unreachable.
-pub(crate) fn unreachable_leader() -> Result<(), SkipReason> {
+pub(crate) fn unreachable_leader_is_passed_over() -> Result<(), SkipReason> {
     let mut cluster = Cluster::configure([ServerKind::Oxkeeper; 3], &[("tickTime", "500")]);
     let relays = [1, 2].map(|sid| cluster.relay(sid, 3));
     for relay in &relays {

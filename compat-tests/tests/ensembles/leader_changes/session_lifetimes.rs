@@ -19,7 +19,7 @@ fn watch_recursively(session: &mut Session, path: &str) {
 }
 
 /// One lock holder pings but reads no events, and another reads its events but does not ping.
-pub(crate) fn watchers() -> Result<(), SkipReason> {
+pub(crate) fn pings_count_behind_events_and_a_silent_watcher_is_warned() -> Result<(), SkipReason> {
     let cluster = Cluster::start(&SHORT_TICK)?;
     let (leader, [follower, _]) = cluster.roles();
     let mut rival = Session::open(&cluster, leader);
@@ -61,7 +61,7 @@ pub(crate) fn watchers() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn flapping_follower() -> Result<(), SkipReason> {
+pub(crate) fn silent_session_expires_on_a_flapping_follower() -> Result<(), SkipReason> {
     let cluster = Cluster::start(&SHORT_TICK)?;
     let (leader, [follower, _]) = cluster.roles();
     let mut rival = Session::open(&cluster, leader);
@@ -81,7 +81,8 @@ pub(crate) fn flapping_follower() -> Result<(), SkipReason> {
 }
 
 /// One follower is dead and the other cannot sync, so no move can commit.
-pub(crate) fn move_with_hung_disk() -> Result<(), SkipReason> {
+pub(crate) fn moving_session_gets_only_pings_answered_while_a_disk_hangs() -> Result<(), SkipReason>
+{
     require_strace()?;
     let mut cluster = Cluster::start(&[])?;
     let (leader, [dead, hung]) = cluster.roles();

@@ -15,7 +15,7 @@ use crate::reconfig::{
 
 /// After a reconfiguration changes a server's client address, the server listens on the new port.
 /// Existing connections to the old port stay open.
-pub(crate) fn server_moves_to_new_client_port() -> Result<(), SkipReason> {
+pub(crate) fn clients_stay_connected_when_the_client_port_changes() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = ensemble_builder_with_one_initial_voter(&[ServerKind::under_test(); 1])
         .write_configs(home.path());
@@ -40,7 +40,7 @@ pub(crate) fn server_moves_to_new_client_port() -> Result<(), SkipReason> {
 
 /// When a member is reconfigured as TLS-only, its plaintext port and plaintext connections are
 /// closed, and its TLS port moves to the new address.
-pub(crate) fn server_switches_to_tls_only() -> Result<(), SkipReason> {
+pub(crate) fn clients_can_be_moved_to_a_port_with_tls() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("authority"))?;
     authority.issue("server", "CN=server", CertificateValidity::Now);

@@ -16,7 +16,8 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, MemberRole, ServerId, wa
 use compat_tests::history::RecordedWorkload;
 use compat_tests::programs;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, op};
 
 const WRITER_COUNT: usize = 4;
@@ -30,69 +31,33 @@ const TIMEOUT_MS: i32 = 40_000;
 const CONFIG_ZNODE_PATH: &str = "/zookeeper/config";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("grow_and_shrink_under_load", || {
+    test_cases![
+        "grow_and_shrink_under_load" => {
             let ours = ServerKind::under_test();
             check_ensemble_grows_and_shrinks(&[ours; 5])
-        }),
-        ("grow_and_shrink_with_apache_under_load", || {
+        },
+        "grow_and_shrink_with_apache_under_load" => {
             let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
             check_ensemble_grows_and_shrinks(&[ours, java, ours, java, ours])
-        }),
-        ("oxkeeper_joins_apache_under_load", || {
+        },
+        "oxkeeper_joins_apache_under_load" => {
             let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
             check_ensemble_grows_and_shrinks(&[java, ours, java, ours, java])
-        }),
-        (
-            "role_change_writes_the_same_files_as_apache",
-            member_changes_role,
-        ),
-        (
-            "reconfig_errors_match_apache",
-            rejected_requests::rejections_match_apache,
-        ),
-        (
-            "reconfig_authorization_matches_apache",
-            rejected_requests::reconfig_requires_authorization,
-        ),
-        (
-            "removed_servers_serve_and_do_not_vote",
-            removed_server_does_not_vote,
-        ),
-        (
-            "copy_forms_its_own_ensemble",
-            copies::copy_forms_its_own_ensemble,
-        ),
-        (
-            "copy_ignores_reconfigurations_in_a_diff",
-            copies::copy_ignores_reconfigurations_in_a_diff,
-        ),
-        (
-            "copy_with_a_shared_address_needs_confirmation",
-            copies::copy_with_a_shared_address_needs_confirmation,
-        ),
-        (
-            "copy_does_not_lead_tools_to_the_original",
-            copies::copy_does_not_lead_tools_to_the_original,
-        ),
-        (
-            "own_pending_file_may_move_every_member",
-            copies::own_pending_file_may_move_every_member,
-        ),
-        ("zkcli_can_reconfigure", reconfig_works_with_zkcli),
-        (
-            "clients_stay_connected_when_the_client_port_changes",
-            client_ports::server_moves_to_new_client_port,
-        ),
-        (
-            "clients_can_be_moved_to_a_port_with_tls",
-            client_ports::server_switches_to_tls_only,
-        ),
-        (
-            "a_reconfiguration_fires_watches_and_keeps_existing_data",
-            reconfig_fires_watches,
-        ),
-    ])
+        },
+        role_change_writes_the_same_files_as_apache,
+        rejected_requests::reconfig_errors_match_apache,
+        rejected_requests::reconfig_authorization_matches_apache,
+        removed_servers_serve_and_do_not_vote,
+        copies::copy_forms_its_own_ensemble,
+        copies::copy_ignores_reconfigurations_in_a_diff,
+        copies::copy_with_a_shared_address_needs_confirmation,
+        copies::copy_does_not_lead_tools_to_the_original,
+        copies::own_pending_file_may_move_every_member,
+        zkcli_can_reconfigure,
+        client_ports::clients_stay_connected_when_the_client_port_changes,
+        client_ports::clients_can_be_moved_to_a_port_with_tls,
+        a_reconfiguration_fires_watches_and_keeps_existing_data,
+    ]
 }
 
 /// Returns an ensemble configuration in which only the first voter is an initial member. The other
@@ -247,7 +212,7 @@ fn read_config_znode(ensemble: &Ensemble, sid: ServerId) -> Option<String> {
 
 /// Checks that a participant can become an observer and then a participant again, and that its
 /// configuration files then match those of an Apache ZooKeeper server in the same role.
-fn member_changes_role() -> Result<(), SkipReason> {
+fn role_change_writes_the_same_files_as_apache() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = ensemble_builder_with_one_initial_voter(&[ours, java, ours, java])
@@ -333,7 +298,7 @@ fn assert_same_config_files(ensemble: &Ensemble, first: ServerId, second: Server
 /// Checks that a server that is removed from the ensemble keeps serving clients but does not vote.
 /// As in Apache ZooKeeper, the server then refuses to restart. If its original configuration file
 /// is restored, it restarts as a non-voting follower.
-fn removed_server_does_not_vote() -> Result<(), SkipReason> {
+fn removed_servers_serve_and_do_not_vote() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     for kind in [ours, java] {
         let home = tempfile::tempdir().expect("create a temporary directory");
@@ -387,7 +352,7 @@ fn removed_server_does_not_vote() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn reconfig_works_with_zkcli() -> Result<(), SkipReason> {
+fn zkcli_can_reconfigure() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
     let mut ensemble =
@@ -438,7 +403,7 @@ fn reconfig_works_with_zkcli() -> Result<(), SkipReason> {
 
 /// A reconfiguration triggers the watches on `/zookeeper/config`, and the data survives a
 /// subsequent restart.
-fn reconfig_fires_watches() -> Result<(), SkipReason> {
+fn a_reconfiguration_fires_watches_and_keeps_existing_data() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
     let mut ensemble =

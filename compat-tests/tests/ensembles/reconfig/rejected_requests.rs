@@ -11,7 +11,7 @@ use super::{CONFIG_ZNODE_PATH, reconfig_body};
 
 /// Checks that Oxkeeper and Apache ZooKeeper reject invalid reconfig requests in the same way, with
 /// reconfiguration enabled and disabled.
-pub(crate) fn rejections_match_apache() -> Result<(), SkipReason> {
+pub(crate) fn reconfig_errors_match_apache() -> Result<(), SkipReason> {
     let spare = MemberPorts::reserve();
     let ours = collect_rejections(ServerKind::under_test(), &spare)?;
     let java = collect_rejections(ServerKind::reference(), &spare)?;
@@ -180,7 +180,7 @@ fn collect_standalone_rejections(kind: ServerKind) -> Result<Vec<(String, i32)>,
 
 /// Without `skipACL`, only the superuser and the users that it has granted permission may
 /// reconfigure the ensemble.
-pub(crate) fn reconfig_requires_authorization() -> Result<(), SkipReason> {
+pub(crate) fn reconfig_authorization_matches_apache() -> Result<(), SkipReason> {
     let ours = collect_authorization_results(ServerKind::under_test())?;
     let java = collect_authorization_results(ServerKind::reference())?;
     assert_eq!(ours, java);

@@ -22,7 +22,7 @@ use script::{DirectoryState, DiskOperation, DiskScript, SECTORS_PER_PAGE, Script
 
 /// Runs random sequences of disk operations on a real ext4 file system, simulates a power loss at a
 /// random step, and checks the result against the durability model.
-pub(crate) fn ext4_matches_model() -> Result<(), SkipReason> {
+pub(crate) fn ext4_power_loss_matches_the_model() -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_CALIBRATIONS", 10);
     let home = tempfile::tempdir().expect("create a temporary directory");
     let memory = Tmpfs::mount(&home.path().join("memory"), "size=200m")?;
@@ -71,7 +71,7 @@ pub(crate) fn ext4_matches_model() -> Result<(), SkipReason> {
 
 /// Runs sequences of disk operations on the simulated disk, and checks the results against the same
 /// durability model as for ext4.
-pub(crate) fn simulated_disk_matches_model() -> Result<(), SkipReason> {
+pub(crate) fn simulated_power_loss_matches_the_model() -> Result<(), SkipReason> {
     let rounds = 10 * count_from_env("OX_CALIBRATIONS", 100);
     let dir = Path::new("/scripts");
     let mut random: StdRng = seeded_rng();
@@ -129,7 +129,7 @@ impl OutcomeCounts {
 
 /// Checks that the durability model accepts valid disk states and rejects states in which synced
 /// data is lost.
-pub(crate) fn model_rejects_lost_synced_data() -> Result<(), SkipReason> {
+pub(crate) fn disk_model_rejects_invalid_states() -> Result<(), SkipReason> {
     synced_length_is_kept();
     let mut random: StdRng = seeded_rng();
     let mut refused = 0;

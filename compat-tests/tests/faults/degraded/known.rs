@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use compat_tests::suite::{SkipReason, TestFn, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 
 const LIST: &str = include_str!("worse-than-apache.txt");
 
@@ -66,22 +67,24 @@ fn join(measures: &Differences) -> String {
     Vec::from_iter(measures.iter().map(String::as_str)).join(" ")
 }
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    ("list_of_differences_only_shrinks", || {
-        assert_eq!(entries().count(), LISTED_COUNT);
-        Ok(())
-    }),
-    ("repeated_unlisted_difference_fails", || {
-        let parse = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-        for (runs, expected) in [
-            (&["listed"][..], ""),
-            (&["listed new", "listed other"], ""),
-            (&["listed new", "listed new other"], "new"),
-        ] {
-            let mut runs = runs.iter();
-            let compare = |_| Ok(parse(runs.next().expect("no further run is needed")));
-            assert_eq!(find_unlisted(&parse("listed"), compare)?, parse(expected));
-        }
-        Ok(())
-    }),
-];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        "list_of_differences_only_shrinks" => {
+            assert_eq!(entries().count(), LISTED_COUNT);
+            Ok(())
+        },
+        "repeated_unlisted_difference_fails" => {
+            let parse = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+            for (runs, expected) in [
+                (&["listed"][..], ""),
+                (&["listed new", "listed other"], ""),
+                (&["listed new", "listed new other"], "new"),
+            ] {
+                let mut runs = runs.iter();
+                let compare = |_| Ok(parse(runs.next().expect("no further run is needed")));
+                assert_eq!(find_unlisted(&parse("listed"), compare)?, parse(expected));
+            }
+            Ok(())
+        },
+    ]
+}

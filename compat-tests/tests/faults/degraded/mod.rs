@@ -14,6 +14,7 @@ mod schedule;
 use compat_tests::faults::namespaces;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 
 use outcome::Outcome;
 use run::Lab;
@@ -34,11 +35,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         }),
     );
     let mut tests = suite::with_setup(namespaces::reexec_in_namespaces, comparisons);
-    tests.extend(suite::test_cases(&[(
-        "comparison_fires_beyond_the_noise_margin",
+    tests.extend(test_cases![
         outcome::comparison_fires_beyond_the_noise_margin,
-    )]));
-    tests.extend(suite::test_cases(known::TESTS));
+    ]);
+    tests.extend(known::tests());
     tests.extend(real::checker_tests());
     tests
 }

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use compat_tests::bulk::{self, allow_connections, parse_mntr};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::op;
 
 use clients::{EPHEMERALS_PER_CLIENT, WATCHES_PER_CLIENT, connect_fleet};
@@ -32,10 +33,10 @@ enum Loss {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("clients_of_the_leader_are_killed", || lose(Loss::Clients)),
-        ("their_follower_is_killed", || lose(Loss::Follower)),
-    ])
+    test_cases![
+        "clients_of_the_leader_are_killed" => lose(Loss::Clients),
+        "their_follower_is_killed" => lose(Loss::Follower),
+    ]
 }
 
 fn lose(loss: Loss) -> Result<(), SkipReason> {

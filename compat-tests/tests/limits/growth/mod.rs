@@ -27,25 +27,32 @@ const MAX_CONNECTIONS: usize = 5000;
 
 type Scenario = fn(&mut Run<'_>) -> io::Result<()>;
 
+/// Declares a scenario that is named after its function.
+macro_rules! scenario {
+    ($module:ident::$name:ident, $size:literal) => {
+        (stringify!($name), $size, $module::$name)
+    };
+}
+
 /// The scenarios in which sessions expire, with their usual sizes. At ten times that size, a
 /// quadratic term must outweigh the linear cost of the requests.
 const SESSION_SCENARIOS: [(&str, usize, Scenario); 4] = [
-    ("sessions", 200, sessions::without_znodes),
-    ("sessions_with_ephemerals", 100, sessions::with_ephemerals),
-    ("large_sessions", 12, sessions::with_many_ephemerals),
-    ("sessions_under_quotas", 250, sessions::under_quotas),
+    scenario!(sessions::sessions, 200),
+    scenario!(sessions::sessions_with_ephemerals, 100),
+    scenario!(sessions::large_sessions, 12),
+    scenario!(sessions::sessions_under_quotas, 250),
 ];
 
 /// The other scenarios. They run without ticks, whose cost depends on the elapsed time.
 const OTHER_SCENARIOS: [(&str, usize, Scenario); 8] = [
-    ("shared_watches", 200, watches::shared),
-    ("distinct_watches", 50, watches::distinct),
-    ("watches_of_one_client", 400, watches::of_one_client),
-    ("ephemerals", 400, znodes::ephemerals),
-    ("one_large_session", 5000, znodes::large_session),
-    ("acls", 300, znodes::acls),
-    ("quotas", 100, znodes::quotas),
-    ("multis", 400, znodes::multis),
+    scenario!(watches::shared_watches, 200),
+    scenario!(watches::distinct_watches, 50),
+    scenario!(watches::watches_of_one_client, 400),
+    scenario!(znodes::ephemerals, 400),
+    scenario!(znodes::one_large_session, 5000),
+    scenario!(znodes::acls, 300),
+    scenario!(znodes::quotas, 100),
+    scenario!(znodes::multis, 400),
 ];
 
 pub(crate) fn tests() -> Vec<TestCase> {

@@ -7,7 +7,7 @@ use compat_tests::bulk::{self, BulkClient, EPHEMERAL, Request};
 use super::run::Run;
 use super::znodes::{QUOTA_ROOT, define_quota};
 
-pub(super) fn without_znodes(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn sessions(run: &mut Run<'_>) -> io::Result<()> {
     let mut clients = run.measure("connecting", |run| run.connect(run.size))?;
     run.measure("leaving", |run| run.disconnect(&mut clients))?;
     run.measure("reconnecting", |run| run.reconnect(&mut clients))?;
@@ -19,7 +19,7 @@ pub(super) fn without_znodes(run: &mut Run<'_>) -> io::Result<()> {
 }
 
 /// Every session registers under the same few parents, as in service discovery.
-pub(super) fn with_ephemerals(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn sessions_with_ephemerals(run: &mut Run<'_>) -> io::Result<()> {
     let parents = run.paths("service", 5);
     run.create_all(&parents)?;
     let requests = |index| Vec::from_iter(ephemerals(&parents, index));
@@ -34,7 +34,7 @@ pub(super) fn with_ephemerals(run: &mut Run<'_>) -> io::Result<()> {
 }
 
 /// Every session has an ephemeral under each of 1,100 parents, as ClickHouse replicas do.
-pub(super) fn with_many_ephemerals(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn large_sessions(run: &mut Run<'_>) -> io::Result<()> {
     run.suspend_profiling();
     let parents = run.paths("table", 1100);
     run.create_all(&parents)?;
@@ -44,7 +44,7 @@ pub(super) fn with_many_ephemerals(run: &mut Run<'_>) -> io::Result<()> {
 }
 
 /// Every session has ephemerals under quotas of its own.
-pub(super) fn under_quotas(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn sessions_under_quotas(run: &mut Run<'_>) -> io::Result<()> {
     const QUOTAS_PER_SESSION: usize = 8;
     run.suspend_profiling();
     let parents = run.paths("tenant", run.size * QUOTAS_PER_SESSION);

@@ -91,7 +91,7 @@ impl Shape {
 }
 
 /// A growing number of clients watch the same paths.
-pub(super) fn shared(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn shared_watches(run: &mut Run<'_>) -> io::Result<()> {
     let shape = Shape {
         clients: run.size,
         paths_per_client: 4,
@@ -101,7 +101,7 @@ pub(super) fn shared(run: &mut Run<'_>) -> io::Result<()> {
 }
 
 /// A growing number of clients watch paths of their own.
-pub(super) fn distinct(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn distinct_watches(run: &mut Run<'_>) -> io::Result<()> {
     let shape = Shape {
         clients: run.size,
         paths_per_client: 4,
@@ -111,7 +111,7 @@ pub(super) fn distinct(run: &mut Run<'_>) -> io::Result<()> {
 }
 
 /// One client watches a growing number of paths.
-pub(super) fn of_one_client(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn watches_of_one_client(run: &mut Run<'_>) -> io::Result<()> {
     let shape = Shape {
         clients: 1,
         paths_per_client: run.size,

@@ -21,7 +21,7 @@ pub(super) fn ephemerals(run: &mut Run<'_>) -> io::Result<()> {
 
 /// Lists and closes a session. Above 4,096 ephemerals, the server lists them in steps at a higher
 /// cost for each, so both sizes must be on the same side of that threshold.
-pub(super) fn large_session(run: &mut Run<'_>) -> io::Result<()> {
+pub(super) fn one_large_session(run: &mut Run<'_>) -> io::Result<()> {
     run.suspend_profiling();
     let mut owners = run.connect(1)?;
     for paths in run.paths("e", run.size).chunks(500) {

@@ -19,13 +19,13 @@ use compat_tests::suite::{SkipReason, print_line};
 
 const SERVER_IDS: [usize; 3] = [1, 2, 3];
 
-pub(crate) fn rejoin_in_plaintext() -> Result<(), SkipReason> {
+pub(crate) fn moved_members_rejoin_despite_stale_dns() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     restart_with_new_addresses(home.path(), None, [3, 2, 1])
 }
 
 /// Each certificate has only its member's host name.
-pub(crate) fn rejoin_with_tls() -> Result<(), SkipReason> {
+pub(crate) fn moved_members_rejoin_with_host_verification() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("pki"))?;
     for name in SERVER_IDS.map(host_name) {

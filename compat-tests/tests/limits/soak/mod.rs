@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::suite::{SkipReason, TestCase, count_from_env, print_line};
+use compat_tests::test_cases;
 use compat_tests::trend::Trend;
 
 use churn::Churn;
@@ -39,10 +40,7 @@ enum LeaderChange {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("resources_stay_level", resources_stay_level),
-        ("churn_leaves_members_equal", churn_leaves_members_equal),
-    ])
+    test_cases![resources_stay_level, churn_leaves_members_equal,]
 }
 
 fn resources_stay_level() -> Result<(), SkipReason> {

@@ -23,7 +23,7 @@ use route_rules::{DisclosureRule, EndpointKind, ROUTE_CASES, RouteCase};
 use secrets::{SecretClass, StoredSecrets, TestSecret};
 use transport::TestCertificates;
 
-pub(crate) fn check_access_matrix() -> Result<(), SkipReason> {
+pub(crate) fn access_matrix_leaks_no_secret() -> Result<(), SkipReason> {
     let certificates = TestCertificates::generate()?;
     let (mut cells, mut violations) = (0, Vec::new());
     let mut revealed = BTreeMap::<_, BTreeSet<SecretClass>>::new();
@@ -110,7 +110,7 @@ fn check_disclosure(
     }
 }
 
-pub(crate) fn exceptions_are_documented() -> Result<(), SkipReason> {
+pub(crate) fn access_exceptions_are_in_the_threat_model() -> Result<(), SkipReason> {
     let text = fs::read_to_string(cache::repository_root().join("docs/SECURITY.md"));
     let text = text.expect("the threat model exists");
     for row in ROUTE_CASES

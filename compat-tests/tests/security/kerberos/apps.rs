@@ -108,7 +108,7 @@ fn run_shell_command(
     flags.run(&["shell", "-server", &leader, command, path])
 }
 
-pub(crate) fn run_hadoop_elector_scenario() -> Result<(), SkipReason> {
+pub(crate) fn hadoop_elector() -> Result<(), SkipReason> {
     const LOCK_PATH: &str = "/hadoop-ha/ActiveStandbyElectorLock";
     let kdc = Kdc::start()?;
     let sources = [driver_source_path("java/src/ElectorMember.java")];
@@ -168,7 +168,7 @@ pub(crate) fn run_hadoop_elector_scenario() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn run_hbase_scenario() -> Result<(), SkipReason> {
+pub(crate) fn hbase() -> Result<(), SkipReason> {
     const MASTER_READY_MESSAGE: &str = "Master has completed initialization";
     let jars = app_class_path("hbase")?;
     let kdc = Kdc::start()?;

@@ -142,7 +142,7 @@ fn run_login_cases(
     Ok(())
 }
 
-pub(crate) fn check_java_client() -> Result<(), SkipReason> {
+pub(crate) fn java_client() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let sources = [driver_source_path("java/src/Sasl.java")];
     let classes = compile_java_sources(
@@ -166,7 +166,7 @@ pub(crate) fn check_java_client() -> Result<(), SkipReason> {
     )
 }
 
-pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
+pub(crate) fn kazoo() -> Result<(), SkipReason> {
     // Debian's pykerberos is built for this interpreter; kazoo runs on any.
     const SYSTEM_PYTHON_PATH: &str = "/usr/bin/python3";
     cache::require_command(SYSTEM_PYTHON_PATH)?;
@@ -196,7 +196,7 @@ pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
     )
 }
 
-pub(crate) fn check_c_client() -> Result<(), SkipReason> {
+pub(crate) fn c_client() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let client = SecureCClient::compile(home.path())?;

@@ -33,7 +33,7 @@ const KDC_HOST: &str = "127.0.0.88";
 
 const TEST_PASSWORD: &str = "Only-for-tests-1";
 
-pub(crate) fn run_mit_scenario() -> Result<(), SkipReason> {
+pub(crate) fn mit_kdc_found_through_dns() -> Result<(), SkipReason> {
     run_isolated(None, || {
         let mut kdc = Kdc::start()?;
         kdc.add_principal(&format!("{OTHER_SERVICE}@{HOME_REALM}"));
@@ -81,7 +81,7 @@ pub(crate) fn run_mit_scenario() -> Result<(), SkipReason> {
     })
 }
 
-pub(crate) fn run_heimdal_scenario() -> Result<(), SkipReason> {
+pub(crate) fn heimdal_kdc_found_through_dns() -> Result<(), SkipReason> {
     run_isolated(Some("heimdal"), || {
         let mut kdc = Kdc::new_unstarted()?;
         kdc.uses_dns = true;
@@ -143,7 +143,7 @@ pub(crate) fn run_heimdal_scenario() -> Result<(), SkipReason> {
 
 /// Runs the Kerberos checks against a Samba Active Directory domain, which serves its own DNS SRV
 /// records.
-pub(crate) fn run_samba_scenario() -> Result<(), SkipReason> {
+pub(crate) fn samba_ad_found_through_dns() -> Result<(), SkipReason> {
     run_isolated(Some("samba"), || {
         let mut kdc = Kdc::new_unstarted()?;
         kdc.uses_dns = true;

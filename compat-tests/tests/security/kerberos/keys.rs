@@ -91,7 +91,7 @@ pub(crate) fn replaced_keytab_is_reloaded() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn misconfiguration_is_reported() -> Result<(), SkipReason> {
+pub(crate) fn misconfiguration_is_reported_at_startup_without_a_kdc() -> Result<(), SkipReason> {
     let mut kdc = Kdc::start()?;
     let (right, keytab) = (
         keytab_login(&kdc, SERVICE_PRINCIPAL),

@@ -7,7 +7,7 @@ use crate::kerberos::kdc::{BOB_PRINCIPAL, CAROL_PRINCIPAL, Kdc, SERVICE_PRINCIPA
 use crate::kerberos::login::{self, DIGEST_LOGIN_MODULE, SystemProperties, keytab_login};
 use crate::kerberos::{assert_contains, implementations_to_test};
 
-pub(crate) fn check_auth_to_local_rules() -> Result<(), SkipReason> {
+pub(crate) fn principal_mapping_matches_apache() -> Result<(), SkipReason> {
     const NAME_NODE_PRINCIPAL: &str = "nn/node1@HOME.TEST";
     let kdc = Kdc::start()?;
     kdc.add_principal(NAME_NODE_PRINCIPAL);
@@ -59,7 +59,7 @@ pub(crate) fn check_auth_to_local_rules() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn kerberos_and_digest_md5_work_on_one_server() -> Result<(), SkipReason> {
+pub(crate) fn passwords_and_tickets_on_one_port() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let ann = SystemProperties::for_client(
         &kdc,

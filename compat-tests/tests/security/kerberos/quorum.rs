@@ -67,7 +67,7 @@ pub(crate) fn create_znode_via_member(ensemble: &Ensemble, sid: ServerId) {
 /// Tests Kerberos quorum authentication with Oxkeeper and Apache ZooKeeper each as the leader. The
 /// ensemble has two servers, so both are needed for a quorum. They start with no data, so the one
 /// with the higher ID is elected.
-pub(crate) fn quorum_forms_with_apache_or_oxkeeper_leader() -> Result<(), SkipReason> {
+pub(crate) fn either_implementation_leads_a_mixed_ensemble() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     for kinds in [[ours, java], [java, ours]] {
@@ -95,7 +95,7 @@ pub(crate) fn quorum_forms_with_apache_or_oxkeeper_leader() -> Result<(), SkipRe
     Ok(())
 }
 
-pub(crate) fn unauthorized_principals_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn cve_2023_44981_non_member_principal_is_rejected() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let elsewhere = "zookeeper/elsewhere@HOME.TEST";
     kdc.add_principal(elsewhere);
@@ -122,7 +122,7 @@ pub(crate) fn unauthorized_principals_are_rejected() -> Result<(), SkipReason> {
 
 /// Rotates the Kerberos keys while server 2 keeps running. The `server.N` lines use IP addresses,
 /// so host names come from reverse DNS lookups.
-pub(crate) fn check_key_rotation() -> Result<(), SkipReason> {
+pub(crate) fn members_rotate_keys_while_running() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])
         .with_config("kerberos.canonicalizeHostNames", "true");
@@ -141,7 +141,7 @@ pub(crate) fn check_key_rotation() -> Result<(), SkipReason> {
 
 /// Migrates quorum authentication from DIGEST-MD5 to Kerberos. Both servers are needed for a
 /// quorum, so every intermediate state must work.
-pub(crate) fn migrate_from_digest_md5() -> Result<(), SkipReason> {
+pub(crate) fn members_change_from_passwords_to_tickets() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let ticket = keytab_login(&kdc, SERVICE_PRINCIPAL);
     let password = format!("{DIGEST_LOGIN_MODULE} user_zk=secret username=zk password=secret;");
@@ -176,7 +176,7 @@ pub(crate) fn migrate_from_digest_md5() -> Result<(), SkipReason> {
 
 /// Checks that a reconfiguration updates the set of authorized principals. Access is tested by
 /// taking a backup, because the backup tool connects in the same way as a member.
-pub(crate) fn reconfig_updates_authorized_hosts() -> Result<(), SkipReason> {
+pub(crate) fn reconfig_authorizes_a_new_host() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let joiner = "zookeeper/127.0.0.1@HOME.TEST";
     kdc.add_principal(joiner);
@@ -212,7 +212,7 @@ pub(crate) fn reconfig_updates_authorized_hosts() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn enable_kerberos_by_rolling_restart() -> Result<(), SkipReason> {
+pub(crate) fn rolling_enablement_in_mixed_ensemble_under_load() -> Result<(), SkipReason> {
     const WRITER_COUNT: usize = 4;
     const SESSION_TIMEOUT_MS: i32 = 40_000;
     /// The number of acknowledged writes to wait for after each restart.

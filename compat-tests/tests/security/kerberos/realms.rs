@@ -10,7 +10,7 @@ use crate::kerberos::login::{self, KRB5_CONF_PROPERTY, SystemProperties, keytab_
 
 /// Checks that the server itself validates the transited realms of a Kerberos ticket when the KDC
 /// does not know the trust path.
-pub(crate) fn server_checks_transited_realms() -> Result<(), SkipReason> {
+pub(crate) fn capaths_apply_to_clients_and_servers() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let dave = "dave@STRANGE.TEST";
     kdc.add_principal(dave);

@@ -14,7 +14,7 @@ use crate::kerberos::login::{
 };
 use crate::kerberos::{assert_contains, implementations_to_test};
 
-pub(crate) fn compare_with_zkcli() -> Result<(), SkipReason> {
+pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     for kind in implementations_to_test() {
@@ -44,7 +44,7 @@ pub(crate) fn compare_with_zkcli() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn login_errors_report_the_cause() -> Result<(), SkipReason> {
+pub(crate) fn tools_explain_login_failures() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let server = login::server_setup(&kdc, ServerKind::under_test()).start()?;
     let address = server.connect_string();
@@ -132,7 +132,7 @@ pub(crate) fn login_errors_report_the_cause() -> Result<(), SkipReason> {
 }
 
 /// The default keytab, ticket cache and `krb5.conf` are used if none is configured.
-pub(crate) fn default_files_are_used() -> Result<(), SkipReason> {
+pub(crate) fn default_files_come_from_environment_and_krb5_conf() -> Result<(), SkipReason> {
     let kdc = Kdc::start()?;
     let server = login::server_setup(&kdc, ServerKind::under_test()).start()?;
     let args = ["shell", "-server", &server.connect_string(), "whoami"];
@@ -172,7 +172,7 @@ pub(crate) fn default_files_are_used() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn check_kdc_failover() -> Result<(), SkipReason> {
+pub(crate) fn kdc_down_unresponsive_or_udp_only() -> Result<(), SkipReason> {
     let mut kdc = Kdc::start()?;
     let server = login::server_setup(&kdc, ServerKind::under_test()).start()?;
     let [silent, no_kdc] =

@@ -150,7 +150,7 @@ const LOGIN_CASES: &[SaslLoginCase] = &[
     },
 ];
 
-pub(super) fn check_java_client() -> Result<(), SkipReason> {
+pub(super) fn java_client() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let class_path = compile_java()?;
     let reported = run_on_both_servers(home.path(), |server, case, dir| {
@@ -185,7 +185,7 @@ pub(super) fn check_java_client() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn check_kazoo_client() -> Result<(), SkipReason> {
+pub(super) fn kazoo() -> Result<(), SkipReason> {
     let python = compat_tests::cache::python_path()?;
     let has_sasl = Command::new(python)
         .args(["-c", "import puresasl"])
@@ -208,7 +208,7 @@ pub(super) fn check_kazoo_client() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn check_c_client() -> Result<(), SkipReason> {
+pub(super) fn c_client() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let client = SecureCClient::compile(home.path())?;
     let command = |mechanism: &str, server: &Server, case: &SaslLoginCase, dir: &Path| {

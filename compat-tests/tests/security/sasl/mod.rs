@@ -14,52 +14,25 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite;
 use compat_tests::suite::TestCase;
+use compat_tests::test_cases;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        ("java_client", clients::check_java_client),
-        ("kazoo", clients::check_kazoo_client),
-        ("c_client", clients::check_c_client),
-        ("shell_matches_zkcli", shell::compare_with_zkcli),
-        (
-            "token_handling_matches_apache",
-            tokens::token_handling_matches_apache,
-        ),
-        (
-            "mutated_responses_match_apache",
-            tokens::edge_cases_match_apache,
-        ),
-        (
-            "a_server_may_require_sasl",
-            tokens::check_required_authentication,
-        ),
-        (
-            "a_client_that_fails_may_stay_connected",
-            tokens::check_allow_sasl_failed_clients,
-        ),
-        (
-            "any_sasl_user_can_be_granted_read_access",
-            tokens::any_sasl_user_acl_setting_matches_apache,
-        ),
-        (
-            "cve_2026_24308_passwords_are_not_disclosed",
-            secrets::passwords_are_not_disclosed,
-        ),
-        (
-            "enabled_one_server_at_a_time_in_a_mixed_ensemble",
-            quorum::enable_sasl_by_rolling_restart,
-        ),
-        (
-            "member_with_wrong_password_is_rejected",
-            quorum::member_with_wrong_password_is_rejected,
-        ),
-        (
-            "cve_2018_8012_unauthenticated_peers_get_no_data",
-            quorum::unauthenticated_peers_are_rejected,
-        ),
-    ])
+    test_cases![
+        clients::java_client,
+        clients::kazoo,
+        clients::c_client,
+        shell::shell_matches_zkcli,
+        tokens::token_handling_matches_apache,
+        tokens::mutated_responses_match_apache,
+        tokens::a_server_may_require_sasl,
+        tokens::a_client_that_fails_may_stay_connected,
+        tokens::any_sasl_user_can_be_granted_read_access,
+        secrets::cve_2026_24308_passwords_are_not_disclosed,
+        quorum::enabled_one_server_at_a_time_in_a_mixed_ensemble,
+        quorum::member_with_wrong_password_is_rejected,
+        quorum::cve_2018_8012_unauthenticated_peers_get_no_data,
+    ]
 }
 
 const DIGEST_LOGIN_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";

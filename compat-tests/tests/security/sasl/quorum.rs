@@ -101,7 +101,7 @@ fn restart_order(ensemble: &Ensemble) -> Vec<ServerId> {
 
 /// Enables each quorum SASL setting with a rolling restart. Each server implementation must be the
 /// leader at some point.
-pub(super) fn enable_sasl_by_rolling_restart() -> Result<(), SkipReason> {
+pub(super) fn enabled_one_server_at_a_time_in_a_mixed_ensemble() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = write_configs(home.path(), &[ours, java, ours], &[]);
@@ -256,7 +256,7 @@ fn encode_auth_packet(status: i32, token: &[u8]) -> Vec<u8> {
 
 /// With authentication required, an unauthenticated peer receives no votes or packets, and many
 /// idle connections do not lock out a member.
-pub(super) fn unauthenticated_peers_are_rejected() -> Result<(), SkipReason> {
+pub(super) fn cve_2018_8012_unauthenticated_peers_get_no_data() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     let home = tempfile::tempdir().expect("create a temporary directory");
     let lines = [

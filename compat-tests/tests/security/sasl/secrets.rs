@@ -17,7 +17,7 @@ const FOUR_LETTER_WORDS: &[&str] = &[
     "stat", "wchc", "wchp", "wchs",
 ];
 
-pub(super) fn passwords_are_not_disclosed() -> Result<(), SkipReason> {
+pub(super) fn cve_2026_24308_passwords_are_not_disclosed() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let file = home.path().join("jaas.conf");
     let text = format!(

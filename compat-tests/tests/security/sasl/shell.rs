@@ -7,7 +7,7 @@ use compat_tests::suite::{SkipReason, print_line};
 
 use super::{both_implementations, sasl_server_setup, write_jaas_file};
 
-pub(super) fn compare_with_zkcli() -> Result<(), SkipReason> {
+pub(super) fn shell_matches_zkcli() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let bob = "username=\"bob\" password=\"bobsecret\"";
     let wrong = "username=\"bob\" password=\"wrong\"";

@@ -411,7 +411,7 @@ pub(super) fn token_handling_matches_apache() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn edge_cases_match_apache() -> Result<(), SkipReason> {
+pub(super) fn mutated_responses_match_apache() -> Result<(), SkipReason> {
     let cases: Vec<_> = RESPONSE_REPLACEMENTS
         .iter()
         .map(|&(name, part, by)| {
@@ -465,7 +465,7 @@ const BASIC_CASES: &[ExchangeCase] = &[
     }),
 ];
 
-pub(super) fn check_required_authentication() -> Result<(), SkipReason> {
+pub(super) fn a_server_may_require_sasl() -> Result<(), SkipReason> {
     let reported =
         compare_implementations("sessionRequireClientSASLAuth", BASIC_CASES, |kind, home| {
             let setup =
@@ -496,7 +496,7 @@ pub(super) fn check_required_authentication() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn check_allow_sasl_failed_clients() -> Result<(), SkipReason> {
+pub(super) fn a_client_that_fails_may_stay_connected() -> Result<(), SkipReason> {
     let reported = compare_implementations("allowSaslFailedClients", BASIC_CASES, |kind, home| {
         sasl_server_setup(kind, home)
             .with_config("allowSaslFailedClients", "true")
@@ -538,7 +538,7 @@ const READER_ACL_CASES: &[ExchangeCase] = &[
     }),
 ];
 
-pub(super) fn any_sasl_user_acl_setting_matches_apache() -> Result<(), SkipReason> {
+pub(super) fn any_sasl_user_can_be_granted_read_access() -> Result<(), SkipReason> {
     let reported = compare_implementations("letAnySaslUserDoX", READER_ACL_CASES, |kind, home| {
         sasl_server_setup(kind, home)
             .with_config("letAnySaslUserDoX", "reader")

@@ -271,11 +271,11 @@ fn check_certificate_acceptance(server: server::ServerKind) -> Result<(), SkipRe
     Ok(())
 }
 
-pub(crate) fn check_certificate_acceptance_on_server_under_test() -> Result<(), SkipReason> {
+pub(crate) fn certificate_verdicts() -> Result<(), SkipReason> {
     check_certificate_acceptance(server::ServerKind::Oxkeeper)
 }
 
-pub(crate) fn check_certificate_acceptance_on_apache() -> Result<(), SkipReason> {
+pub(crate) fn certificate_verdicts_of_apache() -> Result<(), SkipReason> {
     if std::env::var("OX_TLS").as_deref() != Ok("full") {
         return Err(SkipReason(
             "set OX_TLS=full, as `make compat` does".to_owned(),
@@ -307,7 +307,7 @@ fn try_client_certificates<const N: usize>(
     }))
 }
 
-pub(crate) fn client_certificates_are_rejected_without_trust_store() -> Result<(), SkipReason> {
+pub(crate) fn system_cas_do_not_authenticate_clients() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(home.path())?;
     for (client_auth, expected) in [("need", false), ("want", false), ("none", true)] {
@@ -320,7 +320,7 @@ pub(crate) fn client_certificates_are_rejected_without_trust_store() -> Result<(
     Ok(())
 }
 
-pub(crate) fn client_certificate_must_match_client_address() -> Result<(), SkipReason> {
+pub(crate) fn client_address_in_the_common_name() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(home.path())?;
     pki.issue_certificate(

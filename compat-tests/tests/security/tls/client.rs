@@ -75,7 +75,7 @@ fn assert_java_client_output(server: &Server, result: (bool, String), expected_l
     }
 }
 
-pub(crate) fn check_java_client() -> Result<(), SkipReason> {
+pub(crate) fn java_with_every_store_format() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let classes = shared_fixtures()?.class_path()?;
@@ -105,7 +105,7 @@ pub(crate) fn check_java_client() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn java_client_connects_with_openssl_certificates() -> Result<(), SkipReason> {
+pub(crate) fn java_with_default_openssl_certificates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let classes = shared_fixtures()?.class_path()?;
     let authority = pki::create_openssl_authority(&home.path().join("authority"))?;
@@ -142,7 +142,7 @@ const WEAK_CERTIFICATE_PARAMETERS: [CertificateStrength; 3] = [
     },
 ];
 
-pub(crate) fn weak_certificates_are_accepted() -> Result<(), SkipReason> {
+pub(crate) fn java_with_weak_certificates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let classes = shared_fixtures()?.class_path()?;
     let authority = CertificateAuthority::new(&home.path().join("authority"))?;
@@ -183,7 +183,7 @@ pub(crate) fn weak_certificates_are_accepted() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
+pub(crate) fn kazoo_with_and_without_a_certificate() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let trust = authority.store_path("trust", StoreFormat::Pem);
@@ -224,7 +224,7 @@ pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn tls_and_plaintext_share_a_port() -> Result<(), SkipReason> {
+pub(crate) fn one_port_accepts_clients_with_and_without_tls() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let classes = shared_fixtures()?.class_path()?;
@@ -248,7 +248,7 @@ pub(crate) fn tls_and_plaintext_share_a_port() -> Result<(), SkipReason> {
 }
 
 /// `clientTcpKeepAlive` enables TCP keepalive, with and without TLS.
-pub(crate) fn tcp_keepalive_can_be_enabled() -> Result<(), SkipReason> {
+pub(crate) fn both_ports_enable_tcp_keepalive() -> Result<(), SkipReason> {
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (setup, claim) = setup_with_secure_port(home.path(), authority, StoreFormat::Pem);
@@ -287,7 +287,7 @@ fn has_keepalive_timer(server_port: u16, client_port: u16) -> bool {
     })
 }
 
-pub(crate) fn x509_superuser_is_recognized() -> Result<(), SkipReason> {
+pub(crate) fn certificate_can_identify_the_superuser() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let classes = shared_fixtures()?.class_path()?;
@@ -327,7 +327,7 @@ fn fetch_server_certificate_subject(
     line.unwrap_or_default().to_owned()
 }
 
-pub(crate) fn renewed_certificate_is_reloaded() -> Result<(), SkipReason> {
+pub(crate) fn certificates_are_renewed_without_a_restart() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("authority"))?;
     authority.issue("server", "CN=Server", CertificateValidity::Now);

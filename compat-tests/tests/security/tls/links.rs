@@ -66,7 +66,7 @@ fn restart_all(
 /// Enables quorum TLS with rolling restarts under write load, as described in the ZooKeeper manual.
 /// First the ports accept both plaintext and TLS, then the servers connect with TLS, and finally
 /// the ports accept only TLS.
-pub(crate) fn enable_tls_by_rolling_restart() -> Result<(), SkipReason> {
+pub(crate) fn an_ensemble_with_apache_changes_to_tls_while_it_runs() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
@@ -136,7 +136,7 @@ fn restart_with_leader_kind(ensemble: &mut Ensemble, kind: ServerKind) -> Result
 
 /// Checks that both server implementations verify the host names of other members when FIPS mode is
 /// off.
-pub(crate) fn check_host_name_verification() -> Result<(), SkipReason> {
+pub(crate) fn an_ensemble_with_apache_verifies_hosts() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
@@ -157,7 +157,7 @@ pub(crate) fn check_host_name_verification() -> Result<(), SkipReason> {
 
 /// Checks that members whose certificates use weak keys or signature algorithms accept each other's
 /// certificates.
-pub(crate) fn weak_certificates_are_accepted() -> Result<(), SkipReason> {
+pub(crate) fn an_ensemble_with_apache_and_weak_certificates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let authority = CertificateAuthority::new(&home.path().join("authority"))?;
     let strength = CertificateStrength {
@@ -232,7 +232,7 @@ pub(crate) fn untrusted_member_is_rejected() -> Result<(), SkipReason> {
 
 /// Checks host name verification when the `server.N` lines use `127.0.0.1` and the certificates
 /// match only that address's reverse DNS name.
-pub(crate) fn reverse_dns_name_is_not_trusted() -> Result<(), SkipReason> {
+pub(crate) fn cve_2026_24281_reverse_dns_is_not_trusted() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let mut plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])

@@ -168,7 +168,7 @@ fn run_and_capture_output(mut command: Command) -> (bool, String) {
     (output.status.success(), printed)
 }
 
-pub(crate) fn check_java_client() -> Result<(), SkipReason> {
+pub(crate) fn java_with_credentials_of_all_kinds() -> Result<(), SkipReason> {
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let classes = shared_fixtures()?.class_path()?;
     run_credentials_cases(
@@ -200,7 +200,7 @@ pub(crate) fn check_java_client() -> Result<(), SkipReason> {
     )
 }
 
-pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
+pub(crate) fn kazoo_with_credentials_of_all_kinds() -> Result<(), SkipReason> {
     compat_tests::cache::python_path()?;
     run_credentials_cases("kazoo 2.11.0", true, |secured, credentials, seconds| {
         let mut command =
@@ -214,7 +214,7 @@ pub(crate) fn check_kazoo_client() -> Result<(), SkipReason> {
     })
 }
 
-pub(crate) fn check_c_client() -> Result<(), SkipReason> {
+pub(crate) fn c_with_credentials_of_all_kinds() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let client = SecureCClient::compile(home.path())?;
     run_credentials_cases("C client 3.8.0", false, |secured, credentials, seconds| {

@@ -84,7 +84,7 @@ impl TlsServerFixture {
     }
 }
 
-pub(crate) fn invalid_clients_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn rejected_clients_are_logged_with_the_reason() -> Result<(), SkipReason> {
     let fixture = TlsServerFixture::new()?;
     let client = fixture.authority.store_path("client", StoreFormat::Pem);
     fixture.assert_still_serving();
@@ -168,7 +168,7 @@ pub(crate) fn invalid_clients_are_rejected() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn incomplete_handshakes_time_out() -> Result<(), SkipReason> {
+pub(crate) fn stalled_handshakes_time_out() -> Result<(), SkipReason> {
     let fixture = TlsServerFixture::new()?;
     let started = Instant::now();
     let hello = [0x16, 3, 1, 0, 200, 1, 0, 0, 196, 3, 3];
@@ -204,7 +204,7 @@ pub(crate) fn incomplete_handshakes_time_out() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(crate) fn invalid_stores_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn unreadable_stores_are_reported_at_startup() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let broken = home.path().join("broken.p12");
@@ -290,7 +290,7 @@ pub(crate) fn invalid_stores_are_rejected() -> Result<(), SkipReason> {
 
 /// Sets every configuration key that holds a secret, and checks that no secret appears in a log
 /// line or a response.
-pub(crate) fn passwords_are_not_disclosed() -> Result<(), SkipReason> {
+pub(crate) fn cve_2026_24308_passwords_are_not_disclosed() -> Result<(), SkipReason> {
     const SUPERUSER_DIGEST: &str = "super:c4n4ryOfTheSuperDigest=";
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;

@@ -25,7 +25,7 @@ fn merge_properties(
     pairs.chain(extra_properties).collect()
 }
 
-pub(crate) fn compare_with_zkcli() -> Result<(), SkipReason> {
+pub(crate) fn shell_matches_zkcli() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures {
         authority,

@@ -27,7 +27,7 @@ fn quorum_tls_ensemble_builder(pki: &TestPki, kinds: &[ServerKind]) -> EnsembleB
         .with_config("ssl.quorum.trustStore.location", &trusted)
 }
 
-pub(crate) fn host_name_verification_mode_is_chosen_at_startup() -> Result<(), SkipReason> {
+pub(crate) fn host_verification_is_decided_at_startup() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
     pki.issue_leaf_certificate("member", LOOPBACK_SAN);
@@ -83,7 +83,7 @@ pub(crate) fn host_name_verification_mode_is_chosen_at_startup() -> Result<(), S
 /// Enables host name verification with a rolling restart, as described in docs/operating/tls.md.
 /// Initially no server verifies host names, and the third server has a certificate for another
 /// host. Every member must accept a write after each restart.
-pub(crate) fn enable_verification_by_rolling_restart() -> Result<(), SkipReason> {
+pub(crate) fn rolling_upgrade_with_mixed_certificates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
     let (named, unnamed) = (
@@ -138,7 +138,7 @@ pub(crate) fn enable_verification_by_rolling_restart() -> Result<(), SkipReason>
 /// Tests separate key stores and trust stores for the TLS client and server roles. Each certificate
 /// has a single extended key usage and its own CA. The ensemble has two members, so both are needed
 /// for a quorum.
-pub(crate) fn quorum_forms_with_separate_client_and_server_stores() -> Result<(), SkipReason> {
+pub(crate) fn separate_client_and_server_stores_with_apache() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
     let usage = |usage: &str| format!("{LOOPBACK_SAN}\nextendedKeyUsage={usage}");
@@ -173,7 +173,7 @@ pub(crate) fn quorum_forms_with_separate_client_and_server_stores() -> Result<()
     Ok(())
 }
 
-pub(crate) fn revoked_certificates_are_rejected() -> Result<(), SkipReason> {
+pub(crate) fn revoked_certificates_are_refused_after_a_reload() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
     pki.issue_certificate(
@@ -234,7 +234,7 @@ pub(crate) fn revoked_certificates_are_rejected() -> Result<(), SkipReason> {
 }
 
 /// A server without TLS must survive SIGHUP, because `systemctl reload` sends it to any server.
-pub(crate) fn server_without_tls_survives_sighup() -> Result<(), SkipReason> {
+pub(crate) fn sighup_does_not_stop_a_server_without_tls() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path()).start()?;
     server.send_signal(Signal::HUP);

@@ -9,7 +9,8 @@ use compat_tests::cache::require_command;
 use compat_tests::ensemble::wait_for;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase, print_line};
+use compat_tests::suite::{SkipReason, TestCase, print_line};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteReader};
 use ox_proto::{
     Acl, CloseSessionTxn, CreateTxn, DeleteTxn, SessionId, SetDataTxn, Txn, TxnHeader, TxnRecord,
@@ -25,50 +26,20 @@ const EPOCH: i64 = 1 << 32;
 const LOG_HEADER: &[u8] = b"ZKLG\0\0\0\x02\0\0\0\0\0\0\0\0";
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "logs_with_huge_transactions_are_complete",
-            huge_transactions_are_complete,
-        ),
-        (
-            "logs_with_lost_records_are_incomplete",
-            lost_records_are_named,
-        ),
-        (
-            "logs_without_close_lists_need_a_snapshot",
-            unlisted_ephemerals_are_named,
-        ),
-        (
-            "logs_are_checked_against_sync_markers_and_digests",
-            markers_and_digests_reveal_losses,
-        ),
-        (
-            "logs_that_lack_an_epoch_start_are_not_restored",
-            lost_epoch_start_is_named,
-        ),
-        (
-            "logs_that_a_snapshot_replaced_need_a_full_backup",
-            snapshot_sync_is_detected,
-        ),
-        (
-            "logs_with_shortened_close_lists_need_a_snapshot",
-            shortened_lists_are_named,
-        ),
-        ("logs_are_read_in_linear_time", time_is_linear),
-        (
-            "history_names_the_enclosing_deletion",
-            enclosing_deletion_is_named,
-        ),
-        (
-            "replay_states_its_duration_and_what_is_left",
-            duration_is_stated,
-        ),
-        (
-            "replay_seeds_data_from_before_the_first_epoch",
-            standalone_data_is_seeded,
-        ),
-        ("replay_reports_the_server", server_is_reported),
-    ])
+    test_cases![
+        logs_with_huge_transactions_are_complete,
+        logs_with_lost_records_are_incomplete,
+        logs_without_close_lists_need_a_snapshot,
+        logs_are_checked_against_sync_markers_and_digests,
+        logs_that_lack_an_epoch_start_are_not_restored,
+        logs_that_a_snapshot_replaced_need_a_full_backup,
+        logs_with_shortened_close_lists_need_a_snapshot,
+        logs_are_read_in_linear_time,
+        history_names_the_enclosing_deletion,
+        replay_states_its_duration_and_what_is_left,
+        replay_seeds_data_from_before_the_first_epoch,
+        replay_reports_the_server,
+    ]
 }
 
 fn create(path: &str, ephemeral: bool) -> Txn {
@@ -134,7 +105,7 @@ fn replay(dir: &Path, source: &str) -> Result<(Run, usize), SkipReason> {
     Ok((result, Client::connect(address).get_children("/").len()))
 }
 
-fn huge_transactions_are_complete() -> Result<(), SkipReason> {
+fn logs_with_huge_transactions_are_complete() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -157,7 +128,7 @@ fn huge_transactions_are_complete() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn lost_records_are_named() -> Result<(), SkipReason> {
+fn logs_with_lost_records_are_incomplete() -> Result<(), SkipReason> {
     fn tear(dir: &Path) {
         edit_file(&dir.join("log.1"), |bytes| bytes.truncate(bytes.len() - 3));
     }
@@ -228,7 +199,7 @@ fn lost_records_are_named() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn markers_and_digests_reveal_losses() -> Result<(), SkipReason> {
+fn logs_are_checked_against_sync_markers_and_digests() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let server = setup(ServerKind::Oxkeeper, dir).start()?;
@@ -267,7 +238,7 @@ fn markers_and_digests_reveal_losses() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn unlisted_ephemerals_are_named() -> Result<(), SkipReason> {
+fn logs_without_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let old = dir.join("old");
@@ -304,7 +275,7 @@ fn unlisted_ephemerals_are_named() -> Result<(), SkipReason> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn shortened_lists_are_named() -> Result<(), SkipReason> {
+fn logs_with_shortened_close_lists_need_a_snapshot() -> Result<(), SkipReason> {
     // The session has `owned` znodes, and its list names `listed` of them.
     for (owned, listed, code) in [(1100, 1, 3), (1100, 1100, 0), (1, 1, 0)] {
         let home = temporary_dir();
@@ -335,7 +306,7 @@ fn shortened_lists_are_named() -> Result<(), SkipReason> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn lost_epoch_start_is_named() -> Result<(), SkipReason> {
+fn logs_that_lack_an_epoch_start_are_not_restored() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let (dir, data) = (home.path(), home.path().join("data"));
     fs::create_dir(&data).expect("create the directory");
@@ -359,7 +330,7 @@ fn lost_epoch_start_is_named() -> Result<(), SkipReason> {
 
 /// A member's log ends at 0x2. It then receives the state at `state` in a snapshot named `name`.
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn snapshot_sync_is_detected() -> Result<(), SkipReason> {
+fn logs_that_a_snapshot_replaced_need_a_full_backup() -> Result<(), SkipReason> {
     for (state, name, next) in [
         (2, EPOCH, EPOCH + 1),
         (4, EPOCH, EPOCH + 1),
@@ -430,7 +401,7 @@ fn count_instructions(logs: i64, arguments: &str) -> Result<u64, SkipReason> {
     Ok(count.trim().parse().expect("a number"))
 }
 
-fn time_is_linear() -> Result<(), SkipReason> {
+fn logs_are_read_in_linear_time() -> Result<(), SkipReason> {
     require_command("valgrind")?;
     for arguments in [
         "history . / -r",
@@ -448,7 +419,7 @@ fn time_is_linear() -> Result<(), SkipReason> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn enclosing_deletion_is_named() -> Result<(), SkipReason> {
+fn history_names_the_enclosing_deletion() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let paths = ["/app", "/app/a", "/app/a/x", "/app/b", "/other"];
@@ -470,7 +441,7 @@ fn enclosing_deletion_is_named() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn duration_is_stated() -> Result<(), SkipReason> {
+fn replay_states_its_duration_and_what_is_left() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     write_log(
@@ -498,7 +469,7 @@ fn duration_is_stated() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn standalone_data_is_seeded() -> Result<(), SkipReason> {
+fn replay_seeds_data_from_before_the_first_epoch() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     fs::create_dir(dir.join("old")).expect("create the directory");
@@ -511,7 +482,7 @@ fn standalone_data_is_seeded() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn server_is_reported() -> Result<(), SkipReason> {
+fn replay_reports_the_server() -> Result<(), SkipReason> {
     const PROVIDER: &str = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
     let home = temporary_dir();
     let dir = home.path();

@@ -20,7 +20,7 @@ const LAUNCHERS: [&str; 3] = [
     r#"SERVER_JVMFLAGS="${*:3:$#-3}" OXKEEPER_ENV_LOADED_FOR="${!#}" exec "$1" serve "${!#}""#,
 ];
 
-pub(super) fn canary_flags_are_used() -> Result<(), SkipReason> {
+pub(super) fn run_uses_the_flags_of_a_canary() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     // Quorum SASL needs a JAAS file, which only the flags name.
@@ -82,7 +82,7 @@ pub(super) fn canary_flags_are_used() -> Result<(), SkipReason> {
     Ok(())
 }
 
-pub(super) fn unknown_flags_are_not_a_fault() -> Result<(), SkipReason> {
+pub(super) fn run_is_inconclusive_if_flags_are_unknown() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     drop(setup(ServerKind::Oxkeeper, dir).start()?);

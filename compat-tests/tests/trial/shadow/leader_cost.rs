@@ -13,7 +13,8 @@ use compat_tests::faults::require_root_and_commands;
 use compat_tests::http;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
 use compat_tests::wire::{Client, op, set_data_body};
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -25,39 +26,18 @@ use super::mock_leader::{
 use super::{Shadow, config_path};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    suite::test_cases(&[
-        (
-            "backup_refuses_a_diff_without_the_epoch_start",
-            incomplete_diff_is_refused,
-        ),
-        (
-            "shadow_frozen_with_quorum_tls_is_dropped",
-            freeze_with_tls_is_bounded,
-        ),
-        (
-            "shadow_frozen_as_pid_1_is_killed",
-            freeze_as_init_is_bounded,
-        ),
-        (
-            "shadow_frozen_by_blocked_output_disconnects",
-            blocked_shadow_disconnects,
-        ),
-        (
-            "shadow_and_backup_announce_a_missing_watchdog",
-            missing_watchdog_is_announced,
-        ),
-        (
-            "shadows_and_backups_add_no_metrics_to_apache",
-            apache_metrics_stay_level,
-        ),
-        (
-            "shadows_and_backups_add_no_metrics_to_oxkeeper",
-            oxkeeper_metrics_stay_level,
-        ),
-    ])
+    test_cases![
+        backup_refuses_a_diff_without_the_epoch_start,
+        shadow_frozen_with_quorum_tls_is_dropped,
+        shadow_frozen_as_pid_1_is_killed,
+        shadow_frozen_by_blocked_output_disconnects,
+        shadow_and_backup_announce_a_missing_watchdog,
+        shadows_and_backups_add_no_metrics_to_apache,
+        shadows_and_backups_add_no_metrics_to_oxkeeper,
+    ]
 }
 
-fn freeze_with_tls_is_bounded() -> Result<(), SkipReason> {
+fn shadow_frozen_with_quorum_tls_is_dropped() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let dir = home.path();
     let plan = EnsembleBuilder::with_voters(&[ServerKind::reference()])
@@ -117,7 +97,7 @@ fn descendants(pid: i32) -> Vec<i32> {
         .collect()
 }
 
-fn freeze_as_init_is_bounded() -> Result<(), SkipReason> {
+fn shadow_frozen_as_pid_1_is_killed() -> Result<(), SkipReason> {
     require_root_and_commands(&["unshare"])?;
     let home = temporary_dir();
     let dir = home.path();
@@ -167,7 +147,7 @@ fn freeze_as_init_is_bounded() -> Result<(), SkipReason> {
 }
 
 /// Output that nobody reads blocks the same thread as a hung disk.
-fn blocked_shadow_disconnects() -> Result<(), SkipReason> {
+fn shadow_frozen_by_blocked_output_disconnects() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let leader = MockLeader::listen(home.path());
     let (mut output, _unread) = UnixStream::pair().expect("create a socket pair");
@@ -193,7 +173,7 @@ fn blocked_shadow_disconnects() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn missing_watchdog_is_announced() -> Result<(), SkipReason> {
+fn shadow_and_backup_announce_a_missing_watchdog() -> Result<(), SkipReason> {
     for arguments in ["backup zoo.cfg out", "trial shadow zoo.cfg --data-dir out"] {
         for has_watchdog in [cfg!(target_os = "linux"), false] {
             let home = temporary_dir();
@@ -218,7 +198,7 @@ fn missing_watchdog_is_announced() -> Result<(), SkipReason> {
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "every test case has this type")]
-fn incomplete_diff_is_refused() -> Result<(), SkipReason> {
+fn backup_refuses_a_diff_without_the_epoch_start() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let leader = MockLeader::listen(home.path());
     for (arguments, zxids, code, text) in [
@@ -269,7 +249,7 @@ fn run_concurrently(dir: &Path, ensemble: &Ensemble, round: &str) {
     }
 }
 
-fn apache_metrics_stay_level() -> Result<(), SkipReason> {
+fn shadows_and_backups_add_no_metrics_to_apache() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::reference()])
         .with_config("standaloneEnabled", "false")
@@ -285,7 +265,7 @@ fn apache_metrics_stay_level() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn oxkeeper_metrics_stay_level() -> Result<(), SkipReason> {
+fn shadows_and_backups_add_no_metrics_to_oxkeeper() -> Result<(), SkipReason> {
     let home = temporary_dir();
     let prometheus = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])

@@ -15,7 +15,8 @@ mod settings;
 use std::collections::BTreeSet;
 
 use compat_tests::programs::expect_success;
-use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::test_cases;
 
 use incident::{Incident, Outcome};
 
@@ -46,8 +47,8 @@ pub(super) fn tests() -> Vec<TestCase> {
             Ok(())
         })
     });
-    let coverage = TestCase::new("advice::every_fault_is_covered", every_fault_is_covered);
-    tests.chain([coverage]).collect()
+    let coverage = suite::with_prefix("advice::", test_cases![every_fault_is_covered]);
+    tests.chain(coverage).collect()
 }
 
 fn every_fault_is_covered() -> Result<(), SkipReason> {

@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use compat_tests::suite::TestFn;
+use compat_tests::suite::TestCase;
+use compat_tests::test_cases;
 
 /// How much later than its owner the rivals may learn that a server has expired a session.
 const RIVAL_DELAY: Duration = Duration::from_millis(500);
@@ -82,25 +83,29 @@ impl History {
     }
 }
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[("overlaps_and_lost_sessions_are_detected", || {
-    use Event::{Acquired, Ended, Lost};
-    let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
-    let outcome = |events: &[(u64, Event)], freed_at: Option<u64>| {
-        let events = [(0, Acquired)].iter().chain(events);
-        let history = History(events.map(|&(time, event)| (at(time), event)).collect());
-        let outcome = history.outcome(freed_at.map(at), at(20));
-        let flags = [outcome.lost_lock, outcome.lost_session, outcome.abandoned];
-        (flags, outcome.overlap.as_secs())
-    };
-    let expired = [true, true, false];
-    assert_eq!(outcome(&[], None), ([false; 3], 0));
-    assert_eq!(outcome(&[], Some(5)), (expired, 15));
-    let resumed = [(2, Lost), (3, Acquired)];
-    assert_eq!(outcome(&resumed, None), ([true, false, false], 0));
-    assert_eq!(outcome(&resumed, Some(5)), (expired, 15));
-    let replaced = [(4, Lost), (8, Ended), (12, Acquired)];
-    assert_eq!(outcome(&replaced, Some(3)), (expired, 1));
-    assert_eq!(outcome(&replaced, Some(6)), (expired, 0));
-    assert_eq!(outcome(&replaced, Some(11)), ([true; 3], 0));
-    Ok(())
-})];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        "overlaps_and_lost_sessions_are_detected" => {
+            use Event::{Acquired, Ended, Lost};
+            let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+            let outcome = |events: &[(u64, Event)], freed_at: Option<u64>| {
+                let events = [(0, Acquired)].iter().chain(events);
+                let history = History(events.map(|&(time, event)| (at(time), event)).collect());
+                let outcome = history.outcome(freed_at.map(at), at(20));
+                let flags = [outcome.lost_lock, outcome.lost_session, outcome.abandoned];
+                (flags, outcome.overlap.as_secs())
+            };
+            let expired = [true, true, false];
+            assert_eq!(outcome(&[], None), ([false; 3], 0));
+            assert_eq!(outcome(&[], Some(5)), (expired, 15));
+            let resumed = [(2, Lost), (3, Acquired)];
+            assert_eq!(outcome(&resumed, None), ([true, false, false], 0));
+            assert_eq!(outcome(&resumed, Some(5)), (expired, 15));
+            let replaced = [(4, Lost), (8, Ended), (12, Acquired)];
+            assert_eq!(outcome(&replaced, Some(3)), (expired, 1));
+            assert_eq!(outcome(&replaced, Some(6)), (expired, 0));
+            assert_eq!(outcome(&replaced, Some(11)), ([true; 3], 0));
+            Ok(())
+        },
+    ]
+}

@@ -11,7 +11,7 @@ mod run;
 mod situation;
 
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{SkipReason, TestCase};
 
 use super::known;
 use report::Report;
@@ -25,7 +25,10 @@ pub(super) fn comparisons() -> impl Iterator<Item = TestCase> {
 }
 
 pub(super) fn checker_tests() -> Vec<TestCase> {
-    suite::test_cases(&[history::TESTS, report::TESTS].concat())
+    history::tests()
+        .into_iter()
+        .chain(report::tests())
+        .collect()
 }
 
 /// With `OX_SERVER`, only that server is measured, and nothing is compared.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use compat_tests::suite::{TestFn, print_line};
+use compat_tests::suite::{TestCase, print_line};
+use compat_tests::test_cases;
 
 use super::drivers::Library;
 use super::history::HolderOutcome;
@@ -143,20 +144,22 @@ fn sample(locks: u8, sessions: u8, overlaps: u8) -> Report {
     report
 }
 
-pub(super) const TESTS: &[(&str, TestFn)] = &[
-    ("lost_locks_count_beyond_the_noise_margin", || {
-        let compare = |own: Report| Vec::from_iter(own.differences(&sample(2, 0, 0)));
-        assert_eq!(compare(sample(3, 1, 0)), [""; 0]);
-        assert_eq!(compare(sample(4, 1, 0)), ["majority:locks:6"]);
-        assert_eq!(compare(sample(2, 2, 0)), ["majority:sessions:6"]);
-        Ok(())
-    }),
-    ("one_overlap_or_late_expiry_is_a_violation", || {
-        for (overlaps, held, expected) in [(0, 12, false), (1, 12, true), (0, 13, true)] {
-            let mut report = sample(8, 8, overlaps);
-            report.dead_clients = vec![[6, held].map(Duration::from_secs).into()];
-            assert_eq!(report.find_violation().is_some(), expected);
-        }
-        Ok(())
-    }),
-];
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        "lost_locks_count_beyond_the_noise_margin" => {
+            let compare = |own: Report| Vec::from_iter(own.differences(&sample(2, 0, 0)));
+            assert_eq!(compare(sample(3, 1, 0)), [""; 0]);
+            assert_eq!(compare(sample(4, 1, 0)), ["majority:locks:6"]);
+            assert_eq!(compare(sample(2, 2, 0)), ["majority:sessions:6"]);
+            Ok(())
+        },
+        "one_overlap_or_late_expiry_is_a_violation" => {
+            for (overlaps, held, expected) in [(0, 12, false), (1, 12, true), (0, 13, true)] {
+                let mut report = sample(8, 8, overlaps);
+                report.dead_clients = vec![[6, held].map(Duration::from_secs).into()];
+                assert_eq!(report.find_violation().is_some(), expected);
+            }
+            Ok(())
+        },
+    ]
+}
