@@ -167,11 +167,15 @@ fn shell_without_prompts_ends_with_the_result() {
 fn shell_continues_without_an_unreadable_jaas_file() {
     let dir = tempfile::tempdir().unwrap();
     let server = ServerProcess::start(&mut serve_command(&["0", &path_to_string(dir.path())]));
-    let script = r#"JVMFLAGS=-Djava.security.auth.login.config=/nonexistent \
-                    "$0" shell -server "$1" ls / 2>&1 && echo succeeded"#;
-    let text = run_in_shell(script, &format!("127.0.0.1:{}", server.port));
-    for expected in ["cannot read /nonexistent", "[zookeeper]\n", "succeeded"] {
-        assert!(text.contains(expected), "{text}");
+    for path in [&dir.path().join("missing"), dir.path()].map(path_to_string) {
+        let script = format!(
+            r#"JVMFLAGS=-Djava.security.auth.login.config={path} \
+               "$0" shell -server "$1" ls / 2>&1 && echo succeeded"#
+        );
+        let text = run_in_shell(&script, &format!("127.0.0.1:{}", server.port));
+        for expected in [&format!("cannot read {path}"), "[zookeeper]\n", "succeeded"] {
+            assert!(text.contains(expected), "{text}");
+        }
     }
 }
 

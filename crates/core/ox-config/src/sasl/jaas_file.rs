@@ -26,6 +26,7 @@ pub(super) fn find_open_error(reader: &mut ConfigReader) -> Option<(String, Sett
     let RawSetting { value, origin } = reader.read_setting(JAAS_FILE)?;
     let path = resolve_path(&value, &property_lookup(reader)).ok()?;
     let error = match path.metadata() {
+        Ok(metadata) if metadata.is_dir() => std::io::ErrorKind::IsADirectory.into(),
         // Closing a pipe would break it for its writer.
         Ok(metadata) if !metadata.is_file() => return None,
         _ => std::fs::File::open(&path).err()?,
