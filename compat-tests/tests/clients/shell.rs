@@ -7,7 +7,7 @@
 //! A case starts with a command (`$`) or typed lines (`<`), followed by stdout (`|`), stderr (`!`)
 //! and the exit code (`=`). `~` marks an intentional difference, for which only the exit code is
 //! compared. Dates, zxids, addresses and the version are masked. The connection event is omitted,
-//! because it depends on thread timing.
+//! because it depends on thread timing. `<dir>` stands for the test's temporary directory.
 
 mod shell_extensions;
 
@@ -170,7 +170,8 @@ fn run(
     let mut args = shell_command_line(kind, work_dir)?;
     args.extend(["-server".into(), server.connect_string()]);
     if let ShellInput::Once(line) = input {
-        args.extend(split_arguments(line));
+        let expand = |word: String| word.replace("<dir>", &work_dir.to_string_lossy());
+        args.extend(split_arguments(line).into_iter().map(expand));
     }
     let mut child = Command::new(&args[0])
         .args(&args[1..])
@@ -189,7 +190,7 @@ fn run(
     let output = child
         .wait_with_output()
         .expect("wait for the child process");
-    Ok(masked_output(&output, server, input))
+    Ok(masked_output(&output, server, work_dir, input))
 }
 
 /// Returns the command that starts the shell.
@@ -226,9 +227,17 @@ fn zkcli_command_line(logback_config: &Path) -> Result<Vec<String>, SkipReason> 
 }
 
 /// Returns the output with run-specific parts masked.
-fn masked_output(output: &Output, server: &Server, input: &ShellInput) -> CommandOutput {
-    let text =
-        |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&server.connect_string(), "<server>");
+fn masked_output(
+    output: &Output,
+    server: &Server,
+    work_dir: &Path,
+    input: &ShellInput,
+) -> CommandOutput {
+    let text = |bytes: &[u8]| {
+        String::from_utf8_lossy(bytes)
+            .replace(&server.connect_string(), "<server>")
+            .replace(&*work_dir.to_string_lossy(), "<dir>")
+    };
     let mut out = text(&output.stdout);
     match input {
         ShellInput::Once(_) => {

@@ -446,6 +446,7 @@ fn usage_errors_are_explained() -> Result<(), SkipReason> {
     let nobody = format!("127.0.0.1:{}", closed.number());
     let inside = format!("{data}/backup.tar");
     let with_logs = ["--data-log-dir", &logs];
+    let missing = home.path().join("missing").display().to_string();
     let asked = [
         (expect_failure(&["backup", &nobody, &file]), "refused"),
         (expect_failure(&["backup", data, &file]), "--data-log-dir"),
@@ -453,7 +454,7 @@ fn usage_errors_are_explained() -> Result<(), SkipReason> {
             expect_failure(&[&["backup", data, &inside], &with_logs[..]].concat()),
             "inside the source directory",
         ),
-        (expect_failure(&["backup", "/no/such", &file]), "/no/such"),
+        (expect_failure(&["backup", &missing, &file]), &missing),
         (expect_failure(&["backup", "verify", data]), data),
         (expect_failure(&["restore", data, "--to", &file]), "--at"),
     ];

@@ -351,6 +351,7 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
     client.call_expecting_success(op::SET_ACL, &secret.write_acl(list).write_int(-1));
     client.close();
     let zoo = home.path().join("server/zoo.cfg").display().to_string();
+    let missing = home.path().join("missing.txt").display().to_string();
     for (printed, expected) in [
         (import(&cut), "\"stray\" is neither a path nor"),
         (import("tickTime=2000\n"), "line 1: not an export file"),
@@ -375,10 +376,7 @@ fn invalid_input_changes_nothing() -> Result<(), SkipReason> {
             expect_failure(&["export", &address, "/app", "--to", &zoo]),
             "of a different type",
         ),
-        (
-            expect_failure(&["import", "/none.txt", &address]),
-            "/none.txt",
-        ),
+        (expect_failure(&["import", &missing, &address]), &missing),
     ] {
         assert!(
             printed.contains(expected),

@@ -57,7 +57,7 @@ func TestAServerEndsWithItsTest(t *testing.T) {
 func TestMistakesAreNamed(t *testing.T) {
 	refused(t, "tickTime", func() { NewServer(panicking{t}, "tickTime=soon") })
 	refused(t, "none of this", func() { NewEnsemble(panicking{t}, 3).Partition(NewServer(t)) })
-	for program, want := range map[string]string{"/nowhere": "OXKEEPER_BIN", "true": "no answer"} {
+	for program, want := range map[string]string{t.TempDir() + "/missing": "OXKEEPER_BIN", "true": "no answer"} {
 		t.Setenv("OXKEEPER_BIN", program)
 		refused(t, want, func() { NewServer(panicking{t}) })
 	}
@@ -66,7 +66,7 @@ func TestMistakesAreNamed(t *testing.T) {
 func TestUnsupportedPlatformIsNamed(t *testing.T) {
 	defer func(actual string) { system = actual }(system)
 	system = "windows"
-	t.Setenv("OXKEEPER_BIN", "/nowhere")
+	t.Setenv("OXKEEPER_BIN", t.TempDir()+"/missing")
 	refused(t, "unsupported platform windows", func() { NewServer(panicking{t}) })
 }
 

@@ -100,7 +100,7 @@ pub(crate) fn java_tests_run_with_the_jars() -> Result<(), SkipReason> {
     let mut java = project.command("sh");
     java.args([
         "-c",
-        r#"java=$(command -v java); PATH=/nowhere exec "$java" "$@""#,
+        r#"java=$(command -v java); PATH="$PWD/missing" exec "$java" "$@""#,
         "sh",
     ]);
     configure_java_command(&project, &mut java, &class_path);

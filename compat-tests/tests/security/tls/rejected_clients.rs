@@ -216,6 +216,7 @@ pub(crate) fn unreadable_stores_are_reported_at_startup() -> Result<(), SkipReas
         .store_path("server", StoreFormat::Pem)
         .display()
         .to_string();
+    let missing = home.path().join("missing.pem").display().to_string();
     for (form, key, value, reason) in [
         (
             StoreFormat::Jks,
@@ -256,7 +257,7 @@ pub(crate) fn unreadable_stores_are_reported_at_startup() -> Result<(), SkipReas
         (
             StoreFormat::Pem,
             "ssl.keyStore.location",
-            "/not/there.pem",
+            &missing,
             "cannot be read",
         ),
         (StoreFormat::Pem, "ssl.crl", "true", "would weaken security"),

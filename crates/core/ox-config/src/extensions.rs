@@ -79,7 +79,8 @@ mod tests {
     use crate::{Config, RedactedSettings};
 
     fn parse(lines: &str) -> Config {
-        let text = format!("dataDir=/nonexistent\nclientPort=2181\n{lines}");
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("dataDir={}\nclientPort=2181\n{lines}", dir.path().display());
         Config::from_text(&text).unwrap_or_else(|errors| panic!("{errors}"))
     }
 

@@ -371,11 +371,13 @@ fn positional_arguments_are_parsed() {
 
 #[test]
 fn unreadable_file_produces_one_error() {
-    let (found, code) = ConfigFixture::with_arguments(&["/nowhere/zoo.cfg"]).expect_errors();
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("zoo.cfg").display().to_string();
+    let (found, code) = ConfigFixture::with_arguments(&[&missing]).expect_errors();
     assert_eq!(code, 2);
     assert_eq!(found.len(), 1);
     assert!(
-        found[0].contains("/nowhere/zoo.cfg: Error processing /nowhere/zoo.cfg"),
+        found[0].contains(&format!("{missing}: Error processing {missing}")),
         "{found:?}"
     );
 }

@@ -231,6 +231,8 @@ mod tests {
 
     #[test]
     fn invalid_variable_is_reported_and_nothing_is_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         for (variables, named) in [
             ("ALLOW_ANONYMOUS_LOGIN=no", "ALLOW_ANONYMOUS_LOGIN=yes"),
             ("ZOO_ENABLE_AUTH=yse", "ZOO_ENABLE_AUTH"),
@@ -252,7 +254,10 @@ mod tests {
                 "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=a|ZOO_SERVER_PASSWORDS=${x}",
                 "system property",
             ),
-            ("ZOO_TICK_TIME_FILE=/nowhere", "ZOO_TICK_TIME_FILE"),
+            (
+                &format!("ZOO_TICK_TIME_FILE={missing}"),
+                "ZOO_TICK_TIME_FILE",
+            ),
             ("ZOO_TICK_TIME_FILE=/dev/zero", "larger than"),
         ] {
             let (root, text) = prepare_in_temp_dir(variables);

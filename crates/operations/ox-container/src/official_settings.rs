@@ -353,12 +353,14 @@ mod tests {
 
     #[test]
     fn missing_directory_is_reported() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         let container = ContainerSettings::from_environment(|name| {
-            (name == "ZOO_CONF_DIR").then(|| "/nowhere/conf".to_owned())
+            (name == "ZOO_CONF_DIR").then(|| missing.clone())
         });
         let error = container.prepare_config_and_data().unwrap_err().to_string();
         assert!(
-            error.starts_with("cannot write /nowhere/conf/zoo.cfg: "),
+            error.starts_with(&format!("cannot write {missing}/zoo.cfg: ")),
             "{error}"
         );
     }

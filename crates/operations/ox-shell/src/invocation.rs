@@ -208,11 +208,13 @@ mod tests {
 
     #[test]
     fn invalid_options_use_zkcli_exit_codes() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         assert_eq!(parse("-timeout x ls /").unwrap_err().exit_code, 1);
         assert_eq!(parse("-server").unwrap_err().exit_code, 1);
-        let mut missing = parse("-client-configuration /nonexistent ls /").unwrap();
+        let mut invocation = parse(&format!("-client-configuration {missing} ls /")).unwrap();
         assert_eq!(
-            missing.load_credentials().unwrap_err().exit_code,
+            invocation.load_credentials().unwrap_err().exit_code,
             EXIT_BAD_CONFIGURATION
         );
     }
@@ -243,6 +245,8 @@ mod tests {
 
     #[test]
     fn invalid_security_property_is_named_in_the_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         for (property, expected) in [
             ("zookeeper.client.secure=yes", "zookeeper.client.secure"),
             (
@@ -250,7 +254,7 @@ mod tests {
                 "zookeeper.clientCnxnSocket",
             ),
             (
-                "java.security.auth.login.config=/nonexistent",
+                &format!("java.security.auth.login.config={missing}"),
                 "java.security.auth.login.config",
             ),
             (

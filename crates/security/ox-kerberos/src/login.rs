@@ -297,11 +297,13 @@ mod tests {
 
     #[test]
     fn kinit_hint_names_the_ticket_cache() {
-        let error = load_cached_tgt("/nowhere/tickets".as_ref(), None).unwrap_err();
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
+        let error = load_cached_tgt(missing.as_ref(), None).unwrap_err();
         assert!(
             error
                 .to_string()
-                .ends_with("kinit -c FILE:/nowhere/tickets")
+                .ends_with(&format!("kinit -c FILE:{missing}"))
         );
     }
 }

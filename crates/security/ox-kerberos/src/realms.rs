@@ -329,9 +329,17 @@ mod tests {
 
     #[test]
     fn errors_report_the_line_number() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         for (text, expected) in [
-            ("\nincludedir /nowhere/", "line 2: includedir /nowhere/: No"),
-            ("include /nowhere", "line 1: include /nowhere: No"),
+            (
+                &*format!("\nincludedir {missing}/"),
+                &*format!("line 2: includedir {missing}/: No"),
+            ),
+            (
+                &*format!("include {missing}"),
+                &*format!("line 1: include {missing}: No"),
+            ),
             (
                 &"[a]\nb = c\n".repeat(50_001),
                 "line 100002: too many values",

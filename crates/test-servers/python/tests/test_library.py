@@ -65,15 +65,18 @@ def test_a_bad_setting_is_named() -> None:
         stack.enter_context(oxkeeper.server("tickTime=soon"))
 
 
-@pytest.mark.parametrize(("program", "said"), [("/nowhere", "OXKEEPER_BIN"), ("true", "no answer")])
-def test_a_wrong_program_is_named(monkeypatch: pytest.MonkeyPatch, program: str, said: str) -> None:
+@pytest.mark.parametrize(("program", "said"), [("./missing", "OXKEEPER_BIN"), ("true", "no answer")])
+def test_a_wrong_program_is_named(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, program: str, said: str
+) -> None:
+    monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("OXKEEPER_BIN", program)
     with ExitStack() as stack, pytest.raises(oxkeeper.Error, match=said):
         stack.enter_context(oxkeeper.server())
 
 
-def test_unsupported_platform_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("OXKEEPER_BIN", "/nowhere")
+def test_unsupported_platform_is_named(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("OXKEEPER_BIN", str(tmp_path / "missing"))
     monkeypatch.setattr("platform.system", lambda: "Windows")
     with ExitStack() as stack, pytest.raises(oxkeeper.Error, match="unsupported platform Windows"):
         stack.enter_context(oxkeeper.server())

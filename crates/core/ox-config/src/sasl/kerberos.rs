@@ -418,15 +418,17 @@ mod tests {
 
     #[test]
     fn krb5_config_needs_one_existing_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let missing = dir.path().join("missing").display().to_string();
         assert_eq!(
-            find_krb5_config_files("/nowhere:/").unwrap(),
+            find_krb5_config_files(&format!("{missing}:/")).unwrap(),
             [Path::new("/")]
         );
         assert!(
-            find_krb5_config_files("/nowhere")
+            find_krb5_config_files(&missing)
                 .unwrap_err()
                 .to_string()
-                .contains("KRB5_CONFIG=/nowhere")
+                .contains(&format!("KRB5_CONFIG={missing}"))
         );
     }
 }

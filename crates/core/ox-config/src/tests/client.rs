@@ -84,6 +84,8 @@ fn properties_file_overrides_flags() {
 
 #[test]
 fn unsupported_security_properties_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("missing").display().to_string();
     let trust = trust_store_flag();
     for property in [
         "zookeeper.client.secure=1",
@@ -92,8 +94,8 @@ fn unsupported_security_properties_are_rejected() {
         "zookeeper.ssl.crl=true",
         "zookeeper.ssl.context.supplier.class=my.Supplier",
         "zookeeper.ssl.protocol=TLSv1.1",
-        "zookeeper.ssl.keyStore.location=/nonexistent.p12",
-        "zookeeper.ssl.trustStore.location=/nonexistent.jks",
+        &format!("zookeeper.ssl.keyStore.location={missing}.p12"),
+        &format!("zookeeper.ssl.trustStore.location={missing}.jks"),
         "zookeeper.ssl.trustStore.type=BCFKS",
     ] {
         let refused = load_with_properties(&[SECURE_FLAG, &trust, property]).unwrap_err();
@@ -135,7 +137,9 @@ fn identity_comes_from_configured_jaas_section() {
 
 #[test]
 fn unreadable_jaas_file_in_shared_flags_is_only_a_warning() {
-    let property = "java.security.auth.login.config=/nonexistent/jaas.conf";
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("missing").display().to_string();
+    let property = format!("java.security.auth.login.config={missing}");
     for more in ["", "-Dzookeeper.sasl.clientconfig=Me"] {
         let config = load_for_session(&ClientSources {
             jvm_flags: format!("-D{property} {more}"),
@@ -145,11 +149,11 @@ fn unreadable_jaas_file_in_shared_flags_is_only_a_warning() {
         assert!(matches!(config.sasl, SaslIdentity::Missing));
         let warning = config.warnings[0].to_string();
         assert!(
-            warning.contains("cannot read /nonexistent/jaas.conf"),
+            warning.contains(&format!("cannot read {missing}")),
             "{warning}"
         );
     }
-    load_with_properties(&[property]).unwrap_err();
+    load_with_properties(&[&property]).unwrap_err();
     let server = minimal_fixture("").with_jvm_flags("", &format!("-D{property}"));
     assert!(server.expect_errors().0[0].contains("No JAAS configuration section"));
 }
@@ -198,7 +202,7 @@ fn endpoint_is_found_despite_other_errors() {
     assert_eq!(of("clientPort=9\ntickTime=x"), local(9, false));
     assert_eq!(of("clientPort=9\nsecureClientPort=8"), local(9, false));
     assert_eq!(
-        of("secureClientPort=8\nssl.keyStore.location=/none"),
+        of("secureClientPort=8\nssl.keyStore.location={dir}/none"),
         local(8, true)
     );
     let bound = "secureClientPort=8\nsecureClientPortAddress=[::1]";
@@ -229,7 +233,9 @@ fn client_falls_back_to_server_tls_stores() {
             .map_err(|errors| errors.to_string())
     };
     assert!(ask(&[]).unwrap().tls.is_some());
-    let refused = ask(&["zookeeper.ssl.trustStore.location=/none.pem"]).unwrap_err();
+    let dir = tempfile::tempdir().unwrap();
+    let missing = dir.path().join("none.pem").display().to_string();
+    let refused = ask(&[&format!("zookeeper.ssl.trustStore.location={missing}")]).unwrap_err();
     assert!(refused.contains("/none.pem"), "{refused}");
     assert!(!refused.contains("key.jks"), "{refused}");
 }

@@ -259,14 +259,15 @@ fn jaas_errors_are_reported_with_location() {
              principal and cannot have a password (allowed: names without @)",
         ],
     );
-    let missing =
-        minimal_fixture("").with_flags(&["java.security.auth.login.config=/no/such/file"]);
+    let fixture = minimal_fixture("");
+    let path = fixture.dir.path().join("missing").display().to_string();
+    let missing = fixture.with_flags(&[&format!("java.security.auth.login.config={path}")]);
     let (found, code) = missing.expect_errors();
     assert_eq!(code, 1);
     assert!(
         found[0].starts_with(
             "command line: java.security.auth.login.config: No JAAS configuration section named \
-             'Server' was found in '/no/such/file'. No such file"
+             'Server' was found in 'missing'. No such file"
         ),
         "{found:?}"
     );

@@ -129,13 +129,10 @@ fn store_errors_are_reported_at_load_time() {
         "ssl.trustStore.password=c4n4ry",
         "trust.jks: keystore password was incorrect",
     );
+    refused("ssl.keyStore.passwordPath={dir}/missing", "cannot be read");
     refused(
-        "ssl.keyStore.passwordPath=/canary/not/there",
-        "cannot be read",
-    );
-    refused(
-        "ssl.keyStore.location=/not/there.jks",
-        "/not/there.jks: cannot be read",
+        "ssl.keyStore.location={dir}/missing.jks",
+        "missing.jks: cannot be read",
     );
     refused("ssl.keyStore.type=PEM", "not a valid PEM file");
     refused(
@@ -374,7 +371,7 @@ fn inbound_and_outbound_connections_can_use_separate_stores() {
     assert!(trusted.path.ends_with("plain.pem"));
     let key = "ssl.quorum.client.keyStore.location";
     let (found, _) =
-        member_with_host("127.0.0.1", &format!("{key}=/not/there.pem")).expect_errors();
+        member_with_host("127.0.0.1", &format!("{key}={{dir}}/missing.pem")).expect_errors();
     assert!(found[0].contains(key), "{found:?}");
 }
 

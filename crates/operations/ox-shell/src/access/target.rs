@@ -202,7 +202,7 @@ mod tests {
             &*other,
             dir.path(),
             "missing".as_ref(),
-            "/missing/a:1".as_ref(),
+            &dir.path().join("missing/a:1"),
         ] {
             assert_eq!(TargetKind::of(files), TargetKind::Files, "{files:?}");
         }

@@ -255,7 +255,7 @@ fn invalid_destination_is_rejected() {
     };
     assert!(error_for(&monday).contains("with that name exists"));
     assert!(error_for(&root.path().join("x.tar")).contains("inside the source directory"));
-    assert!(error_for(Path::new("/no/such/directory/x.tar")).contains("No such file"));
+    assert!(error_for(&monday.with_file_name("missing/x.tar")).contains("No such file"));
     fs::remove_file(root.path().join(VERSION_DIR_NAME).join("log.1")).unwrap();
     assert!(error_for(&monday.with_extension("2")).contains("--data-log-dir"));
 }

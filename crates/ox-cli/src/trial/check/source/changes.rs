@@ -182,7 +182,11 @@ mod tests {
             ((3, 4, 14), "", "zk_followers", false),
             ((3, 10, 0), "", "container", false),
         ] {
-            let text = format!("dataDir=/nonexistent\nclientPort=2181\n{setting}");
+            let dir = tempfile::tempdir().unwrap();
+            let text = format!(
+                "dataDir={}\nclientPort=2181\n{setting}",
+                dir.path().display()
+            );
             let config = Config::from_text(&text).unwrap();
             let is_listed = find_changes(Some(&config), Some(release))
                 .any(|change| change.what.contains(topic));
