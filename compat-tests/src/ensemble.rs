@@ -12,15 +12,18 @@ mod state;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use tempfile::TempDir;
 
 pub use ox_launch::{WAIT_TIMEOUT as ENSEMBLE_TIMEOUT, wait_for};
 pub use plan::{ClientPorts, EnsembleBuilder, HostNamespace};
 pub use state::{ConvergedEnsembleState, MemberState};
 
+use crate::faults::network::VirtualNetwork;
 use crate::ports::MemberPorts;
 use crate::server::{Server, ServerKind, ServerSetup, StartupFailure};
 use crate::suite::SkipReason;
@@ -42,6 +45,10 @@ pub enum MemberRole {
 #[derive(Debug)]
 pub struct Ensemble {
     members: Vec<EnsembleMember>,
+    base_dir: PathBuf,
+    // These fields are last, so that they are removed after the servers have been killed.
+    network: Option<VirtualNetwork>,
+    temp_dir: Option<TempDir>,
 }
 
 #[derive(Debug)]
@@ -57,6 +64,25 @@ struct EnsembleMember {
 }
 
 impl Ensemble {
+    /// Returns a path beside the members' directories.
+    pub fn scratch_path(&self, name: &str) -> PathBuf {
+        self.base_dir.join(name)
+    }
+
+    /// Keeps the members' files and logs after the test, and returns their directory.
+    pub fn keep_files(&mut self) -> &Path {
+        if let Some(dir) = &mut self.temp_dir {
+            dir.disable_cleanup(true);
+        }
+        &self.base_dir
+    }
+
+    /// Returns the network that [`EnsembleBuilder::build_on_network`] has created.
+    #[track_caller]
+    pub fn network(&self) -> &VirtualNetwork {
+        self.network.as_ref().expect("the ensemble has a network")
+    }
+
     /// Returns all server IDs.
     pub fn server_ids(&self) -> Vec<ServerId> {
         (1..=self.members.len()).collect()
@@ -98,7 +124,7 @@ impl Ensemble {
     }
 
     /// Returns the directory that contains a member's configuration.
-    pub fn home_dir(&self, sid: ServerId) -> &std::path::Path {
+    pub fn home_dir(&self, sid: ServerId) -> &Path {
         self.member(sid).setup.home_dir()
     }
 
@@ -133,8 +159,8 @@ impl Ensemble {
     }
 
     /// Returns the directory that holds a member's snapshots. It also holds the transaction logs,
-    /// because `dataLogDir` is not set.
-    pub fn data_dir(&self, sid: ServerId) -> std::path::PathBuf {
+    /// unless `dataLogDir` is set.
+    pub fn data_dir(&self, sid: ServerId) -> PathBuf {
         self.member(sid).setup.snapshot_dir()
     }
 
@@ -244,6 +270,21 @@ impl Ensemble {
         member.setup = member.setup.clone().with_config(key, value);
     }
 
+    /// Sets a key in every member's zoo.cfg, for its next start.
+    pub fn set_config_on_all(&mut self, key: &str, value: &str) {
+        for sid in self.server_ids() {
+            self.set_config_value(sid, key, value);
+        }
+    }
+
+    /// Sets each member's `dataLogDir` to `logs` in its home directory.
+    pub fn use_separate_log_dirs(&mut self) {
+        for sid in self.server_ids() {
+            let logs = self.home_dir(sid).join("logs");
+            self.set_config_value(sid, "dataLogDir", &logs.to_string_lossy());
+        }
+    }
+
     /// Starts all stopped members, and waits until all are serving.
     #[track_caller]
     pub fn start_all(&mut self) -> Result<(), SkipReason> {
@@ -260,6 +301,14 @@ impl Ensemble {
     #[track_caller]
     pub fn stop(&mut self, sid: ServerId) {
         self.take_server(sid).terminate();
+    }
+
+    /// Stops all active members in the order of their IDs.
+    #[track_caller]
+    pub fn stop_all(&mut self) {
+        for sid in self.active_members() {
+            self.stop(sid);
+        }
     }
 
     /// Returns the server process of a running member.
@@ -372,10 +421,14 @@ impl Ensemble {
     /// Waits until a leader is elected, and returns its server ID.
     #[track_caller]
     pub fn wait_for_leader(&self) -> ServerId {
-        wait_for("a leader", || {
-            let mut active = self.active_members().into_iter();
-            active.find(|sid| self.query_role(*sid) == Some(MemberRole::Leader))
-        })
+        wait_for("a leader", || self.find_leader())
+    }
+
+    /// Returns an active member that reports itself as the leader.
+    #[track_caller]
+    pub fn find_leader(&self) -> Option<ServerId> {
+        let mut active = self.active_members().into_iter();
+        active.find(|sid| self.query_role(*sid) == Some(MemberRole::Leader))
     }
 
     /// Returns the IDs of all active members except the leader: followers first, then observers.

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 
 use super::{Ensemble, EnsembleMember};
+use crate::faults::network::VirtualNetwork;
 use crate::pki::{CertificateAuthority, CertificateValidity, StoreFormat};
 use crate::ports::MemberPorts;
 use crate::server::{ServerKind, ServerSetup};
@@ -71,6 +72,14 @@ impl EnsembleBuilder {
             .with_config("initLimit", "40")
             .with_config("syncLimit", "20")
             .with_config("maxSessionTimeout", "120000")
+    }
+
+    /// Sets `tickTime`, `initLimit` and `syncLimit` as in `zoo_sample.cfg`.
+    #[must_use]
+    pub fn with_sample_timing(self) -> Self {
+        self.with_config("tickTime", "2000")
+            .with_config("initLimit", "10")
+            .with_config("syncLimit", "5")
     }
 
     /// Sets the observers, one for each given server implementation.
@@ -168,7 +177,32 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Writes the configuration files of an ensemble without starting it.
+    /// Starts the ensemble in its own temporary directory, and waits until all members are serving.
+    #[track_caller]
+    pub fn start(&self) -> Result<Ensemble, SkipReason> {
+        let mut ensemble = self.build();
+        ensemble.start_all()?;
+        Ok(ensemble)
+    }
+
+    /// Configures the ensemble in its own temporary directory, without starting it.
+    pub fn build(&self) -> Ensemble {
+        let dir = tempfile::tempdir().expect("create a temporary directory");
+        let mut ensemble = self.write_configs(dir.path());
+        ensemble.temp_dir = Some(dir);
+        ensemble
+    }
+
+    /// Like [`Self::build`], but gives each member a host on a new virtual network.
+    pub fn build_on_network(self) -> Result<Ensemble, SkipReason> {
+        let hosts = u8::try_from(self.voters.len() + self.observers.len());
+        let network = VirtualNetwork::create(hosts.expect("fewer than 256 members"))?;
+        let mut ensemble = self.with_namespaces(network.host_namespaces()).build();
+        ensemble.network = Some(network);
+        Ok(ensemble)
+    }
+
+    /// Configures the ensemble in `base_dir`, without starting it.
     pub fn write_configs(&self, base_dir: &Path) -> Ensemble {
         let kinds: Vec<ServerKind> = self.voters.iter().chain(&self.observers).copied().collect();
         let ports = |index: usize| match self.places.get(index) {
@@ -232,6 +266,9 @@ impl EnsembleBuilder {
             });
         Ensemble {
             members: members.collect(),
+            base_dir: base_dir.to_owned(),
+            network: None,
+            temp_dir: None,
         }
     }
 

@@ -6,7 +6,6 @@
 //! gives every step one.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -44,14 +43,14 @@ pub(crate) fn tests() -> Vec<TestCase> {
 
 /// Configures an ensemble with the settings that the client test programs need: extended znode
 /// types and a superuser (super:secret).
-fn configure_ensemble(work_dir: &Path) -> Ensemble {
+fn configure_ensemble() -> Ensemble {
     EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.extendedTypesEnabled", "true")
         .with_property(
             "zookeeper.DigestAuthenticationProvider.superDigest",
             "super:lK75jTNcA+U9vtVEw5vB51mj/w4=",
         )
-        .write_configs(work_dir)
+        .build()
 }
 
 /// Runs a client program to completion while the leader is restarted repeatedly.
@@ -60,8 +59,7 @@ fn run_with_leader_restarts(
     skipped_steps: SkippedSteps<'_>,
 ) -> Result<(), SkipReason> {
     let steps_per_restart = count_from_env("OX_STEPS_PER_RESTART", 3);
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = configure_ensemble(home.path());
+    let mut ensemble = configure_ensemble();
     ensemble.start_all()?;
     client.arg(ensemble.connect_string()).arg("unsettled");
     for (step, why) in skipped_steps {

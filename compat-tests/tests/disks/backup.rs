@@ -341,9 +341,7 @@ fn unrestored_member_is_fenced() -> Result<(), SkipReason> {
     client.create("/harm", b"", 0);
     client.close();
     ensemble.wait_for_same_zxid();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     for sid in [1, 2] {
         let data = ensemble.data_dir(sid);
         fs::rename(&data, data.with_file_name("before")).expect("rename the file");
@@ -386,9 +384,7 @@ fn restores_from_different_and_repeated_backups() -> Result<(), SkipReason> {
         .iter()
         .enumerate()
     {
-        for sid in ensemble.server_ids() {
-            ensemble.stop(sid);
-        }
+        ensemble.stop_all();
         for &(sid, backup) in *restored {
             let data = ensemble.data_dir(sid);
             let before = data.with_file_name(format!("before{round}"));

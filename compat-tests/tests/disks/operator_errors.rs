@@ -97,12 +97,6 @@ fn restart_member(ensemble: &mut Ensemble, sid: ServerId) -> Result<(), SkipReas
     start(ensemble, &[sid])
 }
 
-fn stop_all(ensemble: &mut Ensemble) {
-    for sid in ensemble.active_members() {
-        ensemble.stop(sid);
-    }
-}
-
 /// Replaces the directory `to` with a copy of `from`.
 fn replace_dir(from: &Path, to: &Path) {
     let _ = fs::remove_dir_all(to);
@@ -124,10 +118,10 @@ fn directory_of_another_ensemble() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut other, _) = start_three_members(&home.path().join("other"), "other")?;
     for _ in 0..3 {
-        stop_all(&mut other);
+        other.stop_all();
         other.start_all()?;
     }
-    stop_all(&mut other);
+    other.stop_all();
     let (mut ensemble, written) = start_three_members(&home.path().join("ours"), "ours")?;
     let wrong = ensemble.learner_ids()[0];
     ensemble.stop(wrong);
@@ -170,7 +164,7 @@ fn stale_copy_of_the_directory() -> Result<(), SkipReason> {
 fn swapped_directories() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, written) = start_three_members(home.path(), "written")?;
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     let kept = home.path().join("kept");
     replace_dir(&ensemble.data_dir(1), &kept);
     replace_dir(&ensemble.data_dir(2), &ensemble.data_dir(1));
@@ -208,7 +202,7 @@ fn start_three_members_with_log_dirs(
     let written = create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), name);
     ensemble.wait_for_same_zxid();
     ensemble.wait_for_cluster_id();
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     Ok((ensemble, written))
 }
 
@@ -285,11 +279,11 @@ fn dataLogDir_temporarily_unset() -> Result<(), SkipReason> {
 fn two_members_without_snapshots_and_old_logs() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members(home.path(), "before")?;
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     ensemble.start_all()?;
     let after = create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), "after");
     ensemble.wait_for_same_zxid();
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     for sid in [1, 2] {
         let dir = ensemble.data_dir(sid);
         let mut logs = list_txn_logs(&dir);
@@ -385,7 +379,7 @@ fn two_of_three_reinitialized() -> Result<(), SkipReason> {
     for name in ["few", "many"] {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let (mut ensemble, _) = start_three_members(home.path(), "old")?;
-        stop_all(&mut ensemble);
+        ensemble.stop_all();
         for sid in [1, 2] {
             fs::remove_dir_all(ensemble.data_dir(sid)).expect("remove the directory");
             ensemble.start(sid)?;
@@ -477,14 +471,14 @@ fn one_server_joins_two_with_other_data() -> Result<(), SkipReason> {
 fn member_run_standalone() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members(home.path(), "before")?;
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     let standalone = replace_first_member_with_standalone_data(home.path(), &ensemble)?;
     start(&mut ensemble, &[2, 3])?;
     ensemble.start(1)?;
     ensemble.wait_for_log(1, "has unreplicated writes that the peer lacks");
     assert_eq!(ensemble.query_role(1), None);
     // Empty members elect it. It starts with only one of them, because two are a quorum without it.
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     for sid in [2, 3] {
         fs::remove_dir_all(ensemble.data_dir(sid)).expect("remove the directory");
     }
@@ -506,7 +500,7 @@ fn foreign_directory_without_cluster_id() -> Result<(), SkipReason> {
         }
         other.wait_until_serving(1);
         create_znodes_on_member(&other, other.wait_for_leader(), &format!("other-{round}"));
-        stop_all(&mut other);
+        other.stop_all();
     }
     let (mut ensemble, written) = start_three_members(&home.path().join("ours"), "ours")?;
     let wrong = ensemble.learner_ids()[0];
@@ -531,12 +525,12 @@ fn foreign_directory_without_cluster_id() -> Result<(), SkipReason> {
 fn foreign_directory_with_corrupt_metadata() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut other, _) = start_three_members(&home.path().join("other"), "other")?;
-    stop_all(&mut other);
+    other.stop_all();
     other.start_all()?;
-    stop_all(&mut other);
+    other.stop_all();
     let (mut ensemble, written) = start_three_members(&home.path().join("ours"), "ours")?;
     for name in ["oxkeeper.meta", "oxkeeper.ensemble"] {
-        stop_all(&mut ensemble);
+        ensemble.stop_all();
         replace_dir(&other.data_dir(3), &ensemble.data_dir(3));
         fs::remove_file(ensemble.data_dir(3).join("oxkeeper.meta")).expect("remove the file");
         fs::write(ensemble.data_dir(3).join(name), "").expect("write the file");
@@ -561,13 +555,13 @@ fn rolled_back_majority_reuses_an_epoch() -> Result<(), SkipReason> {
     ensemble.start_all()?;
     create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), "before");
     ensemble.wait_for_same_zxid();
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     let copy = home.path().join("copy");
     replace_dir(&ensemble.data_dir(2), &copy);
     ensemble.start_all()?;
     create_znodes_on_member(&ensemble, ensemble.wait_for_leader(), "precious");
     ensemble.wait_for_same_zxid();
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     for sid in [2, 3] {
         replace_dir(&copy, &ensemble.data_dir(sid));
     }
@@ -599,11 +593,9 @@ fn rolled_back_majority_reuses_an_epoch() -> Result<(), SkipReason> {
 /// Checks that a member proves its history to be superseded after it has missed several leaders, and
 /// deletes the entry after the minimum age although autopurge is off.
 fn missed_leaders_leave_only_an_expiring_entry() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.forceSnapshotSync", "true");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let write = |ensemble: &Ensemble, name: &str| {
         create_znodes_on_member(ensemble, ensemble.wait_for_leader(), name);
         ensemble.wait_for_same_zxid();
@@ -647,16 +639,14 @@ fn missed_leaders_leave_only_an_expiring_entry() -> Result<(), SkipReason> {
 /// Checks that repeated SNAP syncs do not make the quarantine directory grow without bound, even if
 /// the workload overwrites the same znode every time.
 fn ordinary_snapshots_leave_no_permanent_quarantine() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.forceSnapshotSync", "true");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let mut client = Client::connect(ensemble.client_address(ensemble.wait_for_leader()));
     client.create("/hot", b"", 0);
     client.close();
     ensemble.wait_for_cluster_id();
-    stop_all(&mut ensemble);
+    ensemble.stop_all();
     ensemble.start_all()?;
     let follower = ensemble.learner_ids()[0];
     let mut client = Client::connect(ensemble.client_address(ensemble.wait_for_leader()));

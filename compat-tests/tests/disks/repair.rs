@@ -37,15 +37,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
 const REQUEST_FILE: &str = "oxkeeper.repair-request";
 
 /// Returns a stopped ensemble in which member 1 has a corrupt epoch file.
-fn ensemble_with_corrupt_member(home: &Path) -> Result<Ensemble, SkipReason> {
-    let mut ensemble =
-        EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]).write_configs(home);
-    ensemble.start_all()?;
+fn ensemble_with_corrupt_member() -> Result<Ensemble, SkipReason> {
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]).start()?;
     Client::connect(ensemble.client_address(1)).create("/kept", b"data", 0);
     ensemble.wait_for_same_zxid();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     truncate_file(&ensemble.data_dir(1).join("currentEpoch"));
     Ok(ensemble)
 }
@@ -61,8 +57,7 @@ fn run_on_config(ensemble: &Ensemble, sid: ServerId, arguments: &[&str]) {
 }
 
 fn request_lasts_until_the_member_joins() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = ensemble_with_corrupt_member(home.path())?;
+    let mut ensemble = ensemble_with_corrupt_member()?;
     let requests = [1, 2].map(|sid| ensemble.data_dir(sid).join(REQUEST_FILE));
     run_on_config(&ensemble, 1, &["repair-from-peers"]);
     ensemble.start(1)?;
@@ -86,8 +81,7 @@ fn request_lasts_until_the_member_joins() -> Result<(), SkipReason> {
 }
 
 fn stale_request_is_discarded() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = ensemble_with_corrupt_member(home.path())?;
+    let mut ensemble = ensemble_with_corrupt_member()?;
     let [request, other] = [1, 2].map(|sid| ensemble.data_dir(sid).join(REQUEST_FILE));
     let read = |path| fs::read_to_string(path).expect("read the request");
     ensemble.request_repair(2);
@@ -111,8 +105,7 @@ fn stale_request_is_discarded() -> Result<(), SkipReason> {
 }
 
 fn repair_keeps_java_env() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = ensemble_with_corrupt_member(home.path())?;
+    let mut ensemble = ensemble_with_corrupt_member()?;
     let java_env = ensemble.home_dir(1).join("java.env");
     ensemble.update_setup(1, |setup| setup.with_options(&["--repair-from-peers"]));
     fs::write(&java_env, ". ./secrets.sh").expect("write the file");
@@ -185,11 +178,9 @@ fn live_apache_directory_is_refused() -> Result<(), SkipReason> {
 
 /// Corrupts every file of one member whose name starts with `prefix`, then repairs the member.
 fn corrupt_and_repair(prefix: &str, corrupt_file: fn(&Path)) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_config("snapCount", "200");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let mut written = Vec::new();
     write(
         &ensemble,
@@ -257,10 +248,10 @@ fn corrupt_and_repair(prefix: &str, corrupt_file: fn(&Path)) -> Result<(), SkipR
 
 /// Writes `/acknowledged` while member 1 is down, kills the others, and wipes member 2. Then starts
 /// members 1 and 2, neither of which has that write.
-fn start_stale_and_wiped_members(home: &Path, autocreate: &str) -> Result<Ensemble, SkipReason> {
+fn start_stale_and_wiped_members(autocreate: &str) -> Result<Ensemble, SkipReason> {
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.db.autocreate", autocreate)
-        .write_configs(home);
+        .build();
     for sid in ensemble.server_ids() {
         fs::write(ensemble.data_dir(sid).with_file_name("initialize"), "").expect("write the file");
     }
@@ -279,8 +270,7 @@ fn start_stale_and_wiped_members(home: &Path, autocreate: &str) -> Result<Ensemb
 }
 
 fn one_lost_disk_can_lose_writes_by_default() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = start_stale_and_wiped_members(home.path(), "true")?;
+    let mut ensemble = start_stale_and_wiped_members("true")?;
     ensemble.wait_until_serving(1);
     let mut client = Client::connect(ensemble.client_address(1));
     assert!(client.get("/shared").is_some());
@@ -289,9 +279,8 @@ fn one_lost_disk_can_lose_writes_by_default() -> Result<(), SkipReason> {
 }
 
 fn one_lost_disk_loses_nothing_without_autocreate() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let started = Instant::now();
-    let mut ensemble = start_stale_and_wiped_members(home.path(), "false")?;
+    let mut ensemble = start_stale_and_wiped_members("false")?;
     ensemble.wait_for_log(2, "no data found");
     // The setup included an election, so this leaves time for several at the current load.
     let deadline = Instant::now() + 3 * started.elapsed();
@@ -307,10 +296,9 @@ fn one_lost_disk_loses_nothing_without_autocreate() -> Result<(), SkipReason> {
 /// Checks that with `db.autocreate=false`, two members with empty data directories cannot form a
 /// quorum.
 fn two_wiped_members_do_not_form_a_quorum() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.db.autocreate", "false");
-    let mut ensemble = plan.write_configs(home.path());
+    let mut ensemble = plan.build();
     for sid in ensemble.server_ids() {
         let dir = ensemble.data_dir(sid);
         fs::write(dir.with_file_name("initialize"), "").expect("write the file");
@@ -326,9 +314,7 @@ fn two_wiped_members_do_not_form_a_quorum() -> Result<(), SkipReason> {
         &mut written,
     );
     ensemble.wait_for_same_zxid();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     for sid in [1, 2] {
         fs::remove_dir_all(ensemble.data_dir(sid)).expect("remove the directory");
         ensemble.start(sid)?;
@@ -345,9 +331,7 @@ fn two_wiped_members_do_not_form_a_quorum() -> Result<(), SkipReason> {
             assert_eq!(ensemble.query_role(sid), None, "server {sid} serves");
         }
     }
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     // With another copy there is a majority.
     let (from, to) = (ensemble.data_dir(3), ensemble.data_dir(2));
     fs::remove_dir_all(&to).expect("remove the directory");

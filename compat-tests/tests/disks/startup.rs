@@ -283,12 +283,10 @@ fn only_version_2_must_be_writable() -> Result<(), SkipReason> {
 /// ZooKeeper 3.4 can be killed between storing a leader's snapshot and storing its epoch.
 fn epoch_update_of_3_4_is_completed() -> Result<(), SkipReason> {
     let (old, mut written) = (ServerKind::Apache(ApacheVersion::V3_4_14), Vec::new());
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[old; 2])
         .client_ports(ClientPorts::InClientPortKey)
         .with_config("snapshot.trust.empty", "true")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     add_znode(ensemble.server(1), &mut written);
     let data = ensemble.data_dir(1);
     for kind in [old, ServerKind::Oxkeeper] {

@@ -97,9 +97,7 @@ fn collect_audit_logs(kind: ServerKind) -> Result<BTreeMap<&'static str, Vec<Str
     }
     wait_for_container_and_ttl_deletion(&ensemble);
     ensemble.wait_for_same_zxid();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     let of = |sid| {
         normalize_log(
             &fs::read_to_string(ensemble.home_dir(sid).join(AUDIT_LOG_FILE))

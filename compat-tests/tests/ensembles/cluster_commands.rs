@@ -524,12 +524,8 @@ pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
 
 pub(crate) fn commands_work_in_a_mixed_ensemble() -> Result<(), SkipReason> {
     const APACHE: ServerId = 2;
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan(&[ServerKind::Oxkeeper, ServerKind::reference()]);
-    let mut ensemble = plan
-        .with_config("4lw.commands.whitelist", "srvr")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     assert_eq!(ensemble.query_role(APACHE), Some(MemberRole::Leader));
     for sid in [1, APACHE] {
         let address = ensemble.client_address(sid).to_string();
@@ -670,8 +666,7 @@ pub(crate) fn users_are_listed_without_secrets() -> Result<(), SkipReason> {
 }
 
 pub(crate) fn status_replaces_wildcard_hosts() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = plan(&[ServerKind::Oxkeeper; 2]).write_configs(home.path());
+    let mut ensemble = plan(&[ServerKind::Oxkeeper; 2]).build();
     for sid in [1, 2] {
         let line = ensemble.server_line(sid).replace("127.0.0.1", "0.0.0.0");
         ensemble.set_config_value(sid, &format!("server.{sid}"), &line);

@@ -25,9 +25,7 @@ struct Gathered {
 
 /// Gathers from a leader, a follower, and a member without a quorum.
 fn gather_in_each_state(telegraf: &Path, kind: ServerKind) -> Result<[Gathered; 3], SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = EnsembleBuilder::with_voters(&[kind; 2]).write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = EnsembleBuilder::with_voters(&[kind; 2]).start()?;
     let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
     let addresses = [leader, follower].map(|sid| ensemble.client_address(sid));
     // Some keys appear only after a request, and some contain the name of a znode.

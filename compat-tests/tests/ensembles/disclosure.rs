@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::ports::ReservedPort;
@@ -116,9 +115,9 @@ pub(crate) fn status_follows_the_acl_and_the_whitelists() -> Result<(), SkipReas
 }
 
 /// Starts two members, protects the membership and stops both. Member 1 has a console.
-fn stopped_protected_ensemble(home: &Path, port: &ReservedPort) -> Result<Ensemble, SkipReason> {
+fn stopped_protected_ensemble(port: &ReservedPort) -> Result<Ensemble, SkipReason> {
     let plan = plan(&[ServerKind::Oxkeeper; 2]).with_config(SUPER_DIGEST_KEY, ANN_DIGEST);
-    let mut ensemble = plan.write_configs(home);
+    let mut ensemble = plan.build();
     ensemble.set_config_value(1, "admin.enableServer", "true");
     ensemble.set_config_value(1, "admin.serverPort", &port.number().to_string());
     ensemble.start_all()?;
@@ -129,9 +128,8 @@ fn stopped_protected_ensemble(home: &Path, port: &ReservedPort) -> Result<Ensemb
 }
 
 pub(crate) fn denial_by_a_member_without_a_leader_is_reported() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
-    let mut ensemble = stopped_protected_ensemble(home.path(), &port)?;
+    let mut ensemble = stopped_protected_ensemble(&port)?;
     ensemble.start(1)?;
     let address = ensemble.client_address(1).to_string();
     let run = wait_for_run(&["status", &address, "--json"], 3, |run| {
@@ -143,9 +141,8 @@ pub(crate) fn denial_by_a_member_without_a_leader_is_reported() -> Result<(), Sk
 }
 
 pub(crate) fn wiped_member_hides_the_membership() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
-    let mut ensemble = stopped_protected_ensemble(home.path(), &port)?;
+    let mut ensemble = stopped_protected_ensemble(&port)?;
     fs::remove_dir_all(ensemble.data_dir(1)).expect("wipe the member");
     ensemble.start(1)?;
     let config = config_path(ensemble.home_dir(1));

@@ -42,9 +42,8 @@ fn ensemble_builder_with_observer(voters: usize) -> EnsembleBuilder {
 }
 
 fn check_consistency(voters: usize, client_ports: ClientPorts) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = ensemble_builder_with_observer(voters).client_ports(client_ports);
-    let mut ensemble = plan.write_configs(home.path());
+    let mut ensemble = plan.build();
     let started = Instant::now();
     ensemble.start_all()?;
     print_line(format!(
@@ -61,9 +60,7 @@ fn check_consistency(voters: usize, client_ports: ClientPorts) -> Result<(), Ski
         assert_eq!(ensemble.query_role(sid), Some(expected), "server {sid}");
     }
     service::run_service_checks(&ensemble, "/service");
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     Ok(())
 }
 
@@ -74,12 +71,10 @@ fn learners_accept_writes_beyond_their_own_limits() -> Result<(), SkipReason> {
             "Apache ZooKeeper keeps re-electing the same leader".into(),
         ));
     }
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = ensemble_builder_with_observer(3)
         .with_property("jute.maxbuffer", "8000000")
         .with_property("zookeeper.extendedTypesEnabled", "true");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let leader = ensemble.wait_for_leader();
     for sid in ensemble.learner_ids() {
         ensemble.stop(sid);
@@ -113,9 +108,7 @@ fn learners_accept_writes_beyond_their_own_limits() -> Result<(), SkipReason> {
     );
 
     // They must be able to read their own logs, and one of them leads.
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     let small: Vec<_> = ensemble
         .server_ids()
         .into_iter()
@@ -139,16 +132,12 @@ fn learners_accept_writes_beyond_their_own_limits() -> Result<(), SkipReason> {
     assert_eq!(reply.error, -5);
     client.create("/short", b"", 0);
     client.close();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     Ok(())
 }
 
 fn quorum_loss_blocks_writes_and_loses_nothing() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = ensemble_builder_with_observer(3).write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = ensemble_builder_with_observer(3).start()?;
     let leader = ensemble.wait_for_leader();
     let mut client = Client::connect(ensemble.client_address(leader));
     client.create("/before", b"", 0);
@@ -181,13 +170,11 @@ fn quorum_loss_blocks_writes_and_loses_nothing() -> Result<(), SkipReason> {
 
 fn check_leader_failover(voters: usize) -> Result<(), SkipReason> {
     let rounds = count_from_env("OX_FAILOVERS", 2);
-    let home = tempfile::tempdir().expect("create a temporary directory");
     // Small files, so that snapshots and new logs occur as well.
     let plan = ensemble_builder_with_observer(voters)
         .with_config("snapCount", "3000")
         .with_config("preAllocSize", "1024");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let mut all: Vec<WriterProgress> = Vec::new();
     let mut times = Vec::new();
     for round in 0..rounds {

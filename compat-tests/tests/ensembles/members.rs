@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::Duration;
 
 use compat_tests::apache::ApacheVersion;
@@ -82,18 +81,10 @@ fn ensemble_builder_with_leader(leader: ServerKind, other: ServerKind) -> Ensemb
     EnsembleBuilder::with_voters(&[other, leader, leader])
 }
 
-fn start(plan: &EnsembleBuilder, work_dir: &Path) -> Result<Ensemble, SkipReason> {
-    let mut ensemble = plan.write_configs(work_dir);
-    ensemble.start_all()?;
-    Ok(ensemble)
-}
-
 fn four_letter_words_report_the_role() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let ensemble = start(
-        &three_voter_ensemble_builder().with_observers(&[ServerKind::under_test()]),
-        home.path(),
-    )?;
+    let ensemble = three_voter_ensemble_builder()
+        .with_observers(&[ServerKind::under_test()])
+        .start()?;
     let leader = ensemble.wait_for_leader();
     let clients: Vec<Client> = ensemble
         .server_ids()
@@ -350,8 +341,7 @@ fn read_only_connect_request(session: i64, last_zxid: i64) -> Vec<u8> {
 }
 
 fn clients_are_rejected_without_a_leader() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = three_voter_ensemble_builder().write_configs(home.path());
+    let mut ensemble = three_voter_ensemble_builder().build();
     ensemble.start(1)?;
     wait_for("a response", || {
         (ensemble.send_four_letter_word(1, "ruok") == "imok").then_some(())
@@ -366,8 +356,7 @@ fn clients_are_rejected_without_a_leader() -> Result<(), SkipReason> {
 /// Tests how clients are disconnected during an election. Clients that connect at that time may be
 /// kept waiting until a new leader is elected.
 fn disconnect_during_election_creates_no_session() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = three_voter_ensemble_builder().write_configs(home.path());
+    let mut ensemble = three_voter_ensemble_builder().build();
     ensemble.start(1)?;
     wait_for("a response", || {
         (ensemble.send_four_letter_word(1, "ruok") == "imok").then_some(())
@@ -388,12 +377,11 @@ fn disconnect_during_election_creates_no_session() -> Result<(), SkipReason> {
 }
 
 fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = three_voter_ensemble_builder()
         .with_property("readonlymode.enabled", "true")
         .with_config("localSessionsEnabled", "true")
         .with_config("localSessionsUpgradingEnabled", "true");
-    let mut ensemble = start(&plan, home.path())?;
+    let mut ensemble = plan.start()?;
     let mut owner = Client::connect(ensemble.client_address(1));
     owner.create("/node", b"data", 0);
     owner.create("/mine", b"", EPHEMERAL_FLAG);
@@ -463,9 +451,8 @@ fn read_only_mode_serves_without_a_leader() -> Result<(), SkipReason> {
 }
 
 fn leader_loss_closes_client_connections() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = three_voter_ensemble_builder().with_config("keepConnectionsOnLeaderChange", "false");
-    let mut ensemble = start(&plan, home.path())?;
+    let mut ensemble = plan.start()?;
     let leader = ensemble.wait_for_leader();
     let mut clients: Vec<Client> = ensemble
         .learner_ids()
@@ -497,10 +484,9 @@ fn leader_loss_closes_client_connections() -> Result<(), SkipReason> {
 }
 
 fn leader_serves_can_be_disabled() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = three_voter_ensemble_builder()
         .with_config("leaderServes", "no")
-        .write_configs(home.path());
+        .build();
     for sid in ensemble.server_ids() {
         ensemble.start(sid)?;
     }
@@ -519,9 +505,8 @@ fn leader_serves_can_be_disabled() -> Result<(), SkipReason> {
 }
 
 fn check_local_sessions(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan.clone().with_config("localSessionsEnabled", "true");
-    let ensemble = start(&plan, home.path())?;
+    let ensemble = plan.start()?;
     for sid in ensemble.server_ids() {
         let before = mntr_value(&ensemble, sid, "global_sessions");
         let zxid = ensemble.last_zxid(sid);
@@ -576,13 +561,12 @@ fn wait_for_local_sessions(ensemble: &Ensemble, sid: ServerId, expected: &str) {
 }
 
 fn check_local_session_upgrade(plan: &EnsembleBuilder) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan
         .clone()
         .with_observers(&[ServerKind::under_test()])
         .with_config("localSessionsEnabled", "true")
         .with_config("localSessionsUpgradingEnabled", "true");
-    let ensemble = start(&plan, home.path())?;
+    let ensemble = plan.start()?;
     for sid in ensemble.server_ids() {
         let mut client = Client::connect(ensemble.client_address(sid));
         let session = client.session;
@@ -616,12 +600,11 @@ fn check_local_session_upgrade(plan: &EnsembleBuilder) -> Result<(), SkipReason>
 
 /// The session IDs of server 255 have the high byte that also marks TTL nodes.
 fn server_255_joins_by_reconfiguration() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_initial_voters(2)
         .with_config("reconfigEnabled", "true")
         .with_property("zookeeper.skipACL", "yes")
-        .write_configs(home.path());
+        .build();
     let line = ensemble.server_line(3).to_owned();
     ensemble.update_setup(3, |it| {
         it.without_config("server.3")

@@ -132,9 +132,7 @@ pub(crate) fn namespace_traffic_follows_acls() -> Result<(), SkipReason> {
 }
 
 pub(crate) fn mntr_can_omit_the_data_state() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble =
-        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2]).write_configs(home.path());
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2]).build();
     ensemble.set_config_value(1, "4lw.mntr.dataState", "false");
     ensemble.start_all()?;
     let text_keys = |sid| {

@@ -386,10 +386,7 @@ fn check_metric_values(prometheus: &PrometheusProcess) {
 }
 
 fn a_slow_request_is_logged_with_its_stage() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble =
-        EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).start()?;
     ensemble.wait_until_all_serving();
     let leader = ensemble.wait_for_leader();
     let mut client = Client::connect(ensemble.client_address(leader));

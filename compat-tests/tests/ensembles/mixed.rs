@@ -80,9 +80,7 @@ fn check_mixed_roles(leader: ServerKind, learner: ServerKind) -> Result<(), Skip
     ensemble.wait_for_leader();
     ensemble.start_all()?;
     ensemble.assert_members_consistent();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     Ok(())
 }
 
@@ -104,12 +102,11 @@ fn start_ensemble_with_leader(ensemble: &mut Ensemble, leader: ServerId) -> Resu
 /// Checks that server 3 can join servers 1 and 2, which run the other implementation, with each
 /// sync method (DIFF, TRUNC and SNAP).
 fn check_sync_methods(leader: ServerKind, learner: ServerKind) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     // The leader never syncs learners from its on-disk log, so anything not in memory needs a SNAP.
     let plan = EnsembleBuilder::with_voters(&[leader, leader, learner])
         .with_property("zookeeper.snapshotSizeFactor", "-1")
         .with_config("snapCount", "1000");
-    let mut ensemble = plan.write_configs(home.path());
+    let mut ensemble = plan.build();
     start_ensemble_with_leader(&mut ensemble, 3)?;
 
     print_line("   TRUNC: the learner has uncommitted transactions");

@@ -45,12 +45,11 @@ fn check_observer_master(
     follower: ServerKind,
     observer: ServerKind,
 ) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let port = ReservedPort::reserve();
     let plan = EnsembleBuilder::with_voters(&[follower, leader])
         .with_observers(&[observer; 2])
         .with_config("observerMasterPort", &port.number().to_string());
-    let mut ensemble = plan.write_configs(home.path());
+    let mut ensemble = plan.build();
     ensemble.start(LEADER_ID)?;
     ensemble.start(FOLLOWER_ID)?;
     ensemble.wait_until_all_serving();
@@ -85,9 +84,7 @@ fn check_observer_master(
     client.create("/after", b"", 0);
     client.close();
     ensemble.assert_members_consistent();
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     Ok(())
 }
 

@@ -48,13 +48,9 @@ fn wait_for_znode(ensemble: &Ensemble, path: &str) {
 
 fn observer_stays_current_without_a_log() -> Result<(), SkipReason> {
     for observer in [ServerKind::under_test(), ServerKind::reference()] {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
             .with_observers(&[observer]);
-        let mut ensemble = plan
-            .with_config("syncEnabled", "false")
-            .write_configs(home.path());
-        ensemble.start_all()?;
+        let mut ensemble = plan.with_config("syncEnabled", "false").start()?;
         write(&ensemble, 1, "/by-a-voter");
         write(&ensemble, OBSERVER_SID, "/by-the-observer");
         wait_for_znode(&ensemble, "/by-a-voter");
@@ -80,13 +76,9 @@ fn observer_stays_current_without_a_log() -> Result<(), SkipReason> {
 /// Checks that after an observer is promoted to a voter, it has persisted every transaction that it
 /// acknowledges, as well as all earlier state.
 fn promoted_observer_loses_nothing() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
     let plan = EnsembleBuilder::with_voters(&[ours; 3]).with_observers(&[ours]);
-    let mut ensemble = plan
-        .with_config("syncEnabled", "false")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.with_config("syncEnabled", "false").start()?;
     write(&ensemble, 1, "/before");
     wait_for_znode(&ensemble, "/before");
     let line = ensemble

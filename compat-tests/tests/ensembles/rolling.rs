@@ -44,7 +44,6 @@ fn migrate_from(version: ApacheVersion) -> Result<(), SkipReason> {
 
 /// Starts an ensemble of `first`, and replaces its members with each of `kinds` in turn.
 fn replace_all_members(first: ServerKind, kinds: &[ServerKind]) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     // Use small files, so that replacements coincide with snapshots and log rolls.
     let plan = EnsembleBuilder::with_voters(&[first; 3]).with_config("snapCount", "3000");
     let plan = match first {
@@ -53,8 +52,7 @@ fn replace_all_members(first: ServerKind, kinds: &[ServerKind]) -> Result<(), Sk
             .with_config("snapshot.trust.empty", "true"),
         _ => plan,
     };
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let mut recording = RecordedWorkload::start(
         &ensemble.client_addresses(),
         0,

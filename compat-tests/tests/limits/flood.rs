@@ -221,10 +221,8 @@ fn client_hello() -> Vec<u8> {
 }
 
 fn sessions_fail_over_during_a_connection_flood() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3]);
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let count = count_from_env("OX_FLOOD_SESSIONS", 300);
     let addresses = ensemble.client_addresses();
     let timeout_ms = 20_000;

@@ -169,7 +169,7 @@ fn unresolved_host_name_is_retried() -> Result<(), SkipReason> {
     }
     hosts.add_entry(&format!("127.0.0.1 {name}"));
     ensemble.wait_until_all_serving();
-    stop(ensemble);
+    ensemble.stop_all();
     Ok(())
 }
 
@@ -230,13 +230,12 @@ fn systemd_does_not_wait_for_dns() -> Result<(), SkipReason> {
 }
 
 fn elections_survive_the_loss_of_one_network() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let network = VirtualNetwork::create(3)?;
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_namespaces(network.host_namespaces())
         .with_multi_address()
         .with_property("zookeeper.cnxTimeout", "1000")
-        .write_configs(home.path());
+        .build();
     // All connections use the first network. Each line also has an address that does not exist.
     network.disconnect_network(NetworkId::First);
     ensemble.start_all()?;
@@ -254,7 +253,7 @@ fn elections_survive_the_loss_of_one_network() -> Result<(), SkipReason> {
     let next = ensemble.wait_for_leader();
     assert_ne!(next, leader);
     ensemble.start_all()?;
-    stop(ensemble);
+    ensemble.stop_all();
     Ok(())
 }
 
@@ -275,10 +274,4 @@ fn sigquit_dumps_threads_and_keeps_running() -> Result<(), SkipReason> {
     Client::connect(server.address()).close();
     server.terminate();
     Ok(())
-}
-
-fn stop(mut ensemble: Ensemble) {
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
 }

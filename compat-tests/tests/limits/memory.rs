@@ -71,11 +71,9 @@ fn peak_kib(ensemble: &Ensemble, sid: ServerId) -> u64 {
 /// Covers a restarted member, a running member, and the leaders that send the snapshots.
 fn rejoining_by_snapshot_needs_one_tree() -> Result<(), SkipReason> {
     require_oxkeeper()?;
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_property("zookeeper.forceSnapshotSync", "true")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     let leader = ensemble.wait_for_leader();
     let mut client = Client::connect(ensemble.client_address(leader));
     for number in 0..2500 {

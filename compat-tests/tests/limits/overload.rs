@@ -21,11 +21,9 @@ pub(crate) fn try_create(client: &mut Client, path: &str, flags: i32) -> i32 {
 }
 
 pub(crate) fn leader_rejects_growth_until_data_is_deleted() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_config("memoryLimitInMb", "1")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     ensemble.wait_until_all_serving();
     let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
     let alarm = || fetch_metric(ensemble.server(follower), "ext_memory_alarm");

@@ -143,14 +143,13 @@ pub(super) fn cgroup_restore_raises_no_alarm() -> Result<(), SkipReason> {
 /// The tree is close to the default limit of 256 MiB, and the learner's queue overflows.
 pub(super) fn cgroup_stalled_learner_raises_no_alarm() -> Result<(), SkipReason> {
     require_oxkeeper()?;
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(512)?;
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper])
         .with_observers(&[ServerKind::Oxkeeper])
         .with_config("standaloneEnabled", "false")
         .with_config("syncLimit", "1000")
         .with_config("forceSync", "no")
-        .write_configs(home.path());
+        .build();
     let [leader, learner] = ensemble.server_ids()[..] else {
         unreachable!("there are two members");
     };

@@ -92,13 +92,11 @@ fn large_requests_share_a_limit() -> Result<(), SkipReason> {
 /// Tests the request throttle while the quorum is paused: one request is outstanding, two more are
 /// queued, and the client of one queued request disconnects.
 fn requests_above_the_limit_wait() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_config("request_throttle_max_requests", "1")
         .with_config("request_throttle_stall_time", "20")
         .with_config("throttled_op_wait_time", "100");
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.start()?;
     let leader = ensemble.wait_for_leader();
     let address = ensemble.client_address(leader);
     let mut clients = [(); 3].map(|()| Client::connect(address));

@@ -166,9 +166,8 @@ fn start_apache_with_orphan(dir: &Path) -> Result<Ensemble, SkipReason> {
         .write_configs(dir);
     for sid in ensemble.server_ids() {
         plant_snapshot(&ensemble, sid, Some(("/app/orphan", LOST_SESSION)));
-        let logs = ensemble.home_dir(sid).join("logs").display().to_string();
-        ensemble.set_config_value(sid, "dataLogDir", &logs);
     }
+    ensemble.use_separate_log_dirs();
     ensemble.start_all()?;
     Client::connect(ensemble.client_address(1)).create("/app/first", b"", 0);
     ensemble.wait_for_same_zxid();

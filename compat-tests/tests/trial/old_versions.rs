@@ -81,9 +81,7 @@ pub(super) fn member_without_snapshot_names_the_remedy() -> Result<(), SkipReaso
     );
 
     for value in ["true", "false"] {
-        for sid in ensemble.server_ids() {
-            ensemble.set_config_value(sid, TRUST_EMPTY, value);
-        }
+        ensemble.set_config_on_all(TRUST_EMPTY, value);
         ensemble.start_all()?;
         for sid in ensemble.server_ids() {
             let found = Client::connect(ensemble.client_address(sid)).get("/a");

@@ -61,9 +61,7 @@ pub(crate) fn run_kraft_migration(run: &mut ScenarioRun) -> Result<(), SkipReaso
     run.processes
         .start("controller", &kafka_command_line("controller", &[]));
     run.wait_for_log("controller", "Completing the ZK migration");
-    for sid in run.ensemble.server_ids() {
-        run.ensemble.stop(sid);
-    }
+    run.ensemble.stop_all();
     let stall = run.measure_stall();
     run.steps
         .report_stall("the migration is final, and ZooKeeper is stopped", stall);

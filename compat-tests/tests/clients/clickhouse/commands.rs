@@ -65,12 +65,11 @@ pub(crate) fn keeper_words_need_the_key_and_the_whitelist() -> Result<(), SkipRe
 }
 
 pub(crate) fn keeper_words_snapshot_and_move_the_leader() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_config(EXTENSIONS_KEY, "true")
         .with_config(WHITELIST_KEY, "*,csnp,rqld,ydld")
         .with_config("audit.enable", "true")
-        .write_configs(home.path());
+        .build();
     for sid in ensemble.server_ids() {
         let directory = ensemble.home_dir(sid).display().to_string();
         ensemble.update_setup(sid, |it| it.with_property("zookeeper.log.dir", &directory));

@@ -75,9 +75,7 @@ fn measure(fault: Fault) -> Result<(), SkipReason> {
     let mut drivers = Driver::start_all(home.path())?;
     let kind = ServerKind::under_test();
     let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3])
-        .with_config("tickTime", "2000")
-        .with_config("initLimit", "10")
-        .with_config("syncLimit", "5")
+        .with_sample_timing()
         // Apache ZooKeeper ignores this key.
         .with_config("leader.failureTimeoutMs", "1000")
         // Every restart creates a log file. The unit is KiB.

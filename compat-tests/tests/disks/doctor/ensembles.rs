@@ -70,7 +70,7 @@ pub(super) fn findings_by_id(args: &[&str]) -> BTreeMap<String, Vec<String>> {
     found
 }
 
-fn configure_mixed_ensemble(work_dir: &Path) -> Ensemble {
+fn configure_mixed_ensemble() -> Ensemble {
     let kinds = [
         ServerKind::under_test(),
         ServerKind::reference(),
@@ -78,12 +78,11 @@ fn configure_mixed_ensemble(work_dir: &Path) -> Ensemble {
     ];
     let plan = EnsembleBuilder::with_voters(&kinds)
         .with_config("4lw.commands.whitelist", ALLOWED_COMMANDS);
-    plan.write_configs(work_dir)
+    plan.build()
 }
 
 fn healthy_ensemble_has_no_findings() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = configure_mixed_ensemble(home.path());
+    let mut ensemble = configure_mixed_ensemble();
     ensemble.start_all()?;
     for sid in ensemble.server_ids() {
         let response = run_doctor(&["check", &ensemble.client_address(sid).to_string()]);
@@ -94,8 +93,7 @@ fn healthy_ensemble_has_no_findings() -> Result<(), SkipReason> {
 }
 
 fn missing_members_are_reported() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = configure_mixed_ensemble(home.path());
+    let mut ensemble = configure_mixed_ensemble();
     ensemble.start_all()?;
     let first = ensemble.client_address(1).to_string();
     // Without a transaction, a member that loses its leader hides the membership.
@@ -132,8 +130,7 @@ fn missing_members_are_reported() -> Result<(), SkipReason> {
 }
 
 fn config_drift_is_reported() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = configure_mixed_ensemble(home.path());
+    let mut ensemble = configure_mixed_ensemble();
     ensemble.set_config_value(3, "maxSessionTimeout", "50000");
     ensemble.set_config_value(3, "4lw.commands.whitelist", "*");
     ensemble.start_all()?;
@@ -273,16 +270,12 @@ fn expired_certificate_is_detected() -> Result<(), SkipReason> {
 }
 
 fn disabled_four_letter_words_are_reported() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = EnsembleBuilder::with_voters(&[
         ServerKind::reference(),
         ServerKind::under_test(),
         ServerKind::under_test(),
     ]);
-    let mut ensemble = plan
-        .with_config("4lw.commands.whitelist", "srvr")
-        .write_configs(home.path());
-    ensemble.start_all()?;
+    let mut ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     let response = run_doctor(&["check", &ensemble.client_address(1).to_string()]);
     assert_eq!(
         (response.code, &*response.out),

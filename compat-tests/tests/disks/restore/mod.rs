@@ -147,9 +147,7 @@ fn clients_reconnect_after_ensemble_restore() -> Result<(), SkipReason> {
     client.create("/later", b"", 0);
     client.close();
     let seen = ensemble.wait_for_same_zxid();
-    for sid in ensemble.active_members() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     let restored = home.path().join("restored");
     let (from, to) = (ensemble.data_dir(leader), restored.display().to_string());
     let from = from.display().to_string();

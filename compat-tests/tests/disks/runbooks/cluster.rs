@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use compat_tests::advice::{Advice, find_command};
@@ -14,7 +14,6 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, JuteReader, JuteWriter, Reply, create_request_body, op};
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use crate::runbooks::files::{DataDirs, ZNODE_PATH_PREFIX, ZnodePaths};
 
@@ -42,9 +41,6 @@ pub(crate) struct RunbookCluster {
     pub(crate) ensemble: Ensemble,
     /// The paths of all znodes whose creation was acknowledged.
     pub(crate) acknowledged: ZnodePaths,
-    /// The temporary directory. It is the last field, so that it is deleted after the processes are
-    /// killed.
-    home: TempDir,
 }
 
 impl Drop for RunbookCluster {
@@ -52,7 +48,7 @@ impl Drop for RunbookCluster {
         if std::thread::panicking() {
             print_line(format!(
                 "   files and logs are in {}",
-                self.keep_files().display()
+                self.ensemble.keep_files().display()
             ));
         }
     }
@@ -61,36 +57,19 @@ impl Drop for RunbookCluster {
 impl RunbookCluster {
     /// Configures `size` members without starting them. The first three are the voters.
     pub(crate) fn new(kind: ServerKind, size: usize, has_log_dir: bool) -> Self {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let mut ensemble = EnsembleBuilder::with_voters(&vec![kind; size])
             .with_initial_voters(VOTER_IDS.len())
             .client_ports(ClientPorts::InClientPortKey)
             .with_config("preAllocSize", "16")
-            .write_configs(home.path());
+            .build();
         if has_log_dir {
-            for sid in ensemble.server_ids() {
-                let logs = ensemble.home_dir(sid).join("logs");
-                ensemble.set_config_value(sid, "dataLogDir", &logs.display().to_string());
-            }
+            ensemble.use_separate_log_dirs();
         }
         Self {
             kind,
             ensemble,
             acknowledged: ZnodePaths::new(),
-            home,
         }
-    }
-
-    /// Prevents the cluster's files and logs from being deleted after the test, and returns their
-    /// directory.
-    pub(crate) fn keep_files(&mut self) -> &Path {
-        self.home.disable_cleanup(true);
-        self.home.path()
-    }
-
-    /// Returns a path outside the members' directories.
-    pub(crate) fn scratch_path(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
     }
 
     pub(crate) fn data_dirs(&self, sid: ServerId) -> DataDirs {
@@ -108,7 +87,7 @@ impl RunbookCluster {
     /// Copies a member's directories to a backup with this name.
     pub(crate) fn back_up_member(&self, sid: ServerId, name: &str) -> DataDirs {
         let source = self.data_dirs(sid);
-        let data = self.scratch_path(&format!("{name}-{sid}/data"));
+        let data = self.ensemble.scratch_path(&format!("{name}-{sid}/data"));
         let logs = if source.data == source.logs {
             data.clone()
         } else {
@@ -117,13 +96,6 @@ impl RunbookCluster {
         let backup = DataDirs { data, logs };
         backup.replace_with(&source);
         backup
-    }
-
-    /// Sets a key in every member's zoo.cfg.
-    pub(crate) fn set_config_value(&mut self, key: &str, value: &str) {
-        for sid in self.ensemble.server_ids() {
-            self.ensemble.set_config_value(sid, key, value);
-        }
     }
 
     /// Replaces a member's `server.N` lines with those of `voters`. If `voters` is empty, the

@@ -207,7 +207,7 @@ fn wipe_member_without_autocreate(cluster: &mut RunbookCluster) -> StepResult {
 /// Writes batches of znodes until every member has more snapshots than a purge retains, then stops
 /// all members.
 fn accumulate_snapshots(cluster: &mut RunbookCluster) -> StepResult {
-    cluster.set_config_value("snapCount", "6");
+    cluster.ensemble.set_config_on_all("snapCount", "6");
     start_with_data(cluster, &VOTER_IDS)?;
     cluster.write('b');
     cluster.write('c');
@@ -270,9 +270,15 @@ fn fix_checksum(cluster: &mut RunbookCluster) -> StepResult {
 fn admin_server_restore(cluster: &mut RunbookCluster) -> StepResult {
     cache::require_command("curl")?;
     let ports = VOTER_IDS.map(|_| ReservedPort::reserve());
-    cluster.set_config_value("admin.enableServer", "true");
-    cluster.set_config_value("admin.serverAddress", "127.0.0.1");
-    cluster.set_config_value("admin.rateLimiterIntervalInMS", "0");
+    cluster
+        .ensemble
+        .set_config_on_all("admin.enableServer", "true");
+    cluster
+        .ensemble
+        .set_config_on_all("admin.serverAddress", "127.0.0.1");
+    cluster
+        .ensemble
+        .set_config_on_all("admin.rateLimiterIntervalInMS", "0");
     for (sid, port) in VOTER_IDS.into_iter().zip(&ports) {
         let port = port.number().to_string();
         cluster
@@ -291,7 +297,11 @@ fn admin_server_restore(cluster: &mut RunbookCluster) -> StepResult {
             .status
     };
     start_with_data(cluster, &VOTER_IDS)?;
-    let file = cluster.scratch_path("snapshot").display().to_string();
+    let file = cluster
+        .ensemble
+        .scratch_path("snapshot")
+        .display()
+        .to_string();
     assert_eq!(command(1, "snapshot", &["--output", &file]), 200);
     cluster.write('b');
     let leader = cluster.ensemble.wait_for_leader();
@@ -318,10 +328,14 @@ fn trust_empty_snapshot(cluster: &mut RunbookCluster) -> StepResult {
     for sid in VOTER_IDS {
         cluster.data_dirs(sid).remove_snapshots();
     }
-    cluster.set_config_value("snapshot.trust.empty", "true");
+    cluster
+        .ensemble
+        .set_config_on_all("snapshot.trust.empty", "true");
     cluster.start_serving(&VOTER_IDS)?;
     cluster.stop(&VOTER_IDS);
-    cluster.set_config_value("snapshot.trust.empty", "false");
+    cluster
+        .ensemble
+        .set_config_on_all("snapshot.trust.empty", "false");
     cluster.start(&VOTER_IDS)
 }
 
@@ -360,7 +374,7 @@ fn move_directories(cluster: &mut RunbookCluster) -> StepResult {
         let dirs = cluster.data_dirs(sid);
         for (key, dir) in [("dataDir", &dirs.data), ("dataLogDir", &dirs.logs)] {
             let old = dir.parent().expect("the path has a parent");
-            let new = cluster.scratch_path(&format!("{key}-{sid}"));
+            let new = cluster.ensemble.scratch_path(&format!("{key}-{sid}"));
             // Moving to another disk copies the files.
             copy_dir(old, &new);
             remove_dir(old);

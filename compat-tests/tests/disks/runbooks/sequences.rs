@@ -165,7 +165,7 @@ fn run_sequence(seed: u64) -> Result<SequenceOutcome, SkipReason> {
         print_line(format!(
             "   OX_SEED={seed} failed, with {:?} in no file; see {}: {sequence:?}",
             run.destroyed,
-            run.cluster.keep_files().display(),
+            run.cluster.ensemble.keep_files().display(),
         ));
     }
     Ok(SequenceOutcome {
@@ -215,7 +215,9 @@ fn apache_serves_more_data(
 impl SequenceRun {
     fn apply_sequence(kind: ServerKind, sequence: &ActionSequence) -> Result<Self, SkipReason> {
         let mut cluster = RunbookCluster::new(kind, VOTER_IDS.len(), sequence.has_log_dir);
-        cluster.set_config_value("snapCount", &sequence.snap_count.to_string());
+        cluster
+            .ensemble
+            .set_config_on_all("snapCount", &sequence.snap_count.to_string());
         let mut run = Self {
             cluster,
             backups: Vec::new(),

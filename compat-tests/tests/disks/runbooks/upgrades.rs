@@ -89,7 +89,7 @@ fn install_version(
 /// waits until a cluster ID is assigned.
 fn start_previous_release_ensemble() -> Result<RunbookCluster, SkipReason> {
     let mut cluster = RunbookCluster::new(ServerKind::Oxkeeper, VOTER_IDS.len(), true);
-    cluster.set_config_value("snapCount", "30");
+    cluster.ensemble.set_config_on_all("snapCount", "30");
     install_version(&mut cluster, &VOTER_IDS, ServerVersion::Released)?;
     cluster.start(&VOTER_IDS)?;
     cluster.write('a');
@@ -144,7 +144,7 @@ fn check_upgrade_and_rollback(rollback: ServerVersion) -> Result<(), SkipReason>
 fn check_upgrade_under_load(followers_first: usize) -> Result<(), SkipReason> {
     use ServerVersion::{Current, Released};
     let mut cluster = RunbookCluster::new(ServerKind::Oxkeeper, VOTER_IDS.len(), true);
-    cluster.set_config_value("snapCount", "1000");
+    cluster.ensemble.set_config_on_all("snapCount", "1000");
     install_version(&mut cluster, &VOTER_IDS, Released)?;
     cluster.start_serving(&VOTER_IDS)?;
     let addresses = VOTER_IDS.map(|sid| cluster.ensemble.client_address(sid));

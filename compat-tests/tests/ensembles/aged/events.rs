@@ -117,7 +117,7 @@ impl Event {
 
     /// Returns early if a server does not cooperate, because that is a history too.
     pub(super) fn apply(self, lab: &mut Lab) -> Option<()> {
-        let leader = lab.find_leader()?;
+        let leader = lab.ensemble.find_leader()?;
         match self {
             Self::Writes(fault, later) => {
                 let client = lab.connect(leader, 2000)?;

@@ -8,12 +8,11 @@ use compat_tests::apache::ApacheVersion;
 use compat_tests::ensemble::{
     ClientPorts, ENSEMBLE_TIMEOUT, Ensemble, EnsembleBuilder, MemberRole, ServerId, wait_for,
 };
-use compat_tests::faults::network::{FilterAction, FilterRule, VirtualNetwork};
+use compat_tests::faults::network::{FilterAction, FilterRule};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use compat_tests::wire::{Client, connect_request, create_request_body, op, set_data_body};
 use compat_tests::{cache, jvm};
-use tempfile::TempDir;
 
 /// Longer than any test, so that an open session keeps its ephemerals.
 pub(super) const LONG_SESSION_MS: i32 = 1_200_000;
@@ -35,8 +34,6 @@ pub(super) struct Lab {
     /// Whether Apache has failed to recover from an event.
     is_stuck: bool,
     names: usize,
-    network: VirtualNetwork,
-    _home: TempDir,
 }
 
 /// Creates that were sent, and whose responses have not been read.
@@ -52,10 +49,7 @@ impl Lab {
         has_reconfig: bool,
     ) -> Result<Self, SkipReason> {
         jvm::prepare_class_archive_for(&cache::server_jars(version)?);
-        let network = VirtualNetwork::create(3)?;
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let mut plan = EnsembleBuilder::with_voters(&[ServerKind::Apache(version); 3])
-            .with_namespaces(network.host_namespaces())
             .with_config("tickTime", "200")
             .with_config("initLimit", "60")
             .with_config("syncLimit", "20")
@@ -72,13 +66,11 @@ impl Lab {
                 .with_config("snapshot.trust.empty", "true");
         }
         let mut lab = Self {
-            ensemble: plan.write_configs(home.path()),
+            ensemble: plan.build_on_network()?,
             version,
             acknowledged: BTreeSet::new(),
             is_stuck: false,
             names: 0,
-            network,
-            _home: home,
         };
         let members = lab.ensemble.server_ids();
         for &sid in &members {
@@ -102,7 +94,7 @@ impl Lab {
         if self.is_stuck {
             return Ok(false);
         }
-        self.network.clear_rules();
+        self.ensemble.network().clear_rules();
         for sid in self.configured_members() {
             if !self.ensemble.is_running(sid) {
                 self.kill(sid);
@@ -156,7 +148,9 @@ impl Lab {
             port: None,
             verdict: FilterAction::Dropped,
         };
-        self.network.set_rules(&links.map(rule).collect::<Vec<_>>());
+        self.ensemble
+            .network()
+            .set_rules(&links.map(rule).collect::<Vec<_>>());
     }
 
     /// Waits until those of `members` that are running serve, one of them as the leader. Returns the
@@ -181,11 +175,6 @@ impl Lab {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
-    }
-
-    pub(super) fn find_leader(&self) -> Option<ServerId> {
-        let mut members = self.ensemble.active_members().into_iter();
-        members.find(|&sid| self.ensemble.query_role(sid) == Some(MemberRole::Leader))
     }
 
     pub(super) fn connect(&self, sid: ServerId, timeout_ms: i32) -> Option<Client> {

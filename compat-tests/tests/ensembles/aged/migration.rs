@@ -41,7 +41,7 @@ pub(super) fn replace_all_at_once(lab: &mut Lab) -> Result<(), SkipReason> {
 pub(super) fn replace_one_by_one(lab: &mut Lab) -> Result<(), SkipReason> {
     let mut left = lab.configured_members();
     while !left.is_empty() {
-        let leader = lab.find_leader();
+        let leader = lab.ensemble.find_leader();
         let sid = left.remove(left.iter().position(|&it| Some(it) != leader).unwrap_or(0));
         lab.ensemble.stop(sid);
         if lab.configured_members().contains(&sid) && !replace(lab, &[sid])? {

@@ -105,9 +105,12 @@ pub(crate) fn clickhouse_operations_leave_a_directory_that_apache_opens() -> Res
     let is_in_log = txnlog::newest_snapshot_zxid(&dir) < first_zxid;
     assert!(is_in_log, "a snapshot covers the transactions");
     let data_dir = dir.parent().expect("the path has a parent");
-    let apache = ServerSetup::new(ServerKind::reference(), &cluster.home.path().join("apache"))
-        .with_config("dataDir", &data_dir.display().to_string())
-        .start()?;
+    let apache = ServerSetup::new(
+        ServerKind::reference(),
+        &cluster.ensemble.scratch_path("apache"),
+    )
+    .with_config("dataDir", &data_dir.display().to_string())
+    .start()?;
     let mut actual = tree::read(&mut Client::connect(apache.address()));
     // Each server writes its own configuration here.
     for tree in [&mut actual, &mut expected] {

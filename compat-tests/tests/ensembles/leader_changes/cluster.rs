@@ -7,7 +7,6 @@ use compat_tests::http::loopback_address;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use tempfile::TempDir;
 
 use crate::leader_changes::relay::Relay;
 
@@ -22,14 +21,12 @@ pub(crate) struct Cluster {
     /// The relays by learner and leader.
     relays: BTreeMap<(ServerId, ServerId), Relay>,
     metrics_ports: [ReservedPort; 3],
-    pub(crate) home: TempDir,
 }
 
 impl Cluster {
     /// Configures the members without starting them. Unless `settings` overrides it, a tick is so
     /// long that no timeout replaces a leader.
     pub(crate) fn configure(kinds: [ServerKind; 3], settings: &[(&str, &str)]) -> Self {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let mut builder = EnsembleBuilder::with_voters(&kinds)
             .with_config("tickTime", "60000")
             .with_config("minSessionTimeout", "1000");
@@ -37,10 +34,9 @@ impl Cluster {
             builder = builder.with_config(key, value);
         }
         let mut cluster = Self {
-            ensemble: builder.write_configs(home.path()),
+            ensemble: builder.build(),
             relays: BTreeMap::new(),
             metrics_ports: std::array::from_fn(|_| ReservedPort::reserve()),
-            home,
         };
         for (sid, kind) in (1..).zip(kinds) {
             if kind == ServerKind::Oxkeeper {

@@ -84,7 +84,7 @@ pub(crate) fn hang_disk(cluster: &Cluster, sid: ServerId) -> (AttachedTracer, i6
         when: None,
         file: None,
     };
-    let trace_path = cluster.home.path().join("trace");
+    let trace_path = cluster.ensemble.scratch_path("trace");
     let tracer = AttachedTracer::attach(
         cluster.ensemble.server(sid),
         "SyncThread:0",

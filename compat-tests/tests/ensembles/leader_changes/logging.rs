@@ -9,11 +9,9 @@ use compat_tests::wire::Client;
 
 pub(super) fn transfer_is_not_logged_as_a_lost_connection() -> Result<(), SkipReason> {
     const WARNING: &str = "observer master: connection lost";
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
         .with_observers(&[ServerKind::Oxkeeper])
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     let (leader, learners) = (ensemble.wait_for_leader(), ensemble.learner_ids());
     // A follower with an empty log leaves its leader as soon as it receives the successor's vote,
     // and logs that reason instead. The vote can arrive before the leader's connection closes.

@@ -145,9 +145,12 @@ fn apache_replays_no_ops(
     }
 
     let data_dir = dir.parent().expect("the path has a parent");
-    let apache = ServerSetup::new(ServerKind::reference(), &cluster.home.path().join("replay"))
-        .with_config("dataDir", &data_dir.display().to_string())
-        .start()?;
+    let apache = ServerSetup::new(
+        ServerKind::reference(),
+        &cluster.ensemble.scratch_path("replay"),
+    )
+    .with_config("dataDir", &data_dir.display().to_string())
+    .start()?;
     let mut client = Client::connect(apache.address());
     let (_, stat) = client.get(&writer.path).expect("the znode exists");
     assert_eq!(stat.version, writer.sent);

@@ -16,9 +16,8 @@ use crate::reconfig::{
 /// After a reconfiguration changes a server's client address, the server listens on the new port.
 /// Existing connections to the old port stay open.
 pub(crate) fn clients_stay_connected_when_the_client_port_changes() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = ensemble_builder_with_one_initial_voter(&[ServerKind::under_test(); 1])
-        .write_configs(home.path());
+    let mut ensemble =
+        ensemble_builder_with_one_initial_voter(&[ServerKind::under_test(); 1]).build();
     ensemble.start(1)?;
     ensemble.wait_until_serving(1);
     let before = ensemble.client_address(1);

@@ -72,9 +72,7 @@ fn ensemble_builder_with_one_initial_voter(kinds: &[ServerKind]) -> EnsembleBuil
 
 fn check_ensemble_grows_and_shrinks(kinds: &[ServerKind]) -> Result<(), SkipReason> {
     for round in 0..count_from_env("OX_RECONFIGS", 1) {
-        let home = tempfile::tempdir().expect("create a temporary directory");
-        let mut ensemble =
-            ensemble_builder_with_one_initial_voter(kinds).write_configs(home.path());
+        let mut ensemble = ensemble_builder_with_one_initial_voter(kinds).build();
         ensemble.start(1)?;
         ensemble.wait_until_serving(1);
         let mut recording = RecordedWorkload::start(
@@ -214,11 +212,9 @@ fn read_config_znode(ensemble: &Ensemble, sid: ServerId) -> Option<String> {
 /// configuration files then match those of an Apache ZooKeeper server in the same role.
 fn role_change_writes_the_same_files_as_apache() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = ensemble_builder_with_one_initial_voter(&[ours, java, ours, java])
         .with_initial_voters(4)
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     for (sid, other) in [(1, 2), (2, 1), (4, 3)] {
         if sid == ensemble.wait_for_leader() {
             // The leader designates its successor.
@@ -254,9 +250,7 @@ fn role_change_writes_the_same_files_as_apache() -> Result<(), SkipReason> {
         });
     }
     // Each server starts again with the configuration that was written for it.
-    for sid in ensemble.server_ids() {
-        ensemble.stop(sid);
-    }
+    ensemble.stop_all();
     ensemble.start_all()?;
     ensemble.assert_members_consistent();
     Ok(())
@@ -301,11 +295,9 @@ fn assert_same_config_files(ensemble: &Ensemble, first: ServerId, second: Server
 fn removed_servers_serve_and_do_not_vote() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
     for kind in [ours, java] {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let mut ensemble = ensemble_builder_with_one_initial_voter(&[ours, kind, ours])
             .with_initial_voters(3)
-            .write_configs(home.path());
-        ensemble.start_all()?;
+            .start()?;
         let gone = ensemble.wait_for_leader();
         let text = reconfigure_with_retries(&ensemble, None, Some(&gone.to_string()));
         wait_for("a leader that has not been removed", || {
@@ -353,10 +345,8 @@ fn removed_servers_serve_and_do_not_vote() -> Result<(), SkipReason> {
 }
 
 fn zkcli_can_reconfigure() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
-    let mut ensemble =
-        ensemble_builder_with_one_initial_voter(&[ours; 3]).write_configs(home.path());
+    let mut ensemble = ensemble_builder_with_one_initial_voter(&[ours; 3]).build();
     ensemble.start(1)?;
     ensemble.wait_until_serving(1);
     let class_path = programs::compile_java()?;
@@ -404,10 +394,8 @@ fn zkcli_can_reconfigure() -> Result<(), SkipReason> {
 /// A reconfiguration triggers the watches on `/zookeeper/config`, and the data survives a
 /// subsequent restart.
 fn a_reconfiguration_fires_watches_and_keeps_existing_data() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let ours = ServerKind::under_test();
-    let mut ensemble =
-        ensemble_builder_with_one_initial_voter(&[ours; 2]).write_configs(home.path());
+    let mut ensemble = ensemble_builder_with_one_initial_voter(&[ours; 2]).build();
     ensemble.start(1)?;
     ensemble.wait_until_serving(1);
     let mut client = Client::connect(ensemble.client_address(1));

@@ -123,13 +123,11 @@ fn collect_rejections(
         ("true", "true", "no"),
         ("true", "false", "yes"),
     ] {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let plan = EnsembleBuilder::with_voters(&[kind; 3])
             .with_config("standaloneEnabled", standalone)
             .with_config("reconfigEnabled", enabled)
             .with_property("zookeeper.skipACL", skips);
-        let mut ensemble = plan.write_configs(home.path());
-        ensemble.start_all()?;
+        let mut ensemble = plan.start()?;
         // The leader answers the first client; the other client's requests are forwarded to it.
         let addresses = [ensemble.wait_for_leader(), ensemble.learner_ids()[0]];
         let some_only = if skips == "yes" && enabled == "true" {
@@ -191,7 +189,6 @@ pub(crate) fn reconfig_authorization_matches_apache() -> Result<(), SkipReason> 
 }
 
 fn collect_authorization_results(kind: ServerKind) -> Result<Vec<i32>, SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[kind])
         .with_config("standaloneEnabled", "false")
         .with_config("reconfigEnabled", "true")
@@ -199,8 +196,7 @@ fn collect_authorization_results(kind: ServerKind) -> Result<Vec<i32>, SkipReaso
             "zookeeper.DigestAuthenticationProvider.superDigest",
             "super:lK75jTNcA+U9vtVEw5vB51mj/w4=",
         )
-        .write_configs(home.path());
-    ensemble.start_all()?;
+        .start()?;
     let address = ensemble.client_address(1);
     let named = |name: &[u8]| {
         let mut client = Client::connect(address);

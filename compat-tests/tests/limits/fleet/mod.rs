@@ -43,12 +43,9 @@ fn lose(loss: Loss) -> Result<(), SkipReason> {
     let size = count_from_env("OX_FLEET_CLIENTS", 200);
     allow_connections(size)?;
     let kind = ServerKind::under_test();
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3])
-        .with_config("tickTime", "2000")
-        .with_config("initLimit", "10")
-        .with_config("syncLimit", "5")
-        .write_configs(home.path());
+        .with_sample_timing()
+        .build();
     for sid in ensemble.server_ids() {
         ensemble.update_setup(sid, |it| it.with_env_var("_JAVA_OPTIONS", JAVA_OPTIONS));
     }

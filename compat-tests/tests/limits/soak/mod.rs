@@ -86,12 +86,10 @@ struct Soak {
     backups: usize,
     changes: BTreeMap<LeaderChange, usize>,
     samples: BTreeMap<ServerId, Vec<[u64; RESOURCES.len()]>>,
-    home: tempfile::TempDir,
 }
 
 impl Soak {
     fn start() -> Result<Self, SkipReason> {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let prometheus = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
         let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
             .with_config("snapCount", "2000")
@@ -99,7 +97,7 @@ impl Soak {
             .with_config("autopurge.purgeInterval", "5s")
             .with_config("metricsProvider.className", prometheus)
             .with_config("metricsProvider.httpHost", "127.0.0.1")
-            .write_configs(home.path());
+            .build();
         let metrics_ports = std::array::from_fn(|_| ReservedPort::reserve());
         for (sid, port) in (1..).zip(&metrics_ports) {
             let port = port.number().to_string();
@@ -114,7 +112,6 @@ impl Soak {
             backups: 0,
             changes: BTreeMap::new(),
             samples: BTreeMap::new(),
-            home,
         })
     }
 
@@ -147,7 +144,7 @@ impl Soak {
     fn back_up(&mut self) {
         let mut command = Command::new(oxkeeper_binary());
         command.args(["backup", "--keep", "1", &self.ensemble.connect_string()]);
-        let file = self.home.path().join("backup.tar");
+        let file = self.ensemble.scratch_path("backup.tar");
         let output = command.arg(file).output().expect("run oxkeeper");
         let errors = String::from_utf8_lossy(&output.stderr);
         match output.status.code() {

@@ -3,7 +3,6 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
@@ -26,14 +25,14 @@ const REJECTION_PERIOD: Duration = Duration::from_secs(8);
 
 /// Configures an ensemble with one user and a JAAS file per member. FIPS mode is off, because it
 /// disables DIGEST-MD5 between Apache servers.
-fn write_configs(work_dir: &Path, kinds: &[ServerKind], enabled_keys: &[&str]) -> Ensemble {
+fn write_configs(kinds: &[ServerKind], enabled_keys: &[&str]) -> Ensemble {
     let plan = enabled_keys
         .iter()
         .fold(EnsembleBuilder::with_voters(kinds), |plan, key| {
             plan.with_config(key, "true")
         });
     let plan = plan.with_property("zookeeper.fips-mode", "false");
-    let mut ensemble = plan.write_configs(work_dir);
+    let mut ensemble = plan.build();
     for sid in ensemble.server_ids() {
         set_passwords(&mut ensemble, sid, CORRECT_PASSWORD, CORRECT_PASSWORD);
     }
@@ -103,8 +102,7 @@ fn restart_order(ensemble: &Ensemble) -> Vec<ServerId> {
 /// leader at some point.
 pub(super) fn enabled_one_server_at_a_time_in_a_mixed_ensemble() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = write_configs(home.path(), &[ours, java, ours], &[]);
+    let mut ensemble = write_configs(&[ours, java, ours], &[]);
     ensemble.start_all()?;
     write_via_every_member(&ensemble, "/none");
     let mut led = Vec::new();
@@ -164,13 +162,12 @@ pub(super) fn member_with_wrong_password_is_rejected() -> Result<(), SkipReason>
         ([ours, ours, java], CORRECT_PASSWORD),
         ([java, ours, ours], WRONG_PASSWORD),
     ] {
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let lines = [
             ENABLE_SASL_KEY,
             LEARNER_REQUIRE_SASL_KEY,
             SERVER_REQUIRE_SASL_KEY,
         ];
-        let mut ensemble = write_configs(home.path(), &kinds, &lines);
+        let mut ensemble = write_configs(&kinds, &lines);
         set_passwords(&mut ensemble, 1, taken, WRONG_PASSWORD);
         ensemble.start(2)?;
         ensemble.start(3)?;
@@ -258,13 +255,12 @@ fn encode_auth_packet(status: i32, token: &[u8]) -> Vec<u8> {
 /// idle connections do not lock out a member.
 pub(super) fn cve_2018_8012_unauthenticated_peers_get_no_data() -> Result<(), SkipReason> {
     let (ours, java) = (ServerKind::under_test(), ServerKind::reference());
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let lines = [
         ENABLE_SASL_KEY,
         LEARNER_REQUIRE_SASL_KEY,
         SERVER_REQUIRE_SASL_KEY,
     ];
-    let mut ensemble = write_configs(home.path(), &[java, ours, ours], &lines);
+    let mut ensemble = write_configs(&[java, ours, ours], &lines);
     ensemble.start(2)?;
     ensemble.start(3)?;
     ensemble.wait_until_all_serving();

@@ -233,7 +233,6 @@ pub(crate) fn untrusted_member_is_rejected() -> Result<(), SkipReason> {
 /// Checks host name verification when the `server.N` lines use `127.0.0.1` and the certificates
 /// match only that address's reverse DNS name.
 pub(crate) fn cve_2026_24281_reverse_dns_is_not_trusted() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let SharedFixtures { authority, .. } = shared_fixtures()?;
     let mut plan = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 2])
         .with_config("sslQuorum", "true")
@@ -241,7 +240,7 @@ pub(crate) fn cve_2026_24281_reverse_dns_is_not_trusted() -> Result<(), SkipReas
     for (key, value) in authority.config_entries("ssl.quorum", "named", StoreFormat::Pem) {
         plan = plan.with_config(&key, &value);
     }
-    let mut ensemble = plan.write_configs(home.path());
+    let mut ensemble = plan.build();
     ensemble.start(1)?;
     ensemble.start(2)?;
     ensemble.wait_for_log(2, "does not match 127.0.0.1");

@@ -21,7 +21,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 const SHELL: &str = "oxkeeper shell -server zoo.cfg";
 
 fn diagnose_after(incident: &mut Incident, commands: &[&str]) -> Result<Advice, SkipReason> {
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.start()?;
     for command in commands {
         incident.shell(&format!("{SHELL} {command}"));
@@ -99,7 +99,7 @@ fn delete_invalid_quota(incident: &mut Incident) -> Outcome {
     incident.ensemble.kill(1);
     incident.ensemble.start_expecting_failure(1)?;
 
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.ensemble.set_kind(1, ServerKind::Oxkeeper);
     incident.ensemble.start_all()?;
     advice.with_value("ZNODE", ZNODE).run(SHELL);

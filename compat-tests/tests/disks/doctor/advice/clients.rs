@@ -76,16 +76,16 @@ fn restart_client(incident: &mut Incident) -> Outcome {
     let on_each_member =
         |command| format!("set -e; for n in 1 2 3; do cd ../server-$n; {command}; done");
     incident.start()?;
-    incident.stop_all();
+    incident.ensemble.stop_all();
     incident.shell(&on_each_member("mkdir old; cp -R data logs old"));
     // The client's epoch must be later than the one that follows the rollback.
     for _ in 0..2 {
-        incident.stop_all();
+        incident.ensemble.stop_all();
         incident.ensemble.start_all()?;
     }
     incident.connect().create("/mistake", b"", 0);
     let seen = incident.ensemble.wait_for_same_zxid();
-    incident.stop_all();
+    incident.ensemble.stop_all();
     incident.shell(&on_each_member("rm -r data logs; mv old/data old/logs ."));
     incident.ensemble.start_all()?;
     let request = connect_request(0, &[0; 16], 30_000, seen);
@@ -101,7 +101,7 @@ fn restart_client(incident: &mut Incident) -> Outcome {
 }
 
 fn raise_connection_limit(incident: &mut Incident) -> Outcome {
-    incident.set_config("maxClientCnxns", "60");
+    incident.ensemble.set_config_on_all("maxClientCnxns", "60");
     incident.start()?;
     let mut clients = Vec::from_iter((0..50).map(|_| incident.connect()));
     let advice = incident.diagnose(&incident.address());
@@ -168,14 +168,14 @@ fn reset_sequence_counter(incident: &mut Incident) -> Outcome {
     const SEQUENTIAL: i32 = 2;
     // Without a digest, a create record ends with the parent's counter.
     incident.set_property("zookeeper.digest.enabled", "false");
-    incident.set_config("snapCount", "100");
+    incident.ensemble.set_config_on_all("snapCount", "100");
     incident.start()?;
     let mut client = incident.connect();
     client.create("/lock", b"", 0);
     let first = client.create("/lock/n", b"", SEQUENTIAL);
     client.close();
     incident.wait_until_logged();
-    incident.stop_all();
+    incident.ensemble.stop_all();
     for sid in incident.ensemble.server_ids() {
         incident.edit_record(sid, first.as_bytes(), |record| {
             *record.last_chunk_mut().expect("a counter") = 2_000_000_000_i32.to_be_bytes();

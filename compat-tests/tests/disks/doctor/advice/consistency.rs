@@ -28,7 +28,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 fn write_and_stop(incident: &mut Incident) -> Outcome {
     incident.start()?;
     incident.wait_until_logged();
-    incident.stop_all();
+    incident.ensemble.stop_all();
     Ok(())
 }
 
@@ -54,7 +54,7 @@ fn repair_diverged_member(incident: &mut Incident) -> Outcome {
     incident.wait_until_logged();
     // The others move ahead, because digests at the same zxid are compared during the election.
     incident.stop_member();
-    incident.stop_all();
+    incident.ensemble.stop_all();
     incident.set_property("zookeeper.digest.enabled", "true");
     incident.edit_record(1, VALUE, |record| record[0] ^= 1);
     incident.start_other_members()?;

@@ -78,7 +78,7 @@ fn separate_directories(incident: &mut Incident) -> Outcome {
 fn free_disk_space(incident: &mut Incident) -> Outcome {
     let disk = Rc::new(Tmpfs::mount(&incident.path("logs"), "size=64m")?);
     incident.resource = Some(Box::new(disk.clone()));
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.start()?;
     let mut client = incident.connect();
     client.create("/large", b"", 0);
@@ -127,7 +127,7 @@ fn replace_failed_disk(incident: &mut Incident) -> Outcome {
 }
 
 fn purge_running_server(incident: &mut Incident) -> Outcome {
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.start()?;
     while incident.snapshots().len() < 6 {
         incident.write_until_snapshot();
@@ -135,7 +135,9 @@ fn purge_running_server(incident: &mut Incident) -> Outcome {
     let oldest = incident.snapshots().remove(0);
     let advice = incident.diagnose("zoo.cfg");
     for key in ["autopurge.purgeInterval", "autopurge.snapRetainCount"] {
-        incident.set_config(key, advice.word_after(&format!("`{key}=")));
+        incident
+            .ensemble
+            .set_config_on_all(key, advice.word_after(&format!("`{key}=")));
     }
     advice.run("oxkeeper purge");
     assert!(!oldest.exists());

@@ -48,10 +48,7 @@ fn configure(builder: EnsembleBuilder, home: &Path) -> Ensemble {
         .with_config("4lw.commands.whitelist", "srvr,mntr,conf,cons,hash")
         .with_config("preAllocSize", "16")
         .write_configs(&home.join("an ensemble"));
-    for sid in ensemble.server_ids() {
-        let logs = ensemble.home_dir(sid).join("logs");
-        ensemble.set_config_value(sid, "dataLogDir", &logs.to_string_lossy());
-    }
+    ensemble.use_separate_log_dirs();
     ensemble
 }
 
@@ -74,13 +71,6 @@ impl Incident {
         self.ensemble = configure(builder, self.home.path());
     }
 
-    /// Sets a key for the next start of every member.
-    pub(super) fn set_config(&mut self, key: &str, value: &str) {
-        for sid in self.ensemble.server_ids() {
-            self.ensemble.set_config_value(sid, key, value);
-        }
-    }
-
     /// Sets a system property for the next start of every member.
     pub(super) fn set_property(&mut self, name: &str, value: &str) {
         for sid in self.ensemble.server_ids() {
@@ -91,7 +81,7 @@ impl Incident {
 
     /// Changes a key on all running members with SIGHUP.
     pub(super) fn reload(&mut self, key: &str, value: &str) {
-        self.set_config(key, value);
+        self.ensemble.set_config_on_all(key, value);
         for sid in self.ensemble.active_members() {
             let path = self.ensemble.home_dir(sid).join("zoo.cfg");
             let text = fs::read_to_string(&path).expect("read zoo.cfg");
@@ -150,12 +140,6 @@ impl Incident {
     pub(super) fn stop_member(&mut self) {
         self.ensemble.stop(1);
         self.write();
-    }
-
-    pub(super) fn stop_all(&mut self) {
-        for sid in self.ensemble.active_members() {
-            self.ensemble.stop(sid);
-        }
     }
 
     pub(super) fn restart_member(&mut self) -> Outcome {

@@ -110,7 +110,7 @@ fn add_empty_log(incident: &mut Incident) -> Result<Advice, SkipReason> {
 
 /// Corrupts the newest `count` snapshots.
 fn corrupt_snapshots(incident: &mut Incident, count: usize) -> Result<Advice, SkipReason> {
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.start()?;
     incident.write_until_snapshot();
     incident.stop_member();
@@ -157,7 +157,7 @@ fn raise_record_limit(incident: &mut Incident) -> Outcome {
     let advice = incident.diagnose("zoo.cfg");
     let limit = advice.word_after("Apache ZooKeeper needs -Djute.maxbuffer=");
     incident.set_property("jute.maxbuffer", limit);
-    incident.set_config("snapCount", "20");
+    incident.ensemble.set_config_on_all("snapCount", "20");
     incident.ensemble.start_all()?;
     incident.delete("/long");
     for _ in 0..4 {

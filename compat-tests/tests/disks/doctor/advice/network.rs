@@ -65,7 +65,9 @@ fn correct_dns_record(incident: &mut Incident) -> Outcome {
                 .ensemble
                 .server_line(sid)
                 .replacen("127.0.0.1", "peers", 1);
-            incident.set_config(&format!("server.{sid}"), &line);
+            incident
+                .ensemble
+                .set_config_on_all(&format!("server.{sid}"), &line);
         }
     }
     incident.start_other_members()?;
@@ -104,7 +106,7 @@ fn raise_init_limit(incident: &mut Incident) -> Outcome {
     incident.start_on_faulty_disk(2, SLOW_DISK)?;
     let advice = incident.diagnose("../server-2/server.log");
     advice.assert_contains("Increase `initLimit`");
-    incident.set_config("initLimit", "600");
+    incident.ensemble.set_config_on_all("initLimit", "600");
     incident.ensemble.kill(2);
     incident.ensemble.stop(1);
     incident.start_on_faulty_disk(2, SLOW_DISK)?;

@@ -31,18 +31,18 @@ fn align_server_lines(incident: &mut Incident) -> Outcome {
     incident.ensemble.wait_for_log(1, "LOOKING");
     let advice = incident.diagnose("zoo.cfg ../server-2/zoo.cfg");
     advice.assert_contains("in server.3");
-    incident.set_config("server.3", &line);
+    incident.ensemble.set_config_on_all("server.3", &line);
     incident.restart_member()
 }
 
 fn correct_invalid_setting(incident: &mut Incident) -> Outcome {
     incident.start()?;
     incident.stop_member();
-    incident.set_config("tickTime", "500ms");
+    incident.ensemble.set_config_on_all("tickTime", "500ms");
     let advice = incident.fail_to_start()?;
     let check = advice.command("oxkeeper serve --check-config");
     advice.execute(&check, &[2]).assert_contains("tickTime");
-    incident.set_config("tickTime", "500");
+    incident.ensemble.set_config_on_all("tickTime", "500");
     incident.ensemble.start(1)?;
     advice.execute(&check, &[0]);
     Ok(())
@@ -77,7 +77,7 @@ fn renew_certificate(incident: &mut Incident) -> Outcome {
     let authority = CertificateAuthority::new(&incident.path("pki"))?;
     authority.issue("expired", "CN=Member", CertificateValidity::Past);
     authority.issue("valid", "CN=Member", CertificateValidity::Now);
-    incident.set_config("sslQuorum", "true");
+    incident.ensemble.set_config_on_all("sslQuorum", "true");
     for (sid, name) in [(1, "expired"), (2, "valid"), (3, "valid")] {
         for (key, value) in authority.config_entries("ssl.quorum", name, StoreFormat::Pkcs12) {
             incident.ensemble.set_config_value(sid, &key, &value);
@@ -97,7 +97,7 @@ fn renew_certificate(incident: &mut Incident) -> Outcome {
 
 fn raise_memory_limit(incident: &mut Incident) -> Outcome {
     const BAD_ARGUMENTS: i32 = -8;
-    incident.set_config("memoryLimitInMb", "1");
+    incident.ensemble.set_config_on_all("memoryLimitInMb", "1");
     incident.start()?;
     let mut client = incident.connect();
     for path in ["/a", "/b"] {

@@ -2,7 +2,6 @@
 //! whether they are given its address or its `zoo.cfg`.
 
 use std::fs;
-use std::path::Path;
 
 use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::ports::ReservedPort;
@@ -20,9 +19,8 @@ fn plan(first: ServerKind) -> EnsembleBuilder {
         .with_config("4lw.commands.whitelist", ALLOWED_COMMANDS)
 }
 
-fn start(plan: &EnsembleBuilder, home: &Path) -> Result<Ensemble, SkipReason> {
-    let mut ensemble = plan.write_configs(home);
-    ensemble.start_all()?;
+fn start(plan: &EnsembleBuilder) -> Result<Ensemble, SkipReason> {
+    let ensemble = plan.start()?;
     Client::connect(ensemble.client_address(1)).close();
     Ok(ensemble)
 }
@@ -70,9 +68,8 @@ fn status(target: &str) -> CommandOutput {
 }
 
 pub(super) fn fenced_member() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan(ServerKind::Oxkeeper).client_ports(ClientPorts::InClientPortKey);
-    let mut ensemble = start(&plan, home.path())?;
+    let mut ensemble = start(&plan)?;
     ensemble.wait_for_cluster_id();
     stop_first_member(&mut ensemble);
     let [address, config] = address_and_config(&ensemble, 1);
@@ -113,8 +110,7 @@ pub(super) fn fenced_member() -> Result<(), SkipReason> {
 
 /// Stops member 1, and restarts it with peer ports that lead nowhere.
 pub(super) fn isolated_member(kind: ServerKind) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = start(&plan(ServerKind::Oxkeeper), home.path())?;
+    let mut ensemble = start(&plan(ServerKind::Oxkeeper))?;
     let [address, config] = address_and_config(&ensemble, 1);
     stop_first_member(&mut ensemble);
     assert_no_outage(&run_doctor(&["check", &address]), &["NET-1 (problem)"]);
@@ -154,8 +150,7 @@ pub(super) fn isolated_member(kind: ServerKind) -> Result<(), SkipReason> {
 
 /// From here, frozen members look the same as members that serve behind a partition.
 pub(super) fn silent_majority() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
-    let mut ensemble = start(&plan(ServerKind::Oxkeeper), home.path())?;
+    let mut ensemble = start(&plan(ServerKind::Oxkeeper))?;
     let targets = address_and_config(&ensemble, 1);
     ensemble.stop(1);
     ensemble.pause(2);
@@ -187,11 +182,10 @@ pub(super) fn silent_majority() -> Result<(), SkipReason> {
 }
 
 pub(super) fn removed_member() -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
     let plan = plan(ServerKind::Oxkeeper)
         .with_config("reconfigEnabled", "true")
         .with_config("skipACL", "yes");
-    let ensemble = start(&plan, home.path())?;
+    let ensemble = start(&plan)?;
     let removed = ensemble.learner_ids()[0];
     let request = JuteWriter::new()
         .write_buffer(None)

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use compat_tests::bulk::{self, BulkClient, Request};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
-use compat_tests::faults::network::VirtualNetwork;
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::jvm::build_fixture_once;
@@ -17,7 +16,6 @@ use compat_tests::programs::{assert_succeeds, driver_source_path};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use rustix::process::Signal;
-use tempfile::TempDir;
 
 use super::situation::{Role, Situation};
 use crate::degraded::client::PATH;
@@ -37,27 +35,20 @@ const OUTAGE: LinkConditions = LinkConditions {
 };
 
 pub(super) struct Lab {
+    router: PacketRouter,
     ensemble: Ensemble,
     /// The running members, indexed by [`Role`].
     members: Vec<ServerId>,
-    router: PacketRouter,
-    network: VirtualNetwork,
-    _home: TempDir,
 }
 
 impl Lab {
     /// Starts three members with the timing of `zoo_sample.cfg`.
     pub(super) fn start(kind: ServerKind, voters: u8) -> Result<Self, SkipReason> {
         require_root_and_commands(&["cc", "ss"])?;
-        let network = VirtualNetwork::create(voters)?;
-        let router = PacketRouter::start(&network, 0)?;
-        let home = tempfile::tempdir().expect("create a temporary directory");
         let mut ensemble = EnsembleBuilder::with_voters(&vec![kind; voters.into()])
-            .with_namespaces(network.host_namespaces())
-            .with_config("tickTime", "2000")
-            .with_config("initLimit", "10")
-            .with_config("syncLimit", "5")
-            .write_configs(home.path());
+            .with_sample_timing()
+            .build_on_network()?;
+        let router = PacketRouter::start(ensemble.network(), 0)?;
         let library = build_slow_sync();
         for sid in [3, 2, 1] {
             let file = ensemble.home_dir(sid).join(SYNC_DELAY_FILE);
@@ -75,8 +66,6 @@ impl Lab {
             ensemble,
             members,
             router,
-            network,
-            _home: home,
         })
     }
 
@@ -238,7 +227,7 @@ impl Lab {
     }
 
     fn run_on_host(&self, role: Role, command: &str) -> String {
-        let enter = &self.network.host_namespaces()[self.member(role) - 1].enter;
+        let enter = &self.ensemble.network().host_namespaces()[self.member(role) - 1].enter;
         assert_succeeds(
             Command::new(&enter[0])
                 .args(&enter[1..])
