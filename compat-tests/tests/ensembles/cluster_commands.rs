@@ -525,7 +525,7 @@ pub(crate) fn commands_work_with_only_a_tls_port() -> Result<(), SkipReason> {
 pub(crate) fn commands_work_in_a_mixed_ensemble() -> Result<(), SkipReason> {
     const APACHE: ServerId = 2;
     let plan = plan(&[ServerKind::Oxkeeper, ServerKind::reference()]);
-    let mut ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
+    let ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     assert_eq!(ensemble.query_role(APACHE), Some(MemberRole::Leader));
     for sid in [1, APACHE] {
         let address = ensemble.client_address(sid).to_string();

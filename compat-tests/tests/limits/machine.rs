@@ -10,7 +10,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::os::unix::net::UnixDatagram;
 
 use compat_tests::cache;
-use compat_tests::ensemble::{ClientPorts, Ensemble, EnsembleBuilder, wait_for};
+use compat_tests::ensemble::{ClientPorts, EnsembleBuilder, wait_for};
 use compat_tests::faults::network::{NetworkId, VirtualNetwork};
 use compat_tests::faults::{namespaces, run};
 use compat_tests::hosts::{self, PrivateHostsFile};

@@ -275,7 +275,7 @@ fn disabled_four_letter_words_are_reported() -> Result<(), SkipReason> {
         ServerKind::under_test(),
         ServerKind::under_test(),
     ]);
-    let mut ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
+    let ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     let response = run_doctor(&["check", &ensemble.client_address(1).to_string()]);
     assert_eq!(
         (response.code, &*response.out),

@@ -127,7 +127,7 @@ fn collect_rejections(
             .with_config("standaloneEnabled", standalone)
             .with_config("reconfigEnabled", enabled)
             .with_property("zookeeper.skipACL", skips);
-        let mut ensemble = plan.start()?;
+        let ensemble = plan.start()?;
         // The leader answers the first client; the other client's requests are forwarded to it.
         let addresses = [ensemble.wait_for_leader(), ensemble.learner_ids()[0]];
         let some_only = if skips == "yes" && enabled == "true" {
@@ -189,7 +189,7 @@ pub(crate) fn reconfig_authorization_matches_apache() -> Result<(), SkipReason> 
 }
 
 fn collect_authorization_results(kind: ServerKind) -> Result<Vec<i32>, SkipReason> {
-    let mut ensemble = EnsembleBuilder::with_voters(&[kind])
+    let ensemble = EnsembleBuilder::with_voters(&[kind])
         .with_config("standaloneEnabled", "false")
         .with_config("reconfigEnabled", "true")
         .with_property(
