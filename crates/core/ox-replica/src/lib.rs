@@ -24,7 +24,7 @@ pub use auth::{AuthOutcome, AuthSettings};
 pub use connection::driver::{ConnectionAction, ConnectionDriver};
 pub use connection::flow::ConnectionFlow;
 pub use connection::flow_limits::{
-    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, leased_linger_timeout,
+    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, leased_linger,
 };
 pub use connection::{
     AuthCallback, AuthDecision, AuthRequest, ConnectionState, MAX_CONNECT_REQUEST_BYTES,

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use ox_proto::SessionId;
+use ox_state::Database;
+
 /// The number of unsent bytes at which the server stops processing a client's requests.
 pub const HIGH_WATER_MARK_BYTES: usize = 512 << 10;
 
@@ -40,8 +43,9 @@ impl FlowLimits {
     };
 }
 
-/// Returns what replaces [`LINGER_TIMEOUT`] for a session with a lease. Two such waits leave a quarter
-/// of the timeout between the reset of the connection and the session's expiry.
-pub fn leased_linger_timeout(session_timeout_ms: i32) -> Duration {
-    LINGER_TIMEOUT.min(Duration::from_millis(session_timeout_ms.unsigned_abs().into()) / 24)
+/// Returns what replaces [`LINGER_TIMEOUT`] for a leased session that is still open. Two such waits leave
+/// a quarter of the timeout between the reset of the connection and the session's expiry.
+pub fn leased_linger(database: &Database, session: SessionId, timeout_ms: i32) -> Option<Duration> {
+    let timeout_ms = timeout_ms.min(*database.sessions.get(&session)?);
+    Some(LINGER_TIMEOUT.min(Duration::from_millis(timeout_ms.unsigned_abs().into()) / 24))
 }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_replica::{ConnectionDriver as _, LINGER_TIMEOUT, leased_linger_timeout};
+use ox_replica::{ConnectionDriver as _, LINGER_TIMEOUT, leased_linger};
 use ox_session::ClientId;
 use parking_lot::RwLockWriteGuard;
 use tokio::time::timeout;
@@ -115,16 +115,8 @@ impl ClientConnection {
         let ensemble = self.context.config.ensemble.as_ref();
         ensemble.filter(|it| it.settings.session_leases)?;
         let session = self.client.session_id()?;
-        let original_ms = *self
-            .context
-            .storage
-            .database
-            .read()
-            .sessions
-            .get(&session)?;
-        Some(leased_linger_timeout(
-            original_ms.min(self.client.timeout_ms()),
-        ))
+        let database = self.context.storage.database.read();
+        leased_linger(&database, session, self.client.timeout_ms())
     }
 
     fn record_close(&self, reason: Option<&CloseReason>) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ox_replica::{
     AuthSettings, ConnectionDriver as _, CoreInput, Database, FlowLimits, LINGER_TIMEOUT,
-    leased_linger_timeout,
+    leased_linger,
 };
 
 use super::checks;
@@ -135,10 +135,9 @@ fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Ta
         state.socket.unsent.clear();
     }
     state.socket.write(cx.env)?;
-    let original_ms = state
+    let leased_linger = state
         .session
-        .and_then(|session| cx.database.sessions.get(&session));
-    let leased_linger = original_ms.map(|&ms| leased_linger_timeout(ms.min(state.timeout_ms)));
+        .and_then(|session| leased_linger(cx.database, session, state.timeout_ms));
     let deadline = cx.after(leased_linger.unwrap_or(LINGER_TIMEOUT));
     if state.is_writing() {
         cx.set_timer(state, deadline);
