@@ -20,6 +20,15 @@ impl CrateTest<'_> {
         self.arguments.rsplit(' ').next().unwrap_or_default()
     }
 
+    /// Returns the name that `plant.sh` gives the test's program.
+    fn program(&self) -> String {
+        match self.arguments.split(' ').collect::<Vec<_>>()[..] {
+            ["-p", package, "--lib", _] => format!("planted-{package}-lib"),
+            ["-p", package, "--test", target, _] => format!("planted-{package}-{target}"),
+            _ => panic!("{self:?} does not name a package, a target and a test"),
+        }
+    }
+
     /// Builds the test in `target_dir`, and runs it without and with the bug.
     ///
     /// # Errors
@@ -29,9 +38,8 @@ impl CrateTest<'_> {
         cargo
             .current_dir(env!("CARGO_MANIFEST_DIR"))
             .env("CARGO_TARGET_DIR", target_dir)
-            .args(["test", "--quiet"])
-            .args(self.arguments.split(' '))
-            .args(["--", "--exact"]);
+            .args(["test", "--quiet", "--workspace", "--no-default-features"])
+            .args(["--test", &self.program(), self.name(), "--", "--exact"]);
         expect_summary(cargo.env_remove("OX_MUTANT"), ". 1 passed; 0 failed;").map_err(
             |output| format!("{} does not pass without the bug:\n{output}", self.name()),
         )?;

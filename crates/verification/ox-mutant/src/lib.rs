@@ -1,4 +1,4 @@
-//! Planted bugs (mutants) for testing the simulator, and the switch that enables one.
+//! Planted bugs (mutants) for checking the simulator and the tests, and the switch that enables one.
 //!
 //! Each file `patches/ID-name.patch` breaks one rule of the server behind a call to [`is_enabled`],
 //! and some seed or a named [`CrateTest`] must detect it. `plant.sh` applies all of them to a copy of
@@ -97,16 +97,29 @@ pub fn is_enabled(id: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use std::fs;
+    use std::process::{Command, Output};
 
     use super::*;
+
+    fn plant(copy: &Path) -> Output {
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("plant.sh");
+        Command::new(script).arg(copy).output().unwrap()
+    }
+
+    #[test]
+    fn directory_that_is_not_a_patched_copy_is_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("kept"), "").unwrap();
+        assert!(!plant(dir.path()).status.success());
+        assert!(dir.path().join("kept").exists());
+    }
 
     #[test]
     fn patches_apply_and_each_bug_has_a_switch() {
         let dir = tempfile::tempdir().unwrap();
         let copy = dir.path().join("copy");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("plant.sh");
-        let output = Command::new(script).arg(&copy).output().unwrap();
+        let output = plant(&copy);
         assert!(
             output.status.success(),
             "{}",
