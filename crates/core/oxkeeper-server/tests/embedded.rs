@@ -3,6 +3,7 @@
 mod ensemble;
 mod large_operations;
 mod multi_read;
+mod quorum_links;
 mod reconfig_access;
 mod released_api;
 mod stuck_core;
@@ -106,6 +107,9 @@ async fn log_failure_is_not_acknowledged_and_becomes_the_exit_reason() -> TestRe
     assert_eq!(error.exit_code(), 1);
     let outcome = timeout(TEST_TIMEOUT, server.wait()).await?;
     assert!(matches!(outcome, Err(FatalError::Disk(_))), "{outcome:?}");
+    // The shutdown can overtake a premature response, but not the commit that precedes it.
+    let status = server.status_summary();
+    assert!(status.contains(" 0 sessions"), "{status}");
     assert!(TcpStream::connect(address).await.is_err());
 
     let restarted = Server::start(config).await?;

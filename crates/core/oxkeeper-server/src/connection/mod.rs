@@ -23,6 +23,8 @@ pub(crate) mod reconfig_access;
 mod shutdown;
 mod socket;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod throttling;
 mod tls;
 mod waits;

@@ -21,7 +21,7 @@ use crate::reports;
 #[derive(Clone)]
 pub struct CoreHandle {
     context: Arc<ServerContext>,
-    core: mpsc::Sender<CoreMessage>,
+    pub(crate) core: mpsc::Sender<CoreMessage>,
 }
 
 impl CoreHandle {

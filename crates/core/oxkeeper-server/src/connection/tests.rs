@@ -1,0 +1,8 @@
+//! Tests of the connection task on a real server and real sockets.
+//!
+//! The test polls that one task itself, so it decides what happens between any two of its waits.
+
+mod closing;
+mod fixture;
+mod handshake;
+mod renewal;
