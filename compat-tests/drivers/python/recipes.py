@@ -3,6 +3,7 @@
 import sys
 import threading
 
+from kazoo.client import KazooClient
 from kazoo.exceptions import CancelledError, ConnectionClosedError, LockTimeout
 from kazoo.recipe.barrier import Barrier, DoubleBarrier
 from kazoo.recipe.cache import TreeCache, TreeEvent
@@ -39,20 +40,34 @@ def together(count, work):
         raise errors[0]
 
 
+class CriticalSection:
+    """Records its visitors, and fails if more than `capacity` of them are inside at once."""
+
+    def __init__(self, capacity: int) -> None:
+        self.places = threading.Semaphore(capacity)
+        self.visitors: list[int] = []
+
+    def visit(self, used: KazooClient, index: int) -> None:
+        assert self.places.acquire(blocking=False), "too many clients in the critical section"
+        try:
+            self.visitors.append(index)
+            # The other clients run while this one waits for the server.
+            for _ in range(5):
+                used.exists("/")
+        finally:
+            self.places.release()
+
+
 def step_lock(zk):
-    holders = []
-    order = []
+    section = CriticalSection(1)
 
     def work(used, index):
         for _ in range(10):
             with used.Lock("/lock", "client-%d" % index):
-                holders.append(index)
-                assert len(holders) == 1, "two hold the lock"
-                order.append(index)
-                holders.pop()
+                section.visit(used, index)
 
     together(5, work)
-    assert len(order) == 50
+    assert len(section.visitors) == 50
     assert zk.get_children("/lock") == []
 
 
@@ -113,31 +128,26 @@ def step_read_write_lock(zk):
 
 
 def step_semaphore(zk):
-    inside = []
-    most = []
-    guard = threading.Lock()
+    section = CriticalSection(2)
 
     def work(used, index):
         for _ in range(5):
             with used.Semaphore("/semaphore", max_leases=2):
-                with guard:
-                    inside.append(index)
-                    most.append(len(inside))
-                with guard:
-                    inside.remove(index)
+                section.visit(used, index)
 
     together(4, work)
-    assert max(most) <= 2 and len(most) == 20
+    assert len(section.visitors) == 20
 
 
 def step_election(zk):
-    led = []
+    section = CriticalSection(1)
 
     def work(used, index):
-        used.Election("/election", "client-%d" % index).run(lambda: led.append(index))
+        for _ in range(5):
+            used.Election("/election", "client-%d" % index).run(section.visit, used, index)
 
     together(4, work)
-    assert sorted(led) == [0, 1, 2, 3]
+    assert sorted(section.visitors) == sorted([0, 1, 2, 3] * 5)
 
 
 def step_election_after_the_leader_is_lost(zk):
