@@ -85,6 +85,15 @@ impl<'a> CheckContext<'a> {
         }
     }
 
+    /// Returns whether `sync` may miss acknowledged writes, because it contacted no quorum and
+    /// overlapped a possible leader change.
+    pub(crate) fn is_unconfirmed_sync(&self, sync: &Operation) -> bool {
+        let returned = sync.returned.map_or(i64::MAX, |(at, _)| at);
+        let mut unstable = self.history.unstable.iter();
+        !self.options.quorum_sync
+            && unstable.any(|(from, until)| *from <= returned && sync.invoked <= *until)
+    }
+
     fn group_received_messages_by_connection(&self) -> Vec<Vec<ReceivedMessage<'a>>> {
         let mut streams = vec![Vec::new(); self.history.connections.len()];
         let mut replies = self.replies.iter().peekable();

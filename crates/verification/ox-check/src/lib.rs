@@ -2,6 +2,8 @@
 //!
 //! A simulator or an integration test records a [`History`] and passes it to [`check_all`]. The
 //! checker is independent of the server code: it has its own types and tree model.
+//! The report's [`Coverage`] counts the operations that each property decided, and the uses of each
+//! [`Exemption`].
 //!
 //! Each property is checked by the file in `properties` with its number:
 //!
@@ -45,6 +47,7 @@
 
 mod access;
 mod context;
+mod coverage;
 mod digest;
 mod history;
 mod linearizability;
@@ -52,6 +55,7 @@ mod linearizability;
 mod long_history;
 mod model;
 mod properties;
+mod property;
 mod reads;
 mod report;
 mod request;
@@ -61,11 +65,13 @@ mod txn;
 mod watches;
 mod writes;
 
+pub use coverage::{Coverage, Exemption};
 pub use history::{
     Connection, ConnectionId, EventKind, History, OpId, Operation, SecretMarker, ServerLog,
     Timestamp, TreeDigest, WatchEvent,
 };
-pub use report::{CheckOptions, CheckReport, ConsistencyProperty, Violation};
+pub use property::ConsistencyProperty;
+pub use report::{CheckOptions, CheckReport, Violation};
 pub use request::{
     AclEntry, ChildDetails, CreateMode, ExtendedWrite, Request, RequestOutcome, Response,
     SetWatches, Stat, WatchKind, error, open_acl,

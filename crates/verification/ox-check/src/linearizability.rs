@@ -2,12 +2,19 @@
 //!
 //! It uses Wing and Gong's search with Lowe's memoization: each pair of completed operations and
 //! resulting state is explored only once. Source: Lowe, Testing for linearizability, 2017.
+//!
+//! A pending read-only operation that fits the current state is linearized at once, and no
+//! alternative is tried, because any valid order stays valid when that operation moves to the front.
+//! The search therefore never backtracks on a valid history whose writes each fit only one state.
 
 use std::collections::BTreeSet;
 
 /// The sequential specification of an object whose operations are checked for linearizability.
 pub(crate) trait Value: Clone + Ord {
     type Operation;
+
+    /// Returns whether `operation` leaves every state unchanged.
+    fn is_read_only(operation: &Self::Operation) -> bool;
 
     /// Returns the object's state after `operation`, or `None` if the operation's recorded result
     /// is impossible in the current state.
@@ -57,34 +64,52 @@ pub(crate) fn search_linearization<V: Value>(
     let mut tried: BTreeSet<(u128, V)> = BTreeSet::new();
     let mut taken: Vec<(usize, V)> = Vec::new();
     let mut furthest = (0, 0);
-    let mut at = list.first_position();
+    let is_read_only = |call: usize| V::is_read_only(&calls[call].operation);
+    let first_candidate = |list: &EntryList, value: &V| {
+        let fits = |call| is_read_only(call) && value.step(&calls[call].operation).is_some();
+        list.find_pending_call(fits)
+            .unwrap_or(list.first_position())
+    };
+    let mut at = first_candidate(&list, &value);
     while 0 < *remaining_steps {
         *remaining_steps -= 1;
         let Some(entry) = list.entry_at(at) else {
             return SearchResult::Linearizable;
         };
-        if !entry.is_return {
-            let next = value.step(&calls[entry.call].operation);
+        if entry.is_return {
+            // Every operation that has returned must already be linearized.
+            furthest = furthest.max((taken.len(), entry.call));
+        } else {
             let set = done ^ call_hash(entry.call);
-            if let Some(next) = next.filter(|next| tried.insert((set, next.clone()))) {
-                taken.push((at, std::mem::replace(&mut value, next)));
-                done = set;
-                list.remove_call(at);
-                at = list.first_position();
-            } else {
-                at = entry.next;
+            match value.step(&calls[entry.call].operation) {
+                Some(next) if tried.insert((set, next.clone())) => {
+                    taken.push((at, std::mem::replace(&mut value, next)));
+                    done = set;
+                    list.remove_call(at);
+                    at = first_candidate(&list, &value);
+                    continue;
+                }
+                Some(_) if is_read_only(entry.call) => {}
+                _ => {
+                    at = entry.next;
+                    continue;
+                }
             }
-            continue;
         }
-        // Every operation that has returned must already be linearized.
-        furthest = furthest.max((taken.len(), entry.call));
-        let Some((undone, old)) = taken.pop() else {
-            return SearchResult::NotLinearizable(furthest.1);
-        };
-        value = old;
-        list.restore_call(undone);
-        done ^= call_hash(list.entries[undone].call);
-        at = list.entries[undone].next;
+        // Backtrack to the last write.
+        loop {
+            let Some((undone, old)) = taken.pop() else {
+                return SearchResult::NotLinearizable(furthest.1);
+            };
+            value = old;
+            list.restore_call(undone);
+            let ListEntry { call, next, .. } = list.entries[undone];
+            done ^= call_hash(call);
+            if !is_read_only(call) {
+                at = next;
+                break;
+            }
+        }
     }
     SearchResult::Undecided
 }
@@ -143,6 +168,18 @@ impl EntryList {
         self.entries[0].next
     }
 
+    /// Returns the position of a call that satisfies `predicate` and precedes every return.
+    fn find_pending_call(&self, predicate: impl Fn(usize) -> bool) -> Option<usize> {
+        let mut position = self.first_position();
+        loop {
+            let entry = self.entry_at(position).filter(|entry| !entry.is_return)?;
+            if predicate(entry.call) {
+                return Some(position);
+            }
+            position = entry.next;
+        }
+    }
+
     /// Returns the entry at `position`, or `None` if `position` is past the end of the list.
     fn entry_at(&self, position: usize) -> Option<ListEntry> {
         self.entries.get(position).copied()
@@ -184,6 +221,10 @@ mod tests {
         /// A register operation: a flag that is `true` for a write and `false` for a read, and the
         /// value written or read.
         type Operation = (bool, Self);
+
+        fn is_read_only((writes, _): &(bool, Self)) -> bool {
+            !writes
+        }
 
         fn step(&self, (writes, value): &(bool, Self)) -> Option<Self> {
             (*writes || self == value).then_some(*value)
@@ -267,5 +308,50 @@ mod tests {
             search_linearization(&0, &calls, &mut 3_000_000),
             SearchResult::NotLinearizable(last)
         );
+    }
+
+    #[test]
+    fn concurrent_reads_do_not_multiply_the_steps() {
+        let mut calls = vec![make_register_call(0, 10, true, 1)];
+        calls.extend((0..60).map(|read| make_register_call(1, 10, false, read % 2)));
+        assert_eq!(
+            search_linearization(&0, &calls, &mut 200),
+            SearchResult::Linearizable
+        );
+        calls.push(make_register_call(11, 12, false, 0));
+        assert_eq!(
+            search_linearization(&0, &calls, &mut 200),
+            SearchResult::NotLinearizable(61)
+        );
+    }
+
+    /// Tries every order of `calls` that respects their times.
+    fn has_valid_order(value: i64, calls: &[TimedCall<(bool, i64)>]) -> bool {
+        calls.is_empty()
+            || (0..calls.len()).any(|index| {
+                let mut rest = calls.to_vec();
+                let first = rest.remove(index);
+                rest.iter().all(|call| first.called <= call.returned)
+                    && value
+                        .step(&first.operation)
+                        .is_some_and(|next| has_valid_order(next, &rest))
+            })
+    }
+
+    #[test]
+    fn search_agrees_with_exhaustive_enumeration() {
+        for seed in 0..3000 {
+            let calls: [_; 7] = std::array::from_fn(|index| {
+                let [start, length, kind, value, ..] =
+                    call_hash(7 * seed + index).to_le_bytes().map(i64::from);
+                make_register_call(start % 8, start % 8 + length % 6, kind % 2 == 0, value % 3)
+            });
+            let result = search_linearization(&0, &calls, &mut 100_000);
+            assert_eq!(
+                result == SearchResult::Linearizable,
+                has_valid_order(0, &calls),
+                "{calls:?}"
+            );
+        }
     }
 }

@@ -70,6 +70,5 @@ fn history_of_100k_operations_passes() {
         }
     }
     builder.record_logs(3);
-    builder.options.limited = true;
     builder.assert_valid();
 }

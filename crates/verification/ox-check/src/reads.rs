@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use crate::access::{ConnectionIdentities, PERM_ADMIN, PERM_READ};
 use crate::context::CheckContext;
+use crate::coverage::Exemption;
 use crate::history::Operation;
 use crate::model::{ModelNode, parent_path};
 use crate::request::{ChildDetails, Request, RequestOutcome, Response, error};
@@ -14,19 +15,21 @@ use crate::request::{ChildDetails, Request, RequestOutcome, Response, error};
 /// A description of how a response differs from the expected one.
 pub(crate) type MismatchDescription = String;
 
-/// Returns whether an error code can be returned regardless of the contents of the data tree.
-pub(crate) fn is_tree_independent_error(code: i32) -> bool {
-    matches!(
-        code,
-        error::MARSHALLING_ERROR
-            | error::UNIMPLEMENTED
-            | error::BAD_ARGUMENTS
-            | error::SESSION_EXPIRED
-            | error::SESSION_MOVED
-            | error::NOT_READ_ONLY
-            | error::AUTH_REQUIRED
-            | error::THROTTLED
-    )
+/// Returns whether servers change the znode without a transaction.
+pub(crate) fn is_server_znode(path: &str) -> bool {
+    path == "/zookeeper/config"
+        || (path.starts_with("/zookeeper/quota/") && path.ends_with("/zookeeper_stats"))
+}
+
+/// Returns the reason why a read cannot be compared with the tree, if there is one.
+pub(crate) fn find_exemption(request: &Request, outcome: &RequestOutcome) -> Option<Exemption> {
+    match outcome {
+        RequestOutcome::Error(code) if error::is_session_error(*code) => {
+            Some(Exemption::SessionError)
+        }
+        RequestOutcome::Ok(_) if is_server_znode(request.path()?) => Some(Exemption::ServerZnode),
+        _ => None,
+    }
 }
 
 /// Returns whether the response to `request` depends on the contents of the data tree.
@@ -73,18 +76,15 @@ impl<'a> ReadChecker<'a> {
         request: &Request,
         outcome: &RequestOutcome,
     ) -> Result<(), MismatchDescription> {
-        let answer = match outcome {
-            RequestOutcome::Unknown => return Ok(()),
-            RequestOutcome::Error(code) if is_tree_independent_error(*code) => return Ok(()),
-            RequestOutcome::Error(code) => return self.check_error(request, *code),
-            RequestOutcome::Ok(Response::Done) => return Ok(()),
-            RequestOutcome::Ok(answer) => answer,
-        };
-        // Servers write to this subtree themselves.
-        let path = request.path().map_or("", |path| path);
-        if path.starts_with("/zookeeper") {
+        if find_exemption(request, outcome).is_some() {
             return Ok(());
         }
+        let answer = match outcome {
+            RequestOutcome::Unknown => return Ok(()),
+            RequestOutcome::Error(code) => return self.check_error(request, *code),
+            RequestOutcome::Ok(answer) => answer,
+        };
+        let path = request.path().map_or("", |path| path);
         match (request, answer) {
             (Request::GetData { .. }, Response::Data(data, stat)) => {
                 let node = self.readable_node(path)?;
@@ -144,7 +144,7 @@ impl<'a> ReadChecker<'a> {
 
     fn check_error(&self, request: &Request, code: i32) -> Result<(), MismatchDescription> {
         let Some(path) = request.path() else {
-            return Ok(());
+            return Err(format!("the whole request failed with error {code}"));
         };
         let perms = match request {
             Request::GetAcl { .. } => PERM_READ | PERM_ADMIN,

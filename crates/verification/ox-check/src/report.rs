@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::coverage::{Coverage, Exemption};
 use crate::history::{OpId, Timestamp};
+use crate::property::ConsistencyProperty;
 
 /// The maximum number of violations stored per property. Additional violations are counted but not
 /// stored.
-const MAX_VIOLATIONS_KEPT: usize = 10;
+pub(crate) const MAX_VIOLATIONS_KEPT: usize = 10;
 
 /// The maximum length of a violation's description, in characters.
 const MAX_TEXT_LEN: usize = 600;
@@ -20,10 +22,8 @@ pub struct CheckOptions {
     /// If `false`, Apache ZooKeeper's weaker guarantee applies. A read may then return any state
     /// from the last one that the session observed up to one transaction after that zxid.
     pub exact_reads: bool,
-    /// Whether failed writes are logged too, so that zxids have no gaps.
-    pub errors_in_log: bool,
-    /// Whether the operations of all clients were recorded, so that every transaction has a
-    /// corresponding request in the history.
+    /// Whether all sessions were recorded. If not, only the transactions of recorded sessions need
+    /// a corresponding request in the history.
     pub complete: bool,
     /// Whether all watch events had been delivered when the history ended.
     pub settled: bool,
@@ -37,9 +37,9 @@ pub struct CheckOptions {
     pub session_tolerance: Timestamp,
     /// How long an inactive session may remain open after its timeout. `None` disables the check.
     pub session_bound: Option<Timestamp>,
-    /// Whether the history was deliberately kept small enough for the linearizability search
-    /// (property P20). If so, an inconclusive search is not an error.
-    pub limited: bool,
+    /// Whether an unanswered write may commit late after its session has moved to another server.
+    /// An observer master allows that if `keepConnectionsOnLeaderChange` is false.
+    pub stale_writes_after_move: bool,
 }
 
 impl Default for CheckOptions {
@@ -47,75 +47,14 @@ impl Default for CheckOptions {
     fn default() -> Self {
         Self {
             exact_reads: true,
-            errors_in_log: true,
             complete: true,
             settled: true,
             event_zxids: true,
             quorum_sync: false,
             session_tolerance: 0,
             session_bound: None,
-            limited: false,
+            stale_writes_after_move: false,
         }
-    }
-}
-
-/// A consistency property. See the crate documentation for the definitions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[expect(missing_docs, reason = "described in the crate documentation")]
-pub enum ConsistencyProperty {
-    WriteOrder,
-    WriteSemantics,
-    UnknownOutcomes,
-    Fifo,
-    Monotonic,
-    ReadYourWrites,
-    Sync,
-    Durability,
-    AtomicMulti,
-    Ephemerals,
-    SessionExpiry,
-    Sequential,
-    WatchOrder,
-    WatchOnce,
-    WatchReconnect,
-    StatAlgebra,
-    ReplicaAgreement,
-    Acl,
-    Linearizable,
-    Quotas,
-}
-
-impl ConsistencyProperty {
-    /// Returns the number that identifies the property in reports, such as 1 for P1.
-    pub fn number(self) -> u32 {
-        match self {
-            Self::WriteOrder => 1,
-            Self::WriteSemantics => 2,
-            Self::UnknownOutcomes => 3,
-            Self::Fifo => 4,
-            Self::Monotonic => 5,
-            Self::ReadYourWrites => 6,
-            Self::Sync => 7,
-            Self::Durability => 8,
-            Self::AtomicMulti => 9,
-            Self::Ephemerals => 10,
-            Self::SessionExpiry => 11,
-            Self::Sequential => 12,
-            Self::WatchOrder => 13,
-            Self::WatchOnce => 14,
-            Self::WatchReconnect => 15,
-            Self::StatAlgebra => 16,
-            Self::ReplicaAgreement => 17,
-            Self::Acl => 19,
-            Self::Linearizable => 20,
-            Self::Quotas => 21,
-        }
-    }
-}
-
-impl fmt::Display for ConsistencyProperty {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "P{} {self:?}", self.number())
     }
 }
 
@@ -136,11 +75,8 @@ pub struct CheckReport {
     pub violations: Vec<Violation>,
     /// The number of violations of each property.
     pub counts: BTreeMap<ConsistencyProperty, usize>,
-    /// The number of sync requests that did not reflect all acknowledged writes. This is allowed
-    /// during a leader change.
-    pub stale_syncs: usize,
-    /// The number of znodes whose linearizability search was inconclusive.
-    pub undecided: usize,
+    /// What the checks decided and exempted.
+    pub coverage: Coverage,
 }
 
 impl CheckReport {
@@ -151,6 +87,14 @@ impl CheckReport {
 
     pub fn violation_count(&self, property: ConsistencyProperty) -> usize {
         self.counts.get(&property).copied().unwrap_or_default()
+    }
+
+    pub(crate) fn count_decided(&mut self, property: ConsistencyProperty) {
+        self.coverage.add_decided(property, 1);
+    }
+
+    pub(crate) fn count_exempted(&mut self, exemption: Exemption) {
+        self.coverage.add_exempted(exemption, 1);
     }
 
     pub(crate) fn add_violation(
@@ -189,10 +133,6 @@ impl fmt::Display for CheckReport {
             let ids: Vec<String> = operations.iter().map(|id| format!("#{}", id.0)).collect();
             writeln!(out, "P{} [{}] {text}", property.number(), ids.join(" "))?;
         }
-        write!(
-            out,
-            "{} stale syncs, {} keys undecided",
-            self.stale_syncs, self.undecided
-        )
+        write!(out, "{}", self.coverage)
     }
 }

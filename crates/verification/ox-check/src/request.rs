@@ -58,15 +58,13 @@ pub mod error {
     pub const INVALID_ACL: i32 = -114;
     /// The session has moved to another server.
     pub const SESSION_MOVED: i32 = -118;
-    /// A write was sent to a read-only server.
-    pub const NOT_READ_ONLY: i32 = -119;
-    pub const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
-    /// The connection lacks the required authentication.
-    pub const AUTH_REQUIRED: i32 = -124;
     /// A hard quota would be exceeded.
     pub const QUOTA_EXCEEDED: i32 = -125;
-    /// The request was throttled.
-    pub const THROTTLED: i32 = -127;
+
+    /// Returns whether `code` reports the state of the session, regardless of the tree.
+    pub(crate) fn is_session_error(code: i32) -> bool {
+        matches!(code, SESSION_EXPIRED | SESSION_MOVED)
+    }
 }
 
 /// The type of znode to create.
@@ -187,7 +185,7 @@ pub enum Request {
         path: Arc<str>,
         write: ExtendedWrite,
     },
-    /// A write request that is not covered by another variant. Its transaction is not checked.
+    /// A write request that the server cannot decode.
     OtherWrite,
     GetData {
         path: Arc<str>,
@@ -239,8 +237,6 @@ pub enum Request {
     },
     SetWatches(Box<SetWatches>),
     Ping,
-    /// A read request that is not covered by another variant. Only its order and zxid are checked.
-    OtherRead,
     CloseSession,
 }
 
@@ -312,7 +308,6 @@ impl Request {
             | Self::MultiRead(_)
             | Self::SetWatches(_)
             | Self::Ping
-            | Self::OtherRead
             | Self::CloseSession => None,
         }
     }
@@ -348,7 +343,7 @@ pub struct ChildDetails {
 /// The body of a successful response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Response {
-    /// The response has no body, or its body was not recorded.
+    /// The response has no body, or only echoes the request.
     Done,
     /// The path returned by create.
     Path(Arc<str>),

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use crate::access::ConnectionIdentities;
 use crate::check_all;
+use crate::coverage::Exemption;
 use crate::history::{ConnectionId, EventKind, History, OpId, Operation, ServerLog};
 use crate::model::{TreeModel, TreeView, TxnHeader};
-use crate::report::{CheckOptions, CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::{CheckOptions, CheckReport};
 use crate::request::{CreateMode, Request, RequestOutcome, Response, Stat, open_acl};
 use crate::txn::{Txn, TxnChange, compute_fingerprint};
 use crate::writes::{self, ExpectedResult};
@@ -298,6 +300,14 @@ impl HistoryBuilder {
     pub(crate) fn assert_valid(&self) {
         let report = self.run_checks();
         assert!(report.is_ok(), "{report}");
+    }
+
+    /// Asserts that the history is valid, with `count` uses of `exemption`.
+    #[track_caller]
+    pub(crate) fn assert_exempted(&self, exemption: Exemption, count: usize) {
+        let report = self.run_checks();
+        assert!(report.is_ok(), "{report}");
+        assert_eq!(report.coverage.exempted(exemption), count, "{report}");
     }
 
     #[track_caller]

@@ -14,8 +14,9 @@ use crate::txn::{NodeKind, TxnChange};
 
 mod clickhouse;
 
-/// Znodes that cannot be deleted.
-const RESERVED_PATHS: [&str; 4] = ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
+/// Znodes that exist from the start and cannot be deleted.
+pub(crate) const RESERVED_PATHS: [&str; 4] =
+    ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"];
 
 /// The maximum TTL, in milliseconds.
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
@@ -27,8 +28,8 @@ pub(crate) enum ExpectedResult {
     Error(i32),
     /// The multi operation at this index fails with this error code.
     FailedPart(usize, i32),
-    /// The request is not modeled, so any result is accepted.
-    Unmodeled,
+    /// The session is closed. P10 checks which znodes that deletes.
+    SessionClosed,
 }
 
 /// Returns the expected result of `request`, and applies its changes tentatively to `view`.
@@ -42,7 +43,7 @@ pub(crate) fn predict_result(
         Request::Multi(_) | Request::Extended { .. } => {
             predict_multi(view, header, identities, request.parts())
         }
-        Request::CloseSession | Request::OtherWrite => ExpectedResult::Unmodeled,
+        Request::CloseSession => ExpectedResult::SessionClosed,
         _ => match predict_single_op(view, identities, request) {
             Ok(change) => ExpectedResult::Change(change),
             Err(code) => ExpectedResult::Error(code),

@@ -5,17 +5,21 @@
 
 use crate::context::{CheckContext, operations_with_ids};
 use crate::history::{OpId, Operation};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::RequestOutcome;
 
 pub(crate) fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
-    let mut violation =
-        |ids: [OpId; 2], text| report.add_violation(ConsistencyProperty::WriteOrder, &ids, text);
     let mut writes: Vec<(OpId, &Operation)> = operations_with_ids(context.history)
         .filter(|(_, operation)| operation.request.is_write() && 0 < operation.zxid)
         .filter(|(_, operation)| matches!(operation.outcome, RequestOutcome::Ok(_)))
         .collect();
     writes.sort_by_key(|(_, write)| write.zxid);
+    report
+        .coverage
+        .add_decided(ConsistencyProperty::WriteOrder, writes.len());
+    let mut violation =
+        |ids: [OpId; 2], text| report.add_violation(ConsistencyProperty::WriteOrder, &ids, text);
     // The most recently sent of the writes with lower zxids.
     let mut last_sent: Option<(OpId, &Operation)> = None;
     for pair in writes.windows(2) {
@@ -41,7 +45,7 @@ pub(crate) fn check_write_order(context: &CheckContext<'_>, report: &mut CheckRe
 
 #[cfg(test)]
 mod tests {
-    use crate::report::ConsistencyProperty;
+    use crate::property::ConsistencyProperty;
     use crate::testing::{HistoryBuilder, create_request, set_data_request};
 
     #[test]

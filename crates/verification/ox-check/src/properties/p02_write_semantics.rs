@@ -4,19 +4,19 @@
 //! Source: client-protocol.md 4.5, 5.3 and 6.
 
 use crate::context::CheckContext;
-use crate::history::{OpId, Operation};
-use crate::model::{TreeView, TxnHeader};
-use crate::reads::is_tree_independent_error;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::coverage::Exemption;
+use crate::history::Operation;
+use crate::model::{TreeView, TxnHeader, parent_path};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{ExtendedWrite, Request, RequestOutcome, Response, Stat, error};
 use crate::txn::{Txn, TxnChange};
 use crate::writes::{self, ExpectedResult};
 
 pub(crate) fn check_write_semantics(context: &CheckContext<'_>, report: &mut CheckReport) {
-    let mut violation =
-        |ids: &[OpId], text| report.add_violation(ConsistencyProperty::WriteSemantics, ids, text);
+    let property = ConsistencyProperty::WriteSemantics;
     for (_, text) in &context.model.impossible {
-        violation(&[], text.clone());
+        report.add_violation(property, &[], text.clone());
     }
     for (index, txn) in context.txns.iter().enumerate() {
         let Some((id, write)) = context.find_write_for_txn(txn) else {
@@ -25,88 +25,68 @@ pub(crate) fn check_write_semantics(context: &CheckContext<'_>, report: &mut Che
         // A leader without ClickHouse's extensions rejects them, and the client must learn why.
         if write.request.is_extended_write() && txn.change == TxnChange::Error(error::BAD_ARGUMENTS)
         {
+            report.count_exempted(Exemption::UnsupportedExtension);
             let outcome = &write.outcome;
-            if !outcome_matches(&TxnChange::Error(error::UNIMPLEMENTED), outcome, None)
-                && *outcome != RequestOutcome::Unknown
-            {
-                violation(
-                    &[id],
-                    format!("an unsupported write has the response {outcome:?}"),
-                );
+            if !matches!(
+                outcome,
+                RequestOutcome::Error(error::UNIMPLEMENTED) | RequestOutcome::Unknown
+            ) {
+                let text = format!("an unsupported write has the response {outcome:?}");
+                report.add_violation(property, &[id], text);
             }
             continue;
         }
-        let mut view = TreeView::new(&context.model, index);
-        let identities = context.identities_for(write);
-        let header = TxnHeader::from(*txn);
-        let expected = writes::predict_result(&mut view, header, &identities, &write.request);
-        if let Err(text) = check_logged_change(&expected, &txn.change) {
-            violation(&[id], format!("{:#x}: {text}", txn.zxid));
+        if let Some(exemption) = find_exemption(context, index, &write.request) {
+            report.count_exempted(exemption);
+        } else {
+            report.count_decided(property);
+            let mut view = TreeView::new(&context.model, index);
+            let identities = context.identities_for(write);
+            let header = TxnHeader::from(*txn);
+            let expected = writes::predict_result(&mut view, header, &identities, &write.request);
+            if let Err(text) = check_logged_change(&expected, &txn.change) {
+                report.add_violation(property, &[id], format!("{:#x}: {text}", txn.zxid));
+            }
         }
         if let Err(text) = check_response(write, txn, context.model.txn_stats(index)) {
-            violation(&[id], format!("{:#x}: {text}", txn.zxid));
-        }
-    }
-    check_unlogged_failures(context, report);
-}
-
-/// Checks the error codes of failed writes that were not logged. The zxid in each response
-/// identifies the tree state against which the write was validated.
-fn check_unlogged_failures(context: &CheckContext<'_>, report: &mut CheckReport) {
-    if context.options.errors_in_log {
-        return;
-    }
-    for (id, write) in &context.replies {
-        let RequestOutcome::Error(code) = write.outcome else {
-            continue;
-        };
-        let checked = write.request.is_write() && 0 < write.zxid && !is_unmodeled_error(code);
-        if !checked || context.find_txn_index(write.zxid).is_some() {
-            continue;
-        }
-        let mut view = TreeView::new(&context.model, context.txn_count_up_to(write.zxid));
-        let header = TxnHeader {
-            zxid: write.zxid,
-            session: write.session,
-            time: 0,
-        };
-        let identities = context.identities_for(write);
-        let expected = writes::predict_result(&mut view, header, &identities, &write.request);
-        if let Err(text) = check_logged_change(&expected, &TxnChange::Error(code)) {
-            report.add_violation(ConsistencyProperty::WriteSemantics, &[*id], text);
+            report.add_violation(property, &[id], format!("{:#x}: {text}", txn.zxid));
         }
     }
 }
 
-/// Returns whether an error code is exempt from checking, either because it does not depend on the
-/// data tree or because the reference model does not cover it.
-fn is_unmodeled_error(code: i32) -> bool {
-    let other = matches!(
-        code,
-        error::QUOTA_EXCEEDED | error::EPHEMERAL_ON_LOCAL_SESSION
-    );
-    other || (is_tree_independent_error(code) && code != error::BAD_ARGUMENTS)
+/// Returns an exemption if the transaction at `index` is an error that the model cannot predict.
+fn find_exemption(
+    context: &CheckContext<'_>,
+    index: usize,
+    request: &Request,
+) -> Option<Exemption> {
+    let code = match &context.txns[index].change {
+        TxnChange::Error(code) => *code,
+        TxnChange::Multi(parts) => first_failed_operation(parts)?.1,
+        _ => return None,
+    };
+    if error::is_session_error(code) {
+        return Some(Exemption::SessionError);
+    }
+    let has_quota = |path: &str| {
+        let limits = format!("/zookeeper/quota{path}/zookeeper_limits");
+        context.model.node_at(&limits, index).is_some()
+    };
+    let paths = request.parts().iter().filter_map(Request::path);
+    let mut ancestors =
+        paths.flat_map(|path| std::iter::successors(Some(&**path), |path| parent_path(path)));
+    (code == error::QUOTA_EXCEEDED && ancestors.any(has_quota)).then_some(Exemption::QuotaError)
 }
 
 /// Checks that the logged transaction is the expected one.
 fn check_logged_change(expected: &ExpectedResult, change: &TxnChange) -> Result<(), String> {
     let fits = match (expected, change) {
-        (ExpectedResult::Unmodeled, _) => true,
-        (_, TxnChange::Error(code)) if is_unmodeled_error(*code) => true,
+        (ExpectedResult::SessionClosed, found) => matches!(found, TxnChange::CloseSession { .. }),
         (ExpectedResult::Error(code), TxnChange::Error(found)) => code == found,
         (ExpectedResult::FailedPart(index, code), TxnChange::Multi(parts)) => {
-            let found = first_failed_operation(parts);
-            found == Some((*index, *code))
-                || found.is_some_and(|(_, code)| is_unmodeled_error(code))
+            first_failed_operation(parts) == Some((*index, *code))
         }
-        (ExpectedResult::Change(TxnChange::Multi(expected)), TxnChange::Multi(found)) => {
-            let unmodelled =
-                first_failed_operation(found).is_some_and(|(_, code)| is_unmodeled_error(code));
-            let mut pairs = expected.iter().zip(found);
-            unmodelled
-                || (expected.len() == found.len() && pairs.all(|(a, b)| is_same_change(a, b)))
-        }
-        (ExpectedResult::Change(expected), found) => is_same_change(expected, found),
+        (ExpectedResult::Change(expected), found) => expected == found,
         (ExpectedResult::Error(_) | ExpectedResult::FailedPart(..), _) => false,
     };
     if fits {
@@ -123,26 +103,6 @@ fn first_failed_operation(parts: &[TxnChange]) -> Option<(usize, i32)> {
         TxnChange::Error(code) if *code != 0 => Some((index, *code)),
         _ => None,
     })
-}
-
-/// Returns whether two changes are equivalent. A parent cversion of -1 is treated as the parent's
-/// next cversion.
-fn is_same_change(expected: &TxnChange, actual: &TxnChange) -> bool {
-    if let TxnChange::Create {
-        parent_cversion: -1,
-        ..
-    } = actual
-    {
-        let mut expected = expected.clone();
-        if let TxnChange::Create {
-            parent_cversion, ..
-        } = &mut expected
-        {
-            *parent_cversion = -1;
-        }
-        return expected == *actual;
-    }
-    expected == actual
 }
 
 /// Checks that the response matches the transaction.
@@ -220,7 +180,11 @@ fn outcome_matches(change: &TxnChange, outcome: &RequestOutcome, stat: Option<St
     match (change, outcome) {
         (TxnChange::Error(code), RequestOutcome::Error(found)) => code == found,
         (TxnChange::Error(_), _) | (_, RequestOutcome::Error(_)) => false,
-        (_, RequestOutcome::Unknown | RequestOutcome::Ok(Response::Done)) => true,
+        (_, RequestOutcome::Unknown)
+        | (
+            TxnChange::Delete { .. } | TxnChange::Check { .. } | TxnChange::CloseSession { .. },
+            RequestOutcome::Ok(Response::Done),
+        ) => true,
         (
             TxnChange::Create { path, .. } | TxnChange::Check { path },
             RequestOutcome::Ok(Response::Path(found)),
@@ -299,6 +263,7 @@ mod tests {
             RequestOutcome::Ok(Response::Path("/x/s0000000001".into())),
         );
         assert_outcome_is_violation(2, RequestOutcome::Ok(Response::Stat(Stat::default())));
+        assert_outcome_is_violation(2, RequestOutcome::Ok(Response::Done));
         assert_outcome_is_violation(3, RequestOutcome::Ok(Response::Done));
         assert_outcome_is_violation(4, RequestOutcome::Error(error::NO_NODE));
         assert_outcome_is_violation(5, RequestOutcome::Ok(Response::Multi(Vec::new())));
@@ -343,5 +308,36 @@ mod tests {
         assert_txn_is_violation(4, TxnChange::Delete { path: "/x".into() });
         assert_txn_is_violation(5, TxnChange::Multi(Vec::new()));
         assert_txn_is_violation(6, TxnChange::Multi(vec![TxnChange::Error(-110); 3]));
+    }
+
+    #[test]
+    fn only_session_and_quota_errors_may_refuse_a_valid_write() {
+        let refuse = |request, code| {
+            let mut builder = HistoryBuilder::new();
+            let a = builder.connect(1);
+            for path in [
+                "/q",
+                "/zookeeper/quota/q",
+                "/zookeeper/quota/q/zookeeper_limits",
+            ] {
+                builder.write(a, create_request(path));
+            }
+            let write = builder.send(a, request);
+            builder.commit_txn(1, builder.xid, TxnChange::Error(code));
+            builder.respond_to_write(write);
+            builder
+        };
+        refuse(create_request("/x"), error::SESSION_MOVED)
+            .assert_exempted(Exemption::SessionError, 1);
+        refuse(create_request("/q/x"), error::QUOTA_EXCEEDED)
+            .assert_exempted(Exemption::QuotaError, 1);
+        for (request, code) in [
+            (create_request("/x"), error::QUOTA_EXCEEDED),
+            (create_request("/x"), error::MARSHALLING_ERROR),
+            (Request::CloseSession, error::NO_NODE),
+            (Request::OtherWrite, error::NO_NODE),
+        ] {
+            refuse(request, code).assert_violates(ConsistencyProperty::WriteSemantics);
+        }
     }
 }

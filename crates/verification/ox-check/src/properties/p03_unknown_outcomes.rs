@@ -2,10 +2,12 @@
 //! contains no unrequested transaction. The log therefore determines the outcome of an unanswered
 //! write, and reads are checked against it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::{CheckContext, operations_with_ids};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::coverage::Exemption;
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::txn::TxnChange;
 
 /// The cxid of the error transaction with which a leader records that a session has moved.
@@ -22,6 +24,9 @@ pub(crate) fn check_unknown_outcomes(context: &CheckContext<'_>, report: &mut Ch
             violation(&[first, id], format!("two writes have xid {}", write.xid));
         }
     }
+    let connections = context.history.connections.iter();
+    let sessions: BTreeSet<i64> = connections.map(|connection| connection.session).collect();
+    let mut unrecorded = 0;
     let mut logged = BTreeMap::new();
     for txn in &context.txns {
         let by_server = match &txn.change {
@@ -40,10 +45,18 @@ pub(crate) fn check_unknown_outcomes(context: &CheckContext<'_>, report: &mut Ch
             let text = format!("write is logged twice, at {before:#x} and {:#x}", txn.zxid);
             violation(write.as_slice(), text);
         }
-        if write.is_none() && context.options.complete {
+        if !context.options.complete && !sessions.contains(&txn.session) {
+            unrecorded += 1;
+        } else if write.is_none() {
             violation(&[], format!("no request matches {txn:?}"));
         }
     }
+    report
+        .coverage
+        .add_decided(ConsistencyProperty::UnknownOutcomes, recorded.len());
+    report
+        .coverage
+        .add_exempted(Exemption::UnrecordedSession, unrecorded);
 }
 
 #[cfg(test)]
@@ -88,12 +101,11 @@ mod tests {
         builder.history.txns[2].cxid = 77;
         builder.assert_violates(ConsistencyProperty::UnknownOutcomes);
         builder.options.complete = false;
-        let report = builder.run_checks();
-        assert_eq!(
-            report.violation_count(ConsistencyProperty::UnknownOutcomes),
-            0,
-            "{report}"
-        );
+        builder.assert_violates(ConsistencyProperty::UnknownOutcomes);
+        builder.history.txns[2].session = 2;
+        builder.assert_exempted(Exemption::UnrecordedSession, 1);
+        builder.options.complete = true;
+        builder.assert_violates(ConsistencyProperty::UnknownOutcomes);
     }
 
     #[test]

@@ -6,15 +6,20 @@
 //!
 //! Source: client-protocol.md 3.4.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::{CheckContext, ReceivedMessage, operations_with_ids};
+use crate::coverage::Exemption;
 use crate::history::OpId;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome, error};
 use crate::txn::TxnChange;
 
 pub(crate) fn check_fifo_order(context: &CheckContext<'_>, report: &mut CheckReport) {
+    report
+        .coverage
+        .add_decided(ConsistencyProperty::Fifo, context.replies.len());
     check_response_order(context, report);
     check_skipped_responses(context, report);
     check_write_order(context, report);
@@ -54,18 +59,47 @@ fn check_skipped_responses(context: &CheckContext<'_>, report: &mut CheckReport)
 
 fn is_session_error(change: &TxnChange) -> bool {
     match change {
-        TxnChange::Error(code) => [error::SESSION_MOVED, error::SESSION_EXPIRED].contains(code),
+        TxnChange::Error(code) => error::is_session_error(*code),
         TxnChange::Multi(parts) => parts.iter().any(is_session_error),
         _ => false,
     }
 }
 
+/// Returns whether `write` may commit late, because its session left it behind on moving to another
+/// server.
+fn may_be_stale(context: &CheckContext<'_>, write: OpId) -> bool {
+    let write = &context.history.operations[write.index()];
+    let connections = &context.history.connections[write.connection.index()..];
+    context.options.stale_writes_after_move
+        && write.returned.is_none()
+        && connections
+            .iter()
+            .any(|later| later.session == write.session && later.server != connections[0].server)
+}
+
+/// Reports that `write` committed after `later`, a subsequent request of its session.
+fn report_late_write(
+    context: &CheckContext<'_>,
+    [write, later]: [OpId; 2],
+    text: String,
+    report: &mut CheckReport,
+) {
+    let connection = |id: OpId| context.history.operations[id.index()].connection;
+    if connection(write) != connection(later) && may_be_stale(context, write) {
+        report.count_exempted(Exemption::StaleWriteAfterMove);
+    } else {
+        report.add_violation(ConsistencyProperty::Fifo, &[write, later], text);
+    }
+}
+
 fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
     let mut positions: Vec<Option<(i64, bool)>> = vec![None; context.history.operations.len()];
+    let mut refused = BTreeSet::new();
     for txn in &context.txns {
         // A delayed write may follow newer ones if it is rejected because its session has moved or
         // expired.
         if is_session_error(&txn.change) {
+            refused.extend(context.find_write_for_txn(txn).map(|(id, _)| id));
             continue;
         }
         // An undecodable request is rejected before its session is checked.
@@ -87,28 +121,39 @@ fn check_write_order(context: &CheckContext<'_>, report: &mut CheckReport) {
     {
         // A client whose session has moved to another connection may still close it at any time.
         if write.request == Request::CloseSession && write.returned.is_none() {
+            if positions[id.index()].is_some() {
+                report.count_exempted(Exemption::AbandonedRequest);
+            }
             continue;
         }
         let Some((zxid, is_undecodable)) = positions[id.index()] else {
             // A learner rejects an undecodable request without a transaction.
-            let is_logged = context.options.errors_in_log && write.request != Request::OtherWrite;
-            if write.returned.is_none() && is_logged {
-                missing.entry(write.connection).or_insert(id);
+            if write.returned.is_none() && write.request != Request::OtherWrite {
+                let first = missing.entry(write.connection).or_insert(id);
+                // A refused write must not hide a lost one.
+                if refused.contains(first) {
+                    *first = id;
+                }
             }
             continue;
         };
         if let Some(first) = missing.get(&write.connection).filter(|_| !is_undecodable) {
-            let text = format!("{zxid:#x} was committed although an earlier write was lost");
-            report.add_violation(ConsistencyProperty::Fifo, &[*first, id], text);
+            if refused.contains(first) && may_be_stale(context, id) {
+                report.count_exempted(Exemption::StaleWriteAfterMove);
+            } else {
+                let text = format!("{zxid:#x} was committed although an earlier write was lost");
+                report.add_violation(ConsistencyProperty::Fifo, &[*first, id], text);
+            }
         }
         // An abandoned request of that kind may arrive after the session has moved.
         if is_undecodable && write.returned.is_none() {
+            report.count_exempted(Exemption::AbandonedRequest);
             continue;
         }
         let (before, earlier) = last.get(&write.session).copied().unwrap_or((0, id));
         if zxid < before {
             let text = format!("{zxid:#x} was sent after {before:#x}");
-            report.add_violation(ConsistencyProperty::Fifo, &[earlier, id], text);
+            report_late_write(context, [earlier, id], text, report);
         }
         last.insert(write.session, (zxid, id));
     }
@@ -132,7 +177,7 @@ fn check_writes_before_syncs(
                     .filter(|it| operation.zxid < it.0);
                 if let Some(&(zxid, write)) = late {
                     let text = format!("{zxid:#x} was committed after a later sync completed");
-                    report.add_violation(ConsistencyProperty::Fifo, &[write, id], text);
+                    report_late_write(context, [write, id], text, report);
                 }
             }
             _ => {}
@@ -163,7 +208,7 @@ fn check_writes_before_reconnections(
             && (1..zxid).contains(&operation.zxid)
         {
             let text = format!("{zxid:#x} was committed after a read on the next connection");
-            report.add_violation(ConsistencyProperty::Fifo, &[write, id], text);
+            report_late_write(context, [write, id], text, report);
         }
     }
 }
@@ -310,5 +355,59 @@ mod tests {
         let b = builder.connect(1);
         builder.write(b, create_request("/y"));
         builder.assert_valid();
+    }
+
+    /// Builds a history in which a session leaves two writes on server 1, and sends `next` to `server`.
+    fn build_history_with_move(server: u64, next: Request) -> (HistoryBuilder, [OpId; 2]) {
+        let mut builder = HistoryBuilder::new();
+        builder.options.quorum_sync = true;
+        builder.options.stale_writes_after_move = true;
+        let a = builder.connect(1);
+        let writes = ["/x", "/y"].map(|path| builder.send(a, create_request(path)));
+        let b = builder.connect(1);
+        builder.history.connections[b.index()].server = server;
+        if next.is_write() {
+            builder.write(b, next);
+        } else {
+            builder.read(b, next);
+        }
+        (builder, writes)
+    }
+
+    #[test]
+    fn stale_write_is_exempt_only_after_a_move_and_with_the_option() {
+        let sync = Request::Sync { path: "/".into() };
+        for (next, uses) in [
+            (create_request("/z"), 1),
+            (get_data_request("/x"), 1),
+            (sync, 2),
+        ] {
+            let (mut moved, [write, _]) = build_history_with_move(2, next.clone());
+            moved.commit_write(write);
+            moved.assert_exempted(Exemption::StaleWriteAfterMove, uses);
+            moved.options.stale_writes_after_move = false;
+            moved.assert_violates(ConsistencyProperty::Fifo);
+            let (mut stayed, [write, _]) = build_history_with_move(1, next);
+            stayed.commit_write(write);
+            stayed.assert_violates(ConsistencyProperty::Fifo);
+        }
+    }
+
+    #[test]
+    fn stale_writes_may_not_be_lost_or_reordered() {
+        let (mut builder, [first, second]) = build_history_with_move(2, create_request("/z"));
+        builder.commit_write(second);
+        builder.assert_violates(ConsistencyProperty::Fifo);
+        builder.commit_write(first);
+        builder.assert_violates(ConsistencyProperty::Fifo);
+    }
+
+    #[test]
+    fn stale_write_may_follow_a_refused_one() {
+        let (mut builder, [first, second]) = build_history_with_move(2, create_request("/z"));
+        let xid = builder.operation_mut(first).xid;
+        builder.commit_txn(1, xid, TxnChange::Error(error::SESSION_MOVED));
+        builder.commit_write(second);
+        builder.assert_exempted(Exemption::StaleWriteAfterMove, 2);
     }
 }

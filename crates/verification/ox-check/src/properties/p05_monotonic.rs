@@ -7,9 +7,11 @@
 use std::collections::BTreeMap;
 
 use crate::context::{CheckContext, ReceivedMessage};
+use crate::coverage::Exemption;
 use crate::history::{OpId, Operation};
+use crate::property::ConsistencyProperty;
 use crate::reads;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::report::CheckReport;
 
 /// The violation count above which the remaining reads are no longer compared with the reference
 /// model.
@@ -34,7 +36,7 @@ pub(crate) fn check_monotonic_reads(context: &CheckContext<'_>, report: &mut Che
         let enough = MAX_VIOLATIONS < report.violation_count(ConsistencyProperty::Monotonic);
         if reads::depends_on_tree(&operation.request)
             && !enough
-            && let Err(text) = check_read_matches_allowed_state(context, operation, before)
+            && let Err(text) = check_read_matches_allowed_state(context, operation, before, report)
         {
             let text = format!("{:?} at {zxid:#x}: {text}", operation.request);
             report.add_violation(ConsistencyProperty::Monotonic, &[*id], text);
@@ -64,7 +66,14 @@ fn check_read_matches_allowed_state(
     context: &CheckContext<'_>,
     operation: &Operation,
     min_zxid: i64,
+    report: &mut CheckReport,
 ) -> Result<(), String> {
+    for (request, outcome) in operation.request.parts_with_outcomes(&operation.outcome) {
+        match reads::find_exemption(request, outcome) {
+            Some(exemption) => report.count_exempted(exemption),
+            None => report.count_decided(ConsistencyProperty::Monotonic),
+        }
+    }
     let at_reply = context.txn_count_up_to(operation.zxid);
     let exact = reads::check_read_result(context, operation, at_reply);
     if context.options.exact_reads || exact.is_ok() {
@@ -74,6 +83,7 @@ fn check_read_matches_allowed_state(
     let last = (at_reply + 1).min(context.txns.len());
     let mut window = (first..=last).rev();
     if window.any(|count| reads::check_read_result(context, operation, count).is_ok()) {
+        report.count_exempted(Exemption::InexactRead);
         Ok(())
     } else {
         exact
@@ -106,7 +116,7 @@ mod tests {
 
     use super::*;
     use crate::history::EventKind;
-    use crate::request::{Request, RequestOutcome, Response, Stat};
+    use crate::request::{Request, RequestOutcome, Response, Stat, error};
     use crate::testing::{
         HistoryBuilder, create_request, delete_request, exists_request, get_children_request,
         get_data_request, set_data_request,
@@ -198,7 +208,7 @@ mod tests {
         let read = builder.read(c, get_data_request("/x"));
         let stale = builder.history.operations[1].outcome.clone();
         builder.operation_mut(read).outcome = stale;
-        builder.assert_valid();
+        builder.assert_exempted(Exemption::InexactRead, 1);
         builder.options.exact_reads = true;
         builder.assert_violates(ConsistencyProperty::Monotonic);
     }
@@ -219,5 +229,27 @@ mod tests {
             let read = builder.read(b, get_data_request("/x"));
             builder.operation_mut(read).zxid -= 1;
         });
+    }
+
+    #[test]
+    fn only_session_errors_and_server_znodes_are_exempt() {
+        let answer = |path, outcome| {
+            let mut builder = HistoryBuilder::new();
+            let a = builder.connect(1);
+            let read = builder.read(a, get_data_request(path));
+            builder.operation_mut(read).outcome = outcome;
+            builder
+        };
+        let data = RequestOutcome::Ok(Response::Data(None, Stat::default()));
+        answer("/zookeeper/config", data.clone()).assert_exempted(Exemption::ServerZnode, 1);
+        answer("/", RequestOutcome::Error(error::SESSION_MOVED))
+            .assert_exempted(Exemption::SessionError, 1);
+        for outcome in [
+            data,
+            RequestOutcome::Ok(Response::Done),
+            RequestOutcome::Error(error::BAD_ARGUMENTS),
+        ] {
+            answer("/zookeeper/quota", outcome).assert_violates(ConsistencyProperty::Monotonic);
+        }
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use crate::context::{CheckContext, operations_with_ids};
 use crate::history::{OpId, Operation};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::RequestOutcome;
 
 pub(crate) fn check_read_your_writes(context: &CheckContext<'_>, report: &mut CheckReport) {
@@ -40,7 +41,11 @@ pub(crate) fn check_read_your_writes(context: &CheckContext<'_>, report: &mut Ch
         }
         let own = last_by_session.get(&operation.session);
         let preceding = of_connection.get(&operation.connection);
-        if let Some((zxid, write)) = own.max(preceding).filter(|(z, _)| operation.zxid < *z) {
+        let Some((zxid, write)) = own.max(preceding) else {
+            continue;
+        };
+        report.count_decided(ConsistencyProperty::ReadYourWrites);
+        if operation.zxid < *zxid {
             let text = format!("read at {:#x} after writing {zxid:#x}", operation.zxid);
             report.add_violation(ConsistencyProperty::ReadYourWrites, &[*write, id], text);
         }

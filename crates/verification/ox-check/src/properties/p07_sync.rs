@@ -1,5 +1,5 @@
 //! P7: a read after a sync sees every write acknowledged before the sync was sent. Unless
-//! `quorum_sync` is set, a stale read during a leader change is only counted, because an Apache
+//! `quorum_sync` is set, a sync during a leader change is exempt, because an Apache
 //! ZooKeeper leader does not contact a quorum.
 //!
 //! Source: client-protocol.md 11.6.
@@ -7,8 +7,10 @@
 use std::collections::BTreeMap;
 
 use crate::context::{CheckContext, operations_with_ids};
+use crate::coverage::Exemption;
 use crate::history::{OpId, Operation};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome};
 
 pub(crate) fn check_reads_after_sync(context: &CheckContext<'_>, report: &mut CheckReport) {
@@ -18,33 +20,37 @@ pub(crate) fn check_reads_after_sync(context: &CheckContext<'_>, report: &mut Ch
     for (id, operation) in operations_with_ids(context.history) {
         let done = matches!(operation.outcome, RequestOutcome::Ok(_));
         if matches!(operation.request, Request::Sync { .. }) && done {
-            let before = acknowledged.partition_point(|(at, _)| *at < operation.invoked);
+            if context.is_unconfirmed_sync(operation) {
+                report.count_exempted(Exemption::UnconfirmedSync);
+                continue;
+            }
+            let before = acknowledged.partition_point(|(stamp, _)| *stamp < operation.sent);
             let Some((_, zxid)) = before.checked_sub(1).map(|last| acknowledged[last]) else {
                 continue;
             };
-            check_freshness(context, report, &[id], operation, operation, zxid);
-            synced.insert(operation.connection, (id, operation, zxid));
+            check_freshness(report, &[id], operation, zxid);
+            synced.insert(operation.connection, (id, zxid));
         } else if !operation.request.is_write() && 0 < operation.zxid {
-            let Some((sync_id, sync, zxid)) = synced.remove(&operation.connection) else {
+            let Some((sync_id, zxid)) = synced.remove(&operation.connection) else {
                 continue;
             };
-            check_freshness(context, report, &[sync_id, id], sync, operation, zxid);
+            report.count_decided(ConsistencyProperty::Sync);
+            check_freshness(report, &[sync_id, id], operation, zxid);
         }
     }
 }
 
-/// Returns a (time, zxid) pair for each successful write: the time of its response, and the highest
-/// zxid acknowledged up to that time.
-fn acknowledged_zxids(context: &CheckContext<'_>) -> Vec<(i64, i64)> {
-    let mut all: Vec<(i64, i64)> = context
+/// Returns a pair for each successful write: the stamp of its response, and the highest zxid
+/// acknowledged until then.
+fn acknowledged_zxids(context: &CheckContext<'_>) -> Vec<(u32, i64)> {
+    let mut all: Vec<(u32, i64)> = context
         .replies
         .iter()
         .filter(|(_, reply)| {
             reply.request.is_write() && matches!(reply.outcome, RequestOutcome::Ok(_))
         })
-        .filter_map(|(_, reply)| Some((reply.returned?.0, reply.zxid)))
+        .filter_map(|(_, reply)| Some((reply.returned?.1, reply.zxid)))
         .collect();
-    all.sort_unstable();
     let mut highest = 0;
     for (_, zxid) in &mut all {
         highest = highest.max(*zxid);
@@ -53,23 +59,8 @@ fn acknowledged_zxids(context: &CheckContext<'_>) -> Vec<(i64, i64)> {
     all
 }
 
-fn check_freshness(
-    context: &CheckContext<'_>,
-    report: &mut CheckReport,
-    ids: &[OpId],
-    sync: &Operation,
-    response_op: &Operation,
-    zxid: i64,
-) {
+fn check_freshness(report: &mut CheckReport, ids: &[OpId], response_op: &Operation, zxid: i64) {
     if zxid <= response_op.zxid {
-        return;
-    }
-    let returned = sync.returned.map_or(i64::MAX, |(at, _)| at);
-    let mut unstable = context.history.unstable.iter();
-    let is_allowed_stale =
-        unstable.any(|(from, until)| *from <= returned && sync.invoked <= *until);
-    if is_allowed_stale && !context.options.quorum_sync {
-        report.stale_syncs += 1;
         return;
     }
     let text = format!(
@@ -123,9 +114,16 @@ mod tests {
         read.outcome = RequestOutcome::Error(-101);
         let at = read.invoked;
         builder.history.record_leader_change(at - 1, at);
-        builder.assert_valid();
-        assert_eq!(builder.run_checks().stale_syncs, 2);
+        builder.assert_exempted(Exemption::UnconfirmedSync, 1);
+        assert_eq!(
+            builder
+                .run_checks()
+                .coverage
+                .decided(ConsistencyProperty::Sync),
+            0
+        );
         builder.options.quorum_sync = true;
+        builder.assert_violates(ConsistencyProperty::Linearizable);
         builder.assert_violates(ConsistencyProperty::Sync);
         builder.options.quorum_sync = false;
         builder.history.unstable = vec![(at + 5, at + 6)];

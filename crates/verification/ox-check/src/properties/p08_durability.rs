@@ -5,10 +5,15 @@
 
 use crate::context::CheckContext;
 use crate::history::{OpId, ServerLog};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::RequestOutcome;
 
 pub(crate) fn check_durability(context: &CheckContext<'_>, report: &mut CheckReport) {
+    let observations = context.replies.iter().filter(|(_, reply)| 0 < reply.zxid);
+    report
+        .coverage
+        .add_decided(ConsistencyProperty::Durability, observations.count());
     check_merged_log(context, report);
     check_observed_txns_are_logged(context, report);
     let seen = highest_observed_zxid(context);
@@ -32,7 +37,7 @@ fn check_merged_log(context: &CheckContext<'_>, report: &mut CheckReport) {
         } else {
             (epoch_of_zxid(zxid) << 32) + 1
         };
-        if context.options.errors_in_log && zxid != next && before < zxid {
+        if zxid != next && before < zxid {
             violation(format!(
                 "merged log: gap before {zxid:#x}, after {before:#x}"
             ));
@@ -48,9 +53,8 @@ fn check_observed_txns_are_logged(context: &CheckContext<'_>, report: &mut Check
         |ids: &[OpId], text| report.add_violation(ConsistencyProperty::Durability, ids, text);
     for (id, operation) in &context.replies {
         let zxid = operation.zxid;
-        let failed = matches!(operation.outcome, RequestOutcome::Error(_));
-        let observed_values = 0 < zxid && (context.options.errors_in_log || !failed);
-        if observed_values && zxid.trailing_zeros() < 32 && context.find_txn_index(zxid).is_none() {
+        // The first zxid of an epoch has no transaction.
+        if 0 < zxid && zxid.trailing_zeros() < 32 && context.find_txn_index(zxid).is_none() {
             violation(
                 &[*id],
                 format!("{zxid:#x} was observed by a client but is lost"),

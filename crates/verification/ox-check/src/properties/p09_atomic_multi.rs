@@ -9,8 +9,9 @@ use super::p05_monotonic::MAX_VIOLATIONS;
 use super::p10_ephemerals::for_each_stat;
 use crate::context::CheckContext;
 use crate::history::OpId;
+use crate::property::ConsistencyProperty;
 use crate::reads;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::report::CheckReport;
 use crate::txn::TxnChange;
 
 pub(crate) fn check_multi_atomicity(context: &CheckContext<'_>, report: &mut CheckReport) {
@@ -34,6 +35,7 @@ pub(crate) fn check_multi_atomicity(context: &CheckContext<'_>, report: &mut Che
         if multi == 0 || enough || !reads::depends_on_tree(&read.request) {
             continue;
         }
+        report.count_decided(ConsistencyProperty::AtomicMulti);
         let first = context.txn_count_up_to(multi);
         let last = context.txn_count_up_to(read.zxid);
         let last = if context.options.exact_reads {

@@ -7,12 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::CheckContext;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{RequestOutcome, Response, Stat};
 use crate::txn::{NodeKind, Txn, TxnChange};
 
 pub(crate) fn check_ephemerals(context: &CheckContext<'_>, report: &mut CheckReport) {
     for (index, txn) in context.txns.iter().enumerate() {
+        if !txn.change.is_failed() && creates_ephemeral(&txn.change) {
+            report.count_decided(ConsistencyProperty::Ephemerals);
+        }
         check_session_is_open(context, index, txn, report);
         check_close_session_txn(context, index, txn, report);
     }

@@ -6,8 +6,10 @@
 use std::collections::BTreeMap;
 
 use crate::context::CheckContext;
+use crate::coverage::Exemption;
 use crate::history::{Connection, Timestamp};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome};
 use crate::txn::{Txn, TxnChange};
 
@@ -28,7 +30,10 @@ pub(crate) fn check_session_expiry(context: &CheckContext<'_>, report: &mut Chec
     }
     for (session, connections) in &sessions {
         let end = ends.get(session).copied();
-        if let Some(text) = check_early_expiry(context, *session, connections, end) {
+        if end.is_some() {
+            report.count_decided(ConsistencyProperty::SessionExpiry);
+        }
+        if let Some(text) = check_early_expiry(context, *session, connections, end, report) {
             report.add_violation(ConsistencyProperty::SessionExpiry, &[], text);
         }
         if let Some(text) = check_late_expiry(context, *session, connections, end) {
@@ -66,6 +71,7 @@ fn check_early_expiry(
     session: i64,
     connections: &[&Connection],
     close_txn: Option<&Txn>,
+    report: &mut CheckReport,
 ) -> Option<String> {
     let close_txn =
         close_txn.filter(|close_txn| context.find_write_for_txn(close_txn).is_none())?;
@@ -79,7 +85,11 @@ fn check_early_expiry(
         .map(|connection| connection.timeout)
         .min()?;
     let idle = at - heard;
-    (idle + context.options.session_tolerance < timeout).then(|| {
+    let is_early = idle + context.options.session_tolerance < timeout;
+    if idle < timeout && !is_early {
+        report.count_exempted(Exemption::ExpiryWithinTolerance);
+    }
+    is_early.then(|| {
         format!(
             "session {session:#x} with timeout {timeout} expired after being idle for only \
              {idle}"
@@ -162,7 +172,7 @@ mod tests {
         let mut early = build_expiry_history(Some(10_009));
         early.assert_violates(ConsistencyProperty::SessionExpiry);
         early.options.session_tolerance = 1;
-        early.assert_valid();
+        early.assert_exempted(Exemption::ExpiryWithinTolerance, 1);
     }
 
     #[test]

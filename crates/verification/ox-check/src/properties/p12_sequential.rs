@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::context::CheckContext;
 use crate::history::OpId;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome, Response};
 use crate::txn::TxnChange;
 use crate::writes::sequential_name;
@@ -48,6 +49,9 @@ pub(crate) fn check_sequence_numbers(context: &CheckContext<'_>, report: &mut Ch
         }
     }
     for ((parent, _), numbers) in &numbers {
+        report
+            .coverage
+            .add_decided(ConsistencyProperty::Sequential, numbers.len());
         let mut last: Option<(i32, OpId)> = None;
         for (number, id) in numbers.values() {
             let wraps = |before: i32| before > i32::MAX - 1_000_000 && *number < 0;

@@ -3,7 +3,8 @@
 //! Source: "Watches" in the programmer's guide; client-protocol.md 7.8.
 
 use crate::context::CheckContext;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::watches;
 
 pub(crate) fn check_watch_order(context: &CheckContext<'_>, report: &mut CheckReport) {

@@ -5,7 +5,8 @@
 //! Source: client-protocol.md 7.2 to 7.5.
 
 use crate::context::CheckContext;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::watches;
 
 pub(crate) fn check_watches_fire_once(context: &CheckContext<'_>, report: &mut CheckReport) {

@@ -4,7 +4,8 @@
 //! Source: client-protocol.md 7.6.
 
 use crate::context::CheckContext;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::watches;
 
 pub(crate) fn check_watches_after_reconnect(context: &CheckContext<'_>, report: &mut CheckReport) {

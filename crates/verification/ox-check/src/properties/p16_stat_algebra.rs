@@ -9,9 +9,12 @@ use std::sync::Arc;
 
 use crate::context::CheckContext;
 use crate::history::OpId;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::reads::is_server_znode;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome, Response, Stat};
 use crate::txn::{NodeKind, Txn, TxnChange};
+use crate::writes::RESERVED_PATHS;
 
 /// The changes to a znode between its creation and its deletion.
 #[derive(Debug, Default)]
@@ -163,10 +166,13 @@ impl StatChecker {
             ) => (request.path(), stat, None),
             _ => return,
         };
-        let Some(path) = path.filter(|path| &***path != "/" && !path.starts_with("/zookeeper"))
+        // The log lacks the creation or the changes of these znodes.
+        let Some(path) =
+            path.filter(|path| !RESERVED_PATHS.contains(&&***path) && !is_server_znode(path))
         else {
             return;
         };
+        report.count_decided(ConsistencyProperty::StatAlgebra);
         let shown = usize::try_from(stat.data_length).unwrap_or(usize::MAX);
         if bytes.is_some_and(|bytes| bytes != shown) {
             let text = format!("{path}: {bytes:?} bytes, dataLength {shown}");

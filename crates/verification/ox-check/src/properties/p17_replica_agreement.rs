@@ -7,9 +7,14 @@ use std::collections::BTreeMap;
 
 use crate::context::CheckContext;
 use crate::history::TreeDigest;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 
 pub(crate) fn check_replica_agreement(context: &CheckContext<'_>, report: &mut CheckReport) {
+    report.coverage.add_decided(
+        ConsistencyProperty::ReplicaAgreement,
+        context.history.digests.len(),
+    );
     let mut violation =
         |text| report.add_violation(ConsistencyProperty::ReplicaAgreement, &[], text);
     let mut first: BTreeMap<i64, &TreeDigest> = BTreeMap::new();

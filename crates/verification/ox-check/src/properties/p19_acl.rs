@@ -6,7 +6,8 @@
 use crate::access::{ConnectionIdentities, PERM_ADMIN, PERM_READ};
 use crate::context::CheckContext;
 use crate::history::{EventKind, OpId, Operation, SecretMarker, WatchEvent};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome, Response};
 use crate::watches;
 
@@ -74,7 +75,7 @@ fn check_read_permission(
         | Request::GetAllChildrenNumber { .. } => PERM_READ,
         _ => return,
     };
-    let (Some(path), RequestOutcome::Ok(answer)) = (request.path(), outcome) else {
+    let Some(path) = request.path() else {
         return;
     };
     let identities = context.identities_for(operation);
@@ -85,7 +86,14 @@ fn check_read_permission(
         let node = context.model.node_at(path, count);
         node.is_some_and(|node| !identities.is_allowed(&node.acl, perms))
     };
-    if denied(last) && denied(next) {
+    let is_denied = denied(last) && denied(next);
+    if is_denied {
+        report.count_decided(ConsistencyProperty::Acl);
+    }
+    let RequestOutcome::Ok(answer) = outcome else {
+        return;
+    };
+    if is_denied {
         let text = format!("unauthorized {request:?} returned {answer:?}");
         report.add_violation(ConsistencyProperty::Acl, &[id], text);
     }
@@ -258,7 +266,7 @@ mod tests {
             let read = builder.read(b, get_children_request("/open"));
             builder.operation_mut(read).outcome = RequestOutcome::Ok(leak);
             builder.assert_violates(ConsistencyProperty::Acl);
-            builder.operation_mut(read).outcome = RequestOutcome::Ok(Response::Done);
+            builder.respond_to_read(read);
             builder.assert_valid();
         }
     }

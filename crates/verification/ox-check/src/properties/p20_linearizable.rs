@@ -7,20 +7,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::context::{CheckContext, operations_with_ids};
+use crate::coverage::Exemption;
 use crate::history::{OpId, Operation};
 use crate::linearizability::{SearchResult, TimedCall, Value, search_linearization};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::reads::is_server_znode;
+use crate::report::{CheckReport, MAX_VIOLATIONS_KEPT};
 use crate::request::{CreateMode, Request, RequestOutcome, Response, error};
 use crate::txn::TxnChange;
+use crate::writes::RESERVED_PATHS;
 
-/// The maximum number of operations per znode in a linearizability search.
-const MAX_CALLS: usize = 5_000;
+/// The step budget for backtracking in the search for one znode.
+const BASE_STEPS: usize = 3_000_000;
 
-/// The maximum number of steps in the linearizability search for one znode.
-const MAX_STEPS: usize = 3_000_000;
-
-/// The maximum total number of steps in all linearizability searches.
-const MAX_TOTAL_STEPS: usize = 10 * MAX_STEPS;
+/// The additional budget per operation, so that length alone never leaves a search undecided.
+const STEPS_PER_CALL: usize = 50;
 
 /// A znode modeled as a register: its data and version, or `None` if the znode does not exist.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,6 +40,16 @@ enum RegisterOperation {
 
 impl Value for ZnodeRegister {
     type Operation = RegisterOperation;
+
+    fn is_read_only(access: &RegisterOperation) -> bool {
+        matches!(
+            access,
+            RegisterOperation::Read(_)
+                | RegisterOperation::Create(_, Err(_))
+                | RegisterOperation::Set(_, _, Err(_))
+                | RegisterOperation::Delete(_, Err(_))
+        )
+    }
 
     fn step(&self, access: &RegisterOperation) -> Option<Self> {
         let matches = |requested: i32, found: i32| requested == -1 || requested == found;
@@ -94,9 +105,6 @@ pub(crate) fn check_linearizability(context: &CheckContext<'_>, report: &mut Che
                     keys.entry(path).or_default().push((id, call));
                 }
             }
-            Request::Multi(parts) => {
-                unmodeled_paths.extend(parts.iter().filter_map(Request::path).map(|path| &**path));
-            }
             request => match (
                 request.path(),
                 write_effect(operation, committed.get(&id).copied()),
@@ -109,21 +117,26 @@ pub(crate) fn check_linearizability(context: &CheckContext<'_>, report: &mut Che
             },
         }
     }
-    // Servers write to this subtree themselves.
-    keys.retain(|path, _| !path.starts_with("/zookeeper/"));
-    let mut left = MAX_TOTAL_STEPS;
-    for (path, calls) in keys
-        .iter()
-        .filter(|(path, _)| !unmodeled_paths.contains(&****path))
-    {
-        check_znode(context, path, calls, &mut left, report);
+    for (path, calls) in &keys {
+        if unmodeled_paths.contains(&***path) || is_server_znode(path) {
+            report
+                .coverage
+                .add_exempted(Exemption::NotARegister, calls.len());
+        } else if report.violation_count(ConsistencyProperty::Linearizable) < MAX_VIOLATIONS_KEPT {
+            check_znode(
+                path,
+                calls,
+                BASE_STEPS + STEPS_PER_CALL * calls.len(),
+                report,
+            );
+        }
     }
 }
 
-/// Returns the paths of znodes that cannot be modeled as registers. These are sequential and
-/// ephemeral znodes, znodes modified by a multi, and znodes deleted by a server.
+/// Returns the paths of znodes that cannot be modeled as registers. These are reserved, sequential
+/// and ephemeral znodes, znodes modified by a multi, and znodes deleted by a server.
 fn unmodeled_paths<'a>(context: &CheckContext<'a>) -> BTreeSet<&'a str> {
-    let mut unmodeled_paths = BTreeSet::new();
+    let mut unmodeled_paths = BTreeSet::from(RESERVED_PATHS);
     for txn in &context.txns {
         match &txn.change {
             TxnChange::Multi(parts) => {
@@ -160,21 +173,19 @@ fn changed_path(change: &TxnChange) -> Option<&str> {
 }
 
 fn check_znode(
-    context: &CheckContext<'_>,
     path: &str,
     calls: &[(OpId, TimedCall<RegisterOperation>)],
-    remaining_steps: &mut usize,
+    mut steps: usize,
     report: &mut CheckReport,
 ) {
     let only: Vec<TimedCall<RegisterOperation>> =
         calls.iter().map(|(_, call)| call.clone()).collect();
-    let max_value = MAX_STEPS.min(*remaining_steps);
-    let mut steps = max_value;
-    let verdict = match only.len() {
-        0..=MAX_CALLS => search_linearization(&ZnodeRegister(None), &only, &mut steps),
-        _ => SearchResult::Undecided,
-    };
-    *remaining_steps -= max_value - steps;
+    let verdict = search_linearization(&ZnodeRegister(None), &only, &mut steps);
+    if verdict != SearchResult::Undecided {
+        report
+            .coverage
+            .add_decided(ConsistencyProperty::Linearizable, calls.len());
+    }
     match verdict {
         SearchResult::Linearizable => {}
         SearchResult::NotLinearizable(at) => {
@@ -183,17 +194,14 @@ fn check_znode(
             report.add_violation(ConsistencyProperty::Linearizable, &[*id], text);
         }
         SearchResult::Undecided => {
-            report.undecided += 1;
-            if !context.options.limited {
-                let text = format!("{path}: undecided with {} calls", calls.len());
-                report.add_violation(ConsistencyProperty::Linearizable, &[], text);
-            }
+            let text = format!("{path}: undecided with {} calls", calls.len());
+            report.add_violation(ConsistencyProperty::Linearizable, &[], text);
         }
     }
 }
 
-/// Combines a sync and the following read into one linearizable read. Returns `None` if they
-/// overlap a leader change.
+/// Combines a sync and the following read into one linearizable read. Returns `None` if the sync
+/// is exempt, or if the read does not show the znode's state.
 fn combine_sync_and_read(
     context: &CheckContext<'_>,
     sync: &Operation,
@@ -207,10 +215,7 @@ fn combine_sync_and_read(
         RequestOutcome::Error(error::NO_NODE) => ZnodeRegister(None),
         _ => return None,
     };
-    let mut unstable = context.history.unstable.iter();
-    let is_allowed_stale =
-        unstable.any(|(from, until)| *from <= returned && sync.invoked <= *until);
-    (!is_allowed_stale).then_some(TimedCall {
+    (!context.is_unconfirmed_sync(sync)).then_some(TimedCall {
         called: sync.invoked,
         returned,
         operation: RegisterOperation::Read(shown),
@@ -358,15 +363,17 @@ mod tests {
 
     #[test]
     fn undecided_result_is_a_failure() {
-        let mut builder = HistoryBuilder::new();
-        let a = builder.connect(1);
-        builder.write(a, create_request("/x"));
-        for _ in 0..MAX_CALLS {
-            builder.write(a, set_data_request("/x", "1"));
-        }
-        builder.assert_violates(ConsistencyProperty::Linearizable);
-        builder.options.limited = true;
-        builder.assert_valid();
-        assert_eq!(builder.run_checks().undecided, 1);
+        let call = TimedCall {
+            called: 0,
+            returned: 1,
+            operation: RegisterOperation::Create(None, Ok(())),
+        };
+        let mut report = CheckReport::default();
+        check_znode("/x", &[(OpId(0), call)], 1, &mut report);
+        assert_eq!(report.violation_count(ConsistencyProperty::Linearizable), 1);
+        assert_eq!(
+            report.coverage.decided(ConsistencyProperty::Linearizable),
+            0
+        );
     }
 }

@@ -10,8 +10,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::context::CheckContext;
+use crate::coverage::Exemption;
 use crate::history::Operation;
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::{Request, RequestOutcome, Response};
 use crate::txn::TxnChange;
 
@@ -23,7 +25,7 @@ pub(crate) fn check_quotas(context: &CheckContext<'_>, report: &mut CheckReport)
         return;
     }
     for (id, read) in &context.replies {
-        if let Err(text) = check_usage(context, read) {
+        if let Err(text) = check_usage(context, read, report) {
             report.add_violation(ConsistencyProperty::Quotas, &[*id], text);
         }
     }
@@ -83,7 +85,11 @@ fn hard_limit(context: &CheckContext<'_>, path: &str, txn_count: usize) -> Optio
 }
 
 /// Checks that reading a quota's stats node returns the subtree's actual usage.
-fn check_usage(context: &CheckContext<'_>, read: &Operation) -> Result<(), String> {
+fn check_usage(
+    context: &CheckContext<'_>,
+    read: &Operation,
+    report: &mut CheckReport,
+) -> Result<(), String> {
     let (Request::GetData { path, .. }, RequestOutcome::Ok(Response::Data(Some(data), _))) =
         (&read.request, &read.outcome)
     else {
@@ -97,6 +103,7 @@ fn check_usage(context: &CheckContext<'_>, read: &Operation) -> Result<(), Strin
     if !context.options.exact_reads || hard_limit(context, path, count).is_none() {
         return Ok(());
     }
+    report.count_decided(ConsistencyProperty::Quotas);
     let reported = (
         parse_quota_field(data, "count"),
         parse_quota_field(data, "bytes"),
@@ -143,7 +150,13 @@ fn check_enforcement(
             // A multi may delete znodes to make room for those that it creates.
             let fits = hard_limit(context, quota, index + 1)
                 .is_some_and(|limit| subtree_usage(context, quota, index + 1).0 <= limit);
-            if seen <= index && (seen..=index).all(full) && !fits {
+            let exceeds = full(index) && !fits;
+            if exceeds && !(seen..index).all(full) {
+                report.count_exempted(Exemption::ConcurrentQuotaOverrun);
+                continue;
+            }
+            report.count_decided(ConsistencyProperty::Quotas);
+            if exceeds {
                 let text = format!(
                     "{:#x} creates {path} although {quota} is at its limit",
                     txn.zxid
@@ -285,6 +298,6 @@ mod tests {
             builder.commit_write(id);
             builder.respond_to_write(id);
         }
-        builder.assert_valid();
+        builder.assert_exempted(Exemption::ConcurrentQuotaOverrun, 1);
     }
 }

@@ -11,8 +11,10 @@ mod walk;
 use std::sync::Arc;
 
 use crate::context::CheckContext;
+use crate::coverage::{Coverage, Exemption};
 use crate::history::{EventKind, OpId};
-use crate::report::{CheckReport, ConsistencyProperty};
+use crate::property::ConsistencyProperty;
+use crate::report::CheckReport;
 use crate::request::AclEntry;
 
 /// A violation of the watch guarantees on one connection.
@@ -24,13 +26,17 @@ pub(crate) struct WatchViolation {
 }
 
 /// Checks the watch events of all connections and returns the violations.
-pub(crate) fn check_all_connections(context: &CheckContext<'_>) -> Vec<WatchViolation> {
+fn check_all_connections(
+    context: &CheckContext<'_>,
+    coverage: &mut Coverage,
+) -> Vec<WatchViolation> {
     if !context.options.event_zxids {
+        coverage.add_exempted(Exemption::EventWithoutZxid, context.history.events.len());
         return Vec::new();
     }
     let all = triggers::collect_log_triggers(context);
     (0..context.streams.len())
-        .flat_map(|connection| walk::check_connection_watches(context, &all, connection))
+        .flat_map(|connection| walk::check_connection_watches(context, &all, connection, coverage))
         .collect()
 }
 
@@ -55,7 +61,7 @@ pub(crate) fn report_violations(
 ) {
     let found = context
         .watches
-        .get_or_init(|| check_all_connections(context));
+        .get_or_init(|| check_all_connections(context, &mut report.coverage));
     for finding in found.iter().filter(|found| found.property == property) {
         report.add_violation(property, &finding.operations, finding.text.clone());
     }

@@ -11,8 +11,9 @@ use super::tables::{EventExpectation, WatchTables};
 use super::triggers::WatchTrigger;
 use crate::access::{ConnectionIdentities, PERM_READ};
 use crate::context::{CheckContext, ReceivedMessage};
+use crate::coverage::{Coverage, Exemption};
 use crate::history::{Connection, EventKind, OpId, Operation, WatchEvent};
-use crate::report::ConsistencyProperty;
+use crate::property::ConsistencyProperty;
 use crate::request::{Request, RequestOutcome, SetWatches, error};
 use crate::txn::TxnChange;
 
@@ -51,12 +52,14 @@ struct ConnectionChecker<'a> {
     /// history.
     pending: Vec<(u32, &'a Request)>,
     findings: Vec<WatchViolation>,
+    coverage: &'a mut Coverage,
 }
 
 pub(super) fn check_connection_watches(
     context: &CheckContext<'_>,
     triggers_by_txn: &[Vec<WatchTrigger>],
     connection: usize,
+    coverage: &mut Coverage,
 ) -> Vec<WatchViolation> {
     let stream = &context.streams[connection];
     let pending = stream.iter().filter_map(|item| match item {
@@ -77,6 +80,7 @@ pub(super) fn check_connection_watches(
         caught_up: Vec::new(),
         pending: pending.collect(),
         findings: Vec::new(),
+        coverage,
     };
     for item in stream {
         match item {
@@ -118,6 +122,8 @@ impl<'a> ConnectionChecker<'a> {
                 );
                 self.record_violation(ConsistencyProperty::WatchOrder, &[id], text);
                 self.late.push(due);
+            } else {
+                self.coverage.add_exempted(Exemption::OptionalEvent, 1);
             }
         }
         if !matches!(operation.request, Request::SetWatches(_)) {
@@ -195,6 +201,12 @@ impl<'a> ConnectionChecker<'a> {
         sequence_number: u32,
     ) {
         let relative = set_watches.relative_zxid;
+        // The server has applied at least what the client has seen.
+        let before = before
+            .max(self.context.txn_count_up_to(relative))
+            .min(count);
+        self.coverage
+            .add_decided(ConsistencyProperty::WatchReconnect, 1);
         let exact = self.context.options.exact_reads;
         let identities = ConnectionIdentities {
             connection: self.connection,
@@ -227,6 +239,7 @@ impl<'a> ConnectionChecker<'a> {
                     Some(kind) if certain && !exact => possible.push((kind, Arc::clone(path))),
                     _ if certain => {}
                     _ => {
+                        self.coverage.add_exempted(Exemption::OptionalEvent, 1);
                         let kinds = [at(before), expectation, at(last)].into_iter().flatten();
                         possible.extend(kinds.map(|kind| (kind, Arc::clone(path))));
                     }
@@ -263,6 +276,9 @@ impl<'a> ConnectionChecker<'a> {
             self.on_unexpected_event(event, zxid);
             return;
         };
+        self.coverage
+            .add_decided(ConsistencyProperty::WatchOrder, 1);
+        self.coverage.add_decided(ConsistencyProperty::WatchOnce, 1);
         let index = self.context.find_txn_index(zxid);
         let change = index.map(|index| &self.context.txns[index].change);
         let unordered = matches!(change, Some(TxnChange::CloseSession { .. }));
@@ -295,6 +311,7 @@ impl<'a> ConnectionChecker<'a> {
                     .is_none_or(|path| event.path.starts_with(&**path))
         });
         if pending && !self.context.options.exact_reads {
+            self.coverage.add_exempted(Exemption::OptionalEvent, 1);
             return;
         }
         let text = format!("{} at {zxid:#x}: no such watch", describe_event(event));
@@ -339,7 +356,13 @@ impl<'a> ConnectionChecker<'a> {
     fn check_missing_events(&mut self) {
         let lifetime = self.context.model.session_lifetime(self.connection.session);
         let lasted = self.connection.closed.is_none() && lifetime.until.is_none();
-        if !lasted || !self.context.options.settled {
+        if !lasted {
+            return;
+        }
+        if !self.context.options.settled {
+            let has_watches = !self.tables.is_empty();
+            self.coverage
+                .add_exempted(Exemption::UnsettledConnection, has_watches.into());
             return;
         }
         let server = self.connection.server;
