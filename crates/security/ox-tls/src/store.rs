@@ -17,6 +17,7 @@ mod entry;
 mod jks;
 mod pem;
 mod pkcs12;
+mod scrypt;
 
 pub(crate) use entry::KeyEntry;
 pub use entry::StoreErrorKind;

@@ -159,6 +159,7 @@ fn decrypt_pbes2(
         _ => None,
     };
     let Some((derive, derivation)) = derive.zip(derivation) else {
+        super::scrypt::check_parameters(der)?;
         let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(malformed)?;
         let key = encrypted.decrypt(password).ok();
         return Ok(key.map(|key| Zeroizing::new(key.as_bytes().to_vec())));

@@ -15,6 +15,7 @@ use crate::Secret;
 const MAX_CHAIN_LEN: usize = 16;
 
 pub(super) fn read(bytes: &[u8], password: &Secret) -> Result<StoreEntries, StoreErrorKind> {
+    super::scrypt::check_parameters(bytes)?;
     let archive =
         Pkcs12Archive::from_pkcs12(bytes, password.reveal()).map_err(convert_pkcs12_error)?;
     let Pkcs12Archive { keys, certs, .. } = archive;
