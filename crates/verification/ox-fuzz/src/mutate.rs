@@ -1,121 +1,62 @@
-//! The mutator: flips bits, substitutes boundary values, and removes, duplicates or moves ranges.
+//! Seeded, unguided mutations for the tests, which run without libFuzzer.
 
-use crate::random::SeededRng;
+use rand::rngs::Xoshiro256PlusPlus;
+use rand::seq::IndexedRandom as _;
+use rand::{RngExt as _, SeedableRng as _};
 
-/// 32-bit boundary values that often break decoders.
-const BOUNDARY_INTS: [i32; 16] = [
-    0,
-    1,
-    -1,
-    -2,
-    2,
-    16,
-    127,
-    128,
-    255,
-    256,
-    i32::MAX,
-    i32::MIN,
-    0xf_ffff,
-    0x10_0000,
-    0x1f_fffe,
-    i32::MAX - 4,
-];
+use crate::harness::FuzzTarget;
 
-/// 64-bit boundary values.
-const BOUNDARY_LONGS: [i64; 8] = [0, -1, 1, i64::MAX, i64::MIN, 0xffff_ffff, 1 << 32, -65536];
+/// Values that often break decoders.
+const BOUNDARY_INTS: [i32; 9] = [0, 1, -1, -2, 256, 0xf_ffff, 0x10_0000, i32::MAX, i32::MIN];
+const BOUNDARY_LONGS: [i64; 6] = [0, -1, 0xffff_ffff, 1 << 32, i64::MAX, i64::MIN];
 
-/// The maximum number of mutations per input.
-const MAX_MUTATIONS: usize = 6;
-
-/// Applies a few random mutations to `bytes`, possibly splicing in ranges from `splice_source`.
-pub(crate) fn mutate_input(
-    bytes: &mut Vec<u8>,
-    splice_source: &[u8],
-    dictionary: &[&[u8]],
-    max_len: usize,
-    random: &mut SeededRng,
-) {
-    for _ in 0..=random.next_below(MAX_MUTATIONS) {
-        mutate_once(bytes, splice_source, dictionary, random);
-    }
-    bytes.truncate(max_len);
+/// Returns an endless sequence of inputs, each a member of `corpus` with a few random edits.
+///
+/// # Panics
+/// The iterator panics if `corpus` is empty.
+pub fn mutations(
+    target: &FuzzTarget,
+    corpus: &[Vec<u8>],
+    seed: u64,
+) -> impl Iterator<Item = Vec<u8>> {
+    let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
+    std::iter::repeat_with(move || {
+        let mut input = pick(corpus, &mut random).clone();
+        let other = pick(corpus, &mut random);
+        for _ in 0..random.random_range(1..=6) {
+            edit(&mut input, other, target.dictionary, &mut random);
+        }
+        input.truncate(target.max_len);
+        input
+    })
 }
 
-fn mutate_once(
-    bytes: &mut Vec<u8>,
-    splice_source: &[u8],
-    dictionary: &[&[u8]],
-    random: &mut SeededRng,
-) {
-    let at = random.next_below(bytes.len() + 1);
-    match random.next_below(14) {
-        0 | 1 => {
-            if let Some(byte) = bytes.get_mut(at) {
-                *byte ^= 1 << random.next_below(8);
-            }
-        }
-        2 => {
-            if let Some(byte) = bytes.get_mut(at) {
-                *byte = random.next_byte();
-            }
-        }
-        3 | 4 => {
-            let int = random.choose(&BOUNDARY_INTS).copied().unwrap_or_default();
-            overwrite_bytes(bytes, at, &int.to_be_bytes());
-        }
-        5 => {
-            let long = random.choose(&BOUNDARY_LONGS).copied().unwrap_or_default();
-            overwrite_bytes(bytes, at, &long.to_be_bytes());
-        }
-        6 => {
-            // A length that equals, or nearly equals, the number of remaining bytes.
-            let rest = i32::try_from(bytes.len().saturating_sub(at + 4)).unwrap_or(i32::MAX);
-            let off = i32::from(random.next_byte() % 3) - 1;
-            overwrite_bytes(bytes, at, &rest.saturating_add(off).to_be_bytes());
-        }
-        7 => bytes.truncate(at),
-        8 => {
-            let end = at + random.next_below(bytes.len() - at + 1).min(64);
-            bytes.drain(at..end);
-        }
-        9 => {
-            let end = at + random.next_below(bytes.len() - at + 1).min(256);
-            let chunk = bytes[at..end].to_vec();
-            insert(bytes, random.next_below(bytes.len() + 1), &chunk);
-        }
-        10 => {
-            let count = 1 + random.next_below(16);
-            let chunk: Vec<u8> = (0..count).map(|_| random.next_byte()).collect();
-            insert(bytes, at, &chunk);
-        }
-        11 => {
-            // Splice the start of this input with the end of the other.
-            bytes.truncate(at);
-            bytes.extend_from_slice(&splice_source[random.next_below(splice_source.len() + 1)..]);
-        }
-        12 => {
-            let from = random.next_below(splice_source.len() + 1);
-            let end = from + random.next_below(splice_source.len() - from + 1).min(256);
-            insert(bytes, at, &splice_source[from..end]);
-        }
+fn pick<'a, T>(items: &'a [T], random: &mut Xoshiro256PlusPlus) -> &'a T {
+    items.choose(random).expect("the list is not empty")
+}
+
+/// Replaces a random range of `input`.
+fn edit(input: &mut Vec<u8>, other: &[u8], words: &[&[u8]], random: &mut Xoshiro256PlusPlus) {
+    let at = random.random_range(0..=input.len());
+    let replacement = match random.random_range(0..8) {
+        0 | 1 => vec![input.get(at).copied().unwrap_or(0) ^ (1_u8 << random.random_range(0..8))],
+        2 => vec![random.random()],
+        3 => pick(&BOUNDARY_INTS, random).to_be_bytes().to_vec(),
+        4 => pick(&BOUNDARY_LONGS, random).to_be_bytes().to_vec(),
+        5 => words.choose(random).copied().unwrap_or(b"/").to_vec(),
         _ => {
-            let word = random.choose(dictionary).copied().unwrap_or(b"/");
-            match random.next_below(2) {
-                0 => insert(bytes, at, word),
-                _ => overwrite_bytes(bytes, at, word),
-            }
+            let rest = &other[random.random_range(0..=other.len())..];
+            rest[..rest.len().min(random.random_range(0..256))].to_vec()
         }
-    }
-}
-
-fn insert(bytes: &mut Vec<u8>, offset: usize, chunk: &[u8]) {
-    bytes.splice(offset..offset, chunk.iter().copied());
-}
-
-fn overwrite_bytes(bytes: &mut Vec<u8>, offset: usize, chunk: &[u8]) {
-    let end = (offset + chunk.len()).min(bytes.len());
-    bytes.splice(offset..end, chunk.iter().copied());
+    };
+    let replaced_len = match random.random_range(0..10) {
+        0 => input.len(),
+        1 => random.random_range(0..64),
+        2 | 3 => 0,
+        _ => replacement.len(),
+    };
+    let end = input.len().min(at + replaced_len);
+    input.splice(at..end, replacement);
 }
 
 #[cfg(test)]
@@ -124,14 +65,14 @@ mod tests {
 
     #[test]
     fn mutation_is_deterministic_for_a_seed() {
-        let mutated = |seed| {
-            let mut random = SeededRng::new(seed);
-            let mut bytes = b"a path and data".to_vec();
-            mutate_input(&mut bytes, b"another", &[b"word"], 20, &mut random);
-            bytes
+        let target = FuzzTarget {
+            max_len: 20,
+            ..crate::FUZZ_TARGETS[0]
         };
+        let corpus = [b"a path and data".to_vec()];
+        let mutated = |seed| Vec::from_iter(mutations(&target, &corpus, seed).take(1000));
         assert_eq!(mutated(1), mutated(1));
-        assert!((0..20).any(|seed| mutated(seed) != mutated(seed + 1)));
-        assert!((0..1000).all(|seed| mutated(seed).len() <= 20));
+        assert_ne!(mutated(1), mutated(2));
+        assert!(mutated(1).iter().all(|input| input.len() <= 20));
     }
 }

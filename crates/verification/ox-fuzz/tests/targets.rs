@@ -5,7 +5,9 @@
 use std::fmt::Write;
 use std::time::Instant;
 
-use ox_fuzz::{FUZZ_TARGETS, FailureKind, FuzzBudget, FuzzTarget, run_input};
+use ox_fuzz::{
+    FUZZ_TARGETS, FailureKind, FuzzTarget, input_dir, mutations, read_inputs, run_input,
+};
 
 const MUTATOR_SEED: u64 = 1;
 
@@ -15,25 +17,23 @@ fn every_target_survives_mutated_inputs() {
     let mut failures = String::new();
     for target in FUZZ_TARGETS {
         let started = Instant::now();
-        let outcome = ox_fuzz::run(
-            target,
-            MUTATOR_SEED,
-            FuzzBudget::Inputs(target.short_run_inputs),
-            None,
-        )
-        .unwrap();
-        println!(
-            "{}: {} inputs in {:?}",
-            target.name,
-            outcome.inputs,
-            started.elapsed()
-        );
-        if let Some(failure) = outcome.failure {
-            let (fault, input) = (failure.fault, failure.input);
-            writeln!(failures, "{}: {fault}, on {input:?}", target.name).unwrap();
+        let mut stored = vec![Vec::new()];
+        for kind in ["corpus", "regressions"] {
+            stored.extend(read_inputs(&input_dir(kind, target)).unwrap());
         }
+        let mutated = mutations(target, &stored, MUTATOR_SEED).take(target.short_run_inputs);
+        let mut count = 0;
+        for input in stored.iter().cloned().chain(mutated) {
+            count += 1;
+            if let Err(fault) = run_input(target, &input) {
+                let input = hex::encode(input);
+                writeln!(failures, "{}: {fault}, on hex {input}", target.name).unwrap();
+                break;
+            }
+        }
+        println!("{}: {count} inputs in {:?}", target.name, started.elapsed());
     }
-    // The engine must detect each kind of failure.
+    // The harness must detect each kind of failure.
     let bad = |run: fn(&[u8])| {
         let target = FuzzTarget {
             run,

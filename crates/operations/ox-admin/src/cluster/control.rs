@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use super::disclosure::may_read_membership;
 use super::member::MemberRequest;
+use super::token::Proof;
 use super::{ClusterService, MemberError, encode_outcome, to_value};
 use crate::caller::is_superuser;
 
@@ -73,6 +74,20 @@ pub(super) enum Rejection {
 }
 
 impl Command {
+    /// Decodes the body of a control request into its proof, the bytes that the proof covers, and
+    /// the command.
+    ///
+    /// # Errors
+    /// Returns a message for the client if the body is truncated or holds no known command.
+    pub fn decode_request(body: &[u8]) -> Result<(&Proof, &[u8], Self), String> {
+        let (proof, text) = body
+            .split_first_chunk()
+            .ok_or("the control request is truncated")?;
+        let command = serde_json::from_slice(text)
+            .map_err(|error| format!("unsupported control request: {error}"))?;
+        Ok((proof, text, command))
+    }
+
     /// Returns whether the command changes the state of the ensemble.
     pub fn is_change(&self) -> bool {
         self.audited_change().is_some()
@@ -99,12 +114,8 @@ impl ClusterService {
         self: &Arc<Self>,
         request: &ControlRequest,
     ) -> Result<Value, Rejection> {
-        let (proof, text) = request
-            .body
-            .split_first_chunk()
-            .ok_or_else(|| Rejection::Failed("the control request is truncated".to_owned()))?;
-        let command: Command = serde_json::from_slice(text)
-            .map_err(|error| Rejection::Failed(format!("unsupported control request: {error}")))?;
+        let (proof, text, command) =
+            Command::decode_request(&request.body).map_err(Rejection::Failed)?;
         let has_token = self.token.is_valid_proof(proof, &request.challenge, text);
         let verdict = if has_token {
             Ok(())

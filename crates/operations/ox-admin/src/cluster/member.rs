@@ -19,7 +19,7 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request for one member. The response is a `Result` in JSON.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(tag = "request", rename_all = "kebab-case")]
-pub(super) enum MemberRequest {
+pub enum MemberRequest {
     Status,
     /// Lists the connections of the given sessions, or of all sessions.
     Connections {

@@ -31,13 +31,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use crate::certificates::CertificateMonitor;
 use denials::DenialLimiter;
 use fsync::FsyncSampler;
-use member::MemberRequest;
 use report::MemberReports;
 
 pub use client::{CallError, Credentials, Response, send_command};
 pub use control::{Command, KilledSession, NewLeader};
 pub use digests::{DigestSamples, compare_digests};
 pub use locks::{Contender, LockQueue};
+pub use member::MemberRequest;
 pub use sessions::{SessionList, SessionSummary, parse_session_id};
 pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
 pub use token::AdminToken;

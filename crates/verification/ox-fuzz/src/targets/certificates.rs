@@ -1,6 +1,6 @@
 //! Fuzzes certificate chain and CRL validation.
 
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "certificates",

@@ -8,7 +8,7 @@ use ox_jute::FrameSplitter;
 use ox_proto::OpCode;
 
 use super::split_mode_byte;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "clickhouse-codec",

@@ -6,7 +6,7 @@ use ox_replica::ClickHouseExtensions;
 
 use super::client_frames::{StandaloneServer, new_connection, run_session};
 use super::{MAX_RECORD_BYTES, split_mode_byte};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "clickhouse-frames",

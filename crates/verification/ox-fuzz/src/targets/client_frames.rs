@@ -21,7 +21,7 @@ use ox_tree::DataTree;
 use ox_zab::{Peer, ZabSettings};
 
 use super::{HASH_SEED, MAX_RECORD_BYTES, TREE_OPTIONS};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "client-frames",

@@ -3,14 +3,13 @@
 //! Inputs that refer to other files or to host names are skipped, to avoid file access and DNS
 //! lookups.
 
-use std::io::Write;
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use ox_config::{Config, ConfigSources};
 use ox_proto::properties;
 
-use crate::engine::FuzzTarget;
+use super::write_temp_file;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "config",
@@ -39,20 +38,11 @@ pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     short_run_inputs: 200,
 };
 
-/// A tmpfs directory that is used for temporary files if it exists, because it is faster than a
-/// disk.
-const TMPFS_DIR: &str = "/dev/shm";
-
 fn run(bytes: &[u8]) {
     if has_external_references(bytes) {
         return;
     }
-    let data_dirs = [PathBuf::from(TMPFS_DIR), std::env::temp_dir()];
-    let dir = data_dirs.iter().find(|dir| dir.is_dir());
-    let dir = dir.expect("a temporary directory exists");
-    let mut file = tempfile::NamedTempFile::new_in(dir).expect("the temporary file can be created");
-    file.write_all(bytes)
-        .expect("the temporary file is writable");
+    let file = write_temp_file(bytes);
     let arguments = vec![file.path().to_string_lossy().into_owned()];
     let sources = ConfigSources {
         arguments,

@@ -9,7 +9,7 @@ use ox_session::{ClientId, derive_session_password};
 
 use super::MAX_RECORD_BYTES;
 use super::client_frames::{StandaloneServer, client_identities};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "connect",

@@ -7,7 +7,7 @@ use ox_proto::Zxid;
 use ox_txnlog::EpochFiles;
 
 use crate::disk::data_dirs_with_files;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "epochs",

@@ -6,7 +6,7 @@ use ox_tree::DataTree;
 use ox_tree::image::{SnapshotTreeLoader, SnapshotTreeWriter};
 
 use super::{HASH_SEED, MAX_RECORD_BYTES, TREE_OPTIONS, split_mode_byte};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "image",

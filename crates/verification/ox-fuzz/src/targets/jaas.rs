@@ -2,7 +2,7 @@
 
 use ox_sasl::jaas::JaasConfig;
 
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "jaas",

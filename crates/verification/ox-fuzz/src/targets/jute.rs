@@ -8,7 +8,7 @@ use ox_jute::{Decoder, Jute};
 use ox_proto::*;
 
 use super::{MAX_RECORD_BYTES, split_mode_byte};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "jute",

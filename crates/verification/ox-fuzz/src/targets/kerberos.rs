@@ -13,7 +13,7 @@ use ox_sasl::{
 };
 
 use super::split_mode_byte;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "kerberos",
@@ -121,9 +121,8 @@ fn fuzz_client_side_parsers(credentials: &SampleCredentials, input: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{input_dir, read_inputs};
-    use crate::mutate::mutate_input;
-    use crate::random::SeededRng;
+    use crate::harness::{input_dir, read_inputs};
+    use crate::mutate::mutations;
 
     #[test]
     fn corpus_and_some_mutations_authenticate() {
@@ -131,19 +130,10 @@ mod tests {
         corpus.retain(|input| try_authenticate(input));
         let modes: std::collections::BTreeSet<_> = corpus.iter().map(|input| input[0]).collect();
         assert_eq!(modes, [0, 1, 2, 3, 4].into());
-        let mut random = SeededRng::new(1);
-        let granted = corpus.iter().cycle().take(500).filter(|&right| {
-            let mut input = right.clone();
-            mutate_input(
-                &mut input,
-                right,
-                FUZZ_TARGET.dictionary,
-                FUZZ_TARGET.max_len,
-                &mut random,
-            );
-            input != *right && try_authenticate(&input)
-        });
-        let granted = granted.count();
+        let granted = mutations(&FUZZ_TARGET, &corpus, 1)
+            .take(500)
+            .filter(|input| !corpus.contains(input) && try_authenticate(input))
+            .count();
         println!("{granted} of 500 mutated inputs authenticated");
         assert!((10..250).contains(&granted), "{granted}");
     }

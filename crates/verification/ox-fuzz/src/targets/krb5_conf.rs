@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ox_kerberos::sample_realm::{self, SampleCredentials};
 use ox_kerberos::{KerberosAcceptor, Krb5Profile, RealmConfig};
 
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "krb5_conf",
@@ -75,7 +75,7 @@ fn is_ticket_accepted(bytes: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{input_dir, read_inputs};
+    use crate::harness::{input_dir, read_inputs};
 
     #[test]
     fn corpus_reaches_accepted_ticket() {

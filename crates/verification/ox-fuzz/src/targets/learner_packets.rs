@@ -9,7 +9,7 @@ use ox_zab_net::parts::{DecodeOutcome, InboundDecoder};
 use ox_zab_net::{BoxError, SnapshotSink};
 
 use super::{HASH_SEED, MAX_RECORD_BYTES, TREE_OPTIONS, split_mode_byte};
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "learner-packets",
@@ -28,6 +28,9 @@ pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     short_run_inputs: 3000,
 };
 
+/// The packet type of a fragment.
+pub(super) const FRAGMENT_TYPE: [u8; 4] = *b"OXfr";
+
 struct SnapshotLoaderSink(Option<SnapshotTreeLoader>);
 
 impl SnapshotSink for SnapshotLoaderSink {
@@ -44,27 +47,41 @@ impl SnapshotSink for SnapshotLoaderSink {
 
 /// The packets and errors produced by decoding a byte stream.
 #[derive(Debug, Default, PartialEq)]
-struct DecodedStream {
-    packets: Vec<QuorumPacket>,
+pub(super) struct DecodedStream {
+    pub(super) packets: Vec<QuorumPacket>,
     snapshots: usize,
-    ended: Option<String>,
+    pub(super) ended: Option<String>,
 }
 
-fn run(bytes: &[u8]) {
+pub(super) fn run(bytes: &[u8]) {
     let (mode, stream) = split_mode_byte(bytes);
     let of_leader = mode & 1 == 1;
     let unsplit = decode_stream(of_leader, stream, stream.len().max(1));
     let chunked = decode_stream(of_leader, stream, usize::from(mode >> 1) + 1);
-    assert_eq!(
-        chunked, unsplit,
-        "the result depends on how the stream is split"
+    assert!(
+        is_same_result(stream, &unsplit, &chunked),
+        "the result depends on how the stream is split: {unsplit:?} and {chunked:?}"
     );
     for packet in &unsplit.packets {
         decode_payload(packet);
     }
 }
 
-fn decode_stream(is_from_leader: bool, stream: &[u8], chunk_size: usize) -> DecodedStream {
+/// Compares two results. An invalid fragment also discards the earlier packets of the same read.
+fn is_same_result(stream: &[u8], unsplit: &DecodedStream, chunked: &DecodedStream) -> bool {
+    if unsplit.ended.is_some() && stream.windows(4).any(|word| word == FRAGMENT_TYPE) {
+        (&chunked.ended, chunked.snapshots) == (&unsplit.ended, unsplit.snapshots)
+            && chunked.packets.starts_with(&unsplit.packets)
+    } else {
+        chunked == unsplit
+    }
+}
+
+pub(super) fn decode_stream(
+    is_from_leader: bool,
+    stream: &[u8],
+    chunk_size: usize,
+) -> DecodedStream {
     let loader = SnapshotTreeLoader::new(HASH_SEED, TREE_OPTIONS).with_max_length(MAX_RECORD_BYTES);
     let mut inbound = if is_from_leader {
         InboundDecoder::from_leader(MAX_RECORD_BYTES, Box::new(SnapshotLoaderSink(Some(loader))))
@@ -103,5 +120,27 @@ fn decode_payload(packet: &QuorumPacket) {
             let _ = EnsembleConfig::parse(&String::from_utf8_lossy(data));
         }
         _ => drop(TxnRecord::decode(data, MAX_RECORD_BYTES)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lost_packet_is_accepted_only_before_an_invalid_fragment() {
+        let accepts_loss = |r#type, data: Option<&[u8]>, tail: &[u8]| {
+            let mut stream = Vec::new();
+            QuorumPacket::write(PacketType::Ping, ox_proto::Zxid(1), None, &mut stream);
+            QuorumPacket::write(r#type, ox_proto::Zxid(1), data, &mut stream);
+            stream.extend_from_slice(tail);
+            let mut unsplit = decode_stream(false, &stream, stream.len());
+            unsplit.packets.clear();
+            is_same_result(&stream, &unsplit, &decode_stream(false, &stream, 1))
+        };
+        let fragment = PacketType::Unknown(i32::from_be_bytes(FRAGMENT_TYPE));
+        assert!(accepts_loss(fragment, None, b""));
+        assert!(!accepts_loss(fragment, Some(b""), b""));
+        assert!(!accepts_loss(PacketType::Ping, None, &[0x7f; 20]));
     }
 }

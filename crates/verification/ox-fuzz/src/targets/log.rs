@@ -9,7 +9,7 @@ use simd_adler32::adler32;
 
 use super::{HASH_SEED, MAX_RECORD_BYTES, TREE_OPTIONS, split_mode_byte};
 use crate::disk::data_dirs_with_files;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "log",

@@ -1,17 +1,23 @@
 //! The fuzz targets, one per module.
 
+mod backup;
 mod certificates;
 mod clickhouse_codec;
 mod clickhouse_frames;
 mod client_frames;
+mod cluster_commands;
 mod config;
 mod connect;
 mod election;
 mod epochs;
+mod export;
+mod fragments;
 mod image;
 mod jaas;
 mod jute;
+mod jvm_options;
 mod kerberos;
+mod key_stores;
 mod krb5_conf;
 mod learner_packets;
 mod log;
@@ -21,7 +27,11 @@ mod snapshot;
 mod srv_records;
 mod transactions;
 
-use crate::engine::FuzzTarget;
+use std::io::Write as _;
+
+use tempfile::NamedTempFile;
+
+use crate::harness::FuzzTarget;
 
 pub const FUZZ_TARGETS: &[FuzzTarget] = &[
     jute::FUZZ_TARGET,
@@ -44,6 +54,12 @@ pub const FUZZ_TARGETS: &[FuzzTarget] = &[
     kerberos::FUZZ_TARGET,
     krb5_conf::FUZZ_TARGET,
     srv_records::FUZZ_TARGET,
+    backup::FUZZ_TARGET,
+    cluster_commands::FUZZ_TARGET,
+    export::FUZZ_TARGET,
+    fragments::FUZZ_TARGET,
+    jvm_options::FUZZ_TARGET,
+    key_stores::FUZZ_TARGET,
 ];
 
 /// The maximum size of a string or buffer, in bytes.
@@ -64,4 +80,24 @@ fn split_mode_byte(bytes: &[u8]) -> (u8, &[u8]) {
     bytes
         .split_first()
         .map_or((0, bytes), |(mode, rest)| (*mode, rest))
+}
+
+/// Stores an input for a parser that takes a path. Prefers tmpfs, which is faster than a disk.
+fn write_temp_file(bytes: &[u8]) -> NamedTempFile {
+    let file = NamedTempFile::new_in("/dev/shm").or_else(|_| NamedTempFile::new());
+    let mut file = file.expect("the temporary file can be created");
+    file.write_all(bytes)
+        .expect("the temporary file is writable");
+    file
+}
+
+/// Asserts that a target has seeds, and that its parser accepts each of them.
+#[cfg(test)]
+fn assert_seeds_are_accepted(target: &FuzzTarget, is_accepted: fn(&[u8]) -> bool) {
+    let seeds = crate::read_inputs(&crate::input_dir("corpus", target)).unwrap();
+    assert!(!seeds.is_empty());
+    for (index, seed) in seeds.iter().enumerate() {
+        assert!(seed.len() <= target.max_len, "seed {index} is too long");
+        assert!(is_accepted(seed), "seed {index} is rejected");
+    }
 }

@@ -21,7 +21,7 @@ use ox_zab::{
 };
 
 use super::MAX_RECORD_BYTES;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "peer",

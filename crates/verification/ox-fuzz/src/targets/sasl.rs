@@ -11,7 +11,7 @@ use ox_sasl::{
 use ox_secret::Secret;
 
 use super::split_mode_byte;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "sasl",

@@ -7,7 +7,7 @@ use ox_store::load_database;
 use super::log::store_settings;
 use super::split_mode_byte;
 use crate::disk::data_dirs_with_files;
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "snapshot",

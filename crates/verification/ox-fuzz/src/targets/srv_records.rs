@@ -2,7 +2,7 @@
 
 use ox_kerberos::sample_realm::parse_kdcs_from_dns_response;
 
-use crate::engine::FuzzTarget;
+use crate::harness::FuzzTarget;
 
 pub(super) const FUZZ_TARGET: FuzzTarget = FuzzTarget {
     name: "srv_records",
@@ -29,7 +29,7 @@ fn run(bytes: &[u8]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::{input_dir, read_inputs};
+    use crate::harness::{input_dir, read_inputs};
 
     #[test]
     fn corpus_contains_kdc_records() {
