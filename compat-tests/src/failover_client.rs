@@ -95,15 +95,36 @@ impl FailoverClient {
     /// Sends a request and waits for its result. Connects first if necessary.
     #[track_caller]
     pub fn call(&mut self, opcode: i32, body: &JuteWriter) -> CallResult {
+        self.call_pipelined(&[(opcode, body.clone())]).remove(0)
+    }
+
+    /// Sends all requests before it reads a response. The results end with the first one that is not
+    /// a [`CallResult::Reply`].
+    #[track_caller]
+    pub fn call_pipelined(&mut self, requests: &[(i32, JuteWriter)]) -> Vec<CallResult> {
         if let Err(silence) = self.connect() {
-            return CallResult::Expired(silence);
+            return vec![CallResult::Expired(silence)];
         }
         let client = self.client.as_mut().expect("just connected");
-        let operation = self
-            .recording
-            .record_request(client.next_xid(), opcode, body);
-        let xid = client.send(opcode, body);
+        let mut sent = Vec::new();
+        for (opcode, body) in requests {
+            let operation = self
+                .recording
+                .record_request(client.next_xid(), *opcode, body);
+            sent.push((operation, *opcode, client.send(*opcode, body)));
+        }
         self.next_xid = client.next_xid();
+        let mut results = Vec::new();
+        for (operation, opcode, xid) in sent {
+            results.push(self.receive_result(operation, opcode, xid));
+            if !matches!(results.last(), Some(CallResult::Reply(_))) {
+                break;
+            }
+        }
+        results
+    }
+
+    fn receive_result(&mut self, operation: OpId, opcode: i32, xid: i32) -> CallResult {
         let reply = self.receive_reply(xid);
         if let Ok(reply) = &reply {
             self.recording

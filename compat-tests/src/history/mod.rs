@@ -2,31 +2,29 @@
 //! against the servers' logs and digests after any faults.
 
 mod committed_txns;
+mod progress;
 mod recorder;
+mod requests;
+mod rules;
+mod sync_reader;
 mod watcher;
 mod writer_threads;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use ox_check::{CheckOptions, CheckReport, Operation, Request, RequestOutcome, check_all};
+use ox_check::{CheckReport, Coverage, Exemption, Operation, Request, RequestOutcome, check_all};
 
-use recorder::CLOCK_SKEW_MS;
 pub use recorder::HistoryRecorder;
 pub use writer_threads::RecordedWorkload;
 
-use crate::apache::ApacheVersion;
 use crate::ensemble::{ConvergedEnsembleState, DIGEST_INTERVAL};
 use crate::failover_client::FailoverClient;
-use crate::server::ServerKind;
+use crate::suite::print_line;
 use crate::txnlog;
 use committed_txns::CommittedTxns;
-
-/// The tolerance for a session expiring earlier than its client expects, in milliseconds. It is
-/// needed because the leader sees a request before the client gets the response. In addition, a
-/// disconnected follower can serve requests that the leader never sees for up to `syncLimit`, which
-/// is two seconds in most tests.
-const EXPIRY_TOLERANCE_MS: i64 = 3_000;
+use rules::Rules;
 
 /// The client operations and committed transactions recorded during a workload.
 #[derive(Debug)]
@@ -38,42 +36,36 @@ pub struct WorkloadHistory {
     /// The writers' sessions, which are still open.
     open: Vec<FailoverClient>,
     expired: usize,
-    /// Whether a release before 3.9 has served the workload, even if it has since been replaced.
-    pub had_old_server: bool,
+    rules: Rules,
 }
 
 impl WorkloadHistory {
-    /// Asserts that the history satisfies all `ox-check` consistency properties. `agreed` is the
-    /// current state of the ensemble, and no writes may have occurred since it was read.
+    /// Asserts that the history violates no `ox-check` property, and that each one that applies to
+    /// these servers and this workload has decided an operation. Prints those counts.
+    ///
+    /// `agreed` is the current state of the ensemble, and no writes may have occurred since it was
+    /// read.
     #[track_caller]
     pub fn check(&mut self, agreed: &ConvergedEnsembleState) {
-        let history = self.merge_server_logs(agreed);
-        let only_ours = agreed
-            .members_state
-            .iter()
-            .all(|members_state| members_state.kind == ServerKind::Oxkeeper);
-        let is_before_3_9 =
-            |kind| matches!(kind, ServerKind::Apache(version) if version < ApacheVersion::V3_9_5);
-        let options = CheckOptions {
-            exact_reads: only_ours && !self.had_old_server,
-            complete: false,
-            event_zxids: !self.had_old_server
-                && !agreed
-                    .members_state
-                    .iter()
-                    .any(|members_state| is_before_3_9(members_state.kind)),
-            session_tolerance: EXPIRY_TOLERANCE_MS + CLOCK_SKEW_MS,
-            // Long runs exceed the limits of the search for linearizability; the other checks have
-            // no such limit.
-            limited: true,
-            ..CheckOptions::default()
-        };
-        let report = check_all(&history, &options);
+        let started = Instant::now();
+        let mut omitted = Coverage::default();
+        let history = self.merge_server_logs(agreed, &mut omitted);
+        let mut report = check_all(&history, &self.rules.check_options());
+        report.coverage.merge(&omitted);
         assert!(
             report.is_ok(),
             "{report}\n{}",
             describe_violation(&report, &history)
         );
+        let seconds = started.elapsed().as_secs_f64();
+        print_line(format!("   history checked in {seconds:.1} s"));
+        for line in report.coverage.to_string().lines() {
+            print_line(format!("   {line}"));
+        }
+        let unchecked: Vec<_> = (report.coverage.unchecked())
+            .filter(|property| self.rules.requires(*property))
+            .collect();
+        assert!(unchecked.is_empty(), "{unchecked:?} decided no operation");
     }
 
     /// Like [`Self::check`], but also asserts that no ephemeral znodes remain. Call this after all
@@ -95,15 +87,20 @@ impl WorkloadHistory {
         );
     }
 
-    /// Returns the client history combined with the servers' logs and digests.
+    /// Returns the client history combined with the servers' logs and digests. Counts the records
+    /// and digests that are exempt in `omitted`.
     #[track_caller]
-    fn merge_server_logs(&mut self, agreed: &ConvergedEnsembleState) -> ox_check::History {
+    fn merge_server_logs(
+        &mut self,
+        agreed: &ConvergedEnsembleState,
+        omitted: &mut Coverage,
+    ) -> ox_check::History {
         let mut history = self.recorder.history();
         let logs = agreed.members_state.iter().map(|members_state| {
             let server = u64::try_from(members_state.sid).expect("the value is in range");
             txnlog::wait_until_logged(&members_state.data, agreed.applied);
             let mut logged = txnlog::read(&members_state.data, server, agreed.applied);
-            if members_state.kind != ServerKind::Oxkeeper {
+            if self.rules.has_run_apache(members_state.sid) {
                 // Apache servers keep older logs when a leader's snapshot replaces their state.
                 logged.log.covered = txnlog::newest_snapshot_zxid(&members_state.data);
             }
@@ -116,25 +113,28 @@ impl WorkloadHistory {
             let covered = logged.log.covered;
             let counts = |&(zxid, _): &_| covered < zxid || self.committed.contains_zxid(zxid);
             logged.log.entries.retain(counts);
-            // Before 3.9 Apache writes some records twice while it is synchronized.
-            if !self.had_old_server && !is_before_3_9(members_state.kind) {
-                history.record_server_log(logged.log);
+            if self.rules.had_old_server {
+                let zxids: BTreeSet<i64> =
+                    logged.log.entries.iter().map(|(zxid, _)| *zxid).collect();
+                omitted.add_exempted(Exemption::OldApacheRecord, zxids.len());
+                logged.log.entries = zxids.into_iter().map(|zxid| (zxid, 0)).collect();
             }
+            history.record_server_log(logged.log);
             for (&zxid, &digest) in &members_state.digests {
                 // Older digests may have been recorded while a fuzzy snapshot was still being
                 // caught up, when the tree already contained later transactions.
                 if agreed.applied - zxid < DIGEST_INTERVAL {
                     history.record_digest(server, zxid, digest);
+                } else {
+                    omitted.add_exempted(Exemption::FuzzyDigest, 1);
                 }
             }
         }
         for txn in self.committed.txns() {
             history.record_txn(self.recorder.copy_txn_with_commit_time(txn));
         }
-        // The record does not show when the leader changed, so any sync may be stale.
-        let end = self.recorder.elapsed_ms();
-        history.record_leader_change(0, end);
-        history.record_end(end);
+        self.rules.record_unknown_leaders(&mut history);
+        history.record_end(self.recorder.elapsed_ms());
         history
     }
 
@@ -163,11 +163,6 @@ impl WorkloadHistory {
             longest_gap(&times).as_secs_f64()
         )
     }
-}
-
-/// Returns whether this is an Apache ZooKeeper release before 3.9.
-fn is_before_3_9(kind: ServerKind) -> bool {
-    matches!(kind, ServerKind::Apache(version) if version < ApacheVersion::V3_9_5)
 }
 
 /// Returns the times of acknowledged writes in milliseconds, excluding session closes.

@@ -152,6 +152,7 @@ fn decode_request(opcode: i32, body: &mut JuteReader<'_>) -> Request {
             mode: match body.read_int() {
                 0 => CreateMode::Persistent,
                 1 => CreateMode::Ephemeral,
+                2 => CreateMode::PersistentSequential,
                 other => panic!("unexpected create flags {other}"),
             },
         },

@@ -1,42 +1,49 @@
-//! The writer threads. Each has one session, which moves between all servers.
+//! Starts and stops the workload's threads. Each writer has one session, which moves between all
+//! servers.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use super::WorkloadHistory;
 use super::committed_txns::CommittedTxns;
+use super::progress::Progress;
 use super::recorder::HistoryRecorder;
+use super::requests::{CYCLE_LENGTH, SHARED_ZNODES, counter_path, shared_path, writer_batch};
+use super::rules::Rules;
+use super::sync_reader::run_sync_reader;
 use super::watcher::run_watcher;
-use crate::ensemble::Ensemble;
+use crate::ensemble::{Ensemble, MemberRole};
 use crate::failover_client::{CallResult, FailoverClient};
-use crate::wire::{JuteWriter, create_request_body, op};
+use crate::server::ServerKind;
+use crate::wire::{JuteReader, create_request_body, op};
 
-/// The pause between a writer's requests, so that the workload does not starve the servers of CPU
+/// A writer's pause for each request, so that the workload does not starve the servers of CPU
 /// time.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The number of requests after which a writer moves to another server.
-const REQUESTS_PER_SERVER: u64 = 40;
+/// The number of batches after which a writer moves to another server.
+const BATCHES_PER_SERVER: u64 = 25;
 
 /// A running workload whose client operations are being recorded.
 #[derive(Debug)]
 pub struct RecordedWorkload {
     recorder: Arc<HistoryRecorder>,
     committed: CommittedTxns,
+    rules: Rules,
     stop_writers: Arc<AtomicBool>,
-    stop_watchers: Arc<AtomicBool>,
-    acknowledged: Arc<AtomicU64>,
+    stop_readers: Arc<AtomicBool>,
+    progress: Arc<Progress>,
     /// The writer threads. Each returns its last session and its number of expired sessions.
     writers: Vec<JoinHandle<(FailoverClient, usize)>>,
-    /// The watcher threads. Each returns its number of expired sessions.
-    watchers: Vec<JoinHandle<usize>>,
+    /// The watcher and sync reader threads. Each returns its number of expired sessions.
+    readers: Vec<JoinHandle<usize>>,
 }
 
 impl RecordedWorkload {
-    /// Starts writer clients across all servers, and one watcher client per server. Their znodes
+    /// Starts writers across all servers, and a watcher and a sync reader on each. Their znodes
     /// are created under a new znode, `/history-<run>`.
     #[track_caller]
     pub fn start(servers: &[SocketAddr], run_id: usize, writers: usize, timeout_ms: i32) -> Self {
@@ -54,20 +61,29 @@ impl RecordedWorkload {
                 &create_request_body(&counter_path(subtree), b"0", 0),
             );
         }
+        for turn in 0..SHARED_ZNODES {
+            let body = create_request_body(&shared_path(&root, turn), b"", 0);
+            client.call_with_retry(op::CREATE, &body);
+        }
         client.close();
 
-        let (stop_writers, stop_watchers) = (Arc::<AtomicBool>::default(), Arc::default());
-        let acknowledged = Arc::<AtomicU64>::default();
-        let watchers = servers
-            .iter()
-            .enumerate()
-            .map(|(index, server)| {
-                let (server, stop) = (*server, Arc::clone(&stop_watchers));
-                let path = counter_path(&dirs[index % dirs.len()]);
-                let recorder = Arc::clone(&recorder);
-                thread::spawn(move || run_watcher(server, &path, timeout_ms, &stop, &recorder))
-            })
-            .collect();
+        let (stop_writers, stop_readers) = (Arc::<AtomicBool>::default(), Arc::default());
+        let progress = Arc::<Progress>::default();
+        let mut readers = Vec::new();
+        for (&server, subtree) in servers.iter().zip(dirs.iter().cycle()) {
+            let (path, progress) = (counter_path(subtree), Arc::clone(&progress));
+            let (stop, recorder) = (Arc::clone(&stop_readers), Arc::clone(&recorder));
+            readers.push(thread::spawn(move || {
+                run_watcher(server, &path, timeout_ms, &stop, &recorder, &progress)
+            }));
+        }
+        for &server in servers {
+            let root = root.clone();
+            let (stop, recorder) = (Arc::clone(&stop_readers), Arc::clone(&recorder));
+            readers.push(thread::spawn(move || {
+                run_sync_reader(server, &root, timeout_ms, &stop, &recorder)
+            }));
+        }
         let writers = dirs
             .into_iter()
             .enumerate()
@@ -82,7 +98,9 @@ impl RecordedWorkload {
                     recorder: Arc::clone(&recorder),
                     servers: servers.to_vec(),
                     subtree,
-                    acknowledged: Arc::clone(&acknowledged),
+                    root: root.clone(),
+                    version: 0,
+                    progress: Arc::clone(&progress),
                     expired: 0,
                 };
                 let stop = Arc::clone(&stop_writers);
@@ -92,17 +110,18 @@ impl RecordedWorkload {
         Self {
             recorder,
             committed: CommittedTxns::default(),
+            rules: Rules::default(),
             stop_writers,
-            stop_watchers,
-            acknowledged,
+            stop_readers,
+            progress,
             writers,
-            watchers,
+            readers,
         }
     }
 
     /// Returns the number of writes acknowledged so far.
     pub fn acknowledged_count(&self) -> u64 {
-        self.acknowledged.load(Ordering::Relaxed)
+        self.progress.acknowledged_writes.load(Ordering::Relaxed)
     }
 
     /// Waits until `count` more writes have been acknowledged.
@@ -114,6 +133,30 @@ impl RecordedWorkload {
         });
     }
 
+    /// Like [`Self::wait_for_writes`], for an ensemble that may have Apache members. It notes their
+    /// releases, and whether Oxkeeper leads meanwhile, in which case `sync` must be linearizable.
+    #[track_caller]
+    pub fn wait_for_writes_in(&mut self, ensemble: &Ensemble, count: u64) {
+        for sid in ensemble.active_members() {
+            self.rules.add_member(sid, ensemble.server_kind(sid));
+        }
+        let oxkeeper_term = || {
+            let mut leaders = ensemble.active_members();
+            leaders.retain(|sid| ensemble.query_role(*sid) == Some(MemberRole::Leader));
+            let [leader] = leaders[..] else {
+                return None;
+            };
+            let epoch = ensemble.last_zxid(leader)? >> 32;
+            (ensemble.server_kind(leader) == ServerKind::Oxkeeper).then_some((leader, epoch))
+        };
+        let (term, from) = (oxkeeper_term(), self.recorder.elapsed_ms());
+        self.wait_for_writes(count);
+        let until = self.recorder.elapsed_ms();
+        if term.is_some() && term == oxkeeper_term() {
+            self.rules.led_by_oxkeeper.push((from, until));
+        }
+    }
+
     /// Saves a copy of the transactions in the logs of the serving members. This is needed because
     /// SNAP syncs may replace all logs before the end of the run.
     #[track_caller]
@@ -123,27 +166,24 @@ impl RecordedWorkload {
 
     /// Stops the workload. The writers' sessions stay open until `WorkloadHistory::close_sessions`.
     pub fn finish(self) -> WorkloadHistory {
+        self.progress
+            .wait_for_every_operation(!self.rules.had_old_server);
         self.stop_writers.store(true, Ordering::Relaxed);
         let writers = self.writers.into_iter();
         let exited = writers.map(|writer| writer.join().expect("the thread does not panic"));
         let (open, lost): (Vec<FailoverClient>, Vec<usize>) = exited.unzip();
         // The watchers read once more after the last write.
-        self.stop_watchers.store(true, Ordering::Relaxed);
-        let watchers = self.watchers.into_iter();
-        let watchers = watchers.map(|watcher| watcher.join().expect("the thread does not panic"));
+        self.stop_readers.store(true, Ordering::Relaxed);
+        let readers = self.readers.into_iter();
+        let readers = readers.map(|reader| reader.join().expect("the thread does not panic"));
         WorkloadHistory {
-            had_old_server: false,
+            rules: self.rules,
             recorder: self.recorder,
             committed: self.committed,
             open,
-            expired: lost.into_iter().chain(watchers).sum(),
+            expired: lost.into_iter().chain(readers).sum(),
         }
     }
-}
-
-/// Returns the path of a writer's counter znode.
-fn counter_path(subtree: &str) -> String {
-    format!("{subtree}/counter")
 }
 
 struct WorkloadWriter {
@@ -151,84 +191,66 @@ struct WorkloadWriter {
     servers: Vec<SocketAddr>,
     session: FailoverClient,
     subtree: String,
-    acknowledged: Arc<AtomicU64>,
+    root: String,
+    /// The version of the znode that was read last.
+    version: i32,
+    progress: Arc<Progress>,
     expired: usize,
 }
 
 impl WorkloadWriter {
     fn write(mut self, stop: &AtomicBool) -> (FailoverClient, usize) {
-        let mut index = 0;
+        let (mut index, mut answered_in_a_row) = (0, 0);
         while !stop.load(Ordering::Relaxed) {
             index += 1;
-            self.send_request(index);
-            if index % REQUESTS_PER_SERVER == 0 {
+            answered_in_a_row = if self.send_batch(index) {
+                answered_in_a_row + 1
+            } else {
+                0
+            };
+            if answered_in_a_row == CYCLE_LENGTH {
+                answered_in_a_row = 0;
+                self.progress
+                    .complete_cycles
+                    .fetch_add(1, Ordering::Relaxed);
+            }
+            if index % BATCHES_PER_SERVER == 0 {
                 let other =
-                    usize::try_from(index / REQUESTS_PER_SERVER).expect("the value is in range");
+                    usize::try_from(index / BATCHES_PER_SERVER).expect("the value is in range");
                 self.session
                     .move_to_server((self.session.server_index() + other) % self.servers.len());
             }
-            thread::sleep(REQUEST_INTERVAL);
         }
         (self.session, self.expired)
     }
 
-    /// Sends the request with this index in the writer's sequence.
-    fn send_request(&mut self, index: u64) {
-        let (opcode, body) = self.build_request(index);
-        match self.session.call(opcode, &body) {
-            CallResult::Reply(reply) if reply.error == 0 && opcode != op::GET_DATA => {
-                self.acknowledged.fetch_add(1, Ordering::Relaxed);
-            }
-            CallResult::Reply(_) | CallResult::Unknown(_) => {}
-            CallResult::Expired(_) => {
-                self.expired += 1;
-                let (at, timeout_ms) = (self.session.server_index(), self.session.timeout_ms);
-                self.session = FailoverClient::open(&self.servers, at, timeout_ms, &self.recorder);
+    /// Sends the batch at `index` in the writer's sequence. Returns whether all of it was answered.
+    fn send_batch(&mut self, index: u64) -> bool {
+        let batch = writer_batch(&self.root, &self.subtree, index, self.version);
+        thread::sleep(REQUEST_INTERVAL * u32::try_from(batch.len()).expect("a batch is short"));
+        for ((opcode, _), result) in batch.iter().zip(self.session.call_pipelined(&batch)) {
+            match result {
+                CallResult::Reply(reply) if reply.error != 0 || *opcode == op::SYNC => {}
+                CallResult::Reply(reply) if *opcode == op::GET_DATA => {
+                    let mut body = JuteReader(&reply.body);
+                    body.read_buffer();
+                    self.version = body.read_stat().version;
+                }
+                CallResult::Reply(_) => {
+                    self.progress
+                        .acknowledged_writes
+                        .fetch_add(1, Ordering::Relaxed);
+                }
+                CallResult::Unknown(_) => return false,
+                CallResult::Expired(_) => {
+                    self.expired += 1;
+                    let (at, timeout_ms) = (self.session.server_index(), self.session.timeout_ms);
+                    self.session =
+                        FailoverClient::open(&self.servers, at, timeout_ms, &self.recorder);
+                    return false;
+                }
             }
         }
-    }
-
-    /// Returns the opcode and body of the request at `index` in the writer's sequence. The sequence
-    /// creates znodes of all kinds, deletes half of the ephemerals, and sets and reads the counter
-    /// znode. No other writer modifies these paths.
-    fn build_request(&self, index: u64) -> (i32, JuteWriter) {
-        let path = |name: &str, index: u64| format!("{}/{name}{index}", self.subtree);
-        let node = |name: &str, flags| {
-            let path = path(name, index);
-            create_request_body(&path, path.as_bytes(), flags)
-        };
-        let counter = counter_path(&self.subtree);
-        match index % 16 {
-            1 | 9 => (op::CREATE, node("n", 0)),
-            2 | 6 | 10 | 14 => {
-                let value = index.to_string();
-                let body = JuteWriter::new()
-                    .write_string(&counter)
-                    .write_buffer(Some(value.as_bytes()));
-                (op::SET_DATA, body.write_int(-1))
-            }
-            3 | 11 => (op::CREATE, node("e", 1)),
-            4 => {
-                let header = || JuteWriter::new().write_multi_header(op::CREATE);
-                let parts = ["a", "b"].map(|name| header().write_raw(&node(name, 0).0).0);
-                let end = JuteWriter::new().write_multi_end();
-                (
-                    op::MULTI,
-                    JuteWriter::new()
-                        .write_raw(&parts.concat())
-                        .write_raw(&end.0),
-                )
-            }
-            12 => {
-                let body = JuteWriter::new()
-                    .write_string(&path("e", index - 9))
-                    .write_int(-1);
-                (op::DELETE, body)
-            }
-            _ => (
-                op::GET_DATA,
-                JuteWriter::new().write_string(&counter).write_bool(false),
-            ),
-        }
+        true
     }
 }

@@ -63,14 +63,13 @@ fn replace_all_members(first: ServerKind, kinds: &[ServerKind]) -> Result<(), Sk
         recording.save_logged_txns(&ensemble);
         let mut left = ensemble.server_ids();
         while !left.is_empty() {
-            recording.wait_for_writes(WRITES_PER_STEP);
+            recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
             let sid = pick_next_member(&ensemble, &mut left);
             replace_member(&mut ensemble, sid, kind)?;
         }
     }
-    recording.wait_for_writes(WRITES_PER_STEP);
+    recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
     let mut history = recording.finish();
-    history.had_old_server = matches!(first, ServerKind::Apache(it) if it < ApacheVersion::V3_8_0);
     print_line(format!("   {}", history.format_summary()));
     history.check(&ensemble.assert_members_consistent());
     history.close_sessions();

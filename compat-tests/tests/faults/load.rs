@@ -26,7 +26,7 @@ pub(crate) fn three_voter_ensemble_builder() -> EnsembleBuilder {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Load {
-    /// Only the recorded clients, each with one request in flight.
+    /// Only the recorded clients, each with up to three requests in flight.
     Light,
     /// Also a [`WriteFlood`], against a `globalOutstandingLimit` that any write reaches.
     Saturating,

@@ -82,26 +82,26 @@ fn check_ensemble_grows_and_shrinks(kinds: &[ServerKind]) -> Result<(), SkipReas
             TIMEOUT_MS,
         );
         for sid in [2, 3] {
-            recording.wait_for_writes(WRITES_PER_STEP);
+            recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
             add_members(&mut ensemble, &[sid])?;
         }
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         add_members(&mut ensemble, &[4, 5])?;
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         let leader = ensemble.wait_for_leader();
         // Only server 1 has logged the first transactions, and it may rejoin with a SNAP sync.
         recording.save_logged_txns(&ensemble);
         ensemble.kill(leader);
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         ensemble.start(leader)?;
         ensemble.wait_until_serving(leader);
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         // Remove the leader and one other server.
         let leader = ensemble.wait_for_leader();
         let other = ensemble.learner_ids()[0];
         remove_members(&mut ensemble, &[leader, other]);
         // The removed servers still serve their clients, but they no longer vote.
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         let mut history = recording.finish();
         print_line(format!("   {}", history.format_summary()));
         history.check(&ensemble.assert_members_consistent());

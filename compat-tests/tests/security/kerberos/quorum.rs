@@ -225,19 +225,19 @@ pub(crate) fn rolling_enablement_in_mixed_ensemble_under_load() -> Result<(), Sk
         &[],
     );
     ensemble.start_all()?;
-    let recording = RecordedWorkload::start(
+    let mut recording = RecordedWorkload::start(
         &ensemble.client_addresses(),
         0,
         WRITER_COUNT,
         SESSION_TIMEOUT_MS,
     );
-    let restart = |ensemble: &mut Ensemble, sid, key| {
+    let mut restart = |ensemble: &mut Ensemble, sid, key| {
         ensemble.stop(sid);
         ensemble.wait_for_leader();
         ensemble.set_config_value(sid, key, "true");
         ensemble.start(sid)?;
         ensemble.wait_until_all_serving();
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(ensemble, WRITES_PER_STEP);
         let leading = ensemble.server_kind(ensemble.wait_for_leader());
         print_line(format!(
             "   {key}=true on server {sid} ({}), led by {leading}",

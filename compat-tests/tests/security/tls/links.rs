@@ -78,16 +78,16 @@ pub(crate) fn an_ensemble_with_apache_changes_to_tls_while_it_runs() -> Result<(
         EnsembleBuilder::with_voters(&kinds),
     );
     ensemble.start_all()?;
-    let recording = RecordedWorkload::start(&ensemble.client_addresses(), 0, 4, SESSION_TIMEOUT_MS);
+    let mut recording = RecordedWorkload::start(&ensemble.client_addresses(), 0, 4, SESSION_TIMEOUT_MS);
     for (what, lines) in [
         ("ports accept both", &[("portUnification", "true")][..]),
         ("servers connect with TLS", &[("sslQuorum", "true")]),
         ("ports accept only TLS", &[("portUnification", "false")]),
     ] {
-        recording.wait_for_writes(WRITES_PER_STEP);
+        recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
         restart_all(&mut ensemble, what, lines)?;
     }
-    recording.wait_for_writes(WRITES_PER_STEP);
+    recording.wait_for_writes_in(&ensemble, WRITES_PER_STEP);
     let mut history = recording.finish();
     print_line(format!("   {}", history.format_summary()));
     history.close_sessions();
