@@ -78,7 +78,8 @@ pub(crate) fn an_ensemble_with_apache_changes_to_tls_while_it_runs() -> Result<(
         EnsembleBuilder::with_voters(&kinds),
     );
     ensemble.start_all()?;
-    let mut recording = RecordedWorkload::start(&ensemble.client_addresses(), 0, 4, SESSION_TIMEOUT_MS);
+    let mut recording =
+        RecordedWorkload::start(&ensemble.client_addresses(), 0, 4, SESSION_TIMEOUT_MS);
     for (what, lines) in [
         ("ports accept both", &[("portUnification", "true")][..]),
         ("servers connect with TLS", &[("sslQuorum", "true")]),
