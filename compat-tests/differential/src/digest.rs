@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use compat_tests::wire::{JuteReader, Stat, op};
 
+use crate::reader::{DecodedValue, FrameKind, decode_frame};
 use crate::script::{FieldValue, RequestField, ScriptRequest};
 use crate::script_runner::Transcript;
 use crate::target::{RawZnode, STAT_BYTES};
@@ -60,7 +61,8 @@ fn node_digest(path: &[u8], node: &RawZnode, transcript: &Transcript) -> Option<
 /// Returns the `ephemeralOwner` value that the server stores for a non-ephemeral znode, derived
 /// from the request that created it.
 fn stored_ephemeral_owner(path: &[u8], stat: &Stat, transcript: &Transcript) -> Option<i64> {
-    let ScriptRequest::Op { opcode, body, .. } = transcript.creates.get(&stat.czxid)? else {
+    let (ScriptRequest::Op { opcode, body, .. }, response) = transcript.creates.get(&stat.czxid)?
+    else {
         return None;
     };
     if *opcode != op::MULTI {
@@ -73,10 +75,7 @@ fn stored_ephemeral_owner(path: &[u8], stat: &Stat, transcript: &Transcript) -> 
     let Some(FieldValue::Sequence(records)) = body.first().map(|field| &field.part) else {
         return None;
     };
-    let creates = records
-        .iter()
-        .rev()
-        .find(|record| may_create(record, path))?;
+    let creates = find_create(records, response, path)?;
     match (
         find_int_field(creates, "flags")?,
         find_int_field(creates, "type")?,
@@ -87,29 +86,30 @@ fn stored_ephemeral_owner(path: &[u8], stat: &Stat, transcript: &Transcript) -> 
     }
 }
 
-/// Returns whether an operation within a multi may have created `path`, either exactly or with a
-/// sequence number appended.
-fn may_create(record: &[RequestField], path: &[u8]) -> bool {
+/// Returns the last operation of a multi that created `path`. Only the response has the names of
+/// sequential znodes.
+fn find_create<'a>(
+    records: &'a [Vec<RequestField>],
+    response: &[u8],
+    path: &[u8],
+) -> Option<&'a [RequestField]> {
     let opcodes = [
         op::CREATE,
         op::CREATE2,
         op::CREATE_CONTAINER,
         op::CREATE_TTL,
     ];
-    let expected = record.iter().find(|field| field.name == "path");
-    let Some(FieldValue::Text(Some(expected))) = expected.map(|field| &field.part) else {
-        return false;
-    };
-    let number = path.strip_prefix(expected.as_slice());
-    let is_sequential = matches!(find_int_field(record, "flags"), Some(2 | 3 | 6));
-    find_int_field(record, "type").is_some_and(|opcode| opcodes.contains(&opcode))
-        && number.is_some_and(|number| {
-            if is_sequential {
-                number.len() == 10 && number.iter().all(u8::is_ascii_digit)
-            } else {
-                number.is_empty()
-            }
-        })
+    let creates = records.iter().filter(|record| {
+        find_int_field(record, "type").is_some_and(|opcode| opcodes.contains(&opcode))
+    });
+    let results = decode_frame(FrameKind::Reply(op::MULTI), response);
+    let names = results.iter().filter(|field| field.name == "path");
+    let wanted = DecodedValue::Text(Some(path.to_vec()));
+    let (record, _) = creates
+        .zip(names)
+        .filter(|(_, name)| name.value == wanted)
+        .last()?;
+    Some(record)
 }
 
 fn find_int_field(fields: &[RequestField], name: &str) -> Option<i32> {
@@ -167,7 +167,42 @@ mod tests {
         let creates = make_node(b"root of torn", 2, 1_795_341_857_838, 0);
         assert_eq!(of(b"/t", &creates, &transcript), None);
         let request = ScriptRequest::from_opcode_and_body(1, op::CREATE, Vec::new());
-        transcript.creates.insert(2, request);
+        transcript.creates.insert(2, (request, Vec::new()));
         assert_eq!(of(b"/t", &creates, &transcript), Some(1_646_243_157));
+    }
+
+    #[test]
+    fn sequential_znodes_with_one_prefix_keep_their_own_types() {
+        let field = |name, part| RequestField { name, part };
+        let create = |opcode, flags| {
+            vec![
+                field("type", FieldValue::Int(opcode)),
+                field("path", FieldValue::Text(Some(b"/s".to_vec()))),
+                field("flags", FieldValue::Int(flags)),
+                field("ttl", FieldValue::Long(7)),
+            ]
+        };
+        let check = vec![field("type", FieldValue::Int(op::CHECK))];
+        let records = vec![check, create(op::CREATE_TTL, 6), create(op::CREATE, 2)];
+        let body = vec![field("ops", FieldValue::Sequence(records))];
+        let request = ScriptRequest::from_opcode_and_body(1, op::MULTI, body);
+        let paths = ["/s0000000000", "/s0000000001"];
+        let stat = [0; STAT_BYTES];
+        let response = JuteWriter::new()
+            .write_raw(&[0; 16])
+            .write_multi_header(op::CHECK)
+            .write_multi_header(op::CREATE2)
+            .write_string(paths[0])
+            .write_raw(&stat)
+            .write_multi_header(op::CREATE)
+            .write_string(paths[1])
+            .write_multi_end();
+        let mut transcript = Transcript::default();
+        let stat = JuteReader(&stat).read_stat();
+        transcript.creates.insert(stat.czxid, (request, response.0));
+        assert_eq!(
+            paths.map(|path| stored_ephemeral_owner(path.as_bytes(), &stat, &transcript)),
+            [Some(TTL_OWNER_PREFIX | 7), Some(0)]
+        );
     }
 }

@@ -31,8 +31,8 @@ pub struct Transcript {
     /// The zxids of transactions that ended a session. Such a transaction deletes the session's
     /// ephemeral znodes in an unspecified order.
     pub endings: BTreeSet<i64>,
-    /// Successful requests that may have created znodes, by zxid.
-    pub creates: BTreeMap<i64, ScriptRequest>,
+    /// Successful requests that may have created znodes, with their responses, by zxid.
+    pub creates: BTreeMap<i64, (ScriptRequest, Vec<u8>)>,
     /// The permissions of `auth` ACL entries that expand to more than one identity.
     pub shared_perms: BTreeSet<i32>,
     /// The start and end of the run, in Unix milliseconds.
@@ -300,9 +300,12 @@ impl ScriptRun<'_> {
         let succeeded = frame.get(12..16) == Some(&[0; 4]);
         if request.opcode().is_some_and(may_create)
             && succeeded
+            && !frame.starts_with(&NOTIFICATION_XID)
             && let Some(zxid) = parse_reply_zxid(frame)
         {
-            self.transcript.creates.insert(zxid, request.clone());
+            self.transcript
+                .creates
+                .insert(zxid, (request.clone(), frame.to_vec()));
         }
     }
 
