@@ -7,6 +7,7 @@ use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, Ensemble, EnsembleBuilder}
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 
+use crate::exemptions::ExemptionCounts;
 use crate::generate::MAX_BUFFER_BYTES;
 use crate::outcome_counts::OpcodeCounts;
 use crate::paired_run::ClusterPair;
@@ -131,6 +132,7 @@ impl TestClusters {
             reference: target(true, &running[0]),
             candidate: target(false, &running[1]),
             counts: OpcodeCounts::default(),
+            exemptions: ExemptionCounts::default(),
         };
         Ok(Self {
             pair,

@@ -131,7 +131,7 @@ pub fn find_output_difference(
             "mntr" => {
                 // Oxkeeper's keys must be a subset of Apache's, except for release-specific keys
                 // and when Apache's output is truncated.
-                let stopped = !one.iter().any(|line| line == FIRST_KEY_AFTER_QUOTA_METRICS);
+                let stopped = is_mntr_truncated(reference);
                 let of_some = |line: &String| {
                     RELEASE_SPECIFIC_KEYS
                         .iter()
@@ -164,10 +164,17 @@ pub fn find_output_difference(
     None
 }
 
+/// Returns whether Apache's `mntr` output ends at the quota metrics.
+pub(crate) fn is_mntr_truncated(output: &FourLetterOutput) -> bool {
+    !output["mntr"]
+        .iter()
+        .any(|line| line == FIRST_KEY_AFTER_QUOTA_METRICS)
+}
+
 /// Counts the closed connections that Apache still lists in its `dump` output. A closed connection
 /// stays listed if one thread re-registers its timeout after another thread has closed it. The
 /// `stat` output does not list such connections.
-fn count_stale_connections(output: &FourLetterOutput) -> usize {
+pub(crate) fn count_stale_connections(output: &FourLetterOutput) -> usize {
     let count = |word, start| {
         let lines = output[word].iter();
         lines.filter(|line| line.starts_with(start)).count()

@@ -6,6 +6,7 @@
 pub mod clusters;
 pub mod digest;
 mod display;
+pub mod exemptions;
 pub mod four_letter_words;
 pub mod generate;
 pub mod known_differences;

@@ -73,6 +73,7 @@ fn main() -> ExitCode {
                     summary.explained,
                     summary.explained + summary.table_mismatches.len(),
                 ));
+                print_line(format!("{mode}: exempted: {}", summary.exemptions));
                 let missing = summary.counts.opcodes_without_success();
                 if !missing.is_empty() {
                     print_line(format!("{mode}: never succeeded: {missing:?}"));

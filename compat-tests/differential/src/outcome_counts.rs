@@ -42,9 +42,6 @@ pub struct OutcomeCounts {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpcodeCounts(BTreeMap<i32, OutcomeCounts>);
 
-/// Opcodes that may legitimately get no response, with the reason.
-const OPCODES_WITH_OPTIONAL_RESPONSE: &[(i32, &str)] = &[];
-
 /// Opcodes that never succeed in generated scripts, with the reason.
 const ALWAYS_FAILING_OPCODES: &[(i32, &str)] = &[
     (op::CHECK, "only inside a multi"),
@@ -98,12 +95,9 @@ impl OpcodeCounts {
         missing.map(display::opcode_name).collect()
     }
 
-    /// Returns the opcodes whose requests timed out unexpectedly.
+    /// Returns the opcodes whose requests timed out.
     pub fn timed_out_opcodes(&self) -> Vec<&'static str> {
-        let timed_out = self.0.iter().filter(|(opcode, count)| {
-            let mut may = OPCODES_WITH_OPTIONAL_RESPONSE.iter();
-            0 < count.timed_out && !may.any(|(other, _)| other == *opcode)
-        });
+        let timed_out = self.0.iter().filter(|(_, count)| 0 < count.timed_out);
         timed_out
             .map(|(opcode, _)| display::opcode_name(*opcode))
             .collect()

@@ -7,6 +7,7 @@ use std::panic::resume_unwind;
 use std::time::Instant;
 
 use crate::digest;
+use crate::exemptions::ExemptionCounts;
 use crate::four_letter_words;
 use crate::known_differences::{IntentionalDifference, ReferenceBehavior};
 use crate::normalize::{CONNECTION_CLOSED_LINE, TranscriptNormalizer};
@@ -26,6 +27,8 @@ pub struct ClusterPair {
     pub candidate: TargetCluster,
     /// The outcomes of Oxkeeper's requests in the last script.
     pub counts: OpcodeCounts,
+    /// The exemptions that the last script used.
+    pub exemptions: ExemptionCounts,
 }
 
 /// A difference between the two clusters.
@@ -49,6 +52,15 @@ impl ClusterPair {
         let (reference, candidate) =
             self.run_on_both_clusters(|target| run_and_collect(script, target))?;
         self.counts = candidate.transcript.counts.clone();
+        self.exemptions = ExemptionCounts {
+            late_closes: count_late_closes(&reference.transcript, &candidate.transcript),
+            unknown_digests: candidate
+                .digests
+                .iter()
+                .filter(|(computed, _)| computed.is_none())
+                .count(),
+            ..ExemptionCounts::default()
+        };
         let difference = match self.compare_run_results(&reference, &candidate) {
             Some(difference) => Some(difference),
             None => self.compare_four_letter_words(&reference.transcript, &candidate.transcript)?,
@@ -91,7 +103,7 @@ impl ClusterPair {
     /// Retries until a timeout, because one cluster may take longer than the other to notice a
     /// closed connection and remove its watches.
     fn compare_four_letter_words(
-        &self,
+        &mut self,
         reference: &Transcript,
         candidate: &Transcript,
     ) -> io::Result<Option<ClusterDifference>> {
@@ -108,7 +120,13 @@ impl ClusterPair {
                     &candidate.assigned.sessions,
                 )?;
                 match four_letter_words::find_output_difference(&one, &other) {
-                    None => break,
+                    None => {
+                        self.exemptions.truncated_mntr +=
+                            usize::from(four_letter_words::is_mntr_truncated(&one));
+                        self.exemptions.stale_connections +=
+                            four_letter_words::count_stale_connections(&one);
+                        break;
+                    }
                     Some(_) if Instant::now() < deadline => {}
                     Some((word, one, other)) => {
                         return Ok(Some(ClusterDifference {
@@ -244,6 +262,18 @@ fn find_first_differing_item(
 /// an exception, a connection close may be observed in a later step.
 fn is_same_line(left: &(usize, String), right: &(usize, String)) -> bool {
     left.1 == right.1 && (left.0 == right.0 || left.1 == CONNECTION_CLOSED_LINE)
+}
+
+fn count_late_closes(reference: &Transcript, candidate: &Transcript) -> usize {
+    let closes = |transcript: &Transcript| {
+        let items = transcript
+            .seen
+            .iter()
+            .flat_map(|(&label, items)| items.iter().map(move |item| (label, item)));
+        let closes = items.filter(|(_, item)| item.what == ReadOutcome::Closed);
+        BTreeSet::from_iter(closes.map(|(label, item)| (label, item.step)))
+    };
+    closes(reference).difference(&closes(candidate)).count()
 }
 
 /// The results of a script on one cluster.

@@ -8,6 +8,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 
 use crate::clusters::{ClusterMode, ContainerCheckSchedule, TestClusters};
+use crate::exemptions::ExemptionCounts;
 use crate::generate;
 use crate::known_differences::INTENTIONAL_DIFFERENCES;
 use crate::outcome_counts::OpcodeCounts;
@@ -46,6 +47,8 @@ pub struct RunSummary {
     pub reference_mismatches: usize,
     /// The outcomes of Oxkeeper's requests.
     pub counts: OpcodeCounts,
+    /// The comparisons that were skipped or relaxed.
+    pub exemptions: ExemptionCounts,
     /// The time spent shrinking scripts.
     pub shrinking: Duration,
     /// The time from the start of the servers to the end of the last seed.
@@ -129,6 +132,7 @@ impl SeedRunner {
         }
         let found = self.run(script);
         summary.counts.merge(&self.clusters.pair.counts);
+        summary.exemptions.merge(self.clusters.pair.exemptions);
         let Some(found) = found else {
             return true;
         };

@@ -31,6 +31,7 @@ fn check_matches_apache(mode: ClusterMode) -> Result<(), SkipReason> {
     assert!(missing.is_empty(), "never succeeded: {missing:?}");
     let timed_out = summary.counts.timed_out_opcodes();
     assert!(timed_out.is_empty(), "timed out: {timed_out:?}");
+    assert_eq!(summary.exemptions.unknown_digests, 0);
     let mismatches = summary.mismatches;
     assert!(mismatches.is_empty(), "digests: {mismatches:?}");
     Ok(())
