@@ -170,7 +170,7 @@ pub(crate) fn assert_served_data(cluster: &mut RunbookCluster, expected: &str, c
 /// a restart without special options.
 fn check_accepts_writes(cluster: &mut RunbookCluster) -> Result<(), SkipReason> {
     let members = cluster.ensemble.active_members();
-    if cluster.kind != ServerKind::Oxkeeper || cluster.serving_members() != members {
+    if cluster.kind != ServerKind::Oxkeeper {
         return Ok(());
     }
     cluster.write('z');
