@@ -14,6 +14,7 @@ mod client;
 mod clock;
 mod disk;
 mod env;
+mod exemptions;
 mod generate;
 mod invariants;
 mod journal;
@@ -32,6 +33,7 @@ mod shrink;
 mod world;
 
 pub use disk::{CorruptionKind, DiskFault, SkippedSyncs, StandaloneSimDisk};
+pub use exemptions::{Exemption, ExemptionCounts};
 pub use generate::{generate_plan, generate_small_plan};
 pub use mutants::{MutantArgs, run_mutants};
 pub use paths::CodePath;

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use clap::{Parser, Subcommand};
+use ox_check::Coverage;
 use ox_sim::{
-    CodePath, MutantArgs, Preset, RegressionCase, SimulationPlan, SimulationResult, generate_plan,
-    generate_small_plan, run, run_mutants, run_traced, run_with_corrupted_history,
+    CodePath, Exemption, MutantArgs, Preset, RegressionCase, SimulationPlan, SimulationResult,
+    generate_plan, generate_small_plan, run, run_mutants, run_traced, run_with_corrupted_history,
 };
 
 #[derive(Parser)]
@@ -182,7 +183,10 @@ fn run_plan(plan: &SimulationPlan, trace: bool) -> ExitCode {
         outcome.epochs,
     );
     match outcome.failure {
-        None => ExitCode::SUCCESS,
+        None => {
+            println!("{}", outcome.coverage);
+            ExitCode::SUCCESS
+        }
         Some(failure) => {
             println!("FAILED: {failure}");
             ExitCode::FAILURE
@@ -203,6 +207,9 @@ struct RunTotals {
     epochs: usize,
     healed: Vec<i64>,
     fault_counts: BTreeMap<String, (u64, u64)>,
+    coverage: Coverage,
+    /// The number of uses of each exemption, and of the seeds that used it.
+    exemptions: BTreeMap<Exemption, (u64, u64)>,
 }
 
 impl RunTotals {
@@ -234,6 +241,39 @@ impl RunTotals {
             total.0 += count;
             total.1 += u64::from(count > 0);
         }
+        self.coverage.merge(&outcome.coverage);
+        for exemption in Exemption::ALL {
+            let count = outcome.exemptions.get(exemption);
+            let total = self.exemptions.entry(exemption).or_default();
+            total.0 += count;
+            total.1 += u64::from(count > 0);
+        }
+    }
+
+    /// Prints what the checks decided and exempted. Returns the number of properties that should have
+    /// decided an operation but did not.
+    fn report_checks(&self, preset: Preset) -> u64 {
+        let kind = match preset {
+            Preset::Full => "full-size",
+            Preset::Small => "small",
+        };
+        println!("checks of the {kind} seeds:\n{}", self.coverage);
+        for (exemption, (count, in_seeds)) in &self.exemptions {
+            if *count > 0 || preset == Preset::Full {
+                println!(
+                    "exempted: {}: {count} in {in_seeds} seeds",
+                    exemption.label()
+                );
+            }
+        }
+        if self.passed + self.failed < CodePath::SUFFICIENT_SEEDS {
+            return 0;
+        }
+        let unchecked = preset.unchecked_properties(&self.coverage);
+        for property in &unchecked {
+            println!("FAILED: {property} decided no operation");
+        }
+        unchecked.len() as u64
     }
 }
 
@@ -292,9 +332,9 @@ fn run_seeds(
             });
         }
     });
-    let [mut totals, small] =
+    let [mut totals, mut small] =
         [totals, small].map(|it| it.into_inner().expect("the mutex is not poisoned"));
-    let first_failure = totals.first_failure.take().or(small.first_failure);
+    let first_failure = totals.first_failure.take().or(small.first_failure.take());
     if let Some(plan) = first_failure.filter(|_| !shrink_time_limit.is_zero()) {
         let case = RegressionCase::new(plan).into_minimized(shrink_time_limit);
         println!("seed {} minimized:\n{case}", case.plan.seed);
@@ -347,7 +387,9 @@ fn run_seeds(
     let mut failed = totals.failed + small.failed;
     if include_small_ensemble {
         failed += report_paths(&small.fault_counts, seed_count);
+        failed += small.report_checks(Preset::Small);
     }
+    failed += totals.report_checks(Preset::Full);
     println!(
         "{} passed, {failed} failed, 0 skipped",
         totals.passed + small.passed

@@ -57,7 +57,7 @@ impl CodePath {
         Self::RestoreServed,
     ];
 
-    /// The number of small seeds that are expected to reach every path.
+    /// The number of seeds that are expected to reach every path, and to exercise every property.
     pub const SUFFICIENT_SEEDS: u64 = 100;
 
     /// Returns the path's name in traces and in [`SimulationResult::fault_counts`](crate::SimulationResult::fault_counts).

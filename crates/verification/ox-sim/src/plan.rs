@@ -79,6 +79,10 @@ pub enum ClientOp {
     Close,
     /// The client drops its connection without closing its session.
     Reconnect,
+    /// The client reconnects, and tries this server first.
+    MoveTo {
+        server: usize,
+    },
     /// The client neither pings nor reconnects for this many virtual microseconds.
     Idle {
         micros: i64,

@@ -1,5 +1,6 @@
 //! The two kinds of ensemble run, and the constants in which they differ.
 
+use ox_check::{ConsistencyProperty, Coverage};
 use ox_replica::{FlowLimits, StepLimits};
 use serde::{Deserialize, Serialize};
 
@@ -56,6 +57,16 @@ pub(crate) struct PresetConstants {
 }
 
 impl Preset {
+    /// Returns the properties that apply to this kind of run, but decided no operation.
+    pub fn unchecked_properties(self, coverage: &Coverage) -> Vec<ConsistencyProperty> {
+        use ConsistencyProperty::{Acl, Quotas, ReplicaAgreement};
+        // A full-size run has no ACLs or quotas, and its digests are compared after every step instead.
+        let applies = |property: &ConsistencyProperty| {
+            !self.is_full() || ![Acl, Quotas, ReplicaAgreement].contains(property)
+        };
+        coverage.unchecked().filter(applies).collect()
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         *self == Self::Full
     }

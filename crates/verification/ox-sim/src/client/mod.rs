@@ -60,6 +60,8 @@ pub(crate) struct SimClient {
     random: SeededRng,
     state: ClientState,
     server: usize,
+    /// The server for the next connection attempt, instead of a random one.
+    next_server: Option<usize>,
     session: SessionId,
     password: Bytes,
     granted_ms: i64,
@@ -100,6 +102,7 @@ impl SimClient {
             random,
             state: ClientState::Idle,
             server: 0,
+            next_server: None,
             session: SessionId::NONE,
             password: Bytes::from_static(&[0; 16]),
             granted_ms: i64::from(timeout_ms),
@@ -171,6 +174,7 @@ impl SimClient {
     fn start_connecting(&mut self, env: &mut SimEnv) {
         self.server = self
             .only
+            .or(self.next_server.take())
             .unwrap_or_else(|| self.random.next_below(self.servers));
         self.state = ClientState::Dialing;
         let read_timeout = i64::from(self.timeout_ms) * 1000 / 2;
@@ -229,6 +233,14 @@ impl SimClient {
             ClientState::Connected(conn, connection) => {
                 env.close(conn, 0);
                 history.record_disconnection(connection, env.now);
+                if let Some(sent) = self.sent.front() {
+                    env.trace.record_line(env.now, || {
+                        format!(
+                            "client {} lost the response to {:?}",
+                            self.index, sent.request
+                        )
+                    });
+                }
                 self.sent.clear();
             }
             ClientState::Handshaking(conn) => env.close(conn, 0),
@@ -512,6 +524,10 @@ impl SimClient {
     ) {
         match op {
             ClientOp::Reconnect => return self.drop_connection(env, history),
+            ClientOp::MoveTo { server } => {
+                self.next_server = Some(server);
+                return self.drop_connection(env, history);
+            }
             ClientOp::Idle { micros } => {
                 self.idle_until = env.now + micros;
                 return;

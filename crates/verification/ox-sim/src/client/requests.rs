@@ -75,7 +75,9 @@ pub(super) fn to_request(op: ClientOp) -> Request {
         ClientOp::Undecodable => Request::OtherWrite,
         ClientOp::Ping => Request::Ping,
         ClientOp::Close => Request::CloseSession,
-        ClientOp::Reconnect | ClientOp::Idle { .. } => panic!("{op:?} is not a request"),
+        ClientOp::Reconnect | ClientOp::MoveTo { .. } | ClientOp::Idle { .. } => {
+            panic!("{op:?} is not a request")
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod backpressure;
 mod leader_changes;
+mod observer_moves;
 mod operator_errors;
 mod session_lifetimes;
 mod small;
@@ -78,6 +79,7 @@ pub fn generate_plan(seed: u64) -> SimulationPlan {
         drill,
     };
     leader_changes::add_leader_changes(&mut SeededRng::for_stream(seed, 6), &mut plan);
+    observer_moves::add_observer_moves(&mut SeededRng::for_stream(seed, 7), &mut plan);
     plan
 }
 

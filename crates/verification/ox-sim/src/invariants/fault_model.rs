@@ -11,6 +11,7 @@ use ox_replica::ServerMode;
 use ox_zab::contains_quorum;
 
 use super::{DirectoryModel, ZabInvariantChecker};
+use crate::exemptions::Exemption;
 use crate::node::{EncodedTxns, server_id_for_node};
 use crate::queue::NodeIndex;
 
@@ -74,6 +75,17 @@ impl ZabInvariantChecker {
     pub(crate) fn may_need_repair(&self, node_index: NodeIndex) -> bool {
         let view = &self.views[node_index];
         view.may_need_repair || view.is_corrupt || self.is_suspended || self.has_edited_led
+    }
+
+    /// Checks a storage error that was not injected. Only a damaged data directory may cause one.
+    pub(crate) fn check_storage_error(&mut self, node_index: NodeIndex, reason: &str) {
+        if self.may_need_repair(node_index) {
+            self.exemptions.record(Exemption::FatalError);
+        } else {
+            self.record_failure(format!(
+                "the disk of server {node_index} failed without an injected fault: {reason}"
+            ));
+        }
     }
 
     /// Returns a server's current epoch and the zxid of its last durable log record.

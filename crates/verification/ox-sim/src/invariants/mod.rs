@@ -27,6 +27,7 @@ use ox_zab::{DiskCompletion, contains_quorum};
 pub(crate) use self::fault_model::DataLoss;
 pub(crate) use self::sessions::SessionObserver;
 use self::strict::StrictObservations;
+use crate::exemptions::{Exemption, ExemptionCounts};
 use crate::node::server_id_for_node;
 use crate::queue::NodeIndex;
 
@@ -130,6 +131,7 @@ pub(crate) struct ZabInvariantChecker {
     expired_sessions: Vec<SessionId>,
     strict: Option<StrictObservations>,
     failure: Option<String>,
+    pub(crate) exemptions: ExemptionCounts,
 }
 
 impl DirectoryModel {
@@ -165,7 +167,9 @@ impl ZabInvariantChecker {
     /// Reports an invariant violation, unless checking is suspended because the fault model was
     /// exceeded.
     pub(crate) fn report_violation(&mut self, message: String) {
-        if !self.is_suspended {
+        if self.is_suspended {
+            self.exemptions.record(Exemption::BeyondFaultModel);
+        } else {
             self.record_failure(message);
         }
     }
@@ -262,16 +266,23 @@ impl ZabInvariantChecker {
         // a lower zxid, and startup completes its installation.
         let mut lost = view.log.range(..=durable).filter(|it| last_zxid < **it);
         let has_lost_writes = durable.counter() != 0 || lost.any(|it| it.counter() != 0);
-        // A server without a current epoch has no vote until it is synchronized.
-        if !may_regress && (current.is_some() || !view.is_recovering) {
-            if last_zxid < durable && has_lost_writes {
-                self.report_violation(format!(
-                    "P8: server {node_index} started at {last_zxid}, but had synced {durable}"
-                ));
-            } else if now.0 < before.0 || now.1 < before.1 && !is_epoch_reset {
-                self.report_violation(format!(
-                    "L1: server {node_index} started with epochs {now:?}, but had stored {before:?}"
-                ));
+        let violation = if last_zxid < durable && has_lost_writes {
+            Some(format!(
+                "P8: server {node_index} started at {last_zxid}, but had synced {durable}"
+            ))
+        } else if now.0 < before.0 || now.1 < before.1 && !is_epoch_reset {
+            Some(format!(
+                "L1: server {node_index} started with epochs {now:?}, but had stored {before:?}"
+            ))
+        } else {
+            None
+        };
+        if let Some(violation) = violation {
+            // A server without a current epoch has no vote until it is synchronized.
+            if may_regress || current.is_none() && view.is_recovering {
+                self.exemptions.record(Exemption::LostSyncedData);
+            } else {
+                self.report_violation(violation);
             }
         }
         if current.is_none() && last_zxid == Zxid::ZERO {
@@ -564,6 +575,7 @@ impl ZabInvariantChecker {
         let (known, other) = match self.views[node_index].edited {
             None => *self.digests.entry(last).or_insert((digest, node_index)),
             Some(since) if is_leader || !has_digest_since(since) || last.counter() == 0 => {
+                self.exemptions.record(Exemption::EditedTree);
                 (digest, node_index)
             }
             Some(_) => self

@@ -342,3 +342,14 @@ fn strict_checks_report_violations_only_when_enabled() {
         it.on_disk_completion(1, DiskCompletion::Installed { last: SECOND_ZXID });
     });
 }
+
+#[test]
+fn only_a_damaged_member_may_stop_with_a_storage_error() {
+    let mut checks = make_three_voter_checker();
+    checks.record_data_loss(1, DataLoss::Corrupt);
+    checks.check_storage_error(1, "invalid checksum");
+    assert_eq!(checks.first_violation(), None);
+    checks.check_storage_error(2, "invalid checksum");
+    assert!(checks.first_violation().is_some());
+    assert_eq!(checks.exemptions.get(Exemption::FatalError), 1);
+}

@@ -443,7 +443,12 @@ impl QuorumLinks {
             "server {} received invalid data: {error}",
             self.id.node_index
         );
-        env.invariants.report_if_strict(message);
+        // A received snapshot is written to disk as it arrives.
+        if super::is_injected_error(&ox_txnlog::error_chain(error)) {
+            env.invariants.report_if_strict(message);
+        } else {
+            env.invariants.report_violation(message);
+        }
         self.close_and_notify(env, link, inputs);
     }
 

@@ -224,10 +224,7 @@ impl SimNode {
     /// Terminates the process after a fatal error and schedules a restart.
     pub(crate) fn on_fatal_error(&mut self, env: &mut SimEnv, reason: &str) {
         if !self.disk.has_lost_power() && !is_injected_error(reason) {
-            env.invariants.report_if_strict(format!(
-                "the disk of server {} failed without an injected fault: {reason}",
-                self.node_index
-            ));
+            env.invariants.check_storage_error(self.node_index, reason);
         }
         self.crash_and_restart(env, reason);
     }

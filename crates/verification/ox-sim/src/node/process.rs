@@ -267,7 +267,12 @@ impl ServerProcess {
                     self.connections.on_confirmed(client, at_ms)
                 }
                 CoreOutput::Aborted { client } => self.connections.mark_aborted(client),
-                CoreOutput::Close { client } => self.connections.close(client),
+                CoreOutput::Close { client } => {
+                    env.trace.record_line(env.now, || {
+                        format!("server {node_index} closes a client connection")
+                    });
+                    self.connections.close(client);
+                }
                 CoreOutput::Release { client } => self.connections.release_client_id(client),
                 CoreOutput::Mode { mode, epoch } => {
                     env.trace.record_line(env.now, || {
@@ -446,6 +451,14 @@ impl ServerProcess {
             }
             _ => Zxid::ZERO,
         };
+        if let DiskRequest::StorePendingConfig(config) = &request {
+            env.trace.record_line(env.now, || {
+                format!(
+                    "server {} stores a proposed configuration {:x}",
+                    self.id.node_index, config.version
+                )
+            });
+        }
         let done = self
             .store
             .execute_request(request, &&self.database)

@@ -30,6 +30,7 @@ use super::{SimNode, is_injected_error, members, tree_options};
 use crate::clock::SimClock;
 use crate::disk::SimDisk;
 use crate::env::SimEnv;
+use crate::exemptions::Exemption;
 use crate::plan::EnsembleSetup;
 use crate::preset::LOW_STEP_LIMITS;
 use crate::random::SeededRng;
@@ -73,13 +74,14 @@ impl SimNode {
                             self.node_index
                         )
                     });
-                    if !env.invariants.may_need_repair(self.node_index) {
+                    if env.invariants.may_need_repair(self.node_index) {
+                        env.invariants.exemptions.record(Exemption::RefusedStart);
+                    } else {
                         env.invariants.record_failure(format!(
                             "server {} refuses to start with an intact disk: {why}",
                             self.node_index
                         ));
                     }
-                    env.count_fault("corruption detected");
                     self.startup_error = Some(why);
                     return;
                 }
@@ -214,9 +216,21 @@ impl SimNode {
             {
                 match error {
                     // The operator confirms that the data is no copy, by configuring its members.
-                    StartError::UncertainMembership { config: stored, .. }
-                        if is_refusal_expected(&config, self.has_peer_data) =>
-                    {
+                    StartError::UncertainMembership {
+                        config: stored,
+                        location,
+                    } if is_refusal_expected(&config, self.has_peer_data) => {
+                        env.trace.record_line(env.now, || {
+                            let cause = if config.version == 0 {
+                                "a static configuration"
+                            } else {
+                                "a peer's data"
+                            };
+                            format!("server {node_index} with {cause} refuses {location}")
+                        });
+                        env.invariants
+                            .exemptions
+                            .record(Exemption::UncertainMembership);
                         // The tree is compared with the peer's configuration, not with the files.
                         if files.active.members == stored.members {
                             peer.load_pending_config(Arc::unwrap_or_clone(stored));

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 
 use ox_check::{
-    CheckOptions, CheckReport, ConsistencyProperty, NodeKind, ServerLog, Txn, TxnChange, check_all,
-    compute_fingerprint,
+    CheckOptions, CheckReport, NodeKind, ServerLog, Txn, TxnChange, check_all, compute_fingerprint,
 };
 use ox_proto::TxnRecord;
 use ox_replica::Database;
 
 use super::Simulation;
 use crate::client::codec::to_acl_entries;
+use crate::exemptions::Exemption;
 use crate::node::{MAX_FRAME_BYTES, STANDALONE_ROOT, open_dirs, store_settings};
 
 impl Simulation {
@@ -68,14 +68,12 @@ impl Simulation {
             session_tolerance: 1000,
             session_bound: is_strict.then_some(1_500_000),
             quorum_sync: true,
+            // An observer master tracks session moves only if connections are kept.
+            stale_writes_after_move: self.plan.setup.masters && !self.plan.setup.keeps_connections,
             ..CheckOptions::default()
         };
-        let mut report = check_all(&self.history, &options);
-        if self.plan.setup.masters {
-            // A leader cannot distinguish a follower from the observers that it serves, so stale
-            // writes are possible after a session moves between them, as in Apache ZooKeeper.
-            report.counts.remove(&ConsistencyProperty::Fifo);
-        }
+        let report = check_all(&self.history, &options);
+        self.coverage.merge(&report.coverage);
         if report.is_ok() {
             Ok(())
         } else {
@@ -135,6 +133,10 @@ impl Simulation {
             let tree = &process.database().tree;
             let (last, digest) = (tree.last_zxid(), tree.digest());
             if self.env.invariants.is_corrupt(node_index) {
+                self.env
+                    .invariants
+                    .exemptions
+                    .record(Exemption::CorruptDisk);
                 continue;
             }
             node.cut_power(&mut self.env, "end of the run");

@@ -9,9 +9,31 @@ use std::collections::BTreeSet;
 use ox_proto::ServerId;
 
 use super::Simulation;
+use crate::exemptions::Exemption;
 use crate::node::server_id_for_node;
 
 impl Simulation {
+    /// Counts the healthy servers that a converged ensemble lacks because they cannot find the leader.
+    pub(super) fn count_servers_without_leader(&mut self) {
+        for &node_index in &self.plan.healing.core {
+            if let Some(process) = &self.nodes[node_index].process
+                && self.cannot_discover_leader(node_index)
+            {
+                let known = &process.core().peer().config().members;
+                let mut serving = self.nodes.iter().filter(|node| node.is_serving());
+                if serving.any(|node| known.contains_key(&server_id_for_node(node.node_index))) {
+                    self.env.trace.record_line(self.env.now, || {
+                        format!("server {node_index} lists a serving member only as an observer")
+                    });
+                }
+                self.env
+                    .invariants
+                    .exemptions
+                    .record(Exemption::UnknownLeader);
+            }
+        }
+    }
+
     /// Returns whether a server, and all the voters that it knows, have no vote and do not serve.
     pub(super) fn cannot_discover_leader(&self, node_index: usize) -> bool {
         let node = &self.nodes[node_index];

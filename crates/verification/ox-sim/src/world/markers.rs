@@ -14,6 +14,7 @@ use ox_txnlog::{parse_log_name, parse_snapshot_name};
 
 use super::Simulation;
 use crate::client::SimClient;
+use crate::exemptions::Exemption;
 use crate::node::{NEAR_OVERFLOW_ZNODE_PATH, is_quarantined};
 use crate::plan::{ClientOp, ZnodeMode};
 use crate::random::SeededRng;
@@ -151,9 +152,13 @@ impl Simulation {
         }
         change(self);
         let after = self.stored_markers();
-        self.markers
-            .destroyed
-            .extend(before.difference(&after).cloned());
+        for path in before.difference(&after) {
+            self.env
+                .invariants
+                .exemptions
+                .record(Exemption::DeletedMarker);
+            self.markers.destroyed.insert(path.clone());
+        }
     }
 
     /// Returns the marker znodes (written to detect data loss) that are present in a member's data

@@ -14,7 +14,7 @@ mod stalled_reconfig;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ox_check::History;
+use ox_check::{Coverage, History};
 use ox_proto::{EnsembleConfig, MemberRole, Zxid};
 use ox_replica::ServerMode;
 
@@ -24,6 +24,7 @@ use self::operator_errors::DirectoryBackup;
 use self::session_checks::SilenceScan;
 use crate::client::SimClient;
 use crate::env::{EventTrace, SimEnv, member_config};
+use crate::exemptions::ExemptionCounts;
 use crate::invariants::{SessionObserver, ZabInvariantChecker};
 use crate::journal;
 use crate::net::{
@@ -71,6 +72,10 @@ pub struct SimulationResult {
     pub epochs: usize,
     /// Number of occurrences of each kind of fault and of some rare events.
     pub fault_counts: BTreeMap<String, u64>,
+    /// What the history checks decided and exempted.
+    pub coverage: Coverage,
+    /// What the simulator's own checks exempted.
+    pub exemptions: ExemptionCounts,
     /// The simulator's trace and the servers' log messages. Empty unless the run was traced.
     pub trace: Vec<String>,
 }
@@ -83,6 +88,7 @@ pub(crate) struct Simulation {
     /// The index of the first probe client. Probe clients verify that the ensemble has recovered.
     probes: usize,
     history: History,
+    coverage: Coverage,
     is_healing: bool,
     silence_scan: SilenceScan,
     /// Whether the simulated operator has completed the documented repair steps, after which every
@@ -200,6 +206,7 @@ impl Simulation {
             clients,
             probes,
             history: History::new(),
+            coverage: Coverage::default(),
             is_healing: false,
             silence_scan: SilenceScan::default(),
             is_repaired: false,
@@ -249,6 +256,8 @@ impl Simulation {
             committed: self.env.invariants.delivered_txns().count(),
             epochs: self.env.invariants.established_epoch_count(),
             fault_counts,
+            coverage: self.coverage,
+            exemptions: self.env.invariants.exemptions,
             trace: Vec::new(),
         }
     }
@@ -310,6 +319,7 @@ impl Simulation {
             }
             self.process_next_event()?;
         }
+        self.count_servers_without_leader();
         Ok(true)
     }
 

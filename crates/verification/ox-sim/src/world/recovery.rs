@@ -7,6 +7,7 @@ use ox_proto::{DataState, RecoveryCommand};
 
 use super::Simulation;
 use super::operator_actions::ServingRestriction;
+use crate::exemptions::Exemption;
 use crate::plan::{OperatorError, ShutdownKind};
 
 /// How long the simulated operator waits for a member to start serving clients, in virtual
@@ -33,8 +34,15 @@ impl Simulation {
         }
         if self.is_reconfig_stalled() {
             self.env
-                .count_fault("reconfiguration left no electable member");
-        } else if !self.env.invariants.may_need_manual_recovery() {
+                .invariants
+                .exemptions
+                .record(Exemption::StalledReconfig);
+        } else if self.env.invariants.may_need_manual_recovery() {
+            self.env
+                .invariants
+                .exemptions
+                .record(Exemption::ManualRecovery);
+        } else {
             return Err(format!(
                 "E4: the ensemble does not recover; {}",
                 self.describe_state()
@@ -61,7 +69,10 @@ impl Simulation {
         self.recover_quorum()?;
         for node_index in 0..self.nodes.len() {
             if self.may_wait_for_repair(node_index) {
-                self.env.count_fault("member repaired from its peers");
+                self.env
+                    .invariants
+                    .exemptions
+                    .record(Exemption::AwaitsRepair);
                 self.restart_with_repair_from_peers(node_index);
             }
         }
@@ -141,7 +152,10 @@ impl Simulation {
                 }
                 // The real command would fall back to doctor repairs and backups, which are not
                 // simulated.
-                self.env.count_fault("every copy destroyed");
+                self.env
+                    .invariants
+                    .exemptions
+                    .record(Exemption::NoLoadableCopy);
                 self.apply_operator_error(keep, &OperatorError::Wipe);
                 is_corrupt = true;
                 if !self.start_manual_recovery(keep) {
@@ -152,8 +166,7 @@ impl Simulation {
             let is_outdated = self.has_outdated_recovery_record(keep);
             let mut has_converged = self.run_until_converged()?;
             if !has_converged && is_outdated {
-                self.env
-                    .count_fault("runbook repeated because of a slow clock");
+                self.env.invariants.exemptions.record(Exemption::SlowClock);
                 has_converged = self.start_manual_recovery(keep) && self.run_until_converged()?;
             }
             if !has_converged {
@@ -162,10 +175,15 @@ impl Simulation {
                     self.describe_state()
                 ));
             }
-            return if is_corrupt {
-                Ok(())
-            } else {
-                self.check_marker_znodes_exist_on_servers(held)
+            return match self.check_marker_znodes_exist_on_servers(held) {
+                Err(_) if is_corrupt => {
+                    self.env
+                        .invariants
+                        .exemptions
+                        .record(Exemption::CorruptSource);
+                    Ok(())
+                }
+                result => result,
             };
         }
         Err(format!(

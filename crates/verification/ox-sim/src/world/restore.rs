@@ -7,6 +7,7 @@
 use ox_proto::Stat;
 
 use super::Simulation;
+use crate::exemptions::Exemption;
 use crate::node::ServerProcess;
 use crate::paths::CodePath;
 use crate::plan::{ClientOp, FaultTarget, ZnodeMode};
@@ -51,6 +52,10 @@ impl Simulation {
         let process = self.running(leader);
         if !process.is_leading() || process.epoch() != epoch + 1 {
             // The others have moved on, so this member may need a repair.
+            self.env
+                .invariants
+                .exemptions
+                .record(Exemption::OvertakenRestore);
             self.recover_quorum()?;
             return self.repair_members();
         }

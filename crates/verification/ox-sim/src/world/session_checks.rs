@@ -3,6 +3,7 @@
 use ox_replica::ServerMode;
 
 use super::Simulation;
+use crate::exemptions::Exemption;
 use crate::queue::ProcessId;
 
 /// The interval between two searches for silent sessions, in virtual microseconds.
@@ -26,6 +27,16 @@ impl Simulation {
         for session in self.env.invariants.take_expired_sessions() {
             if let Some(violation) = self.env.sessions.check_expiry(now, session, has_run_since) {
                 self.env.invariants.report_violation(violation);
+            } else if self
+                .env
+                .sessions
+                .check_expiry(now, session, |_, _| true)
+                .is_some()
+            {
+                self.env
+                    .invariants
+                    .exemptions
+                    .record(Exemption::InterruptedServer);
             }
         }
         if self.env.invariants.is_strict() && self.silence_scan.due_at <= now {
