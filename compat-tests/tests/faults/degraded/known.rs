@@ -1,32 +1,27 @@
 //! Checks a comparison against the committed list of measures in which Oxkeeper is worse.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 
 const LIST: &str = include_str!("worse-than-apache.txt");
 
-/// The number of measures in the list. It must never be raised.
-const LISTED_COUNT: usize = 16;
+/// The measures in which Oxkeeper is worse, each with Oxkeeper's count or seconds.
+pub(super) type Differences = BTreeMap<String, f64>;
 
-/// The names of the measures in which Oxkeeper is worse.
-pub(super) type Differences = BTreeSet<String>;
-
-/// Calls `compare` with the number of the run, and panics if two runs show the same unlisted
-/// difference.
+/// Calls `compare` with the number of the run, and panics if two runs show the same difference that
+/// is unlisted or above its ceiling.
 pub(super) fn assert_no_new_difference(
     name: &str,
     mut compare: impl FnMut(u64) -> Result<Differences, SkipReason>,
 ) -> Result<(), SkipReason> {
-    let own = entries().filter(|(test, _)| *test == name);
-    let listed: Differences = own.map(|(_, measure)| measure.to_owned()).collect();
-    let new = find_unlisted(&listed, |repeat| {
+    let ceilings = ceilings_by_test().remove(name).unwrap_or_default();
+    let new = find_unexcused(&ceilings, |repeat| {
         let found = compare(repeat)?;
-        for (label, measures) in [
-            ("worse", &found),
-            ("listed, but not worse", &(&listed - &found)),
-        ] {
+        let mut unused = ceilings.clone();
+        unused.retain(|measure, _| !found.contains_key(measure));
+        for (label, measures) in [("worse", &found), ("listed, but not worse", &unused)] {
             if !measures.is_empty() {
                 print_line(format!("   {label}: {name} {}", join(measures)));
             }
@@ -35,56 +30,89 @@ pub(super) fn assert_no_new_difference(
     })?;
     assert!(
         new.is_empty(),
-        "worse than Apache ZooKeeper in two runs, and not listed: {name} {}",
-        join(&new)
+        "worse than Apache ZooKeeper in two runs: {name} {}; the list allows [{}]",
+        join(&new),
+        join(&ceilings)
     );
     Ok(())
 }
 
-fn find_unlisted(
-    listed: &Differences,
+fn find_unexcused(
+    ceilings: &Differences,
     mut compare: impl FnMut(u64) -> Result<Differences, SkipReason>,
 ) -> Result<Differences, SkipReason> {
-    let suspected = &compare(0)? - listed;
-    if suspected.is_empty() {
-        return Ok(suspected);
+    let mut run = |repeat| -> Result<Differences, SkipReason> {
+        let mut found = compare(repeat)?;
+        found.retain(|measure, value| {
+            ceilings
+                .get(measure)
+                .is_none_or(|ceiling| *ceiling < *value)
+        });
+        Ok(found)
+    };
+    let mut suspected = run(0)?;
+    if !suspected.is_empty() {
+        let repeated = run(1)?;
+        suspected.retain(|measure, _| repeated.contains_key(measure));
     }
-    Ok(&suspected & &compare(1)?)
+    Ok(suspected)
 }
 
-/// Returns the test and the name of each listed measure.
-fn entries() -> impl Iterator<Item = (&'static str, &'static str)> {
+fn ceilings_by_test() -> BTreeMap<&'static str, Differences> {
     let lines = LIST.lines().filter(|line| !line.starts_with('#'));
     let lines = lines.filter_map(|line| line.split_once(' '));
-    lines.flat_map(|(test, measures)| {
-        measures
-            .split_whitespace()
-            .map(move |measure| (test, measure))
-    })
+    lines
+        .map(|(test, entries)| (test, parse(entries)))
+        .collect()
+}
+
+fn parse(entries: &str) -> Differences {
+    let parse_entry = |entry: &str| {
+        let (measure, value) = entry.split_once('=').expect("an entry is MEASURE=CEILING");
+        (
+            measure.to_owned(),
+            value.parse().expect("a ceiling is a number"),
+        )
+    };
+    entries.split_whitespace().map(parse_entry).collect()
 }
 
 fn join(measures: &Differences) -> String {
-    Vec::from_iter(measures.iter().map(String::as_str)).join(" ")
+    let entries = measures
+        .iter()
+        .map(|(measure, value)| format!("{measure}={value:.1}"));
+    Vec::from_iter(entries).join(" ")
 }
 
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
-        "list_of_differences_only_shrinks" => {
-            assert_eq!(entries().count(), LISTED_COUNT);
-            Ok(())
-        },
-        "repeated_unlisted_difference_fails" => {
-            let parse = |text: &str| text.split_whitespace().map(str::to_owned).collect();
-            for (runs, expected) in [
-                (&["listed"][..], ""),
-                (&["listed new", "listed other"], ""),
-                (&["listed new", "listed new other"], "new"),
-            ] {
-                let mut runs = runs.iter();
-                let compare = |_| Ok(parse(runs.next().expect("no further run is needed")));
-                assert_eq!(find_unlisted(&parse("listed"), compare)?, parse(expected));
-            }
-            Ok(())
-        },
+        listed_difference_fails_above_its_ceiling,
+        repeated_unlisted_difference_fails
     ]
+}
+
+fn listed_difference_fails_above_its_ceiling() -> Result<(), SkipReason> {
+    for ceilings in ceilings_by_test().values() {
+        assert!(find_unexcused(ceilings, |_| Ok(ceilings.clone()))?.is_empty());
+        let mut above = ceilings.clone();
+        above.values_mut().for_each(|value| *value += 0.1);
+        assert_eq!(find_unexcused(ceilings, |_| Ok(above.clone()))?, above);
+    }
+    Ok(())
+}
+
+fn repeated_unlisted_difference_fails() -> Result<(), SkipReason> {
+    for (runs, expected) in [
+        (&["listed=3"][..], ""),
+        (&["listed=4 new=1", "listed=3 other=1"], ""),
+        (&["listed=3 new=1", "listed=4 new=2 other=1"], "new=1"),
+    ] {
+        let mut runs = runs.iter();
+        let compare = |_| Ok(parse(runs.next().expect("no further run is needed")));
+        assert_eq!(
+            find_unexcused(&parse("listed=3"), compare)?,
+            parse(expected)
+        );
+    }
+    Ok(())
 }

@@ -32,10 +32,12 @@ impl ClientOutcome {
 
     /// Returns the measures that exceed `reference` by more than the noise margin: a quarter,
     /// plus one for a count or one second for a stall.
-    fn worse_measures(self, reference: Self) -> impl Iterator<Item = &'static str> {
-        let exceeds = |own: usize, other: usize| own > other + other / 4 + 1;
-        let outlasts =
-            |own: Duration, other: Duration| own > other * 5 / 4 + Duration::from_secs(1);
+    fn worse_measures(self, reference: Self) -> impl Iterator<Item = (&'static str, f64)> {
+        let exceeds =
+            |own: usize, other: usize| (own > other + other / 4 + 1).then_some(own as f64);
+        let outlasts = |own: Duration, other: Duration| {
+            (own > other * 5 / 4 + Duration::from_secs(1)).then_some(own.as_secs_f64())
+        };
         let measures = [
             (
                 "disconnects",
@@ -54,7 +56,7 @@ impl ClientOutcome {
         ];
         measures
             .into_iter()
-            .filter_map(|(name, is_worse)| is_worse.then_some(name))
+            .filter_map(|(name, value)| Some((name, value?)))
     }
 }
 
@@ -88,13 +90,16 @@ impl Outcome {
         interruption: Option<Duration>,
     ) -> Differences {
         let measures = self.total().worse_measures(reference.total());
-        let mut differences: Differences = measures.map(str::to_owned).collect();
+        let mut differences: Differences = measures
+            .map(|(name, value)| (name.to_owned(), value))
+            .collect();
         // A lease tolerates an interruption of 0.3 of the session timeout, but may withhold reads earlier.
         if let Some(shortest) = interruption.map(|duration| duration * 10 / 3) {
             let mut tolerant = self.total_from(shortest);
             tolerant.longest_read_stall = Duration::ZERO;
             let measures = tolerant.worse_measures(reference.total_from(shortest));
-            differences.extend(measures.map(|measure| format!("long_sessions:{measure}")));
+            differences
+                .extend(measures.map(|(name, value)| (format!("long_sessions:{name}"), value)));
         }
         differences
     }
@@ -133,16 +138,16 @@ pub(super) fn comparison_fires_beyond_the_noise_margin() -> Result<(), SkipReaso
     let reference = outcome(4, 0, 8, 4);
     for (own, expected) in [
         (outcome(6, 1, 11, 6), None),
-        (outcome(7, 0, 0, 0), Some("disconnects")),
-        (outcome(0, 2, 0, 0), Some("expired_sessions")),
-        (outcome(0, 0, 12, 0), Some("failed_requests")),
-        (outcome(0, 0, 0, 7), Some("write_stall")),
+        (outcome(7, 0, 0, 0), Some(("disconnects", 7.0))),
+        (outcome(0, 2, 0, 0), Some(("expired_sessions", 2.0))),
+        (outcome(0, 0, 12, 0), Some(("failed_requests", 12.0))),
+        (outcome(0, 0, 0, 7), Some(("write_stall", 7.0))),
         (
             ClientOutcome {
                 longest_read_stall: Duration::from_secs(2),
                 ..reference
             },
-            Some("read_stall"),
+            Some(("read_stall", 2.0)),
         ),
     ] {
         assert_eq!(
@@ -155,8 +160,13 @@ pub(super) fn comparison_fires_beyond_the_noise_margin() -> Result<(), SkipReaso
         clients: vec![(Duration::from_secs(10), outcome(disconnects, 0, 0, 0))],
         ..Outcome::default()
     };
-    let differences =
-        |seconds| Vec::from_iter(run(2).differences(&run(0), Some(Duration::from_secs(seconds))));
+    let differences = |seconds| {
+        Vec::from_iter(
+            run(2)
+                .differences(&run(0), Some(Duration::from_secs(seconds)))
+                .into_keys(),
+        )
+    };
     assert_eq!(differences(4), ["disconnects"]);
     assert_eq!(differences(3), ["disconnects", "long_sessions:disconnects"]);
     Ok(())

@@ -67,7 +67,7 @@ impl Report {
     }
 
     /// Returns the measures in which any library exceeds `reference` by more than the noise margin: a
-    /// sixth of the holders, rounded.
+    /// sixth of the holders, rounded. Their values are the totals of all libraries.
     pub(super) fn differences(&self, reference: &Self) -> Differences {
         let mut differences = Differences::new();
         for (key @ (group, _), row) in &self.rows {
@@ -79,12 +79,19 @@ impl Report {
                     if count(own, measure) > count(other, measure) + margin {
                         differences.insert(
                             format!("{group:?}:{name}:{}", timeout.as_secs()).to_lowercase(),
+                            self.total(*group, *timeout, measure) as f64,
                         );
                     }
                 }
             }
         }
         differences
+    }
+
+    fn total(&self, group: Group, timeout: Duration, measure: Measure) -> usize {
+        let rows = self.rows.iter().filter(|(key, _)| key.0 == group);
+        let cells = rows.filter_map(|(_, row)| row.get(&timeout));
+        cells.map(|cell| count(cell, measure)).sum()
     }
 
     /// Prints a row for each group and library. Slashes separate the counts of the session timeouts.
@@ -148,9 +155,9 @@ pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
         "lost_locks_count_beyond_the_noise_margin" => {
             let compare = |own: Report| Vec::from_iter(own.differences(&sample(2, 0, 0)));
-            assert_eq!(compare(sample(3, 1, 0)), [""; 0]);
-            assert_eq!(compare(sample(4, 1, 0)), ["majority:locks:6"]);
-            assert_eq!(compare(sample(2, 2, 0)), ["majority:sessions:6"]);
+            assert_eq!(compare(sample(3, 1, 0)), []);
+            assert_eq!(compare(sample(4, 1, 0)), [("majority:locks:6".to_owned(), 4.0)]);
+            assert_eq!(compare(sample(2, 2, 0)), [("majority:sessions:6".to_owned(), 2.0)]);
             Ok(())
         },
         "one_overlap_or_late_expiry_is_a_violation" => {
