@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
+use ox_check::{ConsistencyProperty, Coverage};
 use ox_sim::{
-    CodePath, FaultTarget, InjectedFault, RegressionCase, ScheduledFault, SimulationPlan,
+    CodePath, FaultTarget, InjectedFault, Preset, RegressionCase, ScheduledFault, SimulationPlan,
     generate_plan, generate_small_plan, run, run_with_corrupted_history,
 };
 
@@ -17,10 +19,12 @@ fn assert_fixed_seeds_pass(
     make_variable: &str,
 ) -> BTreeSet<String> {
     let mut reached = BTreeSet::new();
+    let mut coverage = Coverage::default();
     for seed in FIXED_SEEDS {
         let plan = generate(seed);
         let result = run(&plan);
         reached.extend(result.fault_counts.into_keys());
+        coverage.merge(&result.coverage);
         if let Some(failure) = result.failure {
             let case = RegressionCase::new(plan).into_minimized(Duration::from_secs(20));
             panic!(
@@ -29,7 +33,22 @@ fn assert_fixed_seeds_pass(
             );
         }
     }
+    let preset = generate(FIXED_SEEDS.start).setup.preset;
+    assert_eq!(preset.unchecked_properties(&coverage), []);
     reached
+}
+
+#[test]
+fn property_that_decides_nothing_is_reported() {
+    let mut plan = generate_plan(1);
+    plan.ops.clear();
+    let coverage = run(&plan).coverage;
+    let is_reported =
+        |preset: Preset, property| preset.unchecked_properties(&coverage).contains(&property);
+    assert!(is_reported(Preset::Full, ConsistencyProperty::Sync));
+    assert!(!is_reported(Preset::Full, ConsistencyProperty::Fifo));
+    assert!(!is_reported(Preset::Full, ConsistencyProperty::Quotas));
+    assert!(is_reported(Preset::Small, ConsistencyProperty::Quotas));
 }
 
 #[test]
@@ -109,26 +128,25 @@ fn short_faults_cause_no_election_and_close_no_connection() {
     }
 }
 
-/// In this seed, the only voter loses power while it stores a reconfiguration that keeps none of
-/// its addresses.
-#[test]
-fn own_reconfiguration_to_new_addresses_survives_a_power_loss() {
-    assert_eq!(run(&generate_plan(57_110_429)).failure, None);
+fn verify_stored_plan(name: &str) -> Result<(), String> {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("regressions");
+    RegressionCase::read(&path.join(name))?.run_and_verify()
 }
 
-/// In the first seed, a reset configuration meets both an active and a pending fallback file. In the
-/// second, a peer's directory has mostly other members.
 #[test]
-fn confirmed_membership_loads_every_stored_configuration() {
-    for seed in [59_216_909, 59_219_534] {
-        assert_eq!(run(&generate_plan(seed)).failure, None, "seed {seed}");
-    }
+fn own_reconfiguration_to_new_addresses_survives_a_power_loss() -> Result<(), String> {
+    verify_stored_plan("reconfig-to-new-addresses.json")
 }
 
-/// In this seed, an observer misses the replacement of the only voter, which then fails.
 #[test]
-fn observer_that_knows_no_live_voter_is_not_expected_to_serve() {
-    assert_eq!(run(&generate_plan(59_309_716)).failure, None);
+fn confirmed_membership_loads_every_stored_configuration() -> Result<(), String> {
+    verify_stored_plan("confirmed-fallback-configs.json")?;
+    verify_stored_plan("confirmed-peer-directory.json")
+}
+
+#[test]
+fn observer_that_knows_no_live_voter_is_not_expected_to_serve() -> Result<(), String> {
+    verify_stored_plan("observer-without-live-voter.json")
 }
 
 #[test]
@@ -178,8 +196,7 @@ fn plan_round_trips_through_json() {
     }
 }
 
-/// A connection closes during a listing whose own watch has already fired.
 #[test]
-fn cancelled_listing_sends_no_later_event() {
-    assert_eq!(run(&generate_small_plan(78_280_892)).failure, None);
+fn cancelled_listing_sends_no_later_event() -> Result<(), String> {
+    verify_stored_plan("cancelled-listing.json")
 }
