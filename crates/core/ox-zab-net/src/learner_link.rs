@@ -139,9 +139,13 @@ impl<E: From<LinkEvent> + Send + 'static> LearnerTransport<E> {
     ) -> QuorumLink {
         let shared = SharedLinkState::new(self.mesh.stop.child_token(), &self.mesh.settings);
         let mesh = Arc::clone(&self.mesh);
-        let connection =
-            dial::run_leader_connection(mesh, Arc::clone(&shared), leader_endpoints, route, sink);
-        self.mesh.tasks.spawn(ox_net::chained(connection));
+        self.mesh.tasks.spawn(dial::run_leader_connection(
+            mesh,
+            Arc::clone(&shared),
+            leader_endpoints,
+            route,
+            sink,
+        ));
         QuorumLink::new(shared)
     }
 

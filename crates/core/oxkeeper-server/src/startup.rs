@@ -273,7 +273,7 @@ impl LoadedState {
         );
         let (quorum, incoming) = ports.quorum.unzip();
         let core = CoreTask::new(Arc::clone(&context), core, queue, quorum, first_snapshot);
-        let core = tokio::spawn(ox_net::chained(core.run(messages, reports, incoming)));
+        let core = tokio::spawn(core.run(messages, reports, incoming));
 
         let (tasks, connections) = (TaskTracker::new(), TaskTracker::new());
         for (port, listeners) in &ports.clients {

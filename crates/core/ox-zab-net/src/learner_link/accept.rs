@@ -193,7 +193,7 @@ fn on_accepted<E>(
     }
     let shared = SharedLinkState::new(mesh.stop.child_token(), &mesh.settings);
     let mesh = Arc::clone(mesh);
-    mesh.tasks.clone().spawn(ox_net::chained(async move {
+    mesh.tasks.clone().spawn(async move {
         let work = async {
             let link = QuorumLink::new(Arc::clone(&shared));
             let accepted = LinkEvent::Accepted { link, from, port };
@@ -202,5 +202,5 @@ fn on_accepted<E>(
             run::run_quorum_connection(&shared, stream, inbound, &mesh.events).await
         };
         run::run_until_closed(Arc::clone(&shared), &mesh.events, work).await;
-    }));
+    });
 }

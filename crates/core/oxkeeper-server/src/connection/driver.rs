@@ -10,7 +10,6 @@ use ox_replica::{
     ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, PauseReason, SessionLease,
 };
 
-use super::large_read::completes_large_request;
 use super::{ClientConnection, CloseReason, MAX_BYTES_PER_SEND};
 
 impl ClientConnection {
@@ -24,10 +23,6 @@ impl ClientConnection {
         loop {
             match flow.poll_action(self) {
                 ConnectionAction::Receive(limit) => {
-                    if completes_large_request(self.protocol.partial_packet(), limit) {
-                        // Decoding it blocks, so leave any chain of the core or the log thread.
-                        tokio::task::yield_now().await;
-                    }
                     let count = self.read_available(limit)?;
                     let has_buffered_input = self.socket.has_buffered_requests();
                     flow.on_received(self, count, has_buffered_input);

@@ -40,7 +40,6 @@ pub(super) fn completes_large_request(partial: &[u8], new_bytes: usize) -> bool 
 /// Runs `work`, which takes milliseconds, after handing this thread's other tasks to another thread.
 #[cold]
 pub(super) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
-    ox_net::release_chain();
     match Handle::current().runtime_flavor() {
         RuntimeFlavor::MultiThread => tokio::task::block_in_place(work),
         _ => work(),

@@ -172,13 +172,13 @@ fn admit_connection(
     if context.config.limits.tcp_keep_alive {
         let _ = SockRef::from(&stream).set_keepalive(true);
     }
-    connections.spawn(ox_net::chained(super::run_client_connection(
+    connections.spawn(super::run_client_connection(
         stream,
         client,
         Arc::clone(context),
         core_tx.clone(),
         shutdown.signal(),
-    )));
+    ));
 }
 
 fn reject_connection(

@@ -451,8 +451,6 @@ impl CoreTask {
     }
 
     async fn process_inputs(&mut self, inputs: &mut Vec<CoreInput>) {
-        // The output of the previous turn must not wait for this one.
-        ox_net::release_chain();
         let mut now = self.context.clock.now();
         self.latency.on_iteration_start(inputs);
         let context = Arc::clone(&self.context);

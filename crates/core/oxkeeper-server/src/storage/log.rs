@@ -21,7 +21,6 @@ use ox_txnlog::SyncReport;
 use ox_zab::DiskRequest;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
-use tokio::runtime::Handle;
 
 use super::ServerStorage;
 use crate::status::StatusCell;
@@ -29,10 +28,6 @@ use crate::status::StatusCell;
 /// How long the log thread must be idle before it fsyncs `oxkeeper.synced`, the file that records
 /// how much of the transaction log is durable.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The largest batch after whose sync an otherwise idle log thread runs the core and sends the
-/// responses itself. It holds no task while it uses the disk, so a stalled disk blocks none.
-const MAX_CHAINED_RECORDS: usize = 8;
 
 /// A notification from the log thread to the core.
 #[derive(Debug)]
@@ -85,10 +80,6 @@ impl LogQueue {
         self.filled.notify_one();
     }
 
-    fn is_empty(&self) -> bool {
-        self.state.lock().items.is_empty()
-    }
-
     /// Queues a disk request, which is executed after all previously queued items.
     pub(crate) fn push_disk_request(&self, request: DiskRequest) {
         self.push_item(QueueItem::Request(request));
@@ -135,7 +126,6 @@ pub(crate) struct LogWriter {
     status: Arc<StatusCell>,
     store: DiskStore,
     snapshots: SyncSender<()>,
-    runtime: Handle,
 }
 
 impl LogWriter {
@@ -157,7 +147,6 @@ impl LogWriter {
             status: Arc::clone(status),
             store: store.with_last_zxid(last),
             snapshots,
-            runtime: Handle::current(),
         }
     }
 
@@ -208,12 +197,7 @@ impl LogWriter {
                     time_limit = Some(IDLE_TIMEOUT);
                     let synced = self.write_and_sync_batches(batches)?;
                     if let Some(zxid) = synced.last {
-                        let report = || report(LogReport::Flushed(zxid));
-                        if synced.records <= MAX_CHAINED_RECORDS && queue.is_empty() {
-                            ox_net::run_chain(&self.runtime, report);
-                        } else {
-                            report();
-                        }
+                        report(LogReport::Flushed(zxid));
                     }
                     if self.store.roll_log_if_snapshot_due(synced.records)? {
                         self.request_snapshot();
