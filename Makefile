@@ -87,18 +87,18 @@ check: lint test-programs ## run the formatting check, lints, crate tests and st
 # A pipeline downloads during the build, and keeps both in reach of an interrupt.
 SUBMAKE := $(MAKE) --no-print-directory
 .PHONY: test
-test: ## also test real servers with the Java and Python clients, and against Apache ZooKeeper 3.10.0
-	compat-tests/fetch.sh --basic >&2 | $(SUBMAKE) lint test-programs
-	cargo test $(ALL) --doc --quiet
+test: ## run the crate tests, and short scenarios with real servers, the Java client, kazoo and Apache ZooKeeper
+	compat-tests/fetch.sh --basic >&2 | $(SUBMAKE) test-programs
 	$(RUN_TESTS) --tier check,test
 
 .PHONY: test-full
-test-full: test ## also test faults, budgets, other clients and Apache versions, packaging and the Rust APIs
+test-full: test ## also run the lints, the doctests and a short form of every suite
 	$(MAKE) --no-print-directory test-rest
 
 .PHONY: test-rest
 test-rest: ## run only what `make test-full` adds to `make test`
-	compat-tests/fetch.sh >&2 | $(SUBMAKE) quick rustdoc test-programs
+	compat-tests/fetch.sh >&2 | $(SUBMAKE) lint quick rustdoc test-programs
+	cargo test $(ALL) --doc --quiet
 	cargo clippy --locked -p ox-client -- -D warnings
 	OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) $(RUN_TESTS) --tier full
 
@@ -248,25 +248,15 @@ soak: $(if $(BINARY),,build) test-programs ## check that nothing keeps growing u
 	OXKEEPER_BIN=$(abspath $(BINARY)) OX_SOAK_SECONDS=$(SOAK_SECONDS) \
 	    $(OX_TEST) --nocapture --timeout $$(($(SOAK_SECONDS) + 600)) soak::resources_stay_level
 
-# Coverage counters guide the fuzzer. An explicit --target keeps them out of build scripts.
-HOST := $(shell rustc --print host-tuple)
-COUNTERS := -C passes=sancov-module -C llvm-args=-sanitizer-coverage-level=3 \
-    -C llvm-args=-sanitizer-coverage-inline-8bit-counters
-
-.PHONY: fuzz
-fuzz: ## fuzz the parsers; FUZZ_SECONDS=60 per target, FUZZ_SEED=1
-	RUSTFLAGS="$(COUNTERS)" cargo build --locked --profile fuzz -p ox-fuzz --target $(HOST)
-	$(TARGET)/$(HOST)/fuzz/ox-fuzz --seconds $(or $(FUZZ_SECONDS),60) --seed $(or $(FUZZ_SEED),1)
-
 # The patched copy of the sources, and its build.
 MUTANTS := $(TARGET)/mutants
 
 .PHONY: mutants
 mutants: ## check that the simulator or a named crate test finds each planted bug; ONLY=M01 selects one
-	rm -rf $(MUTANTS)/source
 	mkdir -p $(MUTANTS)
 	crates/verification/ox-mutant/plant.sh $(MUTANTS)/source
 	cd $(MUTANTS)/source && cargo build --profile sim -p ox-sim --target-dir $(MUTANTS)
+	$(if $(ONLY),,cd $(MUTANTS)/source && cargo test --workspace --no-default-features --no-run --test 'planted-*' --target-dir $(MUTANTS))
 	$(MUTANTS)/sim/ox-sim mutants $(ONLY:%=--only %)
 
 # The number of seeds that `make sim` runs, and the first seed.

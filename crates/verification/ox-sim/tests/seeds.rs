@@ -52,6 +52,15 @@ fn property_that_decides_nothing_is_reported() {
 }
 
 #[test]
+fn first_seeds_keep_their_guarantees() {
+    for seed in 1..=5 {
+        assert_eq!(run(&generate_plan(seed)).failure, None, "SEED={seed}");
+        let small = run(&generate_small_plan(seed));
+        assert_eq!(small.failure, None, "SEED={seed} SMALL=yes");
+    }
+}
+
+#[test]
 fn full_ensembles_keep_their_guarantees_and_recover() {
     assert_fixed_seeds_pass(generate_plan, "");
 }

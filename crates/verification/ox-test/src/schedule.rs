@@ -69,7 +69,7 @@ impl Schedule {
 
     pub(crate) fn rule(&self, name: &str, is_suite: bool) -> Rule {
         let mut rule = Rule {
-            tier: if is_suite { Tier::Test } else { Tier::Check },
+            tier: if is_suite { Tier::Full } else { Tier::Check },
             weight: Weight::Light,
             is_long: false,
             may_skip: false,
