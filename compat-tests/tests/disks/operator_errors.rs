@@ -208,6 +208,7 @@ fn start_three_members_with_log_dirs(
 
 /// Checks that no writes are lost when two of three members start first with their log volumes not
 /// mounted.
+#[expect(non_snake_case, reason = "names a configuration key")]
 fn two_members_without_dataLogDir() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, written) = start_three_members_with_log_dirs(home.path(), "written")?;
@@ -223,6 +224,7 @@ fn two_members_without_dataLogDir() -> Result<(), SkipReason> {
 }
 
 /// Tests mounting another ensemble's log volumes on two of three members.
+#[expect(non_snake_case, reason = "names a configuration key")]
 fn two_members_with_foreign_dataLogDir() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (theirs, ours) = (home.path().join("theirs"), home.path().join("ours"));
@@ -243,6 +245,7 @@ fn two_members_with_foreign_dataLogDir() -> Result<(), SkipReason> {
 }
 
 /// Tests removing `dataLogDir` from the configuration and later restoring it.
+#[expect(non_snake_case, reason = "names a configuration key")]
 fn dataLogDir_temporarily_unset() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let (mut ensemble, before) = start_three_members_with_log_dirs(home.path(), "before")?;
