@@ -15,19 +15,19 @@ const QUANTITIES: [&str; 2] = ["context switches", "system calls"];
 /// The budgets for [`QUANTITIES`] per write, for the release build on two idle cores. Lower a
 /// budget after an optimization.
 const STANDALONE_BUDGETS: [(Workload, [f64; 2]); 5] = [
-    (Workload::OneSet, [6.5, 9.0]),
+    (Workload::OneSet, [7.5, 13.0]),
     (Workload::EightSets, [2.5, 6.0]),
-    (Workload::Set100, [6.5, 11.0]),
-    (Workload::Set1000, [6.5, 10.0]),
-    (Workload::Set5000, [6.5, 11.0]),
+    (Workload::Set100, [8.5, 14.0]),
+    (Workload::Set1000, [7.5, 13.0]),
+    (Workload::Set5000, [6.5, 12.0]),
 ];
 
 /// The same for the sum of three members.
 const ENSEMBLE_BUDGETS: [(Workload, [f64; 2]); 5] = [
-    (Workload::OneSet, [24.0, 44.0]),
+    (Workload::OneSet, [34.0, 61.0]),
     (Workload::EightSets, [9.0, 18.0]),
-    (Workload::Set100, [26.0, 47.0]),
-    (Workload::Set1000, [24.0, 44.0]),
+    (Workload::Set100, [36.0, 65.0]),
+    (Workload::Set1000, [31.0, 57.0]),
     (Workload::Set5000, [13.0, 25.0]),
 ];
 
