@@ -608,7 +608,7 @@ fn explore_states((initial, actions): Scenario, depth: usize) -> usize {
     seen.len()
 }
 
-/// Declares a test for each scenario, with its depth in `make test` and in `make model`.
+/// Declares a test for each scenario, with its depth in CI and in `make model`.
 macro_rules! scenarios {
     ($($name:ident: $short:literal, $long:literal;)*) => {$(
         mod $name {
