@@ -22,6 +22,8 @@ pub(super) struct Rules {
     apache_members: BTreeSet<ServerId>,
     /// Whether any member has run a release before 3.9.
     pub(super) had_old_server: bool,
+    /// Whether a client has been told that its session has expired.
+    pub(super) had_expiry: bool,
     /// The periods in which Oxkeeper is known to have led, in order.
     pub(super) led_by_oxkeeper: Vec<(Timestamp, Timestamp)>,
 }
@@ -69,6 +71,7 @@ impl Rules {
         match property {
             // The workload has no ACLs or quotas.
             P::Acl | P::Quotas => false,
+            P::SessionExpiry => self.had_expiry,
             P::Sync => self.apache_members.is_empty() || !self.led_by_oxkeeper.is_empty(),
             P::WatchOrder | P::WatchOnce | P::WatchReconnect => !self.had_old_server,
             _ => true,

@@ -165,7 +165,7 @@ impl RecordedWorkload {
     }
 
     /// Stops the workload. The writers' sessions stay open until `WorkloadHistory::close_sessions`.
-    pub fn finish(self) -> WorkloadHistory {
+    pub fn finish(mut self) -> WorkloadHistory {
         self.progress
             .wait_for_every_operation(!self.rules.had_old_server);
         self.stop_writers.store(true, Ordering::Relaxed);
@@ -176,12 +176,14 @@ impl RecordedWorkload {
         self.stop_readers.store(true, Ordering::Relaxed);
         let readers = self.readers.into_iter();
         let readers = readers.map(|reader| reader.join().expect("the thread does not panic"));
+        let expired = lost.into_iter().chain(readers).sum();
+        self.rules.had_expiry = expired > 0;
         WorkloadHistory {
             rules: self.rules,
             recorder: self.recorder,
             committed: self.committed,
             open,
-            expired: lost.into_iter().chain(readers).sum(),
+            expired,
         }
     }
 }

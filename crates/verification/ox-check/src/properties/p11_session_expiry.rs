@@ -30,7 +30,8 @@ pub(crate) fn check_session_expiry(context: &CheckContext<'_>, report: &mut Chec
     }
     for (session, connections) in &sessions {
         let end = ends.get(session).copied();
-        if end.is_some() {
+        // A session that its client has closed says nothing about expiry.
+        if end.is_some_and(|end| context.find_write_for_txn(end).is_none()) {
             report.count_decided(ConsistencyProperty::SessionExpiry);
         }
         if let Some(text) = check_early_expiry(context, *session, connections, end, report) {
@@ -165,6 +166,15 @@ mod tests {
     fn session_expires_after_its_timeout() {
         build_expiry_history(Some(10_010)).assert_valid();
         build_expiry_history(Some(25_010)).assert_valid();
+    }
+
+    #[test]
+    fn only_expiries_count_as_decided() {
+        let mut builder = build_expiry_history(Some(10_010));
+        let other = builder.connect(2);
+        builder.write(other, Request::CloseSession);
+        let coverage = builder.run_checks().coverage;
+        assert_eq!(coverage.decided(ConsistencyProperty::SessionExpiry), 1);
     }
 
     #[test]
