@@ -74,13 +74,17 @@ fn has_slow_key_derivation(der: &[u8]) -> bool {
     const INTEGER: u8 = 2;
     let mut salts = (0..der.len()).filter_map(|at| split_value(OCTET_STRING, &der[at..]));
     salts.any(|(_, mut rest)| {
-        let mut cost = 1_u64;
+        let mut factors = Vec::new();
         while let Some((digits, after)) = split_value(INTEGER, rest) {
             let factor = digits
                 .iter()
                 .fold(0, |n, digit| (n << 8) | u64::from(*digit));
-            (cost, rest) = (cost.saturating_mul(factor), after);
+            factors.push(factor);
+            rest = after;
         }
+        // The iteration count, or the three parameters of scrypt, may be followed by a key length.
+        factors.truncate(if factors.len() < 3 { 1 } else { 3 });
+        let cost = factors.into_iter().fold(1, u64::saturating_mul);
         (1 << 10..1 << 32).contains(&cost)
     })
 }
