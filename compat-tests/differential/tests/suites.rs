@@ -90,6 +90,6 @@ fn sessions_expire_on_time() -> Result<(), SkipReason> {
 }
 
 fn main() -> ExitCode {
-    let tests = test_cases![sessions_expire_on_time, standalone, ensemble,];
+    let tests = test_cases![sessions_expire_on_time, standalone, ensemble];
     suite::main(vec![("differential", tests)])
 }

@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng};
 const WRITER_COUNT: usize = 4;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![no_acknowledged_write_is_lost,]
+    test_cases![no_acknowledged_write_is_lost]
 }
 
 fn no_acknowledged_write_is_lost() -> Result<(), SkipReason> {

@@ -43,7 +43,7 @@ const TTL_FLAG: i32 = 5;
 const TTL_SEQUENTIAL_FLAG: i32 = 6;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![audit_log_matches_apache,]
+    test_cases![audit_log_matches_apache]
 }
 
 fn audit_log_matches_apache() -> Result<(), SkipReason> {

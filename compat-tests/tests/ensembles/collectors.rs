@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![telegraf_gathers_as_from_apache,]
+    test_cases![telegraf_gathers_as_from_apache]
 }
 
 #[derive(Debug, Deserialize)]

@@ -114,9 +114,9 @@ fn print_cmd_includes_flags_from_the_environment() {
         &format!("{command} /etc/other.cfg"),
     );
     plain.assert_zk_server_output(
-        &["--config", "/", "print-cmd"],
+        &["--config", plain.root.path().to_str().unwrap(), "print-cmd"],
         0,
-        &format!("{command} //zoo.cfg"),
+        &format!("{command} {{root}}/zoo.cfg"),
     );
     let strict = plain
         .with_env_var("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")

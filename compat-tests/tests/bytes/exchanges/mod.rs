@@ -400,5 +400,5 @@ impl ReadOnlyMember {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![intended_differences, replay_3_8_0, replay_3_9_5,]
+    test_cases![intended_differences, replay_3_8_0, replay_3_9_5]
 }

@@ -40,7 +40,7 @@ enum LeaderChange {
 }
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![resources_stay_level, churn_leaves_members_equal,]
+    test_cases![resources_stay_level, churn_leaves_members_equal]
 }
 
 fn resources_stay_level() -> Result<(), SkipReason> {
