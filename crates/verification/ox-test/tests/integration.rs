@@ -96,11 +96,11 @@ fn ci_fails_on_a_skip_that_is_not_listed() {
 
 #[test]
 fn later_schedule_entries_take_precedence() {
-    let workspace = Workspace::new("# comment\na:: full exclusive\n\na::passes check");
+    let workspace = Workspace::new("# comment\na:: test exclusive\n\na::passes check");
     let expected = ["1 passed, 0 failed, 0 skipped"];
     assert_run(&mut workspace.command("--tier check"), 0, &expected);
     let expected = ["0 passed, 0 failed, 1 skipped"];
-    assert_run(&mut workspace.command("--tier full"), 1, &expected);
+    assert_run(&mut workspace.command("--tier test"), 1, &expected);
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn filters_and_schedule_entries_must_match_a_test() {
         ("", "passes typo", "the filter `typo`"),
         ("", "--exact passes", "the filter `passes`"),
         ("", "--suite a,z passes", "the suite `z`"),
-        ("", "--tier full", "no test is selected"),
+        ("", "--tier test", "no test is selected"),
         ("a::renamed idle", "passes", "`a::renamed`"),
         ("\na:: hevy", "passes", "schedule:2: unknown attribute"),
     ] {
