@@ -1,7 +1,7 @@
 //! The cases in which the simulator waives one of its own checks. `ox-check` counts those of the
 //! history checks.
 //!
-//! Source: reliability.md, "Operator errors" and "Limits".
+//! Source: docs/internals/reliability.md, "Operator errors" and "Limits".
 
 use std::collections::BTreeMap;
 

@@ -136,7 +136,7 @@ impl TestServer {
     /// Keeps an idle core from taking any input until the result is dropped.
     pub(super) async fn pause_core(&self) -> impl Sized {
         let gate = self.context.clients.read_gate.enter_to_read().await;
-        // The core answers this, and then waits at the gate.
+        // The core answers this, and then waits at the read gate.
         self.tracked_sessions().await;
         gate
     }
