@@ -65,7 +65,7 @@ def test_a_bad_setting_is_named() -> None:
         stack.enter_context(oxkeeper.server("tickTime=soon"))
 
 
-@pytest.mark.parametrize(("program", "said"), [("./missing", "OXKEEPER_BIN"), ("true", "no answer")])
+@pytest.mark.parametrize(("program", "said"), [("./absent", "OXKEEPER_BIN"), ("true", "no answer")])
 def test_a_wrong_program_is_named(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, program: str, said: str
 ) -> None:
