@@ -36,9 +36,22 @@ pub struct LogContents {
 /// last zxid that it has applied.
 #[track_caller]
 pub fn read(dir: &Path, server: u64, last_applied_zxid: i64) -> LogContents {
+    read_from(dir, server, 0, last_applied_zxid)
+}
+
+/// Like [`read`], but skips the files that precede the one with `first_zxid`.
+#[track_caller]
+pub(crate) fn read_from(
+    dir: &Path,
+    server: u64,
+    first_zxid: i64,
+    last_applied_zxid: i64,
+) -> LogContents {
     let mut logged = LogContents::default();
-    for (_, file) in files_by_zxid(dir, "log.") {
-        for payload in read_record_payloads(&file) {
+    let files = files_by_zxid(dir, "log.");
+    let first = files.iter().rposition(|(zxid, _)| *zxid <= first_zxid);
+    for (_, file) in &files[first.unwrap_or(0)..] {
+        for payload in read_record_payloads(file) {
             let txn = decode(&payload);
             logged.log.entries.push((txn.zxid, txn.fingerprint));
             logged.txns.insert(txn.zxid, txn);

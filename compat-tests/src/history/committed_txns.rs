@@ -10,7 +10,12 @@ use crate::txnlog::{self, LogContents};
 
 /// Committed transactions by zxid.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CommittedTxns(BTreeMap<i64, Txn>);
+pub(super) struct CommittedTxns {
+    txns: BTreeMap<i64, Txn>,
+    /// The last zxid taken from each member's logs. The workload continues while they are read, so
+    /// reading all of them after each fault would make every round slower than the previous one.
+    read_until: BTreeMap<u64, i64>,
+}
 
 impl CommittedTxns {
     /// Adds the transactions that the serving members have logged and applied.
@@ -19,14 +24,17 @@ impl CommittedTxns {
         for sid in ensemble.active_members() {
             if let Some(applied) = ensemble.last_zxid(sid) {
                 let server = u64::try_from(sid).expect("the value is in range");
-                self.add_applied_txns(&txnlog::read(&ensemble.data_dir(sid), server, applied));
+                let first = self.read_until.get(&server).copied().unwrap_or(0);
+                let logged = txnlog::read_from(&ensemble.data_dir(sid), server, first, applied);
+                self.add_applied_txns(&logged);
             }
         }
     }
 
     fn add_applied_txns(&mut self, log_contents: &LogContents) {
         for (zxid, txn) in log_contents.txns.range(..=log_contents.log.applied) {
-            self.0.entry(*zxid).or_insert_with(|| txn.clone());
+            self.read_until.insert(log_contents.log.server, *zxid);
+            self.txns.entry(*zxid).or_insert_with(|| txn.clone());
         }
     }
 
@@ -41,26 +49,26 @@ impl CommittedTxns {
             let txns = one.txns.range(..=one.log.applied);
             for (zxid, txn) in txns {
                 if one.log.covered < *zxid || others().any(|log| log.txns.contains_key(zxid)) {
-                    self.0.entry(*zxid).or_insert_with(|| txn.clone());
+                    self.txns.entry(*zxid).or_insert_with(|| txn.clone());
                 }
             }
         }
         // An epoch is committed in order, so one log is enough for what precedes a committed
         // transaction.
         for (&zxid, txn) in logs.iter().flat_map(|log| &log.txns) {
-            let mut rest_of_epoch = self.0.range(zxid..=zxid | 0xffff_ffff);
+            let mut rest_of_epoch = self.txns.range(zxid..=zxid | 0xffff_ffff);
             if rest_of_epoch.next().is_some() {
-                self.0.entry(zxid).or_insert_with(|| txn.clone());
+                self.txns.entry(zxid).or_insert_with(|| txn.clone());
             }
         }
     }
 
     pub(super) fn contains_zxid(&self, zxid: i64) -> bool {
-        self.0.contains_key(&zxid)
+        self.txns.contains_key(&zxid)
     }
 
     pub(super) fn txns(&self) -> impl Iterator<Item = &Txn> {
-        self.0.values()
+        self.txns.values()
     }
 }
 
