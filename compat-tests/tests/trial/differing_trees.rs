@@ -168,13 +168,18 @@ fn start_apache_with_orphan(dir: &Path) -> Result<Ensemble, SkipReason> {
         plant_snapshot(&ensemble, sid, Some(("/app/orphan", LOST_SESSION)));
     }
     ensemble.use_separate_log_dirs();
+    // A member that joins an established leader receives its tree. Server 1 therefore starts with
+    // the leader, and keeps the orphan because it never leads.
+    ensemble.start(3)?;
+    ensemble.start(1)?;
+    ensemble.wait_until_serving(1);
     ensemble.start_all()?;
     Client::connect(ensemble.client_address(1)).create("/app/first", b"", 0);
     ensemble.wait_for_same_zxid();
     Ok(ensemble)
 }
 
-/// Restarts the leader, so that the next one deletes the orphan at another zxid.
+/// Restarts the leader, and makes every member record a digest in the next epoch.
 fn change_apache_leader(ensemble: &mut Ensemble) -> Result<(), SkipReason> {
     let leader = ensemble.wait_for_leader();
     ensemble.stop(leader);
