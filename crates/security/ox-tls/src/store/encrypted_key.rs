@@ -1,4 +1,4 @@
-//! Decrypts PKCS #8 private keys.
+//! Decrypts PKCS #8 private keys, and other data that is encrypted with the same schemes.
 //!
 //! Invariant: every scheme that the JDK can decrypt is supported, including obsolete ones, because
 //! Apache ZooKeeper on Java 17 reads only those. Source: RFC 8018, RFC 7292 appendices B and C.
@@ -7,10 +7,11 @@ use aes::{Aes128, Aes256};
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt as _, InnerIvInit as _, KeyInit};
 use der::asn1::{Any, ObjectIdentifier, OctetString};
-use der::{Decode as _, Sequence};
+use der::{Decode as _, Encode as _, Sequence};
 use des::{Des, TdesEde3};
 use md5::{Digest as _, Md5};
-use pkcs8::{EncryptedPrivateKeyInfoRef, PrivateKeyInfoRef};
+use pkcs8::PrivateKeyInfoRef;
+use pkcs8::pkcs5::EncryptionScheme;
 use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
 use rc2::Rc2;
 use rc4::{Rc4, StreamCipher as _};
@@ -37,9 +38,9 @@ struct EncryptedKey {
 }
 
 #[derive(Sequence)]
-struct Algorithm {
-    id: ObjectIdentifier,
-    parameters: Option<Any>,
+pub(super) struct Algorithm {
+    pub(super) id: ObjectIdentifier,
+    pub(super) parameters: Option<Any>,
 }
 
 impl Algorithm {
@@ -91,25 +92,33 @@ pub(super) fn decrypt(
     password: &Secret,
 ) -> Result<PrivateKeyDer<'static>, StoreErrorKind> {
     let EncryptedKey { scheme, data } = EncryptedKey::from_der(der).map_err(malformed)?;
-    let (password, data) = (password.reveal(), data.as_bytes());
+    let plaintext = decrypt_data(&scheme, password.reveal(), data.as_bytes())?;
+    // A wrong password can yield valid padding, and RC4 has none.
+    let key = plaintext.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok());
+    let key = key.ok_or(StoreErrorKind::Password)?;
+    Ok(PrivatePkcs8KeyDer::from(key.to_vec()).into())
+}
+
+/// Decrypts `data`. Returns `None` if its padding is invalid.
+pub(super) fn decrypt_data(
+    scheme: &Algorithm,
+    password: &str,
+    data: &[u8],
+) -> Result<Option<Plaintext>, StoreErrorKind> {
     let pkcs12 = |key_len, cipher| -> Result<_, StoreErrorKind> {
-        let derivation = Derivation::decode(&scheme)?;
+        let derivation = Derivation::decode(scheme)?;
         Ok(decrypt_pkcs12(&derivation, key_len, cipher, password, data))
     };
-    let plaintext = match scheme.id.to_string().as_str() {
-        "1.2.840.113549.1.5.3" => decrypt_md5_des(&Derivation::decode(&scheme)?, password, data),
-        "1.2.840.113549.1.5.13" => decrypt_pbes2(der, &scheme, password, data)?,
+    Ok(match scheme.id.to_string().as_str() {
+        "1.2.840.113549.1.5.3" => decrypt_md5_des(&Derivation::decode(scheme)?, password, data),
+        "1.2.840.113549.1.5.13" => decrypt_pbes2(scheme, password, data)?,
         "1.2.840.113549.1.12.1.1" => pkcs12(16, decrypt_rc4)?,
         "1.2.840.113549.1.12.1.2" => pkcs12(5, decrypt_rc4)?,
         "1.2.840.113549.1.12.1.3" => pkcs12(24, decrypt_cbc::<TdesEde3>)?,
         "1.2.840.113549.1.12.1.5" => pkcs12(16, decrypt_cbc::<Rc2>)?,
         "1.2.840.113549.1.12.1.6" => pkcs12(5, decrypt_cbc::<Rc2>)?,
         other => return Err(unsupported(other)),
-    };
-    // A wrong password can yield valid padding, and RC4 has none.
-    let key = plaintext.filter(|key| PrivateKeyInfoRef::from_der(key).is_ok());
-    let key = key.ok_or(StoreErrorKind::Password)?;
-    Ok(PrivatePkcs8KeyDer::from(key.to_vec()).into())
+    })
 }
 
 fn decrypt_md5_des(derivation: &Derivation, password: &str, data: &[u8]) -> Option<Plaintext> {
@@ -140,9 +149,8 @@ fn decrypt_pkcs12(
 /// Derives a key from a password, a salt and an iteration count.
 type DeriveFn = fn(&[u8], &[u8], u32, &mut [u8]);
 
-/// Leaves PBES2 to the pkcs8 crate, except with the two hash functions that it lacks.
+/// Leaves PBES2 to the pkcs5 crate, except with the two hash functions that it lacks.
 fn decrypt_pbes2(
-    der: &[u8],
     scheme: &Algorithm,
     password: &str,
     data: &[u8],
@@ -159,10 +167,10 @@ fn decrypt_pbes2(
         _ => None,
     };
     let Some((derive, derivation)) = derive.zip(derivation) else {
-        super::scrypt::check_parameters(der)?;
-        let encrypted = EncryptedPrivateKeyInfoRef::try_from(der).map_err(malformed)?;
-        let key = encrypted.decrypt(password).ok();
-        return Ok(key.map(|key| Zeroizing::new(key.as_bytes().to_vec())));
+        let der = scheme.to_der().map_err(malformed)?;
+        super::scrypt::check_parameters(&der)?;
+        let scheme = EncryptionScheme::from_der(&der).map_err(malformed)?;
+        return Ok(scheme.decrypt(password, data).ok().map(Zeroizing::new));
     };
     let (key_len, decrypt): (usize, DecryptFn) = match cipher.id.to_string().as_str() {
         "2.16.840.1.101.3.4.1.2" => (16, decrypt_cbc::<Aes128>),

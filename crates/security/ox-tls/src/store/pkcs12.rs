@@ -4,10 +4,16 @@
 //! issuer names. keytool marks trusted certificates but OpenSSL does not, so all certificates are
 //! trusted in a store that has neither keys nor marks.
 
+use der::Decode as _;
 use p12_keystore::error::Error;
 use p12_keystore::{Certificate, CertificateBag, Pkcs12Archive, PrivateKeyBag};
+use pkcs12::AuthenticatedSafe;
+use pkcs12::cms::encrypted_data::EncryptedData;
+use pkcs12::pfx::Pfx;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
+use zeroize::Zeroizing;
 
+use super::encrypted_key::{Algorithm, decrypt_data};
 use super::entry::{KeyEntry, StoreEntries, StoreErrorKind};
 use crate::Secret;
 
@@ -16,6 +22,9 @@ const MAX_CHAIN_LEN: usize = 16;
 
 pub(super) fn read(bytes: &[u8], password: &Secret) -> Result<StoreEntries, StoreErrorKind> {
     super::scrypt::check_parameters(bytes)?;
+    for safe in decrypt_safes(bytes, password) {
+        super::scrypt::check_parameters(&safe)?;
+    }
     let archive =
         Pkcs12Archive::from_pkcs12(bytes, password.reveal()).map_err(convert_pkcs12_error)?;
     let Pkcs12Archive { keys, certs, .. } = archive;
@@ -32,6 +41,30 @@ pub(super) fn read(bytes: &[u8], password: &Secret) -> Result<StoreEntries, Stor
         .filter_map(|key| build_key_entry(key, &certs))
         .collect();
     Ok(StoreEntries { keys, trusted })
+}
+
+/// Returns the encrypted parts of a store, which can contain keys that are encrypted again. Invalid
+/// parts are left for the parser to report.
+fn decrypt_safes(bytes: &[u8], password: &Secret) -> impl Iterator<Item = Zeroizing<Vec<u8>>> {
+    let safes = Pfx::from_der(bytes)
+        .and_then(|pfx| AuthenticatedSafe::from_der(pfx.auth_safe.content.value()));
+    safes.into_iter().flatten().filter_map(|safe| {
+        let info = safe
+            .content
+            .decode_as::<EncryptedData>()
+            .ok()?
+            .enc_content_info;
+        let scheme = Algorithm {
+            id: info.content_enc_alg.oid,
+            parameters: info.content_enc_alg.parameters,
+        };
+        decrypt_data(
+            &scheme,
+            password.reveal(),
+            info.encrypted_content?.as_bytes(),
+        )
+        .ok()?
+    })
 }
 
 /// Builds the certificate chain for a private key. Returns `None` if the key's leaf certificate is

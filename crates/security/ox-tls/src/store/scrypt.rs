@@ -26,7 +26,7 @@ struct Parameters {
     key_len: Option<u64>,
 }
 
-/// Checks every use of scrypt in the unencrypted parts of a PKCS #8 key or a PKCS #12 store.
+/// Checks every use of scrypt in the unencrypted parts of `der`.
 pub(super) fn check_parameters(der: &[u8]) -> Result<(), StoreErrorKind> {
     let uses = (0..der.len()).filter_map(|at| {
         let rest = der[at..].strip_prefix(SCRYPT_OID)?;
