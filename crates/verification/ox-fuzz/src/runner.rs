@@ -31,9 +31,9 @@ struct Arguments {
     /// Seed for the mutator.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run only this target. May be repeated.
-    #[arg(long, value_parser = find_target)]
-    target: Vec<FuzzTarget>,
+    /// Run only the targets whose names contain this string. May be repeated.
+    #[arg(long, value_parser = parse_filter)]
+    target: Vec<String>,
     /// The directory in which the corpus accumulates.
     #[arg(long, required_unless_present = "input")]
     corpus: Option<PathBuf>,
@@ -42,9 +42,11 @@ struct Arguments {
     input: Option<PathBuf>,
 }
 
-fn find_target(name: &str) -> Result<FuzzTarget, String> {
-    let target = FUZZ_TARGETS.iter().find(|target| target.name == name);
-    target.copied().ok_or_else(|| {
+fn parse_filter(filter: &str) -> Result<String, String> {
+    let matches = FUZZ_TARGETS
+        .iter()
+        .any(|target| target.name.contains(filter));
+    matches.then(|| filter.to_owned()).ok_or_else(|| {
         let names: Vec<_> = FUZZ_TARGETS.iter().map(|target| target.name).collect();
         format!("expected one of {}", names.join(", "))
     })
@@ -56,7 +58,8 @@ fn find_target(name: &str) -> Result<FuzzTarget, String> {
 /// Panics if the environment names an unknown target.
 pub fn worker_target() -> Option<FuzzTarget> {
     let name = std::env::var(TARGET_VARIABLE).ok()?;
-    Some(find_target(&name).expect(TARGET_VARIABLE))
+    let target = FUZZ_TARGETS.iter().find(|target| target.name == name);
+    Some(*target.expect(TARGET_VARIABLE))
 }
 
 /// Runs the targets that the command line selects, and returns the exit code.
@@ -83,7 +86,11 @@ fn run_targets(arguments: &Arguments, out: &mut impl Write) -> io::Result<usize>
     }
     let only = &arguments.target;
     for target in FUZZ_TARGETS {
-        if !only.is_empty() && only.iter().all(|selected| selected.name != target.name) {
+        if !only.is_empty()
+            && !only
+                .iter()
+                .any(|filter| target.name.contains(filter.as_str()))
+        {
             skipped += 1;
             continue;
         }
