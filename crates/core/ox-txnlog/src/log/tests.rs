@@ -445,9 +445,14 @@ fn record_at_the_start_of_a_page_is_written_without_reading() {
     };
     append(1, RECORD_BYTES - HEADER_LENGTH);
     append(2, RECORD_BYTES);
-    let before = io_counter("read_bytes").expect("the kernel has I/O accounting");
-    (3..50).for_each(|zxid| append(zxid, RECORD_BYTES));
-    assert_eq!(io_counter("read_bytes"), Some(before));
+    let read_bytes = || io_counter("read_bytes").expect("the kernel has I/O accounting");
+    // The first pass may also read the code that it runs.
+    let [_, read] = [3..50, 50..97].map(|zxids| {
+        let before = read_bytes();
+        zxids.for_each(|zxid| append(zxid, RECORD_BYTES));
+        read_bytes() - before
+    });
+    assert_eq!(read, 0);
 }
 
 /// Returns one of this thread's I/O counters, if the kernel reports them.
