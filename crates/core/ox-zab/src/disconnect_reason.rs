@@ -38,6 +38,8 @@ pub(crate) enum DisconnectReason {
         "the local database was replaced by a stale snapshot from a previous leader connection"
     )]
     Replaced,
+    #[error("transactions are missing between zxid {last} and the leader's proposal {next}")]
+    Gap { last: Zxid, next: Zxid },
     #[error("protocol violation: received {0}")]
     Protocol(String),
 }

@@ -66,14 +66,17 @@ impl ReceivedProposal {
         max_record: usize,
     ) -> Result<Self, DisconnectReason> {
         let zxid = packet.zxid;
-        if last_zxid.is_some_and(|last_zxid| !zxid.follows(last_zxid)) {
-            return Err(unexpected_packet_error(&packet, "after a gap in the zxids"));
+        if Some(zxid) <= last_zxid {
+            return Err(unexpected_packet_error(&packet, "out of order"));
         }
         if zxid.counter() == 0 || zxid.epoch() > epoch {
             return Err(unexpected_packet_error(
                 &packet,
                 "with a zxid that is invalid for the leader's epoch",
             ));
+        }
+        if let Some(last) = last_zxid {
+            check_no_gap(last, zxid)?;
         }
         let payload = packet.data.unwrap_or_default();
         // A malformed record could be neither applied nor replayed from the log.
@@ -115,11 +118,7 @@ impl ReceivedProposal {
                 ))
             };
         }
-        if !zxid.follows(last) {
-            let what =
-                format!("proposal {zxid}, which does not follow the last logged zxid {last}");
-            return Err(DisconnectReason::Protocol(what));
-        }
+        check_no_gap(last, zxid)?;
         let payload = if has_log {
             cx.history.append(zxid, Bytes::clone(&payload));
             Some(payload)
@@ -129,6 +128,16 @@ impl ReceivedProposal {
         };
         cx.push_output(CoreAction::Append { record, payload });
         Ok(())
+    }
+}
+
+/// Applies the rule of log replay: counters are consecutive, and each epoch starts at 1.
+#[inline]
+fn check_no_gap(last: Zxid, next: Zxid) -> Result<(), DisconnectReason> {
+    if next.follows(last) && (next.epoch() == last.epoch() || next.counter() == 1) {
+        Ok(())
+    } else {
+        Err(DisconnectReason::Gap { last, next })
     }
 }
 

@@ -133,7 +133,8 @@ impl Recovery {
         let lineage = self.store_state_before_sync(&leader, &ours);
 
         // The state that has just been stored decides whether a DIFF is allowed.
-        let needs_snapshot = self.check_leader_data(view, &leader)? == AllowedSyncModes::Snapshot;
+        let needs_snapshot = self.check_leader_data(view, &leader)? == AllowedSyncModes::Snapshot
+            || self.epoch_with_gap == Some(epoch);
         self.admitted = Some(AdmittedLeader {
             status: leader.status,
             lineage,
@@ -339,6 +340,7 @@ impl Recovery {
 
     /// Handles the end of synchronization, before NEWLEADER is acknowledged.
     pub(crate) fn on_epoch_entered(&mut self) {
+        self.epoch_with_gap = None;
         if let Some(admitted) = self.admitted {
             self.apply(RecoveryEvent::Synchronized(admitted.lineage));
         }
@@ -451,6 +453,15 @@ impl Recovery {
                     "repairing this server's data from the leader and resetting the accepted epoch"
                 );
                 return self.quarantine(true);
+            }
+            // Apache ZooKeeper would send the same DIFF again.
+            DisconnectReason::Gap { .. } if !view.is_serving => {
+                tracing::warn!(
+                    sid = leader.0,
+                    "the leader's transaction log has a gap; requesting a snapshot"
+                );
+                self.epoch_with_gap = Some(view.epochs.accepted);
+                return;
             }
             DisconnectReason::Diverged(what) => (Some(RecoveryEvent::Conflict(ours.tip)), what),
             DisconnectReason::OldEpoch(epoch)

@@ -134,6 +134,8 @@ pub(crate) struct Recovery {
     /// Whether the tree had no cluster ID when a leader was admitted, and has not matched an Oxkeeper
     /// leader's since.
     is_tree_unconfirmed: bool,
+    /// The epoch whose leader has sent a DIFF with a gap, and must send a snapshot instead.
+    epoch_with_gap: Option<u32>,
     /// Whether this process has been part of an established quorum.
     has_served: bool,
     /// Whether this member's first cluster ID has yet to reach its disk.
