@@ -372,6 +372,21 @@ static void survive(const char *event) {
     CHECK(exists(other, path, NULL) == ZNONODE);
 }
 
+static void step_idle_events(void) {
+    static const char *const paths[] = {"/idle-1", "/idle-2", "/idle-3"};
+    zhandle_t *zh = open_client(0);
+    int seen = events;
+    char line[16];
+    for (int index = 0; index < 3; index++) {
+        CHECK(exists(zh, paths[index], watcher) == ZNONODE);
+    }
+    printf("please idle_events\n");
+    CHECK(fgets(line, sizeof line, stdin) != NULL && strcmp(line, "done\n") == 0);
+    for (int index = 0; index < 3; index++) {
+        expect_event(seen + index + 1, ZOO_CREATED_EVENT, paths[index]);
+    }
+}
+
 static void step_restart(void) {
     survive("restart");
 }
@@ -389,6 +404,7 @@ static const struct {
     {"child_watch", step_child_watch}, {"exists_watch", step_exists_watch},
     {"multi", step_multi},             {"acl", step_acl},
     {"restart", step_restart},         {"leader_change", step_leader_change},
+    {"idle_events", step_idle_events},
 };
 
 static int attempt(const char *name, void (*run)(void)) {

@@ -336,6 +336,24 @@ func survive(event string) {
 	other.absent(path)
 }
 
+func idleEvents() {
+	c := connected()
+	defer c.Close()
+	paths := []string{"/idle-1", "/idle-2", "/idle-3"}
+	var watches []<-chan zk.Event
+	for _, path := range paths {
+		_, _, events, err := c.ExistsW(path)
+		must(err)
+		watches = append(watches, events)
+	}
+	fmt.Println("please idle_events")
+	line, err := input.ReadString('\n')
+	check(err == nil && line == "done\n", line, err)
+	for index, path := range paths {
+		expect(watches[index], zk.EventNodeCreated, path)
+	}
+}
+
 var steps = map[string]func(){
 	"connect":         connect,
 	"crud":            crud,
@@ -345,6 +363,7 @@ var steps = map[string]func(){
 	"exists_watch":    existsWatch,
 	"multi":           multi,
 	"acl":             acl,
+	"idle_events":     idleEvents,
 	"restart":         func() { survive("restart") },
 	"leader_change":   func() { survive("leader_change") },
 }

@@ -264,6 +264,20 @@ async function survive(event) {
   await close(other);
 }
 
+async function idleEvents() {
+  const [client, events] = [await open(), watcher()];
+  const paths = ['/idle-1', '/idle-2', '/idle-3'];
+  for (const path of paths) {
+    assert.strictEqual(await client.exists(path, events.watch), null);
+  }
+  console.log('please idle_events');
+  assert.strictEqual((await lines.next()).value, 'done');
+  for (const path of paths) {
+    await events.expect(Event.NODE_CREATED, path);
+  }
+  await close(client);
+}
+
 const steps = {
   connect,
   crud,
@@ -273,6 +287,7 @@ const steps = {
   exists_watch: existsWatch,
   multi,
   acl,
+  idle_events: idleEvents,
   restart: () => survive('restart'),
   leader_change: () => survive('leader_change'),
 };

@@ -224,6 +224,18 @@ def survive(event):
     closed(other)
 
 
+def idle_events():
+    zk, events = opened(), Events()
+    paths = ["/idle-1", "/idle-2", "/idle-3"]
+    for path in paths:
+        assert zk.exists(path, watch=events) is None
+    print("please idle_events", flush=True)
+    assert sys.stdin.readline() == "done\n"
+    for path in paths:
+        events.expect(EventType.CREATED, path)
+    closed(zk)
+
+
 def restart():
     survive("restart")
 

@@ -33,6 +33,7 @@ public final class Plain {
         steps.put("exists_watch", Plain::existsWatch);
         steps.put("multi", Plain::multi);
         steps.put("acl", Plain::acl);
+        steps.put("idle_events", Plain::idleEvents);
         steps.put("restart", () -> survive("restart"));
         steps.put("leader_change", () -> survive("leader_change"));
         Stage.run(steps, arguments);
@@ -180,6 +181,19 @@ public final class Plain {
         Stage.same(zk.setACL("/acl", Ids.READ_ACL_UNSAFE, 0).getAversion(), 1);
         Stage.fails(Code.NOAUTH, () -> zk.setData("/acl", null, -1));
         other.close();
+        zk.close();
+    }
+
+    private static void idleEvents() throws Exception {
+        ZooKeeper zk = open();
+        Stage.Events events = new Stage.Events();
+        for (int number = 1; number <= 3; number++) {
+            Stage.check(zk.exists("/idle-" + number, events) == null, "absent");
+        }
+        Stage.please("idle_events");
+        for (int number = 1; number <= 3; number++) {
+            events.expect(EventType.NodeCreated, "/idle-" + number);
+        }
         zk.close();
     }
 

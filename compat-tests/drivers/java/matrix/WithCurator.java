@@ -34,6 +34,7 @@ public final class WithCurator {
         steps.put("exists_watch", WithCurator::existsWatch);
         steps.put("multi", WithCurator::multi);
         steps.put("acl", WithCurator::acl);
+        steps.put("idle_events", WithCurator::idleEvents);
         steps.put("restart", () -> survive("restart"));
         steps.put("leader_change", () -> survive("leader_change"));
         Stage.run(steps, arguments);
@@ -177,6 +178,19 @@ public final class WithCurator {
         Stage.fails(Code.NOAUTH, () -> curator.setData().forPath("/acl", new byte[0]));
         wrong.close();
         right.close();
+        curator.close();
+    }
+
+    private static void idleEvents() throws Exception {
+        CuratorFramework curator = open();
+        Stage.Events events = new Stage.Events();
+        for (int number = 1; number <= 3; number++) {
+            Stage.check(curator.checkExists().usingWatcher(events).forPath("/idle-" + number) == null, "absent");
+        }
+        Stage.please("idle_events");
+        for (int number = 1; number <= 3; number++) {
+            events.expect(EventType.NodeCreated, "/idle-" + number);
+        }
         curator.close();
     }
 

@@ -54,6 +54,7 @@ async fn run(step: &str, hosts: &str) -> Step {
         "exists_watch" => exists_watch(hosts).await,
         "multi" => multi(hosts).await,
         "acl" => acl(hosts).await,
+        "idle_events" => idle_events(hosts).await,
         "restart" | "leader_change" => survive(hosts, step).await,
         _ => Err("no such step".into()),
     }
@@ -201,6 +202,30 @@ async fn acl(hosts: &str) -> Step {
     Ok(())
 }
 
+async fn idle_events(hosts: &str) -> Step {
+    let client = open(hosts).await?;
+    let mut watchers = Vec::new();
+    for path in ["/idle-1", "/idle-2", "/idle-3"] {
+        watchers.push((path, client.check_and_watch_stat(path).await?.1));
+    }
+    request("idle_events").await?;
+    for (path, watcher) in watchers {
+        expect(watcher, EventType::NodeCreated, path).await?;
+    }
+    Ok(())
+}
+
+/// Asks the test harness to cause `event`, and waits for its response.
+async fn request(event: &str) -> Step {
+    println!("please {event}");
+    let response = tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
+    let response = response
+        .await?
+        .ok_or("no response from the test harness")??;
+    assert_eq!(response, "done");
+    Ok(())
+}
+
 /// Retries a request on connection loss.
 async fn connected<T, F: Future<Output = Result<T, Error>>>(
     mut call: impl FnMut() -> F,
@@ -245,10 +270,7 @@ async fn survive(hosts: &str, event: &str) -> Step {
     let (_, child) = client.list_and_watch_children(&kept).await?;
     let (stat, created) = client.check_and_watch_stat(&later).await?;
     assert_eq!(stat, None);
-    println!("please {event}");
-    let response = tokio::task::spawn_blocking(|| std::io::stdin().lines().next());
-    let response = response.await?.ok_or("no response from the test harness")??;
-    assert_eq!(response, "done");
+    request(event).await?;
     let stat = connected(|| client.check_stat(&path)).await?;
     let owner = stat.ok_or("the ephemeral znode has gone")?.ephemeral_owner;
     assert_eq!(session.to_string(), format!("{owner:#x}"));

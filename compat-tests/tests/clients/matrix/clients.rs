@@ -66,7 +66,7 @@ impl ClientLibrary {
 }
 
 /// The number of test steps. Every client passes all of them against the reference server.
-const STEP_COUNT: usize = 10;
+const STEP_COUNT: usize = 11;
 
 pub(crate) fn all_clients() -> Vec<ClientLibrary> {
     let newest = ApacheVersion::ALL

@@ -3,6 +3,8 @@
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
+use std::thread;
+use std::time::Duration;
 
 use compat_tests::comparison::{TestOutcome, TestOutcomes};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder};
@@ -10,6 +12,7 @@ use compat_tests::ports::ReservedPort;
 use compat_tests::programs::ClientProgram;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, print_line};
+use compat_tests::wire::Client;
 
 /// The test steps that run against a standalone server. In the `restart` step, the client test
 /// program requests a server restart. Its session and ephemeral znode must survive the restart.
@@ -25,8 +28,12 @@ const STANDALONE_STEPS: [&str; 9] = [
     "restart",
 ];
 
-/// The test steps that run against a three-server ensemble, across a leader change.
-const ENSEMBLE_STEPS: [&str; 1] = ["leader_change"];
+/// The test steps that run against a three-server ensemble. In `idle_events`, the client watches
+/// `/idle-1` to `/idle-3`, and then only waits for their creation.
+const ENSEMBLE_STEPS: [&str; 2] = ["idle_events", "leader_change"];
+
+/// The session timeout that all drivers ask for.
+const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A function that creates the command for a client library's test driver program. The caller adds
 /// the arguments.
@@ -80,10 +87,50 @@ fn run_ensemble_steps(
     let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3]).write_configs(work_dir);
     ensemble.start_all()?;
     let hosts = ensemble.connect_string();
-    run_driver(program(), &hosts, &ENSEMBLE_STEPS, work_dir, &mut |event| {
-        assert_eq!(event, "leader_change", "unexpected driver request");
-        change_leader(&mut ensemble)
-    })
+    let mut outcomes = thread::scope(|scope| {
+        run_driver(
+            program(),
+            &hosts,
+            &ENSEMBLE_STEPS[..1],
+            work_dir,
+            &mut |_| {
+                scope.spawn(|| send_occasional_events(&ensemble));
+                Ok(())
+            },
+        )
+    })?;
+    outcomes.extend(run_driver(
+        program(),
+        &hosts,
+        &ENSEMBLE_STEPS[1..],
+        work_dir,
+        &mut |_| change_leader(&mut ensemble),
+    )?);
+    Ok(outcomes)
+}
+
+/// Spaces the events so that a client which restarts its ping timer on receipt stays silent for more
+/// than two thirds of its timeout. It must keep its connection.
+fn send_occasional_events(ensemble: &Ensemble) {
+    let list_connections = || {
+        let members = ensemble.server_ids().into_iter();
+        String::from_iter(members.map(|sid| ensemble.send_four_letter_word(sid, "cons")))
+    };
+    let before = list_connections();
+    let line = before.lines().find(|line| line.contains("sid="));
+    let (address, _) = line
+        .and_then(|line| line.split_once('['))
+        .expect("the client is connected");
+    let mut writer = Client::connect(ensemble.client_address(1));
+    for number in 1..=3 {
+        thread::sleep(SESSION_TIMEOUT / 4);
+        assert!(
+            list_connections().contains(address),
+            "the idle client was disconnected"
+        );
+        writer.create(&format!("/idle-{number}"), b"", 0);
+    }
+    writer.close();
 }
 
 fn change_leader(ensemble: &mut Ensemble) -> Result<(), SkipReason> {

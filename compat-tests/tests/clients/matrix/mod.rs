@@ -1,7 +1,7 @@
 //! Runs the same steps with old and new clients in several languages, against Oxkeeper and Apache
 //! ZooKeeper.
 //!
-//! Each client has a driver that performs `QUORUM_SASL_KEYS` and prints the results; see `driver_steps.rs`.
+//! Each client has a driver that performs the steps and prints the results; see `driver_steps.rs`.
 //! By default only the newest
 //! clients of three languages run, and only against Oxkeeper; `OX_MATRIX=full` runs everything.
 

@@ -26,7 +26,7 @@ fn scenarios() -> Vec<TestCase> {
         kept_connections::pings_renew_session_under_next_leader,
         partitions::partitioned_member_disconnects_before_expiry,
         partitions::partitioned_member_stops_responding_before_it_disconnects,
-        session_lifetimes::pings_count_behind_events_and_a_silent_watcher_is_warned,
+        session_lifetimes::pings_count_behind_events_and_a_silent_watcher_stays_connected,
         session_lifetimes::silent_session_expires_on_a_flapping_follower,
         session_lifetimes::moving_session_gets_only_pings_answered_while_a_disk_hangs,
         partitions::unreachable_leader_is_passed_over,

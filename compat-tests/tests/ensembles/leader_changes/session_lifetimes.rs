@@ -19,7 +19,8 @@ fn watch_recursively(session: &mut Session, path: &str) {
 }
 
 /// One lock holder pings but reads no events, and another reads its events but does not ping.
-pub(crate) fn pings_count_behind_events_and_a_silent_watcher_is_warned() -> Result<(), SkipReason> {
+pub(crate) fn pings_count_behind_events_and_a_silent_watcher_stays_connected()
+-> Result<(), SkipReason> {
     let cluster = Cluster::start(&SHORT_TICK)?;
     let (leader, [follower, _]) = cluster.roles();
     let mut rival = Session::open(&cluster, leader);
@@ -37,7 +38,7 @@ pub(crate) fn pings_count_behind_events_and_a_silent_watcher_is_warned() -> Resu
     let mut silent = Session::with_timeout(&cluster, follower, 6000);
     silent.create("/silent", EPHEMERAL_FLAG);
     watch_recursively(&mut silent, "/ticks");
-    let mut was_warned = false;
+    let mut was_closed_early = false;
     wait_for("the silent session to expire", || {
         behind.client.send_ping();
         rival.set("/ticks");
@@ -45,14 +46,16 @@ pub(crate) fn pings_count_behind_events_and_a_silent_watcher_is_warned() -> Resu
             .client
             .receive_reply_with_timeout(Duration::from_millis(50));
         let is_closed = reply.is_err_and(|error| error.kind() == ErrorKind::ConnectionReset);
+        // A write is ordered after an expiry that has only been proposed.
+        rival.set("/");
         let is_locked = rival.sync_and_stat("/silent").is_some();
-        was_warned |= is_closed && is_locked;
+        was_closed_early |= is_closed && is_locked;
         (!is_locked).then_some(())
     });
     let is_kept = rival.sync_and_stat("/behind").is_some();
     assert!(
-        is_kept && was_warned,
-        "kept: {is_kept}, warned: {was_warned}"
+        is_kept && !was_closed_early,
+        "kept: {is_kept}, closed before the expiry: {was_closed_early}"
     );
     assert_eq!(
         behind.client.receive_reply().expect("a response").xid,

@@ -26,11 +26,12 @@ pub enum Exemption {
     DeletedMarker,
     OvertakenRestore,
     InterruptedServer,
+    SilentReceiver,
 }
 
 impl Exemption {
     /// All exemptions.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::BeyondFaultModel,
         Self::LostSyncedData,
         Self::EditedTree,
@@ -48,6 +49,7 @@ impl Exemption {
         Self::DeletedMarker,
         Self::OvertakenRestore,
         Self::InterruptedServer,
+        Self::SilentReceiver,
     ];
 
     /// Returns the exemption's name in traces and in the summary of a run.
@@ -70,6 +72,7 @@ impl Exemption {
             Self::DeletedMarker => "operator deleted the last copy of a write",
             Self::OvertakenRestore => "another leader elected during a restore",
             Self::InterruptedServer => "session expired while its server was paused or down",
+            Self::SilentReceiver => "client received output but sent nothing, and was not warned",
         }
     }
 }

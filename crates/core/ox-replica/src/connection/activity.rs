@@ -4,9 +4,9 @@
 //! the socket is not being read, the growth of its receive queue reveals the client's pings. Receiving
 //! a large response counts too, because some clients do not ping meanwhile.
 //!
-//! A silent client is normally warned by its own timer, but output restarts that timer. Invariant: with
-//! a lease, a connection that has had output more than a twelfth of the timeout after its confirmed
-//! activity is closed after two thirds. Without a lease, this applies only if its pings cannot arrive.
+//! A silent client is normally warned by its own timer. Invariant: it is disconnected after two thirds
+//! of the timeout only if it has a lease and its output is backed up, or if it gets output while its
+//! pings cannot arrive. Output alone is no reason, because it makes some clients postpone their ping.
 
 use ox_proto::time::{MonotonicMs, earlier};
 
@@ -36,10 +36,10 @@ pub(super) struct ActivityMonitor {
     /// Whether the socket has accepted output since the last check.
     has_sent: bool,
     download: Download,
-    /// The time of the latest output that did not directly follow a renewal.
-    output_at: Option<MonotonicMs>,
     /// Since when the receive queue may have been full, without any sign of the client.
     blocked_since: Option<MonotonicMs>,
+    /// Whether output has restarted the client's timer since then.
+    has_sent_while_blocked: bool,
     next_input_check: Option<MonotonicMs>,
     next_silence_check: Option<MonotonicMs>,
 }
@@ -93,15 +93,8 @@ impl ActivityMonitor {
     }
 
     #[inline]
-    pub(super) fn on_output(&mut self, driver: &impl ConnectionDriver) {
+    pub(super) fn on_output(&mut self) {
         self.has_sent = true;
-        if !self.is_renewed
-            && let Some(since) = self.silent_since(driver)
-        {
-            self.output_at = Some(driver.now());
-            self.next_silence_check
-                .get_or_insert_with(|| warning_time(driver, since));
-        }
     }
 
     #[inline]
@@ -134,6 +127,8 @@ impl ActivityMonitor {
         if has_new_input || may_be_blocked && has_sent && driver.is_writing() {
             driver.renew_session();
         } else if may_be_blocked {
+            self.has_sent_while_blocked =
+                blocked_since.is_some() && (has_sent || self.has_sent_while_blocked);
             self.blocked_since = blocked_since.or(Some(driver.now()));
         }
     }
@@ -142,11 +137,10 @@ impl ActivityMonitor {
         let Some(since) = self.silent_since(driver) else {
             return;
         };
-        let quiet_from = since + i64::from(driver.session_timeout_ms()) / 12;
         // Only a connection with a lease is reset in time if it has a backlog.
         let has_backlog = driver.is_writing() && driver.lease().is_some();
-        let has_late_output = Some(quiet_from) < self.output_at;
-        if !has_late_output && !has_backlog {
+        let is_blocked = self.blocked_since.is_some() && self.has_sent_while_blocked;
+        if !is_blocked && !has_backlog {
             return;
         }
         let deadline = warning_time(driver, since);

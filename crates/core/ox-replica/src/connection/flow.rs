@@ -290,7 +290,7 @@ impl ConnectionFlow {
             self.activity.on_request(driver);
         }
         self.activity.advance_download(driver, count);
-        self.activity.on_output(driver);
+        self.activity.on_output();
     }
 
     /// Reports that input has ended a wait.

@@ -86,11 +86,23 @@ fn pings_behind_a_backlog_keep_the_session() {
 }
 
 #[test]
-fn silent_client_with_output_is_warned_only_with_a_lease() {
-    for (gets_output, has_backlog) in [(true, false), (false, true), (true, true)] {
+fn output_alone_disconnects_no_client() {
+    let scenario = Scenario {
+        gets_output: true,
+        ..Scenario::default()
+    };
+    assert_eq!(
+        scenario.run_with_and_without_lease(),
+        [Outcome::Expired, Outcome::Expired]
+    );
+}
+
+#[test]
+fn silent_client_with_a_backlog_is_warned_only_with_a_lease() {
+    for gets_output in [false, true] {
         let scenario = Scenario {
             gets_output,
-            has_backlog,
+            has_backlog: true,
             ..Scenario::default()
         };
         assert_eq!(

@@ -1,6 +1,7 @@
 //! Checks when sessions expire, from the traffic on their sockets.
 //!
-//! - P22: a client is warned before its session expires, by a close or by its own timer.
+//! - P22: a client is warned before its session expires, by a close or by its own timer, unless
+//!   it has stopped sending while its output still flows.
 //! - P23: a session does not expire while its pings arrive, or within its timeout of a handshake.
 //! - P24: the session of a silent client expires.
 //!
@@ -10,6 +11,7 @@ use std::collections::BTreeMap;
 
 use ox_proto::SessionId;
 
+use crate::exemptions::Exemption;
 use crate::net::ConnId;
 use crate::queue::ProcessId;
 
@@ -31,30 +33,64 @@ struct ConnectionRecord {
     timed_out_at: Option<i64>,
     last_arrival: i64,
     longest_silence: i64,
+    /// When the client last ended a silence in which output had restarted its timer.
+    silent_receipt_ended_at: Option<i64>,
+    /// Since when the output has been backed up, or the input blocked.
+    congested_since: Option<i64>,
     closed_at: Option<i64>,
 }
 
+/// The exemption that an expiry needs, if any, or the property that it violates.
+type Verdict = Result<Option<Exemption>, String>;
+
 impl ConnectionRecord {
-    fn check_expiry(&self, now: i64) -> Option<String> {
-        let (answered_at, last_output) = self.output?;
+    /// Returns whether output has restarted the timer of a client that is silent. After a shorter
+    /// silence, the lease ends within a third of the timeout, which leaves a fifth as the warning.
+    fn is_receiving_silently(&self, now: i64) -> bool {
+        let late_from = self.last_arrival + self.timeout / 12;
+        let is_congested = self
+            .congested_since
+            .is_some_and(|since| self.timeout / 3 < now - since);
+        let is_overdue = is_congested && self.timeout * 3 / 4 < now - self.last_arrival;
+        !is_overdue
+            && self.timeout * 7 / 15 < self.closed_at.unwrap_or(now) - self.last_arrival
+            && self.output.is_some_and(|(_, last)| late_from < last)
+    }
+
+    fn is_silent_receiver(&self, now: i64) -> bool {
+        let was_silent = Some(now - self.timeout * 2 / 3) < self.silent_receipt_ended_at;
+        was_silent || self.is_receiving_silently(now)
+    }
+
+    fn check_expiry(&self, now: i64) -> Verdict {
+        let Some((answered_at, last_output)) = self.output else {
+            return Ok(None);
+        };
         let closed_at = self.closed_at.unwrap_or(now);
         // The fractions allow for clock drift.
         if closed_at == now && now - answered_at < self.timeout * 19 / 20 {
             let age = now - answered_at;
-            return Some(format!(
+            return Err(format!(
                 "P23: a session expired {age} us after its handshake"
             ));
         }
         if closed_at == now && self.longest_silence.max(now - self.last_arrival) < self.timeout / 2
         {
-            return Some("P23: a session expired although its pings arrived".to_owned());
+            return Err("P23: a session expired although its pings arrived".to_owned());
         }
         let timed_out_at = self
             .timed_out_at
             .unwrap_or(last_output + self.timeout * 2 / 3);
         let warning = now - closed_at.min(timed_out_at);
-        (warning <= (self.timeout / 5 - SCHEDULING_DELAY_US).max(0))
-            .then(|| format!("P22: a session expired after {warning} us of warning"))
+        if (self.timeout / 5 - SCHEDULING_DELAY_US).max(0) < warning {
+            Ok(None)
+        } else if self.is_silent_receiver(now) {
+            Ok(Some(Exemption::SilentReceiver))
+        } else {
+            Err(format!(
+                "P22: a session expired after {warning} us of warning"
+            ))
+        }
     }
 }
 
@@ -83,6 +119,8 @@ impl SessionObserver {
             timed_out_at: None,
             last_arrival: now,
             longest_silence: 0,
+            silent_receipt_ended_at: None,
+            congested_since: None,
             closed_at: None,
         };
         self.connections.insert(conn, record);
@@ -99,6 +137,9 @@ impl SessionObserver {
 
     pub(crate) fn on_arrival(&mut self, now: i64, conn: ConnId) {
         if let Some(record) = self.connections.get_mut(&conn) {
+            if record.is_receiving_silently(now) {
+                record.silent_receipt_ended_at = Some(now);
+            }
             record.longest_silence = record.longest_silence.max(now - record.last_arrival);
             record.last_arrival = now;
             self.last_activity.insert(record.session, now);
@@ -118,6 +159,13 @@ impl SessionObserver {
         }
     }
 
+    /// Records whether a waiting connection has backed-up output or blocked input.
+    pub(crate) fn on_wait(&mut self, now: i64, conn: ConnId, is_congested: bool) {
+        if let Some(record) = self.connections.get_mut(&conn) {
+            record.congested_since = is_congested.then(|| record.congested_since.unwrap_or(now));
+        }
+    }
+
     /// Records that either side has begun to close a connection.
     pub(crate) fn on_closing(&mut self, now: i64, conn: ConnId) {
         if let Some(record) = self.connections.get_mut(&conn) {
@@ -132,14 +180,23 @@ impl SessionObserver {
         now: i64,
         session: SessionId,
         has_run_since: impl Fn(ProcessId, i64) -> bool,
-    ) -> Option<String> {
-        let mut records = self.connections.values().filter(|record| {
-            record.session == session && has_run_since(record.server, now - record.timeout / 4)
-        });
-        records.find_map(|record| {
-            let (violation, server) = (record.check_expiry(now)?, record.server.node_index);
-            Some(format!("{violation} ({session} on server {server})"))
-        })
+    ) -> Verdict {
+        let mut exemption = None;
+        for record in self
+            .connections
+            .values()
+            .filter(|record| record.session == session)
+        {
+            match record.check_expiry(now) {
+                Ok(needed) => exemption = exemption.or(needed),
+                Err(violation) if has_run_since(record.server, now - record.timeout / 4) => {
+                    let server = record.server.node_index;
+                    return Err(format!("{violation} ({session} on server {server})"));
+                }
+                Err(_) => exemption = Some(Exemption::InterruptedServer),
+            }
+        }
+        Ok(exemption)
     }
 
     /// Checks an open session under a leader that has had a quorum since `led_since`.
@@ -154,5 +211,52 @@ impl SessionObserver {
         // A member can repeat an unconfirmed report until the lease ends, after 2/3 of the timeout.
         (i64::from(timeout_ms) * 1000 * 5 / 3 + REPORT_DELAY_US < silence)
             .then(|| format!("P24: session {session} is open after {silence} us of silence"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: i64 = 1_000_000;
+
+    /// Checks the expiry at 12 s of a session with that timeout, whose connection closes at 11 s.
+    fn check(pings: &[i64], outputs: &[i64], is_congested: bool) -> Verdict {
+        let (mut observer, conn, session) = (SessionObserver::default(), ConnId(1), SessionId(1));
+        let server = ProcessId {
+            node_index: 0,
+            incarnation: 0,
+        };
+        observer.on_established(0, server, conn, session, 12_000);
+        for second in 0..11 {
+            if pings.contains(&second) {
+                observer.on_arrival(second * SECOND, conn);
+            }
+            if outputs.contains(&second) {
+                observer.on_output(second * SECOND, conn);
+            }
+            observer.on_wait(second * SECOND, conn, is_congested);
+        }
+        observer.on_closing(11 * SECOND, conn);
+        observer.check_expiry(12 * SECOND, session, |_, _| true)
+    }
+
+    #[test]
+    fn only_a_silent_client_whose_output_flows_needs_no_warning() {
+        assert_eq!(check(&[], &[0], false), Ok(None));
+        for pings in [&[][..], &[9]] {
+            assert_eq!(
+                check(pings, &[0, 3], false),
+                Ok(Some(Exemption::SilentReceiver))
+            );
+        }
+        for verdict in [
+            check(&[], &[0, 3], true),
+            check(&[10], &[0, 3], true),
+            check(&[4, 8], &[0, 3], false),
+            check(&[4], &[0, 4], false),
+        ] {
+            assert!(verdict.unwrap_err().starts_with("P22"));
+        }
     }
 }

@@ -3,7 +3,6 @@
 use ox_replica::ServerMode;
 
 use super::Simulation;
-use crate::exemptions::Exemption;
 use crate::queue::ProcessId;
 
 /// The interval between two searches for silent sessions, in virtual microseconds.
@@ -25,18 +24,10 @@ impl Simulation {
             node.process.is_some() && node.process_id() == id && node.paused_until < since
         };
         for session in self.env.invariants.take_expired_sessions() {
-            if let Some(violation) = self.env.sessions.check_expiry(now, session, has_run_since) {
-                self.env.invariants.report_violation(violation);
-            } else if self
-                .env
-                .sessions
-                .check_expiry(now, session, |_, _| true)
-                .is_some()
-            {
-                self.env
-                    .invariants
-                    .exemptions
-                    .record(Exemption::InterruptedServer);
+            match self.env.sessions.check_expiry(now, session, has_run_since) {
+                Ok(None) => {}
+                Ok(Some(exemption)) => self.env.invariants.exemptions.record(exemption),
+                Err(violation) => self.env.invariants.report_violation(violation),
             }
         }
         if self.env.invariants.is_strict() && self.silence_scan.due_at <= now {
