@@ -15,6 +15,8 @@ mod audit;
 mod backup;
 #[path = "bytes/bad_input/mod.rs"]
 mod bad_input;
+#[path = "ensembles/catch_up.rs"]
+mod catch_up;
 #[path = "containers/chart/mod.rs"]
 mod chart;
 #[path = "clients/clickhouse/mod.rs"]
@@ -136,6 +138,7 @@ fn main() -> ExitCode {
         ("audit", audit::tests()),
         ("backup", backup::tests()),
         ("bad_input", bad_input::tests()),
+        ("catch_up", catch_up::tests()),
         ("chart", chart::tests()),
         ("clickhouse", clickhouse::tests()),
         ("clients", clients::tests()),

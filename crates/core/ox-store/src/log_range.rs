@@ -38,7 +38,7 @@ impl LogRangeReader {
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             None => {
-                let opened = LogCursor::open(&self.dirs, self.after, self.max_record);
+                let opened = LogCursor::open_for_learner(&self.dirs, self.after, self.max_record);
                 let cursor = opened
                     .map_err(io::Error::other)?
                     .ok_or_else(records_missing_error)?;

@@ -16,7 +16,9 @@ use crate::DataDirs;
 use crate::disk::Disk;
 use crate::error::{IoContext, IoFailure};
 use crate::format::list_log_files;
+use crate::meta::read_terms;
 use crate::reader::LogReader;
+use crate::snapshot::list_snapshot_files;
 
 /// A cursor that reads records sequentially across transaction log files.
 pub struct LogCursor {
@@ -32,11 +34,15 @@ pub struct LogCursor {
     /// True if the reader has reached the end of the records in the current file. More records may
     /// have been appended since then.
     at_end: bool,
-    /// True if the previous log file ended with invalid data instead of unused preallocated space.
-    /// It is cleared when the next record is read.
+    /// True if the previous log file ended with invalid data instead of unused preallocated space,
+    /// or has been purged. It is cleared when the next record is read.
     torn: bool,
     /// True if the cursor has stopped permanently because records are missing.
     ended: bool,
+    /// Whether Oxkeeper wrote the last record that was returned.
+    is_last_from_oxkeeper: bool,
+    /// Transactions that are known to exist, if each epoch boundary must be proven continuous.
+    known_zxids: Option<Vec<Zxid>>,
 }
 
 impl LogCursor {
@@ -67,10 +73,30 @@ impl LogCursor {
                     at_end: false,
                     torn: false,
                     ended: false,
+                    is_last_from_oxkeeper: false,
+                    known_zxids: None,
                 }));
             }
         }
         Ok(None)
+    }
+
+    /// Like [`Self::open`], but the cursor also stops at an epoch boundary that may hide a gap.
+    ///
+    /// Apache ZooKeeper keeps its logs when it receives a snapshot, so any boundary next to one of its
+    /// records may. Oxkeeper does not, but a snapshot or a term can show that a log was removed.
+    pub fn open_for_learner(
+        dirs: &DataDirs,
+        start_zxid: Zxid,
+        max_record_len: usize,
+    ) -> Result<Option<Self>, IoFailure> {
+        let Some(mut cursor) = Self::open(dirs, start_zxid, max_record_len)? else {
+            return Ok(None);
+        };
+        let snapshots = list_snapshot_files(dirs)?.into_iter().map(|file| file.zxid);
+        let known = snapshots.chain(read_terms(dirs).into_iter().map(|[_, last]| last));
+        cursor.known_zxids = Some(known.filter(|zxid| zxid.counter() > 0).collect());
+        Ok(Some(cursor))
     }
 
     /// Returns the next record's zxid and raw payload. Returns `None` at the current end of the
@@ -87,6 +113,7 @@ impl LogCursor {
                 Ok(zxid) if self.last == Some(zxid) => {}
                 Ok(zxid) if self.is_contiguous_zxid(zxid) => {
                     self.last = Some(zxid);
+                    self.is_last_from_oxkeeper = self.reader.is_from_oxkeeper;
                     self.torn = false;
                     return Ok(Some((zxid, &self.reader.payload)));
                 }
@@ -103,26 +130,19 @@ impl LogCursor {
         self.reader.is_from_oxkeeper
     }
 
-    /// Returns the number of bytes from the cursor to the end of the newest log, including unused
-    /// preallocated space. In contrast, Apache ZooKeeper counts only the files after the current
-    /// one.
-    pub fn remaining_bytes(&self) -> Result<u64, IoFailure> {
-        let mut bytes = self.reader.remaining_bytes();
-        for (path, _) in self.later_logs()? {
-            match self.disk.length(&path) {
-                Ok(length) => bytes += length,
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => Err(error).io_context("read", &path)?,
-            }
-        }
-        Ok(bytes)
+    fn is_contiguous_zxid(&self, zxid: Zxid) -> bool {
+        self.last.is_none_or(|last| {
+            zxid.follows(last) && (zxid.epoch() == last.epoch() || self.is_epoch_start(last, zxid))
+        })
     }
 
-    fn is_contiguous_zxid(&self, zxid: Zxid) -> bool {
-        let is_epoch_start = zxid.counter() <= 1 && !self.torn;
-        self.last.is_none_or(|last| {
-            zxid.follows(last) && (zxid.epoch() == last.epoch() || is_epoch_start)
-        })
+    fn is_epoch_start(&self, last: Zxid, next: Zxid) -> bool {
+        let is_proven = |known: &[Zxid]| {
+            self.is_last_from_oxkeeper
+                && self.reader.is_from_oxkeeper
+                && !known.iter().any(|&zxid| last < zxid && zxid < next)
+        };
+        next.counter() <= 1 && !self.torn && self.known_zxids.as_deref().is_none_or(is_proven)
     }
 
     /// Advances to the next log. Returns false if there is none.
@@ -138,6 +158,8 @@ impl LogCursor {
             return Ok(true);
         }
         self.torn |= !self.reader.is_at_end()?;
+        // A purge deletes the oldest log first. If this one is gone, its successor may be too.
+        self.torn |= self.disk.length(&self.reader.path).is_err();
         match open_log(&*self.disk, path, self.max_record)? {
             Some(reader) => self.reader = reader,
             None => self.torn = true,

@@ -77,7 +77,7 @@ pub use shell_quote::shell_quote;
 pub use snapshot::{
     ImageSink, LoadOptions, LoadedSnapshot, SnapshotDigest, SnapshotError, SnapshotFile,
     SnapshotFrame, SnapshotTail, SnapshotWriter, SyncInterval, convert_snapshot,
-    list_snapshot_files, list_snapshots, load_newest_snapshot, load_snapshot, newest_snapshot_size,
+    list_snapshot_files, list_snapshots, load_newest_snapshot, load_snapshot,
     snapshots_ahead_of_copied_logs, verify_snapshot,
 };
 pub use sync_marker::{DurableLogPosition, read_durable_log_position};

@@ -234,15 +234,6 @@ fn list_snapshot_candidates(
     Ok((found, unreadable))
 }
 
-/// Returns the file size of the newest snapshot that appears complete, or `None` if there is none.
-pub fn newest_snapshot_size(dirs: &DataDirs) -> Result<Option<u64>, SnapshotError> {
-    let Some(newest) = list_snapshots(dirs)?.into_iter().next() else {
-        return Ok(None);
-    };
-    let length = dirs.disk.length(&newest.path);
-    Ok(Some(length.io_context("read", &newest.path)?))
-}
-
 /// Lists all files that are named like snapshots, newest first.
 pub fn list_snapshot_files(dirs: &DataDirs) -> Result<Vec<SnapshotFile>, IoFailure> {
     list_matching_snapshots(dirs, parse_snapshot_name)

@@ -35,6 +35,14 @@ impl DataTree {
             + self.acls.memory_bytes()
     }
 
+    /// Returns an estimate of the size of an uncompressed snapshot, in constant time.
+    pub fn snapshot_bytes(&self) -> u64 {
+        // The lengths of the path and the data, the ACL reference and the stat.
+        const FIXED_BYTES_PER_ZNODE: u64 = 76;
+        self.approximate_data_size().unsigned_abs()
+            + self.node_count() as u64 * FIXED_BYTES_PER_ZNODE
+    }
+
     /// Iterates over the children of the root, each with the size of its subtree.
     pub fn top_level_subtrees(&self) -> impl Iterator<Item = (&str, SubtreeSize)> {
         let ids = self.child_ids(ROOT_ID).iter();

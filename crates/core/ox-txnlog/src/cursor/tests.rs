@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use ox_jute::Decoder;
 
 use super::*;
+use crate::format::LOG_DBID;
 use crate::testing::{TestDir, build_payload, encode_log, error_payload};
 use crate::{LogConfig, TxnLog};
 
@@ -177,30 +178,68 @@ fn cursor_stops_in_a_concurrently_truncated_log() {
 }
 
 #[test]
-fn remaining_bytes_are_computed_from_file_sizes() {
+fn cursor_stops_at_concurrently_purged_logs() {
+    for next in [5, Zxid::new(1, 1).0] {
+        let test_dir = TestDir::new();
+        for zxids in [[1, 2], [3, 4], [next, next + 1]] {
+            test_dir.write_records(&build_payloads(&zxids));
+        }
+        let mut cursor = test_dir.open_cursor(1).unwrap();
+        for name in ["log.1", "log.3"] {
+            fs::remove_file(test_dir.dirs.log.join(name)).unwrap();
+        }
+        assert_eq!(read_remaining(&mut cursor), [1, 2]);
+    }
+}
+
+/// Writes the records 1:1, 1:2 and 2:1, with a log and a database ID for each epoch.
+fn write_two_epochs(database_ids: [i64; 2]) -> TestDir {
     let test_dir = TestDir::new();
-    let (path, offsets) = test_dir.write_records(&build_payloads(&[1, 2, 3]));
-    let first = fs::metadata(path).unwrap().len();
-    let (path, _) = test_dir.write_records(&build_payloads(&[4, 5]));
-    let second = fs::metadata(path).unwrap().len();
-    let mut cursor = test_dir.open_cursor(2).unwrap();
-    let remaining = |cursor: &LogCursor| cursor.remaining_bytes().unwrap();
-    assert_eq!(remaining(&cursor), first - offsets[1] as u64 + second);
-    cursor.next_record().unwrap();
-    assert_eq!(remaining(&cursor), first - offsets[2] as u64 + second);
-    read_remaining(&mut cursor);
-    assert_eq!(remaining(&cursor), 5000);
+    for (zxids, id) in [&[0x1_0000_0001, 0x1_0000_0002][..], &[0x2_0000_0001]]
+        .into_iter()
+        .zip(database_ids)
+    {
+        let (mut bytes, _) = encode_log(&build_payloads(zxids));
+        bytes[8..16].copy_from_slice(&id.to_be_bytes());
+        test_dir.write_log_file(zxids[0], &bytes);
+    }
+    test_dir
+}
+
+fn count_records_for_learner(test_dir: &TestDir) -> usize {
+    let cursor = LogCursor::open_for_learner(&test_dir.dirs, Zxid::new(1, 1), 1000);
+    read_remaining(&mut cursor.unwrap().unwrap()).len()
 }
 
 #[test]
-fn cursor_stops_at_concurrently_purged_logs() {
-    let test_dir = TestDir::new();
-    for zxids in [[1, 2], [3, 4], [5, 6]] {
-        test_dir.write_records(&build_payloads(&zxids));
+fn learner_gets_no_epoch_boundary_from_apache_logs() {
+    let writers = [[0, 0], [0, LOG_DBID], [LOG_DBID, 0], [LOG_DBID; 2]];
+    assert_eq!(
+        writers.map(|ids| count_records_for_learner(&write_two_epochs(ids))),
+        [2, 2, 2, 3]
+    );
+}
+
+#[test]
+fn snapshot_or_term_reveals_a_removed_log() {
+    for (known, expected) in [
+        (0x1_0000_0002, 3),
+        (0x1_0000_0003, 2),
+        (0x2_0000_0000, 3),
+        (0x2_0000_0001, 3),
+    ] {
+        let [with_snapshot, with_term] = [[LOG_DBID; 2]; 2].map(write_two_epochs);
+        fs::write(
+            with_snapshot.dirs.snap.join(format!("snapshot.{known:x}")),
+            "",
+        )
+        .unwrap();
+        let terms = [[Zxid::new(1, 77), Zxid(known)]];
+        crate::meta::write_terms(&with_term.dirs, terms.into_iter()).unwrap();
+        assert_eq!(
+            [&with_snapshot, &with_term].map(count_records_for_learner),
+            [expected; 2],
+            "{known:x}"
+        );
     }
-    let mut cursor = test_dir.open_cursor(1).unwrap();
-    for name in ["log.1", "log.3"] {
-        fs::remove_file(test_dir.dirs.log.join(name)).unwrap();
-    }
-    assert_eq!(read_remaining(&mut cursor), [1, 2]);
 }

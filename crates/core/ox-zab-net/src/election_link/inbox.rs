@@ -77,12 +77,16 @@ impl ElectionReceiver {
     /// completes. This method is cancel safe.
     pub async fn next(&mut self) -> ElectionEvent {
         loop {
-            let events = self.inbox.events.lock().pop_front();
-            match events {
+            match self.try_next() {
                 Some(events) => return events,
                 None => self.inbox.arrived.notified().await,
             }
         }
+    }
+
+    /// Returns the next election event if one is ready.
+    pub fn try_next(&mut self) -> Option<ElectionEvent> {
+        self.inbox.events.lock().pop_front()
     }
 }
 

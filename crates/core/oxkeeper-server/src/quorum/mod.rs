@@ -83,6 +83,11 @@ impl PeerReceivers {
         }
     }
 
+    /// Returns the next election event if one is ready.
+    pub(crate) fn try_next_vote(&mut self) -> Option<ElectionEvent> {
+        self.votes.try_next()
+    }
+
     /// Returns the next event if one is ready.
     pub(crate) fn try_next(&mut self) -> Option<PeerEvent> {
         self.events.try_recv().ok()
@@ -515,7 +520,8 @@ impl QuorumTransport {
         let storage = Arc::clone(&self.storage);
         let events = self.events.clone();
         tokio::task::spawn_blocking(move || {
-            let found = search_log(&storage.dirs, &storage.settings, zxid, end_zxid);
+            let size = storage.database.read().tree.snapshot_bytes();
+            let found = search_log(&storage.dirs, &storage.settings, zxid, end_zxid, size);
             // The receiver is dropped at shutdown.
             let _ = events.blocking_send(PeerEvent::Found { link, found });
         });

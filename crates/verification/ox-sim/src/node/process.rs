@@ -347,7 +347,8 @@ impl ServerProcess {
                             self.links.close(env, link);
                         }
                         NetworkAction::Search { link, zxid, to } => {
-                            let found = search_log(&self.dirs, &self.settings, zxid, to);
+                            let size = self.database.tree.snapshot_bytes();
+                            let found = search_log(&self.dirs, &self.settings, zxid, to, size);
                             let at = env.now + env.net.sample_latency();
                             self.id
                                 .schedule(&mut env.queue, at, ProcessEvent::Found(link, found));

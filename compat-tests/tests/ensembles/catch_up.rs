@@ -1,0 +1,98 @@
+//! Tests that a learner which has missed more than the in-memory log receives only what it missed.
+//!
+//! The ensembles have the default `preAllocSize`, and their only snapshots are of the empty tree.
+
+use std::path::PathBuf;
+
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::ports::ReservedPort;
+use compat_tests::server::ServerKind;
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::synchronization::{SyncMethod, sync_methods_since_startup};
+use compat_tests::test_cases;
+use compat_tests::wire::{Client, op, set_data_body};
+
+const LEARNER: ServerId = 3;
+const OXKEEPER: ServerKind = ServerKind::Oxkeeper;
+
+pub(crate) fn tests() -> Vec<TestCase> {
+    test_cases![
+        "oxkeeper_follower" => check_catch_up(with_follower(OXKEEPER)),
+        "apache_follower" => check_catch_up(with_follower(ServerKind::reference())),
+        released_follower,
+        "oxkeeper_behind_an_observer_master" => check_observer(OXKEEPER),
+        "apache_behind_an_observer_master" => check_observer(ServerKind::reference()),
+    ]
+}
+
+fn with_follower(kind: ServerKind) -> Ensemble {
+    EnsembleBuilder::with_voters(&[OXKEEPER, OXKEEPER, kind]).build()
+}
+
+fn released_follower() -> Result<(), SkipReason> {
+    let binary = std::env::var_os("OX_RELEASED_BIN").map(PathBuf::from);
+    let binary = binary
+        .ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))?;
+    let mut ensemble = with_follower(OXKEEPER);
+    ensemble.update_setup(LEARNER, |setup| setup.with_binary(&binary));
+    check_catch_up(ensemble)
+}
+
+fn check_observer(kind: ServerKind) -> Result<(), SkipReason> {
+    let port = ReservedPort::reserve();
+    let plan = EnsembleBuilder::with_voters(&[OXKEEPER; 2])
+        .with_observers(&[kind])
+        .with_config("observerMasterPort", &port.number().to_string());
+    check_catch_up(plan.build())
+}
+
+fn check_catch_up(mut ensemble: Ensemble) -> Result<(), SkipReason> {
+    ensemble.start(2)?;
+    ensemble.start(1)?;
+    ensemble.wait_until_all_serving();
+    ensemble.start_all()?;
+    let mut client = Client::connect(ensemble.client_address(1));
+    for path in ["/a", "/b"] {
+        client.create(path, &vec![1; 500_000], 0);
+    }
+    client.close();
+
+    for (value_bytes, changes_epoch, expected) in [
+        (1, false, SyncMethod::Diff),
+        (1, true, SyncMethod::Diff),
+        (2000, false, SyncMethod::Snap),
+    ] {
+        ensemble.wait_for_same_zxid();
+        ensemble.stop(LEARNER);
+        write_many(&ensemble, value_bytes);
+        if changes_epoch {
+            let leader = ensemble.wait_for_leader();
+            ensemble.kill(leader);
+            ensemble.start(leader)?;
+            ensemble.wait_until_serving(leader);
+            ensemble.wait_until_all_serving();
+            write_many(&ensemble, value_bytes);
+        }
+        ensemble.start_all()?;
+        assert_eq!(
+            sync_methods_since_startup(&ensemble, LEARNER)[0],
+            expected,
+            "{value_bytes} bytes, new epoch: {changes_epoch}"
+        );
+        ensemble.assert_members_consistent();
+    }
+    Ok(())
+}
+
+/// Makes twice as many writes as `commitLogCount`.
+fn write_many(ensemble: &Ensemble, value_bytes: usize) {
+    const COUNT: usize = 1000;
+    let mut client = Client::connect(ensemble.client_address(1));
+    for _ in 0..COUNT {
+        client.send(op::SET_DATA, &set_data_body("/", &vec![1; value_bytes], -1));
+    }
+    for _ in 0..COUNT {
+        assert_eq!(client.receive_reply().expect("a response").error, 0);
+    }
+    client.close();
+}
