@@ -1,6 +1,9 @@
 //! Configures jemalloc to return unused memory to the system after one second, and lets the server
 //! defragment its heap (decision 0012).
 //!
+//! Its memory must not depend on the host. By default, it has several arenas per CPU, and the kernel
+//! may back each with huge pages and refill the ranges that were freed.
+//!
 //! The settings are compiled in because `cargo install --git` ignores `.cargo/config.toml`.
 
 #![cfg(target_os = "linux")]
@@ -23,7 +26,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 // to a NUL-terminated string, which a reference to this array is.
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-static JEMALLOC_OPTIONS: &[u8; 37] = b"dirty_decay_ms:1000,muzzy_decay_ms:0\0";
+static JEMALLOC_OPTIONS: &[u8; 57] = b"dirty_decay_ms:1000,muzzy_decay_ms:0,thp:never,narenas:4\0";
 
 unsafe extern "C" {
     #[link_name = "_rjem_mallctlnametomib"]
