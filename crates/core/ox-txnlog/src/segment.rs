@@ -201,7 +201,7 @@ impl LogSegment {
             .io_context("sync", &self.path)?;
             if let Some(zeros) = &self.zeros {
                 zeros
-                    .check_error()
+                    .on_synced(self.written - self.synced)
                     .io_context("sync zeros in", &self.path)?;
             }
         }

@@ -10,6 +10,7 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -29,6 +30,10 @@ const RESUME_DISTANCE_BYTES: u64 = 4 * ZERO_FILL_STEP_BYTES;
 
 /// The pause between zero-fill writes, which keeps them from delaying log syncs.
 const ZERO_FILL_PAUSE: Duration = Duration::from_millis(5);
+
+/// The mean batch sizes at which zero-filling runs (decision 0004). Smaller batches rarely start a new
+/// block. Larger ones can reach a volume's throughput limit, of which the zeros would take half.
+const ZERO_FILLED_BATCH_BYTES: Range<u64> = 512..8 << 10;
 
 /// An aligned buffer for direct I/O.
 #[repr(align(4096))]
@@ -90,6 +95,8 @@ struct ZeroFillState {
     allocated: u64,
     /// The offset up to which the file is zero-filled.
     zeroed: u64,
+    /// The moving average of the bytes per sync of the log.
+    mean_batch_bytes: u64,
     /// The start offset of the zero-fill write in progress, if any.
     step: Option<u64>,
     /// The error from a failed sync. The zero-fill thread exits after such an error.
@@ -115,7 +122,7 @@ impl ZeroFillState {
         };
         let fits = start + ZERO_FILL_STEP_BYTES <= self.allocated
             && start < self.claimed + LOOKAHEAD_BYTES;
-        fits.then_some(start)
+        (fits && ZERO_FILLED_BATCH_BYTES.contains(&self.mean_batch_bytes)).then_some(start)
     }
 }
 
@@ -129,6 +136,7 @@ impl ZeroFiller {
                 claimed: write_offset,
                 allocated: allocated_len,
                 zeroed: ZERO_FILL_STEP_BYTES,
+                mean_batch_bytes: write_offset,
                 step: None,
                 failed: None,
                 idle: false,
@@ -163,15 +171,17 @@ impl ZeroFiller {
         state.check_error()
     }
 
-    /// Returns an error if a sync on the zero-fill thread has failed.
-    pub(crate) fn check_error(&self) -> io::Result<()> {
-        self.shared.lock_state().check_error()
+    /// Records a sync of the log. Returns an error if a sync on the zero-fill thread has failed.
+    pub(crate) fn on_synced(&self, batch_bytes: u64) -> io::Result<()> {
+        let mut state = self.shared.lock_state();
+        state.mean_batch_bytes = (state.mean_batch_bytes * 31 + batch_bytes) / 32;
+        state.check_error()
     }
 
     /// Stops the thread. Returns an error if one of its syncs has failed.
     pub(crate) fn stop(mut self) -> io::Result<()> {
         self.stop_and_join_thread();
-        self.check_error()
+        self.shared.lock_state().check_error()
     }
 
     fn stop_and_join_thread(&mut self) {
@@ -194,6 +204,7 @@ impl ZeroFiller {
     #[cfg(test)]
     pub(crate) fn wait_until_idle(&self) {
         let mut state = self.shared.lock_state();
+        self.shared.wake.notify_one();
         while state.failed.is_none()
             && (state.step.is_some() || state.next_zero_fill_offset().is_some())
         {
@@ -272,6 +283,7 @@ mod tests {
             claimed: write_offset,
             allocated: allocated_len,
             zeroed,
+            mean_batch_bytes: 1000,
             step: None,
             failed: None,
             idle: false,
@@ -312,9 +324,27 @@ mod tests {
         // This device accepts every write and cannot be synced.
         let path = PathBuf::from("/dev/null");
         let file = File::options().write(true).open(&path).unwrap();
-        let zeros = ZeroFiller::start(DirectFile { file, path }, 100, 1 << 30).unwrap();
+        let zeros = ZeroFiller::start(DirectFile { file, path }, 1000, 1 << 30).unwrap();
         zeros.wait_until_idle();
-        assert!(zeros.reserve_for_records(200).is_err());
+        assert!(zeros.reserve_for_records(2000).is_err());
+    }
+
+    #[test]
+    fn zero_fill_follows_the_batch_size() {
+        let shared = Arc::new(SharedState {
+            state: Mutex::new(build_state(100, ZERO_FILL_STEP_BYTES, 1 << 30)),
+            wake: Condvar::new(),
+            stepped: Condvar::new(),
+        });
+        let zeros = ZeroFiller {
+            shared,
+            thread: None,
+        };
+        let is_running = [200, 1100, 500_000, 4100, 16_000].map(|bytes| {
+            (0..200).for_each(|_| zeros.on_synced(bytes).unwrap());
+            zeros.shared.lock_state().next_zero_fill_offset().is_some()
+        });
+        assert_eq!(is_running, [false, true, false, true, false]);
     }
 
     #[test]

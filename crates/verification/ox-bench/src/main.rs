@@ -40,6 +40,7 @@ mod template;
 mod ten_million_znodes;
 mod tls;
 mod usage;
+mod volumes;
 mod workload;
 
 use std::io;
@@ -89,8 +90,8 @@ struct Arguments {
     /// Run one short round with less data, as a smoke test.
     #[arg(long)]
     quick: bool,
-    /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files` and `serial` run only if
-    /// listed here.
+    /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files`, `serial` and `volumes` run
+    /// only if listed here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Run only these workloads, with full rounds on all servers.

@@ -13,7 +13,7 @@ use crate::server::{ServerImplementation, ServerSpec};
 use crate::workload::{Row, Workload};
 use crate::{
     BenchmarkPlan, Error, compare, files, handoffs, idle, idle_cpu, instructions, interrupt,
-    large_tree, plot, serial, stalls, ten_million_znodes,
+    large_tree, plot, serial, stalls, ten_million_znodes, volumes,
 };
 
 /// The benchmarks that can be selected with `--only`.
@@ -57,6 +57,8 @@ pub(crate) enum Benchmark {
     Files,
     /// CPU time in the core task and under the exclusive lock. Needs perf, root and symbols.
     Serial,
+    /// Writes on ext4 and XFS with the limits of a cloud disk. Needs root and mkfs.xfs.
+    Volumes,
     /// Instructions per request.
     Instructions,
 }
@@ -214,6 +216,7 @@ impl Runner {
                 Benchmark::Idle => idle::run(plan, spec, report)?,
                 _ if index > 0 => {}
                 Benchmark::Stalls => stalls::run(plan, spec)?,
+                Benchmark::Volumes => volumes::run(plan, specs, report)?,
                 Benchmark::Tenfold => ten_million_znodes::run(plan, spec, report)?,
                 Benchmark::Instructions => instructions::run(spec, &plan.data_dir, report)?,
                 Benchmark::Files => {

@@ -384,7 +384,12 @@ fn marker_offset(test_dir: &TestDir) -> usize {
 
 #[test]
 fn zero_fill_never_overwrites_records() {
-    for (batch, length, batches) in [(1, 150, 400), (40, 3000, 60), (3, 900_000, 12)] {
+    for (batch, length, batches) in [
+        (1, 150, 400),
+        (2, 3000, 400),
+        (40, 3000, 60),
+        (3, 900_000, 12),
+    ] {
         let test_dir = TestDir::new();
         let config = LogConfig {
             preallocate: 4 << 20,
