@@ -174,10 +174,6 @@ impl CoreTask {
                 }
                 () = &mut resumed, if self.can_accept_resumes() => {
                     resumed.set(context.clients.resumes.wait());
-                    let resumes = std::iter::from_fn(|| context.clients.resumes.pop());
-                    for message in resumes.take(MAX_MESSAGES_PER_BATCH) {
-                        self.on_message(message, &mut turn);
-                    }
                 }
                 message = messages.recv(), if open && self.can_accept_writes() => match message {
                     Some(message) => self.on_message(message, &mut turn),
@@ -203,6 +199,7 @@ impl CoreTask {
             {
                 self.on_peer_input(PeerInput::Event(event), &mut turn);
             }
+            self.take_votes_and_resumes(peer_receivers.as_mut(), &mut turn);
             let full = turn.len() + MAX_MESSAGES_PER_BATCH;
             while turn.len() < full
                 && let Ok(report) = reports.try_recv()
@@ -238,6 +235,26 @@ impl CoreTask {
         drop(peer_receivers);
         if let Some(quorum) = self.quorum.take() {
             quorum.shutdown().await;
+        }
+    }
+
+    /// Runs in every turn, because a member that lags always has other input.
+    fn take_votes_and_resumes(
+        &mut self,
+        peers: Option<&mut PeerReceivers>,
+        inputs: &mut Vec<CoreInput>,
+    ) {
+        if let Some(peers) = peers.filter(|_| self.restoring.is_none()) {
+            for event in std::iter::from_fn(|| peers.try_next_vote()).take(MAX_MESSAGES_PER_BATCH) {
+                self.on_peer_input(PeerInput::Election(event), inputs);
+            }
+        }
+        let full = inputs.len() + MAX_MESSAGES_PER_BATCH;
+        while inputs.len() < full
+            && self.can_accept_resumes()
+            && let Some(message) = self.context.clients.resumes.pop()
+        {
+            self.on_message(message, inputs);
         }
     }
 
