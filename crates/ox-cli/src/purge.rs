@@ -65,5 +65,14 @@ fn purge_old_files(arguments: &PurgeArgs) -> Result<Vec<PathBuf>, CallerError> {
         }
         dirs => dirs?,
     };
-    Ok(ox_txnlog::purge_old_files(&dirs, arguments.count)?)
+    let deleted = ox_txnlog::purge_old_files(&dirs, arguments.count)?;
+    if deleted.is_empty() {
+        eprintln!(
+            "Nothing to purge: the newest {} valid snapshots are kept with the logs that they need, \
+             and the number of snapshot files is {}. If the disk is full, run: oxkeeper doctor explain DISK-1",
+            arguments.count,
+            ox_txnlog::list_snapshot_files(&dirs)?.len()
+        );
+    }
+    Ok(deleted)
 }

@@ -45,6 +45,12 @@ extensions! {
     multi_read_max_ops: Option<usize> = read_max_ops[MULTI_READ_MAX_OPS],
     /// `multiRead.maxResponseBytes`, or `None` if the default applies. Unlimited is `usize::MAX`.
     multi_read_max_bytes: Option<usize> = read_max_bytes[MULTI_READ_MAX_RESPONSE_BYTES],
+    /// Whether `snapSizeLimitInKb` is set, which turns off early snapshots on a small volume.
+    has_snapshot_size_limit: bool = read_is_set[SNAP_SIZE_LIMIT_IN_KB],
+}
+
+fn read_is_set(reader: &mut ConfigReader, key: Key) -> bool {
+    reader.read_non_empty(key).is_some()
 }
 
 /// As in Apache ZooKeeper, a number that is not positive removes a multiRead limit.

@@ -129,10 +129,15 @@ impl DiskStore {
         {
             return Ok(false);
         }
+        self.roll_log_for_snapshot().map(|()| true)
+    }
+
+    /// Rolls the log, and starts to count towards the next snapshot.
+    pub fn roll_log_for_snapshot(&mut self) -> Result<(), DiskError> {
         self.log.roll()?;
         self.log.reset_total_size();
         self.trigger.schedule_next_snapshot();
-        Ok(true)
+        Ok(())
     }
 
     /// Flushes the marker file that records how much of the log is durable. Call this when the

@@ -1,5 +1,7 @@
 //! Derives the memory limits and the disk threshold from the host.
 
+use std::path::Path;
+
 use ox_config::{Config, OverloadSettings};
 use ox_metrics::process;
 use ox_replica::{MultiReadLimits, ResourceLimits};
@@ -89,16 +91,22 @@ impl DiskSpace {
     }
 }
 
-pub(crate) fn fullest_volume(dirs: &DataDirs) -> Option<Volume> {
-    let volumes = [&dirs.snap, &dirs.log].into_iter().filter_map(|dir| {
+impl Volume {
+    /// Samples the volume that contains `dir`. Blocks.
+    pub(crate) fn of(dir: &Path) -> Option<Self> {
         let stat = rustix::fs::statvfs(dir).ok()?;
         // Some file systems report no size.
-        (stat.f_blocks > 0).then(|| Volume {
+        (stat.f_blocks > 0).then(|| Self {
             free: stat.f_bavail.saturating_mul(stat.f_frsize),
             size: stat.f_blocks.saturating_mul(stat.f_frsize),
         })
-    });
-    volumes.min_by_key(|volume| volume.free)
+    }
+}
+
+pub(crate) fn fullest_volume(dirs: &DataDirs) -> Option<Volume> {
+    dirs.distinct_dirs()
+        .filter_map(Volume::of)
+        .min_by_key(|volume| volume.free)
 }
 
 #[cfg(test)]

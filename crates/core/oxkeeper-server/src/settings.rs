@@ -73,6 +73,20 @@ pub(crate) fn store_settings(config: &Config, hash_seed: u64) -> StoreSettings {
     }
 }
 
+/// Returns the sizes of the steps of large operations.
+pub(crate) fn step_limits(config: &Config) -> ox_replica::StepLimits {
+    let mut limits = ox_replica::StepLimits::default();
+    // A leader sends no heartbeat while it prepares a batch of expiries, but each batch costs a sync.
+    if config
+        .ensemble
+        .as_ref()
+        .is_some_and(|own| own.settings.leader.failure_timeout.is_some())
+    {
+        limits.expiry_deletions = limits.core_units;
+    }
+    limits
+}
+
 /// Returns whether to recognize TTL nodes even if they are disabled on this server. A leader with a
 /// different configuration can still create them. If this server did not recognize them, it would
 /// delete them as orphaned ephemeral znodes when it becomes leader.

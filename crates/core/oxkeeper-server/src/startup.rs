@@ -158,6 +158,7 @@ impl LoadedState {
         let mut database = Database::new(found.state, hash_seed);
         let available_memory = AvailableMemory::new();
         database.limits = resources::resolve_limits(&config, available_memory.bytes());
+        database.steps = settings::step_limits(&config);
         database.traffic = config.metrics.is_some().then(NamespaceTraffic::default);
         let storage = ServerStorage::new(database, dirs, store);
         // The first snapshot must exist before the first log record. A member that may not start
@@ -250,7 +251,8 @@ impl LoadedState {
         });
         let snapshot_thread = snapshot_thread.map_err(ServeError::Start)?;
         let log_thread = spawner.spawn("SyncThread:0", {
-            let writer = LogWriter::new(storage, metrics, &context.status, snapshots);
+            let early = !context.config.extensions().has_snapshot_size_limit;
+            let writer = LogWriter::new(storage, metrics, &context.status, snapshots, early);
             let queue = Arc::clone(&queue);
             move || {
                 // The core stops receiving only after it has closed the queue.

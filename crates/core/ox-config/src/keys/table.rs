@@ -83,7 +83,8 @@ key_table! {
             "Take a snapshot after a random number of transactions between half of this and \
              this. At least 2");
         SNAP_SIZE_LIMIT_IN_KB = key("snapSizeLimitInKb", Property, Int, Value("4194304"), Supported,
-            "Like `snapCount`, but in KiB written to the log; 0 or less disables it");
+            "Like `snapCount`, but in KiB written to the log; 0 or less disables it. Setting it \
+             turns off [early snapshots](../operating/overload.md#early-snapshots-and-purges)");
         SNAPSHOT_COMPRESSION_METHOD = key("snapshot.compression.method", Property, Text, Derived("no compression"), Supported,
             "`gz` or `snappy`. Applies to new snapshots; all formats can be read");
         SNAPSHOT_TRUST_EMPTY = key("snapshot.trust.empty", Property, Bool, Value("false"), Supported,
@@ -208,8 +209,8 @@ key_table! {
         COMMIT_LOG_COUNT = key("commitLogCount", Property, Int, Value("500"), Supported,
             "Committed transactions kept in memory for DIFF syncs. At least 500");
         SNAPSHOT_SIZE_FACTOR = key("snapshotSizeFactor", Property, Float, Value("0.33"), Supported,
-            "Synchronize a learner from the on-disk log if it lacks at most this fraction of the \
-             snapshot size. A negative value disables this");
+            "Synchronize a learner from the on-disk log if the records that it lacks take at most \
+             this fraction of the current tree's size. A negative value disables this");
         FORCE_SNAPSHOT_SYNC = key("forceSnapshotSync", Property, Bool, Value("false"), Supported,
             "Always synchronize learners with a snapshot");
         CLOSE_SESSION_TXN_ENABLED = key("closeSessionTxn.enabled", Property, Bool, Value("true"), Conditional(CLOSE_SESSION_REASON),

@@ -118,6 +118,8 @@ fn every_key_family_affects_the_configuration() {
 fn setting_a_key_to_its_documented_default_changes_nothing() {
     let mut checked = BTreeSet::new();
     let defaults = keys::server_keys().filter_map(|key| match key.default {
+        // As documented, any value of this key turns off early snapshots.
+        _ if key.to_string() == "snapSizeLimitInKb" => None,
         DefaultValue::Value(value) => Some((key, value)),
         _ => None,
     });

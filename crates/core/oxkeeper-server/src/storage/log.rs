@@ -23,6 +23,7 @@ use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
 
 use super::ServerStorage;
+use super::space_watch::SpaceWatch;
 use crate::status::StatusCell;
 
 /// How long the log thread must be idle before it fsyncs `oxkeeper.synced`, the file that records
@@ -125,6 +126,7 @@ pub(crate) struct LogWriter {
     metrics: Arc<Metrics>,
     status: Arc<StatusCell>,
     store: DiskStore,
+    space: SpaceWatch,
     snapshots: SyncSender<()>,
 }
 
@@ -134,6 +136,7 @@ impl LogWriter {
         metrics: &Arc<Metrics>,
         status: &Arc<StatusCell>,
         snapshots: SyncSender<()>,
+        takes_early_snapshots: bool,
     ) -> Self {
         let last = storage.database.read().tree.last_zxid();
         let store = DiskStore::new(
@@ -146,6 +149,7 @@ impl LogWriter {
             metrics: Arc::clone(metrics),
             status: Arc::clone(status),
             store: store.with_last_zxid(last),
+            space: SpaceWatch::new(storage, takes_early_snapshots),
             snapshots,
         }
     }
@@ -201,6 +205,9 @@ impl LogWriter {
                     }
                     if self.store.roll_log_if_snapshot_due(synced.records)? {
                         self.request_snapshot();
+                    } else if self.space.check(&self.storage) {
+                        self.store.roll_log_for_snapshot()?;
+                        self.request_snapshot();
                     }
                 }
                 QueueItem::Replace(replacement, zxid) => {
@@ -252,6 +259,7 @@ impl LogWriter {
         for batch in batches {
             for (zxid, payload) in batch.iter() {
                 self.store.append_record(zxid, payload)?;
+                self.space.on_logged(payload.len());
             }
         }
         let appended = Instant::now();
@@ -282,7 +290,8 @@ impl LogWriter {
         Ok(report)
     }
 
-    fn request_snapshot(&self) {
+    fn request_snapshot(&mut self) {
+        self.space.on_snapshot();
         // Without a leader, the tree may contain transactions that will be truncated.
         if !self.status.lock().has_leader() {
             return;

@@ -8,7 +8,9 @@ pub(crate) mod purge;
 pub(crate) mod repair_request;
 pub(crate) mod snapshot;
 mod snapshot_pacer;
+mod space_watch;
 
+use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
 use ox_replica::Database;
@@ -35,6 +37,10 @@ pub struct ServerStorage {
     pub(crate) log_progress: LogProgress,
     /// Notified to have the snapshot thread take a snapshot.
     pub(crate) snapshot_requested: Notify,
+    /// Whether a snapshot has been taken since the last early purge, so that another may free space.
+    has_new_snapshot: AtomicBool,
+    /// Notified to run autopurge before its interval has passed.
+    purge_requested: Notify,
 }
 
 impl ServerStorage {
@@ -47,6 +53,8 @@ impl ServerStorage {
             sync_started: Mutex::default(),
             log_progress: LogProgress::default(),
             snapshot_requested: Notify::new(),
+            has_new_snapshot: AtomicBool::new(false),
+            purge_requested: Notify::new(),
         }
     }
 }

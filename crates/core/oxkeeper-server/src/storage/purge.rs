@@ -15,7 +15,8 @@ use crate::status::StatusCell;
 
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Purges old snapshots and transaction logs immediately and then periodically, until cancelled.
+/// Purges old snapshots and transaction logs immediately, and then periodically or when space is
+/// short, until cancelled.
 pub(crate) async fn run_autopurge(
     storage: Arc<ServerStorage>,
     settings: SnapshotSettings,
@@ -25,6 +26,7 @@ pub(crate) async fn run_autopurge(
         return;
     };
     let retain = settings.retain;
+    let requested = &storage.purge_requested;
     loop {
         let storage = Arc::clone(&storage);
         let purged = tokio::task::spawn_blocking(move || {
@@ -39,6 +41,7 @@ pub(crate) async fn run_autopurge(
         tokio::select! {
             () = shutdown_token.cancelled() => return,
             () = tokio::time::sleep(interval) => {}
+            () = requested.notified() => tracing::info!("purging early, because disk space is low"),
         }
     }
 }

@@ -5,6 +5,7 @@
 //! `ZooKeeperServer.takeSnapshot`; storage.md 7.3.
 
 use std::io::ErrorKind;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::Receiver;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -88,6 +89,7 @@ pub fn take_snapshot<T>(
         return Ok(None);
     };
     let file = finish(image)?;
+    storage.has_new_snapshot.store(true, Relaxed);
     let took = started.elapsed().as_millis();
     metrics
         .snapshottime
