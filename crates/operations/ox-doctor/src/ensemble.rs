@@ -37,11 +37,12 @@ pub fn check_ensemble(
     // The files of a stopped ensemble can be in order. A hung server still accepts connections.
     let is_stopped =
         |server: &NamedServer| server.is_from_config && network.connect(&server.at).is_err();
+    let is_before_start = servers.iter().all(is_stopped);
     if !ensemble
         .members
         .iter()
         .any(member::QueriedMember::is_running)
-        && servers.iter().all(is_stopped)
+        && is_before_start
         && !ensemble.has_unqueried_running_member(network)
     {
         let tried = Vec::from_iter(ensemble.members.iter().map(|member| member.at.to_string()));
@@ -51,6 +52,7 @@ pub fn check_ensemble(
         ));
         return;
     }
+    let earlier_findings = report.findings.len();
     quorum::check_quorum(&ensemble, network, report);
     state::check_recovery_states(&ensemble.members, ensemble.leader(), report);
     consistency::check_member_consistency(&ensemble, report);
@@ -59,6 +61,15 @@ pub fn check_ensemble(
         load::check_member_load(member, report);
     }
     packet_size::check_packet_sizes(&ensemble.members, network, report);
+    if is_before_start {
+        // The state of the other members must not keep this one from starting.
+        report
+            .notes
+            .extend(report.findings.drain(earlier_findings..).map(|found| {
+                let server = found.server.map(|server| format!("{server}: "));
+                format!("{}: {}{}", found.id, server.unwrap_or_default(), found.what)
+            }));
+    }
 }
 
 #[cfg(test)]

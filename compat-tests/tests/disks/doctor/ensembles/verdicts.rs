@@ -63,6 +63,20 @@ fn assert_no_outage(output: &CommandOutput, texts: &[&str]) {
     assert_eq!(output.code, Some(3), "{all}");
 }
 
+/// Asserts that the check of a stopped member reports the state of the ensemble only in notes.
+#[track_caller]
+fn assert_may_start(config: &str, note: &str) {
+    let output = run_doctor(&["check", config]);
+    assert!(
+        output.err.contains("note: NET-1") && output.err.contains(note),
+        "{output:?}"
+    );
+    assert!(
+        matches!(output.code, Some(0 | 4)) && !output.out.contains("QUORUM-1"),
+        "{output:?}"
+    );
+}
+
 fn status(target: &str) -> CommandOutput {
     run_oxkeeper(&["cluster", "status", target])
 }
@@ -73,10 +87,7 @@ pub(super) fn fenced_member() -> Result<(), SkipReason> {
     ensemble.wait_for_cluster_id();
     stop_first_member(&mut ensemble);
     let [address, config] = address_and_config(&ensemble, 1);
-    assert_no_outage(
-        &run_doctor(&["check", &config]),
-        &["NET-1 (problem)", "unknown: server.2, server.3"],
-    );
+    assert_may_start(&config, "unknown: server.2, server.3");
     fs::write(ensemble.data_dir(1).join("oxkeeper.meta"), "corrupt").expect("write the file");
     for (whitelist, by_address) in [
         (ALLOWED_COMMANDS, "Data state: fenced"),
@@ -114,10 +125,7 @@ pub(super) fn isolated_member(kind: ServerKind) -> Result<(), SkipReason> {
     let [address, config] = address_and_config(&ensemble, 1);
     stop_first_member(&mut ensemble);
     assert_no_outage(&run_doctor(&["check", &address]), &["NET-1 (problem)"]);
-    assert_no_outage(
-        &run_doctor(&["check", &config]),
-        &["NET-1 (problem)", AT_RISK],
-    );
+    assert_may_start(&config, "QUORUM-1: 2 of 3");
 
     let ports = [(); 3].map(|()| [(); 2].map(|()| ReservedPort::reserve()));
     for (sid, [quorum, election]) in (1..).zip(&ports) {

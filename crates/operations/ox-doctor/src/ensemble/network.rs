@@ -70,6 +70,12 @@ fn find_unreachable_ports(
                 .unchecked
                 .push(format!("{}: {text}: {why}", member.name()));
             continue;
+        } else if report.has_leader && is_behind_firewall(member, ensemble, network) {
+            let text = "the member is running, but its client port is closed to this machine";
+            report
+                .unchecked
+                .push(format!("{}: {text}: {why}", member.name()));
+            continue;
         } else {
             format!("the client port is unreachable: {why}")
         };
@@ -81,6 +87,27 @@ fn find_unreachable_ports(
         unreachable.extend(check_server_ports(*id, line, leader, network));
     }
     unreachable
+}
+
+/// Returns whether only the client port of a member is closed. A hung member accepts connections.
+fn is_behind_firewall(
+    member: &QueriedMember,
+    ensemble: &DiscoveredEnsemble,
+    network: &dyn Network,
+) -> bool {
+    let (Some(id), Some(config)) = (member.id, &ensemble.config) else {
+        return false;
+    };
+    let seems_healthy = match (ensemble.views.get(&id), config.members.get(&id)) {
+        (Some(view), _) => view.has_leader,
+        // If the leader has responded, its count of followers decides instead.
+        (None, Some(entry)) if ensemble.voters_in_sync() == 0 => {
+            let mut addresses = entry.addresses.iter();
+            addresses.any(|address| network.connect(&address.election_endpoint()).is_ok())
+        }
+        (None, _) => false,
+    };
+    seems_healthy && network.connect(&member.at).is_err()
 }
 
 /// Warns if a host name resolves to several IP addresses of the same family, because Apache

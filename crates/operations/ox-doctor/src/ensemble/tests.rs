@@ -207,6 +207,36 @@ fn member_unreachable_only_from_this_host_is_not_reported() {
 }
 
 #[test]
+fn config_of_a_stopped_member_passes_with_notes() {
+    let lines = EnsembleConfig::parse(SERVER_LINES).unwrap();
+    for (stopped, exit_code) in [(1, 0), (3, 3)] {
+        let network = FakeNetwork::with_healthy_ensemble().with_member_down(stopped);
+        let own = NamedServer {
+            is_from_config: true,
+            ..Endpoint::new("127.0.0.1", 11).into()
+        };
+        let mut report = DiagnosticReport::default();
+        check_ensemble(&[own], Some(&lines), &network, 0, &mut report);
+        assert_eq!(report.exit_code(), exit_code, "{report:?}");
+        assert_eq!(
+            report.notes.concat().contains("QUORUM-1: 2 of 3"),
+            exit_code == 0
+        );
+    }
+}
+
+#[test]
+fn closed_client_ports_are_no_fault_but_hung_members_are() {
+    for (closed, faults) in [(vec![12, 13], 0), (vec![12], 1)] {
+        let mut network = FakeNetwork::with_healthy_ensemble();
+        network.responses.retain(|(port, _), _| *port == 11);
+        network.closed = closed;
+        let report = network.run_checks();
+        assert_eq!(report.findings.len(), faults, "{report:?}");
+    }
+}
+
+#[test]
 fn lost_quorum_lists_missing_members() {
     let silent = "This ZooKeeper instance is not currently serving requests\n";
     let mut network = FakeNetwork::with_healthy_ensemble()
