@@ -32,6 +32,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         compaction::spike_of_znodes_is_returned,
         compaction::spike_of_ephemerals_with_acls_is_returned,
         resident::cgroup_growth_is_rejected_before_the_kernel_kills,
+        resident::cgroup_limit_only_raises_the_alarm_with_a_memory_limit_of_zero,
         resident::cgroup_burst_is_rejected_before_the_kernel_kills,
         resident::cgroup_page_cache_and_snapshots_raise_no_alarm,
         resident::cgroup_restore_raises_no_alarm,

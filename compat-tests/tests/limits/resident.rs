@@ -4,6 +4,7 @@ use std::path::Path;
 
 use compat_tests::cache::require_command;
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
+use compat_tests::faults::disk::Tmpfs;
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
@@ -52,7 +53,7 @@ pub(super) fn cgroup_growth_is_rejected_before_the_kernel_kills() -> Result<(), 
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(256)?;
-    let setup = standalone(home.path()).with_config("memoryLimitInMb", "0");
+    let setup = standalone(home.path()).with_config("memoryLimitInMb", "100000");
     let server = cgroup.confine(setup)?.start()?;
     let mut client = Client::connect(server.address());
     let mut try_create = |path: &str| {
@@ -81,12 +82,41 @@ pub(super) fn cgroup_growth_is_rejected_before_the_kernel_kills() -> Result<(), 
     Ok(())
 }
 
+/// The server sees a limit that the kernel does not enforce, as with `memory.high`.
+pub(super) fn cgroup_limit_only_raises_the_alarm_with_a_memory_limit_of_zero()
+-> Result<(), SkipReason> {
+    const SCRIPT: &str = r#"for at in $(findmnt -ln -t cgroup,cgroup2 -o TARGET); do
+        mount --bind "$0" "$at"; done; exec "$@""#;
+    require_oxkeeper()?;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let files = Tmpfs::mount(&home.path().join("cgroup"), "size=1m")?;
+    for name in ["memory.max", "memory.limit_in_bytes"] {
+        std::fs::write(files.path().join(name), (64 << 20).to_string()).expect("write the file");
+    }
+    let server = standalone(home.path())
+        .with_config("memoryLimitInMb", "0")
+        .with_wrapper(&[
+            "unshare",
+            "-m",
+            "sh",
+            "-ec",
+            SCRIPT,
+            &files.path().to_string_lossy(),
+        ])
+        .start()?;
+    let mut client = Client::connect(server.address());
+    grow(&mut client, "first", 64);
+    server.wait_for_log("memory alarm raised: resident memory");
+    grow(&mut client, "more", 16);
+    Ok(())
+}
+
 /// The values have a size for which the allocator needs a fifth more than the tree's estimate.
 pub(super) fn cgroup_burst_is_rejected_before_the_kernel_kills() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let home = tempfile::tempdir().expect("create a temporary directory");
     let cgroup = MemoryCgroup::new(256)?;
-    let setup = standalone(home.path()).with_config("memoryLimitInMb", "0");
+    let setup = standalone(home.path()).with_config("memoryLimitInMb", "100000");
     let server = cgroup.confine(setup)?.start()?;
     let mut client = Client::connect(server.address());
     let mut rejected = 0;

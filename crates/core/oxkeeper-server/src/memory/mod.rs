@@ -93,7 +93,8 @@ impl MemoryMonitor {
             sample.resident = ox_platform::current().anonymous_memory();
         }
 
-        let ceiling = guard::next_ceiling(sample, previous);
+        let is_limited = context.current_config().overload.memory_limit != Some(0);
+        let ceiling = guard::next_ceiling(sample, previous).filter(|_| is_limited);
         context.tree_growth.on_sample(tree, ceiling);
         if ceiling != previous {
             let mut database = database.write();
