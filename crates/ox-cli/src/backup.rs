@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use ox_config::Config;
@@ -57,6 +58,10 @@ pub(crate) struct BackupArgs {
     /// The dataLogDir, if zoo.cfg sets one
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
+    /// Allow an Apache ZooKeeper leader's snapshot to take this long, such as 30m, if that is more than
+    /// two minutes plus one second per MiB. That leader queues all writes on its heap meanwhile
+    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse_duration)]
+    snapshot_timeout: Option<Duration>,
     /// Print the result as one JSON object, to standard error if FILE is -
     #[arg(long)]
     json: bool,
@@ -235,7 +240,8 @@ impl BackupRequest<'_> {
                 None,
             ))
         };
-        let of_ensemble = |ensemble: SourceEnsemble| {
+        let of_ensemble = |mut ensemble: SourceEnsemble| {
+            ensemble.voters.snapshot_timeout = arguments.snapshot_timeout.unwrap_or_default();
             for limit in ensemble.voters.unenforced_limits() {
                 progress.print_line(&format!("note: {limit}"));
             }

@@ -16,6 +16,7 @@ mod copy;
 mod data_files;
 mod default_target;
 mod doctor;
+mod duration;
 mod export;
 mod four_letter_word;
 mod history;

@@ -157,6 +157,7 @@ impl LeaderConnection {
         let links = voters.members.iter().map(|(name, addresses)| {
             let sink = Box::new(LeaderSnapshotSink {
                 started: limits_snapshot_time.then(Instant::now),
+                timeout: voters.snapshot_timeout,
                 ..LeaderSnapshotSink::default()
             });
             let link = transport.connect_to_leader(addresses.clone(), sink);
@@ -376,6 +377,7 @@ struct LeaderSnapshotSink {
     snapshot: IncomingSnapshot,
     /// When the connection was opened, if the transfer has a time limit.
     started: Option<Instant>,
+    timeout: Duration,
     bytes: u64,
 }
 
@@ -386,10 +388,11 @@ impl SnapshotSink for LeaderSnapshotSink {
         let elapsed = self
             .started
             .map_or(Duration::ZERO, |started| started.elapsed());
-        if !is_complete && elapsed > snapshot_time_limit(self.bytes) {
+        if !is_complete && elapsed > snapshot_time_limit(self.bytes).max(self.timeout) {
             return Err(format!(
                 "only {} arrived in {} s, and the leader queues all writes meanwhile. Run this \
-                 command closer to the ensemble, or back up a member's dataDir",
+                 command closer to the ensemble, or back up a member's dataDir. If the leader's heap \
+                 can hold those writes, a backup can take longer with --snapshot-timeout",
                 HumanBytes(self.bytes),
                 elapsed.as_secs()
             )
@@ -404,10 +407,15 @@ mod tests {
     use super::*;
 
     /// Feeds a session table at the given rate for 150 s. Returns the second at which that fails.
-    async fn feed_sessions(bytes_per_second: usize, received: u64) -> Option<u32> {
+    async fn feed_sessions(
+        bytes_per_second: usize,
+        received: u64,
+        timeout_seconds: u64,
+    ) -> Option<u32> {
         let mut sink = LeaderSnapshotSink {
             started: Some(Instant::now()),
             bytes: received,
+            timeout: Duration::from_secs(timeout_seconds),
             ..LeaderSnapshotSink::default()
         };
         sink.feed(&i32::MAX.to_be_bytes()).unwrap();
@@ -422,8 +430,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn snapshot_time_limit_grows_with_the_size() {
-        assert_eq!(feed_sessions(12, 0).await, Some(121));
-        assert_eq!(feed_sessions(12_000, 0).await, Some(122));
-        assert_eq!(feed_sessions(12, 100 << 20).await, None);
+        assert_eq!(feed_sessions(12, 0, 0).await, Some(121));
+        assert_eq!(feed_sessions(12_000, 0, 0).await, Some(122));
+        assert_eq!(feed_sessions(12, 100 << 20, 0).await, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn snapshot_timeout_only_raises_the_limit() {
+        assert_eq!(feed_sessions(12, 0, 140).await, Some(141));
+        assert_eq!(feed_sessions(12, 0, 10).await, Some(121));
     }
 }

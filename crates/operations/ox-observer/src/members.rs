@@ -1,5 +1,7 @@
 //! Finds the quorum addresses of an ensemble's voters.
 
+use std::time::Duration;
+
 use ox_config::Config;
 use ox_proto::{Endpoint, EnsembleConfig};
 use ox_server::QuorumCredentials;
@@ -13,6 +15,8 @@ pub struct VotingMembers {
     pub(crate) credentials: QuorumCredentials,
     /// The host that a wildcard address stands for.
     own_host: String,
+    /// How long an Apache ZooKeeper leader's snapshot may take, if that exceeds the default limit.
+    pub snapshot_timeout: Duration,
 }
 
 impl VotingMembers {
@@ -22,6 +26,7 @@ impl VotingMembers {
             members: voter_quorum_addresses(&EnsembleConfig::parse(membership)?, &server.host),
             credentials: QuorumCredentials::default(),
             own_host: server.host.clone(),
+            snapshot_timeout: Duration::ZERO,
         })
     }
 
@@ -31,6 +36,7 @@ impl VotingMembers {
             members: voter_quorum_addresses(members, "localhost"),
             credentials: QuorumCredentials::from_config(config)?,
             own_host: "localhost".into(),
+            snapshot_timeout: Duration::ZERO,
         })
     }
 

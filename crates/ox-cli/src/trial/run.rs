@@ -35,7 +35,7 @@ pub(crate) struct RunArgs {
     #[arg(value_name = "ZOO.CFG|HOST:PORT")]
     target: String,
     /// How long to shadow the ensemble, such as 90s, 10m or 24h
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = crate::duration::parse_duration)]
     duration: Duration,
     /// A new file for the report, which is JSON if the name ends in .json, and otherwise HTML
     /// (default: oxkeeper-trial-DATE.html)
@@ -98,12 +98,4 @@ fn save(file: &File, path: &Path, evidence: &Evidence, assessment: &Assessment) 
     file.write_all_at(&bytes, 0)?;
     file.set_len(bytes.len() as u64)?;
     file.sync_all()
-}
-
-fn parse_duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text.parse::<jiff::SignedDuration>().ok();
-    parsed
-        .filter(|duration| duration.as_secs() >= 1)
-        .map(jiff::SignedDuration::unsigned_abs)
-        .ok_or("expected at least one second, with a unit, such as 90s, 10m or 24h")
 }
