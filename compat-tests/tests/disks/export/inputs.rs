@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write;
 use std::process::{Command, Stdio};
 
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder};
 use compat_tests::programs::expect_failure;
 use compat_tests::server::{ServerKind, oxkeeper_binary};
 use compat_tests::suite::{SkipReason, TestCase};
@@ -15,6 +16,7 @@ use super::{expect_exit, expect_success, start};
 pub(super) fn tests() -> Vec<TestCase> {
     test_cases![
         chroot_selects_a_subtree,
+        received_snapshot_needs_no_log,
         whitespace_in_credentials_is_kept_and_named,
         invalid_exports_are_rejected_early_and_briefly,
     ]
@@ -154,5 +156,33 @@ fn invalid_exports_are_rejected_early_and_briefly() -> Result<(), SkipReason> {
         let status = child.wait().expect("wait for oxkeeper");
         assert_eq!((is_consumed, status.success()), (is_valid, is_valid));
     }
+    Ok(())
+}
+
+fn received_snapshot_needs_no_log() -> Result<(), SkipReason> {
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3])
+        .with_config("forceSnapshotSync", "true")
+        .build();
+    ensemble.use_separate_log_dirs();
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    ensemble.wait_until_all_serving();
+    let mut client = Client::connect(ensemble.client_address(1));
+    client.create("/app", b"", 0);
+    client.close();
+    ensemble.start_all()?;
+    let export = |ensemble: &Ensemble, sid| {
+        let config = ensemble.home_dir(sid).join("zoo.cfg");
+        compat_tests::programs::run_oxkeeper(&["export", &config.to_string_lossy(), "/"])
+            .status
+            .code()
+    };
+    assert_eq!(export(&ensemble, 3), Some(0));
+
+    (1..=3).for_each(|sid| ensemble.kill(sid));
+    let [lost, unmounted] = [1, 3].map(|sid| ensemble.home_dir(sid).join("logs/version-2"));
+    fs::remove_file(lost.join("log.100000001")).expect("remove the log");
+    fs::remove_dir_all(unmounted).expect("remove the directory");
+    assert_eq!([1, 3].map(|sid| export(&ensemble, sid)), [Some(3); 2]);
     Ok(())
 }

@@ -2,13 +2,14 @@
 //!
 //! Apache ZooKeeper does not record where its logs are, so an old state can look complete.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use ox_proto::Zxid;
-use ox_txnlog::IoFailure;
+use ox_txnlog::{DataDirs, IoFailure, detect_missing_log, meta};
 
 use crate::apache_process::contains_running_server_logs;
 use crate::directory::DataDirListing;
+use crate::directory_in_use::LOCK_FILE_NAME;
 use crate::records::RecordCursor;
 
 /// Returns the reason why `directory` may lack the latest transactions, if there is one. `log_dir`
@@ -32,7 +33,8 @@ pub fn describe_missing_logs(
     }
     // Logs from before `dataLogDir` was set may remain in `dataDir`, so they do not count.
     if !DataDirListing::open(log_dir, None).is_ok_and(|it| !it.logs.is_empty()) {
-        return Ok(Some(format!("{dir} contains no transaction logs")));
+        let is_missing = !awaits_first_log(directory)?;
+        return Ok(is_missing.then(|| format!("{dir} contains no transaction logs")));
     }
     // The start of an epoch is in no log.
     let mut snapshots = directory.snapshots.iter().map(|file| file.zxid);
@@ -45,4 +47,20 @@ pub fn describe_missing_logs(
             .is_some();
     Ok((!is_continued)
         .then(|| format!("the transaction logs in {dir} end before the snapshot at zxid {zxid}")))
+}
+
+/// Returns whether Oxkeeper uses these directories, and has logged nothing since its only snapshot, as
+/// after receiving it from a leader. It records its newest log next to the snapshots.
+fn awaits_first_log(directory: &DataDirListing) -> Result<bool, IoFailure> {
+    let (found, parent) = (&directory.version_dirs, |dir: Option<&PathBuf>| {
+        Some(dir?.parent()?.to_owned())
+    });
+    let is_used = found.iter().all(|dir| dir.join(LOCK_FILE_NAME).exists());
+    let dirs = parent(found.first()).zip(parent(found.last()));
+    match dirs.and_then(|(data, logs)| DataDirs::open(&data, &logs, false).ok()) {
+        Some(dirs) if is_used && directory.snapshots.len() == 1 => Ok(detect_missing_log(&dirs)?
+            .is_none()
+            && meta::read(&dirs)?.record.metadata.state.is_complete()),
+        _ => Ok(false),
+    }
 }
