@@ -198,6 +198,7 @@ pub(crate) fn failed_start_reports_the_cause() -> Result<(), SkipReason> {
     for (arguments, printed) in [
         (&["--servers=0"][..], "1 to 9"),
         (&["--settings-file=none.cfg"], "cannot read none.cfg"),
+        (&["--settings-file=/dev/zero"], "the file is larger than"),
         (&["--settings-file=bad.cfg"], "bad.cfg:2: invalid setting;"),
         (&["zoo.cfg"], "expected key=value"),
         (&["tickTime=1\nclientPort=1"], "tickTime: For input string"),

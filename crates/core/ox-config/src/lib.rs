@@ -85,6 +85,7 @@ pub use redact::RedactedSettings;
 pub use reporting::ReportSettings;
 pub use sasl::{QuorumSasl, SaslIdentity, SaslSettings};
 pub use sources::ConfigSources;
+pub use text::read_text_file;
 pub use throttles::{
     ConnectionThrottleSettings, LargeRequestSettings, RequestThrottleSettings, SessionWeights,
     ThrottleSettings,

@@ -40,6 +40,14 @@ pub(crate) fn read(path: &Path) -> io::Result<TextFile> {
     Ok(TextFile { bytes, had_bom })
 }
 
+/// Reads a file with the limits of `zoo.cfg`, and removes any byte-order mark.
+///
+/// # Errors
+/// Fails if the file is unreadable, too large, or encoded as UTF-16.
+pub fn read_text_file(path: &Path) -> io::Result<Vec<u8>> {
+    read(path).map(|file| file.bytes)
+}
+
 /// Detects UTF-16 by its byte-order mark, or by alternating zero bytes at the start.
 fn is_utf16(bytes: &[u8]) -> bool {
     match bytes {

@@ -247,6 +247,7 @@ impl<'a> OptionReader<'a> {
                 error
             })?;
             let words = JvmOption::from_words(syntax::split_argument_file(&text), &source);
+            self.check_word_count(&words)?;
             for word in words.into_iter().rev() {
                 self.pending.push_front(word);
             }
@@ -269,12 +270,24 @@ impl<'a> OptionReader<'a> {
             let reason = "a VM options file cannot name another file of options".to_owned();
             return Err(OptionError { source, reason });
         }
+        self.check_word_count(&options)?;
         self.options.extend(options);
         Ok(())
     }
 
+    fn check_word_count(&self, added: &[JvmOption]) -> Result<(), OptionError> {
+        match added.get(syntax::MAX_WORDS.saturating_sub(self.options.len())) {
+            None => Ok(()),
+            Some(word) => Err(OptionError {
+                source: word.source.clone(),
+                reason: format!("there are more than {} JVM options", syntax::MAX_WORDS),
+            }),
+        }
+    }
+
     fn split_variable(&self, name: &'static str) -> Result<Vec<JvmOption>, OptionError> {
-        split_options(&(self.variable)(name), &OptionSource::Variable(name))
+        let options = split_options(&(self.variable)(name), &OptionSource::Variable(name))?;
+        self.check_word_count(&options).map(|()| options)
     }
 
     fn read_file(&mut self, path: &str) -> Result<(String, OptionSource), OptionError> {

@@ -182,7 +182,7 @@ impl TestServerSettings {
 /// Returns the entries of a properties file as `key=value`. Errors omit the file's content.
 fn read_settings_file(path: &Path) -> io::Result<Vec<String>> {
     let name = path.display();
-    let bytes = fs::read(path)
+    let bytes = ox_config::read_text_file(path)
         .or_else(|error| fail_with_message(format!("cannot read {name}: {error}")))?;
     let file = properties::parse(&bytes);
     let invalid = file

@@ -3,11 +3,18 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+/// The limit on the words of a command. A class path of any length is one word. Splitting stops just
+/// above the limit, because a word takes many times its length in memory.
+pub(super) const MAX_WORDS: usize = 20_000;
+
 /// Splits an option variable or a VM options file, in which quotes group and a backslash is an
 /// ordinary character. Returns `None` if a quote is unmatched.
 pub(super) fn split_quoted(text: &str) -> Option<Vec<String>> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     for c in text.chars() {
+        if MAX_WORDS < words.len() {
+            break;
+        }
         match (quote, c) {
             (None, _) if c.is_ascii_whitespace() => words.extend(word.take()),
             (None, '\'' | '"') => quote = Some(c),
@@ -23,7 +30,9 @@ pub(super) fn split_quoted(text: &str) -> Option<Vec<String>> {
 pub(super) fn split_argument_file(text: &str) -> Vec<String> {
     let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
     let mut rest = text.chars().peekable();
-    while let Some(c) = rest.next() {
+    while words.len() <= MAX_WORDS
+        && let Some(c) = rest.next()
+    {
         match (quote, c) {
             (_, '\n' | '\r') => {
                 quote = None;

@@ -75,13 +75,31 @@ fn argument_file_has_comments_quotes_and_escapes() {
 }
 
 #[test]
+fn long_class_path_is_one_word() {
+    let text = format!(
+        "-cp \"{}\" Main",
+        "/opt/app/lib/some-library-1.0.jar:\\\n  ".repeat(40_000)
+    );
+    let command = parse("@file", &[("file", &text)]).unwrap();
+    assert_eq!(command.main_class.as_deref(), Some("Main"));
+}
+
+#[test]
 fn unreadable_options_are_errors() {
+    let [many, too_many] = [15_000, 25_000].map(|count| "-Da ".repeat(count));
     let large = "#".repeat(9 << 20);
     for (line, input, expected) in [
         ("@missing", ("file", ""), "No such file"),
         ("@/dev/zero", ("file", ""), "not a regular file"),
         ("@file", ("file", "-\0D\0"), "UTF-16"),
         ("@file @file", ("file", &large), "larger than"),
+        ("@file @file", ("file", &many), "more than 20000"),
+        (
+            "-XX:VMOptionsFile=file",
+            ("file", &too_many),
+            "more than 20000",
+        ),
+        ("Main", ("_JAVA_OPTIONS", &too_many), "more than 20000"),
         ("Main", ("_JAVA_OPTIONS", "-Da=it's"), "unmatched quote"),
         (
             "-XX:VMOptionsFile=file",

@@ -113,4 +113,6 @@ pub enum CloseReason {
     /// The leader sent a second snapshot, but at most one is allowed per connection.
     #[error("protocol violation: the leader sent a second snapshot on the same connection")]
     SecondSnapshot,
+    #[error("protocol violation: the learner sent a fragment without negotiation")]
+    UnexpectedFragment,
 }

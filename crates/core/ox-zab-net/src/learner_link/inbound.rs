@@ -112,6 +112,12 @@ impl InboundDecoder {
             && !(self.buffer.is_empty() && self.fragments.is_empty())
     }
 
+    /// Returns whether a learner has sent a part of a batch. A leader may do so right after it has
+    /// turned overtaking on, before its learner has processed that.
+    pub(super) fn has_fragments_from_learner(&self) -> bool {
+        !self.fragments.is_empty() && matches!(self.snapshots, SnapPacketPolicy::Unexpected)
+    }
+
     /// Decodes the next element. Call it repeatedly until it returns [`DecodeOutcome::More`].
     ///
     /// # Errors

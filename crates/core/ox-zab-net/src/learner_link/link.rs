@@ -1,7 +1,7 @@
 //! The owner's handle to a link.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use ox_proto::{PacketType, QuorumPacket, Zxid};
@@ -28,6 +28,8 @@ impl LinkId {
 pub(super) struct SharedLinkState {
     pub(super) id: LinkId,
     pub(super) outbound: SendQueue,
+    /// Whether overtaking has ever been on. Fragments can still arrive after it is turned off.
+    pub(super) has_negotiated: AtomicBool,
     /// The read and write timeout, in milliseconds.
     read_timeout: AtomicU64,
     /// The time at which data from a streaming [`Source`], such as a snapshot, was last written to
@@ -43,6 +45,7 @@ impl SharedLinkState {
         let shared = Self {
             id: LinkId::next(),
             outbound: SendQueue::new(settings.max_queued_bytes),
+            has_negotiated: AtomicBool::new(false),
             read_timeout: AtomicU64::new(0),
             streamed: Mutex::new(None),
             dropped,
@@ -106,6 +109,9 @@ impl QuorumLink {
     /// Lets urgent packets overtake each later packet for `max_lead_ms`, or turns overtaking off. The
     /// peer must have agreed to it, because it also receives fragments.
     pub fn set_overtaking(&self, max_lead_ms: Option<i64>) {
+        self.shared
+            .has_negotiated
+            .fetch_or(max_lead_ms.is_some(), Ordering::Relaxed);
         self.shared
             .outbound
             .update(|queue| queue.set_overtaking(max_lead_ms));

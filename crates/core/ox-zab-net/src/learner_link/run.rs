@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -137,6 +138,9 @@ pub(super) async fn run_receive_loop<E: From<LinkEvent>>(
                     emit_event(shared, events, LinkEvent::Snapshot { link, zxid, sink }).await
                 }
             }
+        }
+        if decoder.has_fragments_from_learner() && !shared.has_negotiated.load(Relaxed) {
+            return Err(CloseReason::UnexpectedFragment);
         }
         if decoder.has_partial_packet()
             && PROGRESS_INTERVAL <= reported_at.get_or_insert_with(Instant::now).elapsed()

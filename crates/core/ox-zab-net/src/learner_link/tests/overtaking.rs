@@ -34,3 +34,23 @@ async fn urgent_packet_waits_for_little_of_a_backlog() {
     let position = received.iter().position(|packet| *packet == ping).unwrap();
     assert!(position <= 10, "{position} proposals precede the ping");
 }
+
+#[tokio::test]
+async fn learner_may_send_fragments_only_after_negotiation() {
+    let (_transport, mut events, port) = start_leader_transport(test_link_settings()).await;
+    for is_negotiated in [false, true] {
+        let (mut stream, link) = connect_fake_learner(port, &mut events).await;
+        link.set_overtaking(is_negotiated.then_some(1000));
+        link.set_overtaking(None);
+        let mut bytes = Vec::new();
+        fragment::write_fragment(&[0; 10], false, &mut bytes);
+        stream.write_all(&bytes).await.unwrap();
+        drop(stream);
+        let reason = expect_close_event(&mut events, link.id()).await;
+        assert_eq!(
+            matches!(reason, CloseReason::UnexpectedFragment),
+            !is_negotiated,
+            "{reason}"
+        );
+    }
+}
