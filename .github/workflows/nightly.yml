@@ -34,19 +34,19 @@ jobs:
           persist-credentials: false
       # A cache is immutable, so each run restores the newest corpus and saves it under a new key.
       - id: corpus
-        uses: actions/cache/restore@v4
+        uses: actions/cache/restore@v5
         with:
           path: ~/.cache/oxkeeper/fuzz
           key: fuzz-corpus-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: fuzz-corpus-
       - run: make fuzz FUZZ_SECONDS=300 FUZZ_SEED="$GITHUB_RUN_ID"
       - if: ${{ !cancelled() }}
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v5
         with:
           path: ~/.cache/oxkeeper/fuzz
           key: ${{ steps.corpus.outputs.cache-primary-key }}
       - if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v6
         with:
           name: fuzz-regressions
           path: crates/verification/ox-fuzz/regressions
