@@ -122,6 +122,8 @@ pub(crate) struct ZabInvariantChecker {
     delivered: BTreeSet<Zxid>,
     /// The time at which each of those transactions first became visible.
     delivery_times: BTreeMap<Zxid, i64>,
+    /// When a leader applied each transaction in the turn in which it stepped down.
+    final_commit_times: BTreeMap<Zxid, i64>,
     digests: BTreeMap<Zxid, (i64, NodeIndex)>,
     established: BTreeMap<u32, NodeIndex>,
     /// The last zxid that the newest established leader has committed, including its initial
@@ -626,7 +628,8 @@ impl ZabInvariantChecker {
                 ));
             }
             self.delivered.insert(zxid);
-            self.delivery_times.insert(zxid, visible.now);
+            let at = self.final_commit_times.remove(&zxid).unwrap_or(visible.now);
+            self.delivery_times.insert(zxid, at);
             self.expired_sessions
                 .extend(expired_session(&self.proposals[&zxid]));
         }
@@ -668,6 +671,17 @@ impl ZabInvariantChecker {
             self.report_violation(format!(
                 "F6: server {node_index} voted while being repaired"
             ));
+        }
+    }
+
+    /// Records that a leader has applied up to `last` and stepped down. Its clients get those
+    /// responses, although it no longer serves when its state is next checked.
+    pub(crate) fn on_step_down(&mut self, now: i64, epoch: u32, last: Zxid) {
+        let checked = self.last_delivered().max(Zxid::new(epoch, 0));
+        for (&zxid, _) in self.proposals.range(checked..) {
+            if checked < zxid && zxid <= last && self.is_durable_on_quorum(zxid) {
+                self.final_commit_times.entry(zxid).or_insert(now);
+            }
         }
     }
 

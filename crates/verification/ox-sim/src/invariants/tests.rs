@@ -69,6 +69,18 @@ fn assert_reports(checker: &ZabInvariantChecker, code: &str) {
 }
 
 #[test]
+fn last_turn_of_a_leader_commits_only_what_a_quorum_has() {
+    let mut checks = make_three_voter_checker();
+    append_and_flush(&mut checks, &[0, 1], SECOND_ZXID, OpCode::Create);
+    append_and_flush(&mut checks, &[0], THIRD_ZXID, OpCode::Create);
+    checks.on_step_down(-5, 1, THIRD_ZXID);
+    append_and_flush(&mut checks, &[1], THIRD_ZXID, OpCode::Create);
+    report_applied(&mut checks, 0, THIRD_ZXID, 3);
+    let times = checks.delivered_txns().map(|(_, _, at)| at);
+    assert_eq!(Vec::from_iter(times), [0, -5, 0]);
+}
+
+#[test]
 fn snapshot_at_counter_zero_covers_earlier_records_only_in_a_new_epoch() {
     let restart_after = |epoch| {
         let mut checks = make_three_voter_checker();

@@ -280,6 +280,10 @@ impl ServerProcess {
                     });
                     self.links.serves_observers =
                         env.setup.masters && mode == Some(ServerMode::Follower);
+                    if self.mode == Some(ServerMode::Leader) && mode != self.mode {
+                        let last = self.database.tree.last_zxid();
+                        env.invariants.on_step_down(env.now, self.epoch, last);
+                    }
                     (self.mode, self.epoch) = (mode, epoch);
                     self.connections.wake_all();
                     env.invariants.on_mode_changed(node_index, mode, epoch);
