@@ -42,6 +42,13 @@ pub struct RecordedWorkload {
     readers: Vec<JoinHandle<usize>>,
 }
 
+/// Waits for a server that the test starts later, which must not count towards a client's timeout.
+fn wait_until_started(server: SocketAddr, stop: &AtomicBool) {
+    while !stop.load(Ordering::Relaxed) && crate::wire::Connection::open(server).is_err() {
+        thread::sleep(ox_launch::POLL_INTERVAL);
+    }
+}
+
 impl RecordedWorkload {
     /// Starts writers across all servers, and a watcher and a sync reader on each. Their znodes
     /// are created under a new znode, `/history-<run>`.
@@ -74,6 +81,7 @@ impl RecordedWorkload {
             let (path, progress) = (counter_path(subtree), Arc::clone(&progress));
             let (stop, recorder) = (Arc::clone(&stop_readers), Arc::clone(&recorder));
             readers.push(thread::spawn(move || {
+                wait_until_started(server, &stop);
                 run_watcher(server, &path, timeout_ms, &stop, &recorder, &progress)
             }));
         }
@@ -81,6 +89,7 @@ impl RecordedWorkload {
             let root = root.clone();
             let (stop, recorder) = (Arc::clone(&stop_readers), Arc::clone(&recorder));
             readers.push(thread::spawn(move || {
+                wait_until_started(server, &stop);
                 run_sync_reader(server, &root, timeout_ms, &stop, &recorder)
             }));
         }
