@@ -4,13 +4,12 @@ mod network;
 mod online;
 
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
-use ox_config::{Config, SystemProperty};
+use ox_command::server_config::server_properties;
 use ox_doctor::explanation::FaultExplanation;
-use ox_doctor::recover::ServerKind;
 use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::{CheckTarget, ServerDirs};
@@ -18,9 +17,13 @@ use ox_doctor::{Id, check};
 use ox_toolkit::output::write_json_line;
 use ox_txnlog::CallerError;
 
-use crate::access::{ClientOptions, format_config_errors};
+use crate::access::ClientOptions;
 use crate::output::{self, ignore_broken_pipe};
 use crate::status;
+
+pub(crate) use ox_command::server_config::{
+    load_server_config, resolve_data_target, resolve_server, resolve_server_dirs,
+};
 
 #[derive(clap::Args)]
 pub(crate) struct DoctorArgs {
@@ -165,36 +168,6 @@ fn explanation_to_json(id: Id) -> serde_json::Value {
     })
 }
 
-/// Resolves a `dataDir` or a `zoo.cfg` to a server's data directories.
-pub(crate) fn resolve_server_dirs(
-    target: &str,
-    data_log_dir: Option<&Path>,
-) -> Result<ServerDirs, String> {
-    resolve_server(target, data_log_dir).map(|(_, dirs)| dirs)
-}
-
-/// Like [`resolve_server_dirs`], but also returns the kind of server.
-pub(crate) fn resolve_server(
-    target: &str,
-    data_log_dir: Option<&Path>,
-) -> Result<(ServerKind, ServerDirs), String> {
-    match resolve_data_target(target, data_log_dir)? {
-        CheckTarget::Directory(place) => Ok((ServerKind::infer(&place), place)),
-        CheckTarget::Config(_, config) => {
-            let kind = match config.ensemble {
-                Some(_) => ServerKind::Member,
-                None => ServerKind::Standalone,
-            };
-            Ok((kind, ServerDirs::from_config(&config)))
-        }
-        CheckTarget::InvalidConfig(_, errors) => Err(format_config_errors(&errors)),
-        CheckTarget::Servers(_) | CheckTarget::ServerLog(_) => Err(format!(
-            "{target} is not a data directory or a zoo.cfg; pass the data directory or \
-             zoo.cfg of a stopped server"
-        )),
-    }
-}
-
 /// The exit code used when changes were not applied because they require confirmation.
 pub(crate) const EXIT_UNCONFIRMED: u8 = 3;
 
@@ -304,45 +277,4 @@ fn print_report(
         eprintln!("note: {}", ox_toolkit::text::escape_for_display(note));
     }
     Ok(())
-}
-
-/// Resolves the argument of a command that works on a server's data.
-pub(crate) fn resolve_data_target(
-    target: &str,
-    data_log_dir: Option<&Path>,
-) -> Result<CheckTarget, String> {
-    let target = CheckTarget::from_argument(target, data_log_dir)?;
-    Ok(drop_invalid_env_files(target))
-}
-
-/// Loads a `zoo.cfg` for a command that needs the server's addresses and credentials.
-pub(crate) fn load_server_config(
-    path: &Path,
-    options: &ClientOptions,
-) -> Result<Box<Config>, String> {
-    let flags = server_properties(options);
-    let target = CheckTarget::from_argument_with_flags(&path.to_string_lossy(), None, flags)?;
-    match drop_invalid_env_files(target) {
-        CheckTarget::Config(_, config) => Ok(config),
-        CheckTarget::InvalidConfig(_, errors) => Err(format_config_errors(&errors)),
-        _ => Err(format!("{} is not a zoo.cfg file", path.display())),
-    }
-}
-
-/// Returns the `-D` options, except for the one that only a client understands.
-fn server_properties(options: &ClientOptions) -> Vec<SystemProperty> {
-    let mut properties = options.system_properties();
-    properties.retain(|property| property.name != "zookeeper.client.secure");
-    properties
-}
-
-fn drop_invalid_env_files(target: CheckTarget) -> CheckTarget {
-    let (target, errors) = target.without_invalid_env_files();
-    if let Some(errors) = errors {
-        eprintln!(
-            "Warning: ignoring the JVM flags in java.env and zookeeper-env.sh: {}",
-            format_config_errors(&errors)
-        );
-    }
-    target
 }

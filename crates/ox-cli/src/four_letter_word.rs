@@ -1,31 +1,19 @@
 //! `oxkeeper four-letter-word`: sends a four-letter word to a server (`FourLetterWordMain`).
 
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
-use std::time::Duration;
 
-use ox_client::Servers;
+use ox_command::four_letter_word::send_command;
 use ox_config::{ClientSources, ConnectionPurpose};
-use ox_net::AddressFamilies;
 use ox_proto::Endpoint;
 use ox_toolkit::output::write_json_line;
 use serde_json::json;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::runtime;
-use tokio::time::timeout;
 
 use crate::access::{self, ClientOptions};
 
-/// The timeout for connecting and for each read.
-const IO_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The maximum size of a response that is kept in memory.
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
-
-/// The error for a plaintext request to a TLS port.
-pub(crate) const TLS_REQUIRED: &str =
-    "the port requires TLS: pass --cacert, or set -Dzookeeper.client.secure=true";
+pub(crate) use ox_command::four_letter_word::{
+    TLS_REQUIRED, connect, query, select_server, send_on_stream,
+};
 
 const USAGE: &str = "\
 oxkeeper four-letter-word [OPTIONS] <HOST:PORT|ZOO.CFG> <WORD>
@@ -111,134 +99,4 @@ fn resolve_server(
             "{word_or_port:?} is not a port number\nUsage: {USAGE}"
         )),
     }
-}
-
-/// Chooses one server from a connect string: the first that is serving, or else the first that
-/// responds, or else the first.
-pub(crate) fn select_server(
-    servers: &Servers,
-    tls: Option<&ox_tls::TlsClient>,
-) -> Result<Endpoint, String> {
-    let parse = |host: &String| {
-        Endpoint::parse(host).ok_or_else(|| format!("{host}: expected a zoo.cfg file or HOST:PORT"))
-    };
-    let mut endpoints = servers
-        .hosts
-        .iter()
-        .map(parse)
-        .collect::<Result<Vec<_>, _>>()?;
-    let mut responding = None;
-    for (index, endpoint) in endpoints
-        .iter()
-        .enumerate()
-        .filter(|_| servers.hosts.len() > 1)
-    {
-        match query(endpoint, "srvr", tls) {
-            Ok(srvr) if srvr.contains("Mode: ") && !srvr.contains("Mode: read-only") => {
-                return Ok(endpoint.clone());
-            }
-            Ok(_) => responding = responding.or(Some(index)),
-            Err(_) => {}
-        }
-    }
-    Ok(endpoints.swap_remove(responding.unwrap_or(0)))
-}
-
-/// Returns a server's response to a four-letter word.
-pub(crate) fn query(
-    server: &Endpoint,
-    word: &str,
-    tls: Option<&ox_tls::TlsClient>,
-) -> io::Result<String> {
-    let mut response = vec![0; MAX_RESPONSE_BYTES];
-    let mut free = response.as_mut_slice();
-    send_command(&server.host, server.port, word, tls, &mut free)?;
-    let used = MAX_RESPONSE_BYTES - free.len();
-    Ok(String::from_utf8_lossy(&response[..used]).into_owned())
-}
-
-/// Connects, sends a four-letter word and streams the response to `response`.
-fn send_command(
-    host: &str,
-    port: u16,
-    word: &str,
-    tls: Option<&ox_tls::TlsClient>,
-    response: &mut impl Write,
-) -> io::Result<()> {
-    let runtime = runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()?;
-    runtime.block_on(async {
-        let stream = connect(host, port).await?;
-        send_on_stream(stream, host, word, tls, response).await
-    })
-}
-
-/// Sends a four-letter word on `stream` and copies the response until the server closes the
-/// connection.
-pub(crate) async fn send_on_stream(
-    stream: TcpStream,
-    host: &str,
-    word: &str,
-    tls: Option<&ox_tls::TlsClient>,
-    response: &mut impl Write,
-) -> io::Result<()> {
-    match tls {
-        None => {
-            let (reader, mut writer) = stream.into_split();
-            writer.write_all(word.as_bytes()).await?;
-            writer.shutdown().await?;
-            copy_response(reader, response).await
-        }
-        Some(tls) => {
-            let dialed =
-                with_timeout(async { Ok(tls.perform_handshake(stream, host).await) }).await?;
-            let failed = |error| io::Error::other(access::describe_handshake_error(&error));
-            let mut stream = dialed.map_err(failed)?;
-            stream.write_all(word.as_bytes()).await?;
-            stream.flush().await?;
-            // The TLS stream cannot be half-closed.
-            copy_response(stream, response).await
-        }
-    }
-}
-
-async fn copy_response(
-    mut reader: impl AsyncRead + Unpin,
-    response: &mut impl Write,
-) -> io::Result<()> {
-    /// The start of a TLS alert, which a TLS port sends in response to plaintext. No four-letter
-    /// word response starts this way.
-    const TLS_ALERT: &[u8] = &[0x15, 3];
-    let mut chunk = vec![0; 16 << 10];
-    loop {
-        let read = with_timeout(reader.read(&mut chunk)).await?;
-        match &chunk[..read] {
-            [] => return response.flush(),
-            alert if alert.starts_with(TLS_ALERT) => {
-                return Err(io::Error::other(TLS_REQUIRED));
-            }
-            chunk => response.write_all(chunk)?,
-        }
-    }
-}
-
-/// Connects to the first reachable address of `host`.
-pub(crate) async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
-    let mut last = io::Error::new(
-        io::ErrorKind::NotFound,
-        "the host name did not resolve to any address",
-    );
-    for address in ox_net::resolve_host(host, port, AddressFamilies::Both).await? {
-        match with_timeout(TcpStream::connect(address)).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => last = error,
-        }
-    }
-    Err(last)
-}
-
-async fn with_timeout<T>(future: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    let late = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the server");
-    timeout(IO_TIMEOUT, future).await.map_err(late)?
 }

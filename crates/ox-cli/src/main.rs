@@ -4,6 +4,10 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, Parser, Subcommand};
+use ox_command::{
+    config_znode, data_files, duration, init_supervisor, membership, memory_budget, output,
+    progress,
+};
 use ox_shell::{self as shell, access};
 
 #[cfg(feature = "jemalloc")]
@@ -11,27 +15,19 @@ mod allocator;
 mod backup;
 mod cluster;
 mod compare;
-mod config_znode;
 mod copy;
-mod data_files;
 mod default_target;
 mod doctor;
-mod duration;
 mod export;
 mod four_letter_word;
 mod history;
 mod import;
-mod init_supervisor;
 mod java_toolkit;
 mod jvm_properties;
 mod log;
 mod manuals;
-mod membership;
-mod memory_budget;
-mod output;
 #[cfg(panic = "unwind")]
 mod panics;
-mod progress;
 mod purge;
 mod recover;
 mod remote_tree;
@@ -45,7 +41,6 @@ mod stand_in;
 mod static_glibc;
 mod status;
 mod test_server;
-mod trial;
 mod version;
 
 const TARGET_HELP: &str = "\
@@ -106,7 +101,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Evaluate Oxkeeper against an existing installation, without changing it
     #[command(subcommand)]
-    Trial(trial::TrialCommand),
+    Trial(ox_trial::TrialCommand),
     /// Confirm that Apache ZooKeeper may be started on a stopped server's data
     ///
     /// Waits for the server to exit, and changes nothing. Exits with 0 if the rollback is safe, and
@@ -233,7 +228,7 @@ fn main() -> ExitCode {
         Command::JavaToolkit(arguments) => java_toolkit::run(&arguments),
         Command::JavaStandIn(arguments) => stand_in::create::run(&arguments),
         Command::JvmProperties(arguments) => jvm_properties::run(&arguments),
-        Command::Trial(command) => trial::run(command),
+        Command::Trial(command) => ox_trial::run(command),
         Command::RollbackCheck(arguments) => rollback_check::run(&arguments),
         Command::Compare(arguments) => compare::run(arguments),
         Command::History(arguments) => history::run(&arguments),

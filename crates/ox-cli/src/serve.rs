@@ -16,6 +16,7 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ox_admin::HttpServices;
+use ox_command::faults::fault_id;
 use ox_config::{
     Config, ConfigErrors, EnvFiles, Launch, LoggingSettings, SettingOrigin, SystemProperty,
 };
@@ -245,23 +246,6 @@ fn report_serve_error(error: &ServeError) -> u8 {
 /// Returns the suffix that is appended to an error message to reference a fault ID.
 fn format_fault_id_suffix(id: Id) -> String {
     format!(" [{id}; see 'oxkeeper doctor explain {id}']")
-}
-
-/// Maps a startup or runtime server error to a fault ID.
-pub(crate) fn fault_id(error: &ServeError) -> Id {
-    match error {
-        ServeError::Dirs(error) => startup_errors::directory_fault_id(error),
-        ServeError::Load(error) => startup_errors::start_fault_id(error),
-        ServeError::Snapshot(error) => startup_errors::snapshot_fault_id(error),
-        ServeError::Bind { .. }
-        | ServeError::AdminServer { .. }
-        | ServeError::Metrics { .. }
-        | ServeError::Ports(_) => Id::Port1,
-        ServeError::Backup { source, .. }
-        | ServeError::AuditLog { source, .. }
-        | ServeError::Start(source) => startup_errors::os_error_fault_id(source),
-        ServeError::Tls(_) => Id::Tls1,
-    }
 }
 
 /// Logs the shutdown messages and converts `code` to an exit code.

@@ -4,7 +4,7 @@ use ox_admin::cluster::AdminToken;
 use ox_config::{Config, Launch};
 use ox_txnlog::CallerError;
 
-use super::chroot::take_chroot;
+use super::take_chroot;
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
 
 pub(crate) struct Destination {

@@ -1,0 +1,227 @@
+//! `oxkeeper trial check`: predicts whether Oxkeeper can replace a server.
+//!
+//! Invariants: the server's files are neither written nor locked. The verdict is "ready" only if
+//! the server's own startup code has accepted the settings and the data.
+
+mod canary;
+mod data;
+mod host;
+mod jvm;
+mod properties;
+mod report;
+mod source;
+mod trees;
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use ox_command::memory_budget::run_within_memory_budget;
+use ox_command::output::{self, ignore_broken_pipe};
+use ox_command::progress::ProgressIndicator;
+use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
+use ox_doctor::Severity;
+use ox_platform::java::{OPTION_VARIABLES, is_option_file};
+use ox_toolkit::apache_process::{find_apache_process, is_running_with};
+use ox_toolkit::file_type::reject_data_file;
+use ox_txnlog::CallerError;
+
+use canary::Canary;
+use jvm::RunningJvm;
+
+pub(super) use report::{Finding, Report};
+pub(super) use source::{list_changes, parse_version};
+pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};
+
+#[derive(clap::Args)]
+pub struct CheckArgs {
+    /// The server's configuration file
+    #[arg(value_name = "ZOO.CFG")]
+    config: PathBuf,
+    /// Set a Java system property, as you would for `oxkeeper serve`
+    #[arg(short = 'D', value_name = "NAME=VALUE")]
+    properties: Vec<String>,
+    /// Check for a start through the java stand-in, which gets the options of the running JVM
+    #[arg(long)]
+    stand_in: bool,
+    /// Print the result as one JSON object
+    #[arg(long)]
+    json: bool,
+}
+
+pub(super) fn run(arguments: CheckArgs) -> ExitCode {
+    output::run(|out| {
+        let json = arguments.json;
+        let progress = ProgressIndicator::show("checking");
+        let report = run_within_memory_budget(move || check(&arguments))?;
+        drop(progress);
+        ignore_broken_pipe(report.print(json, out))?;
+        Ok(ExitCode::from(if report.is_ready() { 0 } else { 3 }))
+    })
+}
+
+fn check(arguments: &CheckArgs) -> Result<Report, CallerError> {
+    let parse = |text: &String| SystemProperty::parse(text, SettingOrigin::Arguments);
+    let flags = arguments.properties.iter().map(parse).collect();
+    let (mut report, config) = check_member(&arguments.config, flags, arguments.stand_in)?;
+    if let Some(TreeAgreement::Different(finding) | TreeAgreement::Unknown(finding)) =
+        config.and_then(|config| compare_members(&config, report.is_serving))
+    {
+        report.add_warning(finding.what, finding.remedy);
+    }
+    Ok(report)
+}
+
+/// Checks one server, and also returns its configuration if that is valid. This process adopts the
+/// working directory of the running server.
+pub(super) fn check_member(
+    path: &Path,
+    flags: Vec<SystemProperty>,
+    stand_in: bool,
+) -> Result<(Report, Option<Config>), CallerError> {
+    let path = std::path::absolute(path)?;
+    let name = path.to_string_lossy().into_owned();
+    let found = path.metadata();
+    if !found.map_err(|error| format!("{name}: {error}"))?.is_file() {
+        return Err(format!("{name} is not a file; pass the server's zoo.cfg").into());
+    }
+    reject_data_file(&path)?;
+    let process = find_apache_process(&path);
+    let canary = process.is_none().then(|| Canary::find(&path)).flatten();
+    let jvm_dir = process.as_ref().map(|jvm| jvm.resolve(".".as_ref()));
+    if let Some(dir) = jvm_dir.or_else(|| canary.as_ref().map(Canary::working_dir)) {
+        // Relative paths in the settings start at the server's working directory.
+        std::env::set_current_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    }
+    let mut report = Report::default();
+    let jvm = RunningJvm::inspect(process.as_ref(), &mut report);
+    let overrides_providers = flags.iter().any(jvm::is_provider);
+    if !stand_in {
+        report_inherited_variables(&mut report);
+    }
+    let mut launch = if let Some(canary) = &canary {
+        canary.to_launch(flags, name, stand_in, &mut report)
+    } else if stand_in {
+        jvm.to_stand_in(flags, name, &mut report)
+    } else {
+        Launch::direct(flags, vec![name])
+    };
+    jvm.check_monitoring(&launch, &mut report);
+    let has_same_providers = match (&process, &canary) {
+        (Some(process), _) => {
+            is_running_with(process, &path) && jvm.has_same_auth_providers(&launch.sources.flags)
+        }
+        (None, Some(canary)) => !overrides_providers && canary.is_running_with(&path, &launch),
+        (None, None) => false,
+    };
+    if let Some(process) = process.as_ref().filter(|_| !stand_in) {
+        properties::check(process, jvm.properties(), &path, &mut launch, &mut report);
+        launch.env_files.unresolved.clear();
+    }
+    report.pid = process.as_ref().map(|process| process.pid);
+    report.files = [path]
+        .into_iter()
+        .chain(launch.env_files.applied.clone())
+        .collect();
+    for problem in &launch.env_files.unresolved {
+        let remedy = "run this check while the server is running, so that its flags can be read";
+        report.add_unknown_setting(problem, remedy);
+    }
+    match launch.load() {
+        Ok(config) => {
+            add_config_warnings(&config.warnings, &mut report);
+            check_relative_dirs(&config, process.is_some() && !stand_in, &mut report)?;
+            check_certificates(&config, &mut report);
+            let server = source::check(&config, process.as_ref(), canary.is_some(), &mut report);
+            host::check_ports(&config, server.as_ref(), &mut report);
+            host::check_permissions(&config, &mut report);
+            let progress = server.and_then(|server| server.progress);
+            data::check(&config, progress, has_same_providers, &mut report)?;
+            report.is_serving = progress.is_some();
+            Ok((report, Some(config)))
+        }
+        Err(errors) => {
+            add_config_warnings(&errors.warnings, &mut report);
+            for problem in &errors.problems {
+                let remedy = if problem.key.contains("authProvider") {
+                    "Oxkeeper cannot load Java plugins; move the clients and ACLs to a built-in scheme"
+                } else {
+                    "correct or remove the setting, and run this check again"
+                };
+                report.add_setting_blocker(problem, remedy);
+            }
+            Ok((report, None))
+        }
+    }
+}
+
+fn add_config_warnings(warnings: &[ConfigWarning], report: &mut Report) {
+    for warning in warnings.iter().filter(|it| !jvm::is_jvm_warning(it)) {
+        if warning.text.starts_with("set the same value") {
+            report.add_warning(
+                warning,
+                "keep the setting, and compare it with the other members and the clients",
+            );
+        } else {
+            let remedy = "correct or remove the setting, unless this is intended";
+            report.add_setting_warning(
+                &warning.origin,
+                &warning.key,
+                Finding::new(warning, remedy),
+            );
+        }
+    }
+}
+
+/// Reports the variables with system properties that this process has, and a service may lack.
+fn report_inherited_variables(report: &mut Report) {
+    for name in OPTION_VARIABLES
+        .into_iter()
+        .chain(["SERVER_JVMFLAGS", "JVMFLAGS"])
+    {
+        let value = std::env::var(name).unwrap_or_default();
+        let mut words = value.split_whitespace();
+        if words.any(|word| word.contains("-D") || is_option_file(word)) {
+            report.add_warning(
+                format!("this check uses the properties in its own variable {name}"),
+                "give the server the same variable, or move its properties to java.env",
+            );
+        }
+    }
+}
+
+/// Reports directories that depend on the working directory, which another launcher may change.
+fn check_relative_dirs(
+    config: &Config,
+    changes_launcher: bool,
+    report: &mut Report,
+) -> std::io::Result<()> {
+    let log_dir = Some(&config.data_log_dir).filter(|dir| **dir != config.data_dir);
+    for (key, dir) in [("dataDir", Some(&config.data_dir)), ("dataLogDir", log_dir)] {
+        let Some(dir) = dir.filter(|dir| dir.is_relative()) else {
+            continue;
+        };
+        let what = format!(
+            "{key} is a relative path, so a server that is started in another working directory \
+             would not find the data"
+        );
+        let remedy = format!("set {key}={}", std::path::absolute(dir)?.display());
+        if changes_launcher {
+            report.add_blocker(what, remedy);
+        } else {
+            report.add_warning(what, remedy);
+        }
+    }
+    Ok(())
+}
+
+fn check_certificates(config: &Config, report: &mut Report) {
+    let now_ms = jiff::Timestamp::now().as_millisecond();
+    for finding in ox_doctor::check::check_certificates(config, now_ms) {
+        let path = finding.path.unwrap_or_default();
+        let what = format!("{}: {}", path.display(), finding.what);
+        match finding.severity {
+            Severity::Problem => report.add_blocker(what, "replace the certificate"),
+            Severity::Warning => report.add_warning(what, "replace the certificate"),
+        }
+    }
+}

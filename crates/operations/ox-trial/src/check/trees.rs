@@ -1,0 +1,210 @@
+//! Checks whether the members of an ensemble serve the same tree, without opening a session.
+//!
+//! Invariants: only values from the same zxid are compared, so writes cause no false alarm. Unless
+//! all members report the same recent digest, there is a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use ox_command::four_letter_word::query;
+use ox_config::Config;
+use ox_proto::{ClientAddress, Endpoint, EnsembleMember, ServerId, Zxid};
+
+use super::report::Finding;
+
+/// How often a difference in the number of znodes must be seen again. `srvr` may show a transaction
+/// that is only partly applied.
+const CONFIRMATIONS: usize = 2;
+
+const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A member and its plaintext client address.
+type Member = (ServerId, Endpoint);
+
+/// The state that a serving member reports in `srvr`.
+#[derive(Clone, PartialEq, Eq)]
+struct Summary {
+    version: String,
+    zxid: Zxid,
+    znodes: u64,
+}
+
+enum Verdict {
+    Equal,
+    /// The evidence, and two members that differ.
+    Different(String, [Endpoint; 2]),
+}
+
+/// Whether all members serve the same tree.
+#[derive(Clone)]
+pub(crate) enum TreeAgreement {
+    Equal,
+    Different(Finding),
+    Unknown(Finding),
+}
+
+/// Compares the members' trees, if there are several. `is_running` says whether the checked server
+/// responds to `srvr`.
+pub(crate) fn compare_members(config: &Config, is_running: bool) -> Option<TreeAgreement> {
+    let listed = &config.ensemble.as_ref()?.members.members;
+    if listed.len() < 2 {
+        return None;
+    }
+    let own_port = config.client.as_ref().map(|listen| listen.port);
+    let locate = |(&id, member)| Some((id, client_endpoint(member, own_port)?));
+    let members: Vec<Member> = listed.iter().filter_map(locate).collect();
+    let distinct: BTreeSet<String> = members.iter().map(|(_, at)| at.to_string()).collect();
+    let is_located = distinct.len() == listed.len();
+    let verdict = match (is_running, is_located) {
+        (false, _) => Err("this server does not respond on a plaintext client port".to_owned()),
+        (true, false) => Err("the configuration does not give their client ports".to_owned()),
+        (true, true) => compare(&members),
+    };
+    Some(match verdict {
+        Ok(Verdict::Equal) => TreeAgreement::Equal,
+        Ok(Verdict::Different(evidence, [first, second])) => {
+            TreeAgreement::Different(Finding::new(
+                format!(
+                    "the members serve different trees: {evidence}. Oxkeeper will keep one tree, and \
+                 quarantine the others"
+                ),
+                format!(
+                    "list the differences with 'oxkeeper compare {first} {second}'. To choose the \
+                 tree, make a member that has it the leader, and restart each of the others with \
+                 an empty version-2 directory"
+                ),
+            ))
+        }
+        Err(reason) => {
+            let pair = match &members[..] {
+                [(_, first), (_, second), ..] if is_located => format!("{first} {second}"),
+                _ => "HOST1:PORT HOST2:PORT".to_owned(),
+            };
+            TreeAgreement::Unknown(Finding::new(
+                format!("could not check whether the members serve the same tree: {reason}"),
+                format!(
+                    "compare one member with each of the others, as in 'oxkeeper compare {pair}'. \
+                     From ZooKeeper 3.6 on, this check compares digests if \
+                     4lw.commands.whitelist includes hash on every member"
+                ),
+            ))
+        }
+    })
+}
+
+/// Returns a member's client address. Without one in its line, it is assumed to use `own_port`.
+pub(crate) fn client_endpoint(member: &EnsembleMember, own_port: Option<u16>) -> Option<Endpoint> {
+    let host = &member.addresses.first()?.host;
+    Some(match &member.client {
+        Some(client) if [ClientAddress::ANY_HOST, "::"].contains(&client.host.as_str()) => {
+            Endpoint::new(host, client.port)
+        }
+        Some(client) => Endpoint::new(&client.host, client.port),
+        None => Endpoint::new(host, own_port?),
+    })
+}
+
+/// Compares the members, or returns why that is not possible.
+fn compare(members: &[Member]) -> Result<Verdict, String> {
+    let summaries = query_summaries(members);
+    if let Some(different) = compare_sizes(members, &summaries) {
+        let is_stable = (0..CONFIRMATIONS).all(|_| {
+            std::thread::sleep(CONFIRMATION_INTERVAL);
+            query_summaries(members) == summaries
+        });
+        if is_stable {
+            return Ok(different);
+        }
+    }
+    let name = |(id, at): &Member| format!("server.{} ({at})", id.0);
+    let mut unknown = None;
+    let mut histories = Vec::new();
+    for (member, summary) in members.iter().zip(&summaries) {
+        let Some(summary) = summary else {
+            unknown.get_or_insert(format!("{} is unreachable or not serving", name(member)));
+            continue;
+        };
+        let response = query(&member.1, "hash", None).unwrap_or_default();
+        let mut digests = parse_digests(&response);
+        // A change of leader can alter a tree without a transaction.
+        digests.retain(|zxid, _| zxid.epoch() == summary.zxid.epoch());
+        if response.contains("not in the whitelist") {
+            unknown.get_or_insert(format!(
+                "{} reports no digest, because hash is not in its whitelist",
+                name(member)
+            ));
+        } else if digests.is_empty() {
+            unknown.get_or_insert(format!(
+                "{} reports no digest from the current epoch; one is recorded every 128 transactions",
+                name(member)
+            ));
+        } else {
+            histories.push((member, digests));
+        }
+    }
+    for (index, (first, ours)) in histories.iter().enumerate() {
+        for (second, theirs) in &histories[index + 1..] {
+            match ours.iter().rfind(|(zxid, _)| theirs.contains_key(zxid)) {
+                Some((zxid, digest)) if theirs[zxid] != *digest => {
+                    let (one, other) = (name(first), name(second));
+                    let evidence =
+                        format!("{one} and {other} have different digests at zxid {zxid}");
+                    return Ok(Verdict::Different(
+                        evidence,
+                        [first.1.clone(), second.1.clone()],
+                    ));
+                }
+                Some(_) => {}
+                None => {
+                    let (one, other) = (name(first), name(second));
+                    unknown.get_or_insert(format!("{one} and {other} report no common zxid"));
+                }
+            }
+        }
+    }
+    unknown.map_or(Ok(Verdict::Equal), Err)
+}
+
+/// Finds two members with different numbers of znodes at the same zxid. Releases differ in their
+/// built-in znodes, so only equal versions are compared.
+fn compare_sizes(members: &[Member], summaries: &[Option<Summary>]) -> Option<Verdict> {
+    let serving = members.iter().zip(summaries);
+    let serving = serving.filter_map(|(member, summary)| Some((member, summary.as_ref()?)));
+    serving.clone().find_map(|((first, first_at), ours)| {
+        let ((second, second_at), theirs) = serving.clone().find(|(_, theirs)| {
+            (&ours.version, ours.zxid) == (&theirs.version, theirs.zxid)
+                && ours.znodes != theirs.znodes
+        })?;
+        let evidence = format!(
+            "at zxid {}, server.{} counts {} znodes and server.{} counts {}",
+            ours.zxid, first.0, ours.znodes, second.0, theirs.znodes
+        );
+        Some(Verdict::Different(
+            evidence,
+            [first_at.clone(), second_at.clone()],
+        ))
+    })
+}
+
+fn query_summaries(members: &[Member]) -> Vec<Option<Summary>> {
+    let summarize = |(_, at): &Member| {
+        let srvr = query(at, "srvr", None).ok()?;
+        let field = |name| srvr.lines().find_map(|line| line.strip_prefix(name));
+        Some(Summary {
+            version: field("Zookeeper version: ")?.to_owned(),
+            zxid: Zxid(i64::from_str_radix(field("Zxid: 0x")?, 16).ok()?),
+            znodes: field("Node count: ")?.parse().ok()?,
+        })
+    };
+    members.iter().map(summarize).collect()
+}
+
+/// Parses the response to `hash`. A server without digests reports none, or zeros.
+fn parse_digests(response: &str) -> BTreeMap<Zxid, i64> {
+    let parse = |line: &str| {
+        let (zxid, digest) = line.split_once(": ")?;
+        let digest = digest.trim().parse().ok().filter(|&digest| digest != 0)?;
+        Some((Zxid(i64::from_str_radix(zxid, 16).ok()?), digest))
+    };
+    response.lines().filter_map(parse).collect()
+}
