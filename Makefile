@@ -171,7 +171,7 @@ compat-upgrade: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-upgrade: test-programs fetch $(RELEASED_BINS) ## test rolling upgrades from earlier releases under load, and rollbacks; RELEASES=<commits>
 	for binary in $(RELEASED_BINS); do \
 	    echo "upgrading from $$binary"; \
-	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released; \
+	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \
 	done
 
 .PHONY: compat-apps

@@ -43,6 +43,8 @@ mod disk_full;
 mod doctor;
 #[path = "ensembles/ensemble.rs"]
 mod ensemble;
+#[path = "ensembles/events/mod.rs"]
+mod events;
 #[path = "bytes/exchanges/mod.rs"]
 mod exchanges;
 #[path = "disks/export.rs"]
@@ -151,6 +153,7 @@ fn main() -> ExitCode {
         ("disk_full", disk_full::tests()),
         ("doctor", doctor::tests()),
         ("ensemble", ensemble::tests()),
+        ("events", events::tests()),
         ("exchanges", exchanges::tests()),
         ("copy", copy::tests()),
         ("export", export::tests()),

@@ -248,9 +248,29 @@ const steps = {
     await page.$$eval("summary", (all) => all.find((it) => it.textContent === "History").click());
     await has(".changes", "before");
   },
+  async "the timeline leads to the cause of a session's end"() {
+    await go("#/events/");
+    await has(".timeline", "server started");
+    await page.type("main input", "127.0.0.1\n");
+    await has(".timeline", "user=digest:<img src=x onerror=alert(3)>");
+    await page.$$eval(".timeline tr", (rows) => rows.find((row) => row.textContent.includes("<img")).querySelector("a").click());
+    await has(".facts", "the client closed the session");
+    await screenshot("ended-session");
+  },
+  async "watches are shown with their kinds"() {
+    await go(`#/tree/markup/${encodeURIComponent("<img src=x onerror=alert(1)>")}`);
+    await has(".paths li", "persistent recursive on /markup");
+    await press(".paths a", "0x");
+    await has(".paths li", "/gzip persistent");
+    assert.ok(!(await page.$eval("main", (main) => main.textContent)).includes("/absent"));
+    await signIn("super", "secret");
+    await has(".paths li", "/absent one-time data, znode does not exist");
+    await screenshot("watches");
+    await page.reload();
+  },
   async "nothing sticks out at any size, in light and dark"() {
     const sizes = { desk: [1440, 900], tablet: [820, 1180], phone: [390, 844] };
-    const places = { overview: "#/", znode: "#/tree/app/lock", sessions: "#/sessions/" };
+    const places = { overview: "#/", znode: "#/tree/app/lock", sessions: "#/sessions/", events: "#/events/127.0.0.1" };
     for (const [size, [width, height]] of Object.entries(sizes)) {
       await page.setViewport({ width, height });
       for (const value of ["light", "dark"]) {

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 const EPHEMERAL_SEQUENTIAL_FLAGS: i32 = 3;
 
 /// The digest identity of `ann:secret`.
-pub(super) const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
+pub(crate) const ANN_DIGEST: &str = "ann:7RJfAeIvrl4zdj6sS2fXrQHDvHM=";
 
 /// Keeps a busy test machine from counting as a slow or full disk.
 const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
@@ -29,14 +29,14 @@ const NO_DISK_PROBLEMS: [(&str, &str); 2] = [
 ];
 
 #[derive(Debug)]
-pub(super) struct Run {
+pub(crate) struct Run {
     code: Option<i32>,
-    pub(super) stdout: String,
-    pub(super) stderr: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 impl Run {
-    pub(super) fn json(&self) -> Value {
+    pub(crate) fn json(&self) -> Value {
         serde_json::from_str(&self.stdout).unwrap_or_default()
     }
 
@@ -49,7 +49,7 @@ impl Run {
     }
 }
 
-pub(super) fn cluster(arguments: &[&str]) -> Run {
+pub(crate) fn cluster(arguments: &[&str]) -> Run {
     let mut command = Command::new(oxkeeper_binary());
     let output = command.arg("cluster").args(arguments).output();
     let output = output.expect("run the command");
@@ -62,7 +62,7 @@ pub(super) fn cluster(arguments: &[&str]) -> Run {
 
 /// Repeats a query until it exits with `code` and its output is accepted.
 #[track_caller]
-pub(super) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
+pub(crate) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) -> bool) -> Run {
     /// Prints the last result if the wait fails.
     struct LastRun(Option<Run>);
     impl Drop for LastRun {
@@ -79,32 +79,32 @@ pub(super) fn wait_for_run(arguments: &[&str], code: i32, accept: impl Fn(&Run) 
     })
 }
 
-pub(super) fn config_path(home: &Path) -> String {
+pub(crate) fn config_path(home: &Path) -> String {
     home.join("zoo.cfg").display().to_string()
 }
 
-pub(super) fn connect(address: SocketAddr) -> Client {
+pub(crate) fn connect(address: SocketAddr) -> Client {
     Client::handshake(address, 0, &[0; 16], 600_000).expect("complete the handshake")
 }
 
-pub(super) fn authenticate(client: &mut Client, credentials: &str) {
+pub(crate) fn authenticate(client: &mut Client, credentials: &str) {
     let packet = JuteWriter::new().write_int(0).write_string("digest");
     client.call_expecting_success(op::AUTH, &packet.write_string(credentials));
 }
 
-pub(super) fn describe_client(client: &mut Client) -> (String, String) {
+pub(crate) fn describe_client(client: &mut Client) -> (String, String) {
     let address = client.connection().stream().local_addr();
     let address = address.expect("a connected socket").to_string();
     (format!("{:#x}", client.session), address)
 }
 
 /// Returns the values of one field in a list of objects.
-pub(super) fn column(list: &Value, field: &str) -> Value {
+pub(crate) fn column(list: &Value, field: &str) -> Value {
     let entries = list.as_array().into_iter().flatten();
     entries.map(|entry| entry[field].clone()).collect()
 }
 
-pub(super) fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
+pub(crate) fn plan(kinds: &[ServerKind]) -> EnsembleBuilder {
     let plan = EnsembleBuilder::with_voters(kinds).with_config("maxSessionTimeout", "600000");
     let settings = NO_DISK_PROBLEMS.into_iter();
     settings.fold(plan, |plan, (key, value)| plan.with_config(key, value))

@@ -1,6 +1,6 @@
 //! Tests the web console: its pages, their behaviour in a browser, and access control.
 
-mod cluster_commands;
+pub(crate) mod cluster_commands;
 mod disclosure;
 
 use std::fs;
@@ -216,6 +216,12 @@ fn console_works_in_a_browser() -> Result<(), SkipReason> {
     ] {
         create_znode(&mut client, path, data.as_bytes(), 0);
     }
+
+    connect_as(&server, "<img src=x onerror=alert(3)>:secret").close();
+    let watch = |path| JuteWriter::new().write_string(path);
+    owner.call_expecting_success(op::ADD_WATCH, &watch("/gzip").write_int(0));
+    owner.call_expecting_success(op::ADD_WATCH, &watch("/markup").write_int(1));
+    owner.call(op::EXISTS, &watch("/absent").write_bool(true));
 
     let pictures = std::env::var(SCREENSHOTS_VAR).ok();
     let mut visit = Command::new("node")

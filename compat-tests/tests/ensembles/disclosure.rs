@@ -197,6 +197,7 @@ pub(crate) fn only_superusers_see_sessions() -> Result<(), SkipReason> {
     for (route, secret) in [
         ("sessions", &id),
         (&format!("session?id={id}"), &address),
+        (&format!("events?session={id}"), &address),
         ("locks?path=/lock", &address),
         ("znode?path=/watched", &id),
         ("history?path=/watched", &id),
@@ -212,7 +213,7 @@ pub(crate) fn only_superusers_see_sessions() -> Result<(), SkipReason> {
                 "{route}: {}",
                 response.body
             );
-            let status = if route.starts_with("session") {
+            let status = if route.starts_with("session") || route.starts_with("events") {
                 403
             } else {
                 200

@@ -1,14 +1,17 @@
 //! `oxkeeper cluster`: inspects and changes a running ensemble through any one member.
 
+mod events;
 mod survey;
 mod tables;
 pub(crate) mod target;
 
 use std::io::Write as _;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use ox_admin::cluster::{
-    Command, Health, KilledSession, LockQueue, NewLeader, SessionList, TopReport, parse_session_id,
+    Command, EventQuery, Health, KilledSession, LockQueue, NewLeader, SessionList, Timeline,
+    TopReport, parse_client_address, parse_session_id,
 };
 use ox_proto::{SessionId, path};
 use ox_toolkit::output::format_json;
@@ -17,6 +20,8 @@ use ox_txnlog::CallerError;
 
 use crate::output::{self, ignore_broken_pipe};
 use target::{Target, TargetArgs};
+
+pub(crate) use events::{fetch_hosts_at_connection_limit, fetch_session_clients};
 
 /// The exit code if the ensemble is degraded, or if part of the result is missing.
 const EXIT_DEGRADED: u8 = 3;
@@ -44,13 +49,31 @@ pub(crate) enum ClusterCommand {
         #[arg(long, value_name = "COUNT", default_value_t = 1000)]
         limit: usize,
     },
+    /// Show a timeline of elections, expiries and refusals, or why a session ended
+    ///
+    /// Also shows pauses, slow syncs, alarms, synchronizations and reconfigurations. Ordinary sessions
+    /// are shown only with --session or --client. Each member keeps its events in memory, until it
+    /// restarts.
+    Events {
+        #[command(flatten)]
+        target: TargetArgs,
+        /// Show the events of this session, and the cause of its end
+        #[arg(long, value_name = "ID", value_parser = parse_session)]
+        session: Option<SessionId>,
+        /// Show the events of the clients at this IP address, which may include a port
+        #[arg(long, value_name = "ADDRESS", value_parser = parse_client_address)]
+        client: Option<SocketAddr>,
+        /// Show only events since this time, or within this duration, such as 1h
+        #[arg(long, value_name = "TIME|DURATION", value_parser = ox_toolkit::time::parse_since)]
+        since: Option<i64>,
+    },
     /// Show the busiest clients, hosts and paths, and the largest subtrees
     Top(TargetArgs),
-    /// Show the holder of a lock, and the waiters in order
+    /// Show the holders of a lock or semaphore, and the waiters in order
     Locks {
         #[command(flatten)]
         target: TargetArgs,
-        /// The parent of the contenders' sequential znodes, or an ephemeral znode
+        /// The path that the application passes to its lock or semaphore, or an ephemeral znode
         #[arg(value_parser = parse_path)]
         path: String,
         /// The maximum number of contenders to list, up to 50000
@@ -100,6 +123,9 @@ pub(crate) fn run(command: &ClusterCommand) -> ExitCode {
     let (ClusterCommand::Status(arguments)
     | ClusterCommand::Top(arguments)
     | ClusterCommand::Sessions {
+        target: arguments, ..
+    }
+    | ClusterCommand::Events {
         target: arguments, ..
     }
     | ClusterCommand::Locks {
@@ -154,6 +180,24 @@ async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, Ca
             let list: SessionList = target.execute(&Command::Sessions { filter, limit }).await?;
             let text = tables::format_sessions(&list);
             Outcome::new(text, format_json(&list), &list.missing)
+        }
+        ClusterCommand::Events {
+            session,
+            client,
+            since,
+            ..
+        } => {
+            let query = EventQuery {
+                session: session.map(|id| id.0),
+                client: *client,
+                since_ms: *since,
+            };
+            let timeline: Timeline = events::query_record(&target, &Command::Events(query)).await?;
+            Outcome::new(
+                events::format_timeline(&timeline),
+                format_json(&timeline),
+                &timeline.missing,
+            )
         }
         ClusterCommand::Top(_) => {
             let top: TopReport = target.execute(&Command::Top).await?;

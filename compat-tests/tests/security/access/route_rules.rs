@@ -118,6 +118,12 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         DisclosureRule::Superuser(&[Session]),
     ),
     cluster_command(
+        "events",
+        &[r#", "client": "127.0.0.1:0""#],
+        DisclosureRule::Superuser(&[Session]),
+    ),
+    cluster_command("session-clients", &[""], DisclosureRule::Superuser(&[])),
+    cluster_command(
         "locks",
         &[r#", "path": "/zookeeper/quota/digest-acl", "limit": 9"#],
         DisclosureRule::Superuser(&[QuotaName]),
@@ -180,6 +186,7 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         &["id={session}"],
         &[Name, Session, TopName],
     ),
+    acl_checked_route("/console/api/events", &["session={session}"], &[Session]),
     acl_checked_route("/console/api/sessions", &[""], &[Session]),
     acl_checked_route(
         "/console/api/subtree",
@@ -351,6 +358,8 @@ fn discover_routes(server: &RunningServer<'_>) -> BTreeSet<String> {
     let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
     let names = listed.map_while(|line| line.split_whitespace().next());
     routes.extend(names.filter(|name| *name != "help").map(str::to_owned));
+    // Only `oxkeeper history` sends this command.
+    routes.insert("session-clients".to_owned());
     // No request lists the four-letter words.
     let words = fs::read_to_string(
         cache::repository_root().join("crates/core/ox-config/src/four_letter_word.rs"),

@@ -14,6 +14,7 @@ pub mod java;
 mod linux;
 #[cfg(any(not(target_os = "linux"), debug_assertions, test))]
 mod portable;
+mod tcp;
 #[cfg(test)]
 mod tests;
 
@@ -21,6 +22,7 @@ pub use allocator::{release_free_memory, set_memory_release_hook};
 pub use interface::{
     JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
+pub use tcp::is_fin_acknowledged;
 
 /// Returns the implementation for this system.
 ///

@@ -17,6 +17,7 @@ use ox_zab::{Peer, TransferError, TransferTarget};
 
 use crate::event_context::{EventContext, PendingTxn};
 use crate::input::{CoreCounters, CoreInput, CurrentTime};
+use crate::output::events::CoreEvent;
 use crate::output::{CoreOutput, OutputQueue};
 use crate::roles::hold::ConnectionHold;
 use crate::roles::leaderless::LeaderlessRole;
@@ -287,6 +288,13 @@ impl Core {
     /// [`CoreSettings::audit`] is set.
     pub fn take_audit_entries(&mut self) -> Vec<AuditEntry> {
         std::mem::take(&mut self.effects.audited)
+    }
+
+    /// Takes the events for operators, if there are any. Polling the last output discards them.
+    #[inline]
+    pub fn take_events(&mut self) -> Option<Vec<CoreEvent>> {
+        let events = &mut self.effects.reported;
+        (!events.is_empty()).then(|| std::mem::take(events))
     }
 
     /// Sets the minimum and maximum timeout of future connect requests, in milliseconds.

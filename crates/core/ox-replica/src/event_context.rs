@@ -16,6 +16,7 @@ use ox_zab::Peer;
 
 use crate::input::{CloseReason, CoreCounters, CurrentTime};
 use crate::output::OutputQueue;
+use crate::output::events::{CoreEvent, DetachReason, Refusal};
 use crate::protocol::request::ClientRequest;
 use crate::protocol::request::ResponseInfo;
 use crate::reads::context::ReadContext;
@@ -150,7 +151,8 @@ impl EventContext<'_> {
                 }
             });
         if closes_connection(request) {
-            self.close_connection(client);
+            // For a local session's close, the earlier report takes precedence.
+            self.detach_connection(client, DetachReason::Unauthenticated);
         }
     }
 
@@ -169,7 +171,7 @@ impl EventContext<'_> {
         if self.clients.expiring.contains(&session) {
             // The client is not told that the session has expired, because that may never commit.
             self.clients.get(client).request = None;
-            return self.close_connection(client);
+            return self.refuse_connection(client, session, Refusal::Expired);
         }
         // Another connection may have guessed the ID while the session was being created.
         self.close_previous_connection(session);
@@ -223,19 +225,44 @@ impl EventContext<'_> {
 
     /// Responds that the client's session has expired, and closes the connection.
     pub(crate) fn reject_expired_session(&mut self, pending_connect: PendingConnect) {
-        let session = pending_connect.session;
-        tracing::info!(session = %session, "rejecting a connection for an expired session");
+        self.reject_session(pending_connect, Refusal::Expired);
+    }
+
+    /// Like [`Self::reject_expired_session`]. Only operators learn the `reason`.
+    pub(crate) fn reject_session(&mut self, pending_connect: PendingConnect, reason: Refusal) {
         let response = ConnectResponse::session_rejected(pending_connect.read_only);
         self.effects
             .send(pending_connect.client, |out| write_frame(out, &response));
-        self.effects.close(pending_connect.client);
+        self.refuse_connection(pending_connect.client, pending_connect.session, reason);
+    }
+
+    /// Closes a connection whose session has not been established.
+    #[cold]
+    pub(crate) fn refuse_connection(
+        &mut self,
+        client: ClientId,
+        session: SessionId,
+        reason: Refusal,
+    ) {
+        self.effects.report(CoreEvent::Refused {
+            client,
+            session,
+            reason,
+        });
+        self.effects.close(client);
+    }
+
+    /// Like [`Self::close_connection`], and reports the reason.
+    #[cold]
+    pub(crate) fn detach_connection(&mut self, client: ClientId, reason: DetachReason) {
+        self.effects.report(CoreEvent::Detached(client, reason));
+        self.close_connection(client);
     }
 
     /// Closes a session's current connection, because the session is moving to a new connection.
     pub(crate) fn close_previous_connection(&mut self, session: SessionId) {
         if let Some(other) = self.clients.detach_session(session) {
-            tracing::info!(session = %session, "session moved to a new connection");
-            self.close_connection(other);
+            self.detach_connection(other, DetachReason::Moved);
         }
     }
 
@@ -255,7 +282,7 @@ impl EventContext<'_> {
         self.effects.push_abort(client);
         self.effects.discard_held_output(client);
         self.database.watches.remove_client(client);
-        self.close_connection(client);
+        self.detach_connection(client, DetachReason::Aborted(reason));
     }
 
     /// Handles a closed connection. Its session stays open.

@@ -33,6 +33,7 @@ pub use connection::{
 pub use core::{Core, TrackedSessions};
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
 pub use output::batch::TxnBatch;
+pub use output::events::{CoreEvent, DetachReason, Refusal};
 pub use output::mode::ServerMode;
 pub use output::state_image::SyncSnapshotEncoder;
 pub use output::{CoreOutput, PauseReason};

@@ -9,6 +9,7 @@
 //! a hundred thousand znodes that thousands of clients watch.
 
 pub(crate) mod batch;
+pub(crate) mod events;
 mod held;
 pub(crate) mod mode;
 pub(crate) mod state_image;
@@ -23,6 +24,7 @@ use ox_state::Database;
 use ox_zab::{DiskRequest, LinkId, NetworkAction};
 
 use crate::output::batch::TxnBatch;
+use crate::output::events::CoreEvent;
 use crate::output::held::HeldOutput;
 use crate::output::mode::ServerMode;
 use crate::output::state_image::SyncSnapshotEncoder;
@@ -152,6 +154,8 @@ pub(crate) struct OutputQueue {
     pub(crate) log: TxnBatch,
     /// Audit log entries, which the caller fetches separately from the other outputs.
     pub(crate) audited: Vec<AuditEntry>,
+    /// Events for operators. In `steps`, they would interrupt the coalescing of watch events.
+    pub(crate) reported: Vec<CoreEvent>,
     /// The most recently encoded watch event, whose bytes are shared by all clients that receive
     /// it.
     event: Option<(Zxid, EventType, String, Range<usize>)>,
@@ -213,6 +217,9 @@ impl OutputQueue {
         self.bytes.shrink_to(Self::MAX_RETAINED_BYTES);
         self.answers.clear();
         self.event = None;
+        if !self.reported.is_empty() {
+            self.reported = Vec::new();
+        }
         self.log.take_if_not_empty()
     }
 
@@ -362,6 +369,11 @@ impl OutputQueue {
         if !(self.held.as_mut()).is_some_and(|held| held.close_later(client)) {
             self.push_ready(CoreOutput::Close { client });
         }
+    }
+
+    #[cold]
+    pub(crate) fn report(&mut self, event: CoreEvent) {
+        self.reported.push(event);
     }
 
     pub(crate) fn push_pause(&mut self, client: ClientId, reason: Option<PauseReason>) {

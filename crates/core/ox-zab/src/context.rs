@@ -11,8 +11,9 @@ use crate::election::Election;
 use crate::epochs::PersistedEpochs;
 use crate::event::{DiskRequest, LinkId, PeerInput};
 use crate::history::LogHistory;
-use crate::output::{NetworkAction, PeerOutput};
+use crate::output::{CoreAction, NetworkAction, PeerOutput};
 use crate::recovery::Recovery;
+use crate::report::{PeerReport, ReportKind};
 use crate::resumption::HeldEpoch;
 use crate::settings::ZabSettings;
 
@@ -41,6 +42,17 @@ impl RoleContext<'_> {
     #[inline]
     pub(crate) fn push_output(&mut self, output: impl Into<PeerOutput>) {
         self.outputs.push_back(output.into());
+    }
+
+    #[cold]
+    pub(crate) fn report(&mut self, kind: ReportKind, message: String) {
+        self.push_output(CoreAction::Report(Box::new(PeerReport { kind, message })));
+    }
+
+    /// Logs and reports the start of a synchronization with `peer`.
+    pub(crate) fn report_sync(&mut self, peer: ServerId, message: String) {
+        tracing::info!(sid = peer.0, "{message}");
+        self.report(ReportKind::Synchronizing(peer), message);
     }
 
     pub(crate) fn push_disk_request(&mut self, request: DiskRequest) {
@@ -73,7 +85,9 @@ impl RoleContext<'_> {
         config: &Arc<EnsembleConfig>,
     ) -> Option<ConfigActivation> {
         let activated = self.configs.activate_config(config)?;
-        tracing::info!("activated configuration {:x}:\n{config}", config.version);
+        let message = format!("activated configuration {:x}", config.version);
+        tracing::info!("{message}:\n{config}");
+        self.report(ReportKind::Reconfigured, message);
         self.push_disk_request(DiskRequest::StoreActiveConfig(Arc::clone(config)));
         self.publish_members();
         activated.changes_members(config).then_some(activated)

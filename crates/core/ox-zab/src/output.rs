@@ -21,6 +21,7 @@ use ox_proto::{
 use crate::event::{DiskRequest, LinkId};
 use crate::leader::ReportCoverage;
 use crate::overtaking::ExpiryNotice;
+use crate::report::PeerReport;
 
 /// An action that the Zab state machine asks its caller to perform. Every write moves several of
 /// these, so large and rare payloads are boxed.
@@ -95,6 +96,8 @@ pub enum CoreAction {
         /// Whether the connections that were held since the last role can resume.
         resumes: bool,
     },
+    /// Record an event for operators.
+    Report(Box<PeerReport>),
     /// Stop serving clients.
     StopServing {
         /// Whether this server's connections may be held, because the leader tracked session moves.

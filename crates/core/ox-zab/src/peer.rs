@@ -29,10 +29,13 @@ use crate::learner::Learner;
 use crate::master_selector::MasterSelector;
 use crate::output::{CoreAction, PeerOutput, ServingRole};
 use crate::recovery::Recovery;
+use crate::report::{ReportKind, RoleEnd};
 use crate::resumption::HeldEpoch;
 use crate::settings::ZabSettings;
 
 use pending_links::PendingLinks;
+
+const HANDED_OVER: &str = "the leader has handed over its leadership";
 
 /// The ensemble state with which a member starts.
 #[derive(Clone, Debug, Hash)]
@@ -521,13 +524,26 @@ impl Peer {
             return;
         };
         let (leader, master) = (learner.leader(), learner.upstream_server());
-        if *reason == DisconnectReason::Lost && learner.expects_handover() {
-            tracing::info!(sid = master.0, "the leader has handed over its leadership");
+        let end = match reason {
+            DisconnectReason::Lost if learner.expects_handover() => RoleEnd::Handover,
+            DisconnectReason::Lost if leader == master => RoleEnd::LinkLost {
+                // A leader does not hand over in an epoch without transactions.
+                expects_handover: learner.held_epoch().is_some()
+                    && Zxid::new(learner.epoch(), 0) < self.history.committed_zxid(),
+            },
+            DisconnectReason::Unresponsive => RoleEnd::LeaderUnresponsive,
+            DisconnectReason::Reconfigured { .. } => RoleEnd::Reconfigured,
+            _ => RoleEnd::Other,
+        };
+        if end == RoleEnd::Handover {
+            tracing::info!(sid = master.0, "{HANDED_OVER}");
+            self.report_role_end(now, end, HANDED_OVER);
         } else {
             tracing::warn!(
                 sid = master.0,
                 "disconnecting from the leader or observer master: {reason}"
             );
+            self.report_role_end(now, end, &reason.to_string());
         }
         if let DisconnectReason::Reconfigured { designated } = *reason {
             self.propagate_configs();
@@ -550,7 +566,32 @@ impl Peer {
             StepDownReason::Transferred => tracing::info!("stepping down as leader: {reason}"),
             _ => tracing::warn!("stepping down as leader: {reason}"),
         }
+        let end = match reason {
+            StepDownReason::Transferred => RoleEnd::Handover,
+            StepDownReason::QuorumLost => RoleEnd::QuorumLost,
+            StepDownReason::Stalled(_) => RoleEnd::Stalled,
+            StepDownReason::SlowDisk => RoleEnd::SlowDisk,
+            StepDownReason::HandedOver => RoleEnd::Reconfigured,
+            _ => RoleEnd::Other,
+        };
+        self.report_role_end(now, end, &reason.to_string());
         self.end_role(now);
+    }
+
+    /// Ends the role because of the state of the data, which the recovery machine has logged.
+    fn end_role_for_recovery(&mut self, now: MonotonicMs) {
+        if matches!(&self.state, RoleState::Learning(learner) if learner.expects_handover()) {
+            self.report_role_end(now, RoleEnd::Handover, HANDED_OVER);
+        } else {
+            let message = "the members' data differs; see this server's log";
+            self.report_role_end(now, RoleEnd::Other, message);
+        }
+        self.end_role(now);
+    }
+
+    fn report_role_end(&mut self, now: MonotonicMs, end: RoleEnd, message: &str) {
+        let (_, mut cx) = self.split_role_and_context(now);
+        cx.report(ReportKind::RoleEnded(end), message.to_owned());
     }
 
     /// Propagates configuration changes. Once this server is serving clients as leader or learner,

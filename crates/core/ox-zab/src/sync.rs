@@ -107,24 +107,22 @@ impl LearnerHandlers {
         }
         let newest = cx.history.committed_zxid();
         let server = self.expect_mut(link).server;
+        let describe = |mode: &str, zxid: Zxid| {
+            format!(
+                "Synchronizing with learner: sending {mode} {zxid} (the learner's last zxid is \
+                 {last_zxid})"
+            )
+        };
         let position = match plan {
             SyncPlan::Diff { from } => {
                 // A DIFF contains only committed entries, so it ends here.
                 let end = newest.max(from);
-                tracing::info!(
-                    sid = server.0,
-                    "Synchronizing with learner: sending DIFF {end} (the learner's last \
-                     zxid is {last_zxid})"
-                );
+                cx.report_sync(server, describe("DIFF", end));
                 cx.send_without_data(link, PacketType::Diff, end);
                 disk_start_zxid.unwrap_or(from)
             }
             SyncPlan::Trunc { to } => {
-                tracing::info!(
-                    sid = server.0,
-                    "Synchronizing with learner: sending TRUNC {to} (the learner's last \
-                     zxid is {last_zxid})"
-                );
+                cx.report_sync(server, describe("TRUNC", to));
                 debug_assert!(
                     to < last_zxid,
                     "TRUNC must be below the learner's last zxid"
@@ -138,11 +136,7 @@ impl LearnerHandlers {
                     Zxid::ZERO => Zxid::ZERO,
                     _ => target.last_processed,
                 };
-                tracing::info!(
-                    sid = server.0,
-                    "Synchronizing with learner: sending SNAP {zxid} (the learner's last \
-                     zxid is {last_zxid})"
-                );
+                cx.report_sync(server, describe("SNAP", zxid));
                 // A zxid with counter 0 does not refer to an entry.
                 let is_above = last_zxid <= zxid || last_zxid.counter() == 0;
                 debug_assert!(is_above, "SNAP must not roll the learner back");

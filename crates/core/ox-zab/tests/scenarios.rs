@@ -67,6 +67,7 @@ scenarios! {
     observer_receives_inform,
     observer_of_an_empty_tree_follows_an_empty_leader,
     observer_runs_without_log,
+    pause_is_reported_and_explains_the_lost_quorum,
     server_without_vote_receives_snapshot,
     snapshot_being_stored_counts_as_data,
     snapshot_during_truncation_is_rejected,
@@ -292,6 +293,7 @@ impl ScenarioSetup {
         ScenarioRunner {
             peer,
             now: MonotonicMs::START,
+            shows_reports: false,
         }
     }
 }
@@ -299,6 +301,8 @@ impl ScenarioSetup {
 struct ScenarioRunner {
     peer: Peer,
     now: MonotonicMs,
+    /// Set by the step `show reports`.
+    shows_reports: bool,
 }
 
 impl ScenarioRunner {
@@ -306,6 +310,10 @@ impl ScenarioRunner {
         let input = match *words {
             ["at", now] => {
                 self.now = MonotonicMs(parse_number(now));
+                return;
+            }
+            ["show", "reports"] => {
+                self.shows_reports = true;
                 return;
             }
             ["propose"] => {
@@ -389,7 +397,9 @@ impl ScenarioRunner {
                     writeln!(transcript, "> to {}: {vote}", to.0).unwrap();
                 }
                 last = Some(vote);
-            } else {
+            } else if self.shows_reports
+                || !matches!(output, PeerOutput::Core(CoreAction::Report(_)))
+            {
                 writeln!(transcript, "> {}", format_output(&output)).unwrap();
                 last = None;
             }
@@ -527,6 +537,7 @@ fn format_core_action(output: &CoreAction) -> String {
             let what = if payload.is_some() { "append" } else { "await" };
             format!("{what} {}", format_zxid(record.header.zxid))
         }
+        CoreAction::Report(report) => format!("report {:?}", report.kind),
         CoreAction::DiscardDatabase => "discard the database".to_owned(),
         CoreAction::Forget { after } => format!("forget after {}", format_zxid(*after)),
         CoreAction::Commit(zxid) => format!("commit {}", format_zxid(*zxid)),

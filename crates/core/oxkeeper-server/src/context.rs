@@ -16,6 +16,7 @@ use crate::clients::client::ClientHandle;
 use crate::clock::ServerClock;
 use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
+use crate::events::EventRecord;
 use crate::handler::HandlerSlot;
 use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::resources::{DiskSpace, default_disk_threshold};
@@ -50,6 +51,8 @@ pub struct ServerContext {
     pub metrics: Arc<Metrics>,
     pub extension_metrics: Arc<ExtensionMetrics>,
     pub diagnostics: Arc<RequestDiagnostics>,
+    #[doc(hidden)]
+    pub events: Arc<EventRecord>,
 }
 
 impl ServerContext {

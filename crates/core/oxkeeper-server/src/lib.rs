@@ -31,6 +31,8 @@ mod control;
 mod diagnostics;
 mod dry_run;
 mod error;
+#[doc(hidden)]
+pub mod events;
 pub mod four_letter;
 mod handle;
 mod handler;

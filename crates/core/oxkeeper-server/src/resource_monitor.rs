@@ -1,22 +1,28 @@
-//! Samples the free disk space, and logs alarms and rejected requests.
+//! Samples the free disk space, and logs pauses, alarms and rejected requests.
 //!
 //! Invariant: no caller waits for the disk, because only the monitor thread queries it.
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use ox_metrics::resources::{Alarm, ResourceStatus};
 use ox_net::LogRateLimiter;
 use ox_replica::{Limit, LimitRejections};
 use tokio_util::sync::CancellationToken;
+use tracing::Level;
 
+use crate::clock::duration_ms;
 use crate::context::ServerContext;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::memory::spawn_memory_monitor;
 use crate::monitor_thread::MonitorThread;
 use crate::resources::{MIB, fullest_volume};
 
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How late the monitor must wake to report a pause. Apache ZooKeeper's pause monitor has this default.
+const MIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The number of monitor intervals after which the cgroup's limit is read again.
 const INTERVALS_PER_LIMIT_CHECK: u64 = 5;
@@ -42,7 +48,10 @@ pub(crate) fn start_monitors(
 /// Starts to sample the disk and the available memory, and to log changes.
 fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
     let (mut log, mut checks) = (ResourceLog::default(), 0_u64);
+    let mut due = Instant::now();
     MonitorThread::spawn("Resource Monitor", context, move |context| {
+        report_pause(&context.events, due.elapsed());
+        context.events.on_tick();
         let volume = fullest_volume(&context.storage.dirs);
         *context.disk_space.0.lock() = volume;
         checks += 1;
@@ -52,11 +61,28 @@ fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThr
             tracing::info!("{change}");
         }
         let has_resident_alarm = context.extension_metrics.has_resident_memory_alarm();
-        log.log_changes(&context.resource_status(), has_resident_alarm);
+        log.log_changes(
+            &context.events,
+            &context.resource_status(),
+            has_resident_alarm,
+        );
         let database = context.storage.database.read();
         context.metrics.namespaces.remove_deleted(&database.tree);
+        due = Instant::now() + MONITOR_INTERVAL;
         MONITOR_INTERVAL
     })
+}
+
+fn report_pause(events: &EventRecord, delay: Duration) {
+    if MIN_PAUSE <= delay {
+        let duration_ms = duration_ms(delay);
+        let message =
+            format!("this server was paused or starved of CPU for at least {duration_ms} ms");
+        events.emit(
+            Level::WARN,
+            Event::new(EventKind::Paused { duration_ms }, message),
+        );
+    }
 }
 
 /// The alarms and rejections that have been logged.
@@ -68,11 +94,19 @@ struct ResourceLog {
 }
 
 impl ResourceLog {
-    fn log_changes(&mut self, status: &ResourceStatus, has_resident_alarm: bool) {
+    fn log_changes(
+        &mut self,
+        events: &EventRecord,
+        status: &ResourceStatus,
+        has_resident_alarm: bool,
+    ) {
         for alarm in Alarm::ALL {
             match (self.alarms.contains(&alarm), status.is_active(alarm)) {
-                (false, true) => log_raised_alarm(alarm, status),
-                (true, false) => tracing::info!("{} alarm cleared", alarm.name()),
+                (false, true) => log_raised_alarm(events, alarm, status),
+                (true, false) => {
+                    let message = format!("{} alarm cleared", alarm.name());
+                    events.emit(Level::INFO, Event::new(EventKind::Alarm, message));
+                }
                 (false, false) | (true, true) => {}
             }
         }
@@ -98,20 +132,29 @@ impl ResourceLog {
     }
 }
 
-fn log_raised_alarm(alarm: Alarm, status: &ResourceStatus) {
-    let id = alarm.fault_id();
+fn log_raised_alarm(events: &EventRecord, alarm: Alarm, status: &ResourceStatus) {
+    let problem = match alarm {
+        Alarm::Memory => {
+            "the tree has reached the memory limit, at which a leader rejects writes that grow it; \
+             delete data or raise memoryLimitInMb"
+        }
+        Alarm::Disk => {
+            "a data directory is low on disk space; purge old snapshots or enlarge the volume"
+        }
+    };
+    let (name, id) = (alarm.name(), alarm.fault_id());
+    let message = format!("{name} alarm raised: {problem} (oxkeeper doctor explain {id})");
     match alarm {
         Alarm::Memory => tracing::error!(
             used_mib = status.memory_used / MIB,
             limit_mib = status.memory_limit.unwrap_or(0) / MIB,
-            "memory alarm raised: the tree has reached the memory limit, at which a leader rejects \
-             writes that grow it; delete data or raise memoryLimitInMb (oxkeeper doctor explain {id})"
+            "{message}"
         ),
         Alarm::Disk => tracing::warn!(
             free_mib = status.disk_free.unwrap_or(0) / MIB,
             threshold_mib = status.disk_threshold / MIB,
-            "disk alarm raised: a data directory is low on disk space; purge old snapshots or \
-             enlarge the volume (oxkeeper doctor explain {id})"
+            "{message}"
         ),
     }
+    events.store(Event::new(EventKind::Alarm, message));
 }

@@ -27,6 +27,7 @@ use crate::connection::listener;
 use crate::context::{CurrentConfig, ServerContext};
 use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
+use crate::events::EventRecord;
 use crate::handler::HandlerSlot;
 use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::pipeline::core_task::CoreTask;
@@ -79,7 +80,9 @@ impl LoadedServer {
     /// # Errors
     /// Fails if a directory is locked or cannot be loaded, or if a key store cannot be read.
     pub fn load(config: Config) -> Result<Self, ServeError> {
-        let audit = config.audit.as_ref().map(AuditWriter::start).transpose()?;
+        let (audit, file) = (config.audit.as_ref(), &config.extensions().audit_log_file);
+        let audit = audit.map(|audit| AuditWriter::start(audit.directory.join(file)));
+        let audit = audit.transpose()?;
         match LoadedState::load(config, audit.as_ref().map(AuditWriter::audit_log_handle)) {
             Ok(state) => Ok(Self { state, audit }),
             Err(error) => {
@@ -206,6 +209,7 @@ impl LoadedState {
             metrics,
             extension_metrics: Arc::default(),
             diagnostics: Arc::default(),
+            events: Arc::new(EventRecord::start()),
             config,
         });
         Ok(Self {
@@ -252,7 +256,14 @@ impl LoadedState {
         let snapshot_thread = snapshot_thread.map_err(ServeError::Start)?;
         let log_thread = spawner.spawn("SyncThread:0", {
             let early = !context.config.extensions().has_snapshot_size_limit;
-            let writer = LogWriter::new(storage, metrics, &context.status, snapshots, early);
+            let writer = LogWriter::new(
+                storage,
+                metrics,
+                &context.status,
+                &context.events,
+                snapshots,
+                early,
+            );
             let queue = Arc::clone(&queue);
             move || {
                 // The core stops receiving only after it has closed the queue.

@@ -10,6 +10,7 @@ mod caller;
 mod certificates;
 pub mod cluster;
 mod console;
+mod exporter;
 mod health;
 mod http;
 mod json;
@@ -19,6 +20,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ox_config::{Config, ConsoleAccess};
+use ox_exporter::Agent;
 use ox_server::ServeError;
 use ox_server::service::{
     Service, ServiceContext, TlsStores, bind_after_dns_outage, bind_listeners,
@@ -40,6 +42,7 @@ pub struct HttpServices {
     admin_addr: Option<SocketAddr>,
     metrics_addrs: Vec<SocketAddr>,
     token_file: Option<TokenFile>,
+    exporter: Option<Agent>,
 }
 
 struct HttpPort {
@@ -62,6 +65,15 @@ impl HttpPort {
 }
 
 impl HttpServices {
+    /// Also serves the metrics of a JMX exporter, if one is given. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn with_exporter(exporter: Option<Agent>) -> Self {
+        Self {
+            exporter,
+            ..Self::default()
+        }
+    }
+
     /// Returns the address of the AdminServer and the console, if the port was bound.
     pub fn admin_addr(&self) -> Option<SocketAddr> {
         self.admin_addr
@@ -83,6 +95,7 @@ impl Service for HttpServices {
             admin,
             metrics,
             token_file: Some(TokenFile::create(&config.data_dir).await),
+            exporter: self.exporter.take(),
         };
         Ok(())
     }
@@ -116,6 +129,9 @@ impl Service for HttpServices {
             let service = AdminServer::new(&host, settings, cluster);
             let serving = http::serve(port.listeners, port.tls, idle, service, stop);
             host.tasks.spawn(serving);
+        }
+        if let Some(agent) = self.exporter.take() {
+            exporter::spawn(agent, &host);
         }
         if let Some(settings) = &config.metrics {
             for port in self.metrics.drain(..) {

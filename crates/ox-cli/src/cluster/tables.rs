@@ -2,8 +2,9 @@
 
 use std::fmt::Display;
 
-use ox_admin::cluster::{ClusterStatus, LockQueue, MemberStatus, SessionList, TopReport};
+use ox_admin::cluster::{ClusterStatus, LockQueue, MemberStatus, Recipe, SessionList, TopReport};
 use ox_toolkit::text::escape_for_display;
+use ox_toolkit::time::format_local_time;
 
 /// The width above which a cell does not widen its column.
 const MAX_COLUMN_WIDTH: usize = 80;
@@ -54,6 +55,20 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
     let mut text = format_table(heads, status.members.iter().map(row));
     let summary = escape_for_display(&status.summary);
     text += &format!("\nHealth: {}. {summary}.\n", status.health);
+    if let Some(election) = &status.last_election {
+        let (time, age) = (
+            format_local_time(election.time_ms),
+            format_age(election.time_ms),
+        );
+        text += &format!(
+            "Last election: {time} ({age} ago), won by member {}",
+            election.leader
+        );
+        if let Some(explanation) = &election.explanation {
+            text += &format!("; {}", escape_for_display(explanation));
+        }
+        text += ".\n";
+    }
     for member in &status.members {
         let name = member
             .id
@@ -96,7 +111,7 @@ pub(super) fn format_sessions(list: &SessionList) -> String {
 pub(super) fn format_locks(queue: &LockQueue) -> String {
     if queue.total == 0 {
         let path = escape_for_display(&queue.path);
-        return format!("No holder: {path} is not ephemeral and has no sequential children.\n");
+        return format!("No holder: {path} is not ephemeral, and has no contenders or leases.\n");
     }
     let rows = queue.contenders.iter().map(|contender| {
         let client = match (&contender.session, &contender.address) {
@@ -111,11 +126,21 @@ pub(super) fn format_locks(queue: &LockQueue) -> String {
             client.to_owned(),
             optional(contender.member),
             optional(contender.created.map(format_age)),
-            contender.name.clone(),
+            match &contender.parent {
+                Some(parent) => format!("{parent}/{}", contender.name),
+                None => contender.name.clone(),
+            },
         ]
     });
     let heads = ["STATE", "SESSION", "CLIENT", "MEMBER", "AGE", "ZNODE"];
-    format_table(heads, rows) + &format_omission(queue.contenders.len(), queue.total)
+    let note = match queue.recipe {
+        Recipe::Lock => "",
+        Recipe::Semaphore => "This is a semaphore: each holder owns a lease.\n",
+        Recipe::Ephemerals => {
+            "No known lock recipe matches: each ephemeral child is listed as a holder.\n"
+        }
+    };
+    format_table(heads, rows) + &format_omission(queue.contenders.len(), queue.total) + note
 }
 
 pub(super) fn format_top(top: &TopReport) -> String {
@@ -125,6 +150,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
             client.address.clone(),
             optional(client.member),
             format!("{:.0}", client.requests_per_second),
+            format_bytes(client.bytes_per_second),
             client.outstanding.to_string(),
             optional(client.last_operation.as_ref()),
             format_users(&client.users),
@@ -132,7 +158,13 @@ pub(super) fn format_top(top: &TopReport) -> String {
     });
     let hosts = top.hosts.iter().map(|host| {
         let rate = format!("{:.0}", host.requests_per_second);
-        [host.host.clone(), host.connections.to_string(), rate]
+        [
+            host.host.clone(),
+            host.connections.to_string(),
+            rate,
+            format_bytes(host.bytes_per_second),
+            host.closed_connections.to_string(),
+        ]
     });
     let paths = top.paths.iter();
     let paths = paths.map(|it| [it.path.clone(), format!("{:.0}%", it.share * 100.0)]);
@@ -154,6 +186,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
         "CLIENT",
         "MEMBER",
         "REQUESTS/S",
+        "BYTES/S",
         "OUTSTANDING",
         "LAST OPERATION",
         "USER",
@@ -161,14 +194,14 @@ pub(super) fn format_top(top: &TopReport) -> String {
     [
         format!("Requests per second: {:.0}\n", top.requests_per_second),
         format_table(heads, clients),
-        format_table(["HOST", "CONNS", "REQUESTS/S"], hosts),
+        format_table(["HOST", "CONNS", "REQUESTS/S", "BYTES/S", "CLOSED"], hosts),
         format_table(["PATH", "RECENT REQUESTS"], paths) + path_note,
         format_table(["SUBTREE", "ZNODES", "SIZE"], subtrees),
     ]
     .join("\n")
 }
 
-fn format_table<const N: usize>(
+pub(super) fn format_table<const N: usize>(
     heads: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
@@ -203,7 +236,7 @@ fn format_users(users: &[String]) -> String {
     optional((!users.is_empty()).then(|| users.join(" ")))
 }
 
-fn optional(value: Option<impl Display>) -> String {
+pub(super) fn optional(value: Option<impl Display>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 

@@ -47,6 +47,17 @@ pub(crate) struct TargetArgs {
     client: ClientOptions,
 }
 
+impl TargetArgs {
+    pub(super) fn for_config(zoo_cfg: &Path) -> Self {
+        Self {
+            member: zoo_cfg.display().to_string(),
+            json: false,
+            data_dir: None,
+            client: ClientOptions::default(),
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(super) endpoint: Endpoint,
@@ -89,7 +100,9 @@ impl Target {
             match Config::load(&server) {
                 Ok(config) => {
                     data_dir = data_dir.or(Ok(config.data_dir));
-                    membership = config.ensemble.map(|it| (it.id, it.members));
+                    membership = config
+                        .ensemble
+                        .map(|it| (it.id, ox_config::KnownHosts::read(&it).resolve(&it.members)));
                 }
                 Err(errors) => {
                     let errors = format_config_errors(&errors);

@@ -6,6 +6,7 @@ use ox_proto::{SessionId, TxnHeader, Zxid};
 use ox_zab::ExpiryNotice;
 
 use crate::event_context::EventContext;
+use crate::output::events::DetachReason;
 
 impl EventContext<'_> {
     pub(crate) fn announce_expiry(&mut self, session: SessionId, zxid: Zxid, is_committed: bool) {
@@ -41,7 +42,7 @@ impl EventContext<'_> {
         let has_overtaken = is_committed || self.peer.history().last_zxid() < zxid;
         if has_overtaken && let Some(client) = self.clients.detach_session(session) {
             tracing::info!(%session, "closing the connection of a session that the leader has expired");
-            self.close_connection(client);
+            self.detach_connection(client, DetachReason::Expired);
         }
     }
 }

@@ -13,6 +13,7 @@ use ox_tree::{ChangeKind, DataTree, TxnOutcome, ZnodeChange};
 use ox_zab::is_no_op_txn;
 
 use crate::event_context::{EventContext, PendingConnect, PendingTxn, ProposalOrigin};
+use crate::output::events::{CoreEvent, DetachReason};
 use crate::protocol::reply;
 use crate::protocol::request::ResponseInfo;
 use crate::roles::hold;
@@ -33,6 +34,9 @@ impl ServerRole {
         let Some(PendingTxn { ref record, origin }) = context.pending.pop_front() else {
             panic!("committed zxid {zxid} is not in the log");
         };
+        let sessions = &context.database.sessions;
+        let is_close = matches!(record.txn, Txn::CloseSession(_));
+        let timeout_ms = is_close.then(|| sessions.get(&record.header.client_id).copied());
         assert_eq!(record.header.zxid, zxid, "commit order");
         let held = (self.is_holding()).then(|| hold::claim_txn(context, record));
         let outcome = self.apply_txn(context, record);
@@ -41,6 +45,9 @@ impl ServerRole {
             Self::Leader(_) => origin,
             Self::Learner(learning) => learning.take_requester(record),
         };
+        if let Some(timeout_ms) = timeout_ms {
+            report_session_end(context, &record.header, origin.as_ref(), timeout_ms);
+        }
         match origin {
             Some(ProposalOrigin::Connect(pending_connect)) => {
                 complete_handshake(context, pending_connect, record)
@@ -202,6 +209,47 @@ fn change_tree<T>(
     })
 }
 
+/// Reports an applied closeSession transaction, before the session's connection is closed.
+#[cold]
+fn report_session_end(
+    context: &mut EventContext<'_>,
+    header: &TxnHeader,
+    origin: Option<&ProposalOrigin>,
+    timeout_ms: Option<i32>,
+) {
+    let session = header.client_id;
+    let client = match origin {
+        Some(ProposalOrigin::Request { client, .. }) => Some(*client),
+        _ => None,
+    };
+    // A requested close has the cxid of its request.
+    let (event, reason) = if client.is_none() && header.cxid == 0 {
+        (
+            CoreEvent::SessionExpired {
+                session,
+                timeout_ms,
+            },
+            DetachReason::Expired,
+        )
+    } else {
+        (
+            CoreEvent::SessionClosed { session, client },
+            DetachReason::Moved,
+        )
+    };
+    // A close can follow the session's expiry.
+    if timeout_ms.is_some() {
+        context.effects.report(event);
+    }
+    if let Some(attached) = context.clients.connection_of(session)
+        && Some(attached) != client
+    {
+        context
+            .effects
+            .report(CoreEvent::Detached(attached, reason));
+    }
+}
+
 /// Completes the handshake for a newly created session. The connection may have closed meanwhile.
 fn complete_handshake(
     context: &mut EventContext<'_>,
@@ -256,6 +304,11 @@ fn respond_to_write(
     let is_unsupported = extended.is_some() && clickhouse::is_unsupported(&record.txn);
     // Close the connection if its session has closed or moved to another server.
     if is_open && (has_moved || is_unsupported || matches!(record.txn, Txn::CloseSession(_))) {
+        if has_moved {
+            context
+                .effects
+                .report(CoreEvent::Detached(client, DetachReason::Moved));
+        }
         context.close_connection(client);
     } else if !has_follow_up {
         return;

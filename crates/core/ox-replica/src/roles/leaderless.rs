@@ -11,6 +11,7 @@ use ox_session::ClientId;
 
 use crate::event_context::EventContext;
 use crate::input::CloseReason;
+use crate::output::events::Refusal;
 use crate::roles::hold::ConnectionHold;
 use crate::settings::CoreSettings;
 
@@ -65,7 +66,8 @@ impl LeaderlessRole {
             if let Some(state) = context.clients.find_client(client)
                 && state.waits_until.take_if(|until| *until <= now).is_some()
             {
-                context.effects.close(client);
+                let session = state.request.as_ref().map(|request| request.session_id);
+                context.refuse_connection(client, session.unwrap_or_default(), Refusal::NoLeader);
             }
         }
     }

@@ -4,6 +4,7 @@ use ox_proto::{Create, CreateMode, ErrorCode, MultiOp, OpCode, SessionId, WriteO
 use ox_session::{ClientId, LocalSessions};
 
 use crate::event_context::EventContext;
+use crate::output::events::{CoreEvent, DetachReason};
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
 
 /// The result of checking whether a write requires its local session to be upgraded to a global
@@ -67,6 +68,10 @@ pub(crate) fn close_local_session(
     if let Some(local) = context.local {
         local.remove_session(session);
     }
+    context.effects.report(CoreEvent::SessionClosed {
+        session,
+        client: Some(client),
+    });
     let done = RequestRejection {
         error: ErrorCode::Ok,
         zxid: None,
@@ -87,8 +92,12 @@ pub(crate) fn expire_local_sessions(context: &mut EventContext<'_>) {
     for session in local.remove_expired_sessions(context.now.monotonic_ms) {
         context.counters.expired_sessions += 1;
         tracing::info!("Expiring local session {session}");
+        context.effects.report(CoreEvent::SessionExpired {
+            session,
+            timeout_ms: None,
+        });
         if let Some(client) = context.clients.detach_session(session) {
-            context.close_connection(client);
+            context.detach_connection(client, DetachReason::Expired);
         }
     }
 }

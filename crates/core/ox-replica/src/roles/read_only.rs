@@ -8,6 +8,7 @@ use ox_proto::{ErrorCode, SessionId};
 use ox_session::ClientId;
 
 use crate::event_context::{EventContext, PendingConnect};
+use crate::output::events::Refusal;
 use crate::protocol::request::ClientRequest;
 
 /// The role of a server in read-only mode. It holds no state.
@@ -38,7 +39,7 @@ impl ReadOnlyRole {
         context: &mut EventContext<'_>,
         pending_connect: PendingConnect,
     ) {
-        context.effects.close(pending_connect.client);
+        context.refuse_connection(pending_connect.client, SessionId::NONE, Refusal::ReadOnly);
     }
 
     /// Handles a client that reconnects to a session that is not local. A read-only server cannot

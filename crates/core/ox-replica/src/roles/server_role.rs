@@ -14,6 +14,7 @@ use ox_zab::{CoreAction, ServingRole};
 
 use crate::event_context::{EventContext, PendingTxn};
 use crate::input::{CloseReason, CoreInput};
+use crate::output::events::CoreEvent;
 use crate::output::mode::ServerMode;
 use crate::protocol::request::ClientRequest;
 use crate::reads::serve::closes_connection;
@@ -221,6 +222,7 @@ impl ServerRole {
             CoreAction::SendSnapshot { link } => context
                 .effects
                 .push_snapshot_transfer(link, context.database),
+            CoreAction::Report(report) => context.effects.report(CoreEvent::Peer(report)),
             CoreAction::StopServing { may_resume } => self.leave_role(context, may_resume),
             CoreAction::Request {
                 link,
@@ -299,6 +301,15 @@ impl ServerRole {
         } else {
             ServerMode::from_role(role)
         };
+        let leader = context
+            .peer
+            .leader()
+            .filter(|_| mode != ServerMode::Standalone);
+        context.effects.report(CoreEvent::Serving {
+            mode,
+            epoch,
+            leader,
+        });
         context.digest_check.resume_comparison();
         (context.digest_check).report_mismatch(context.peer, context.counters, context.now);
         let mut idle = self.begin_role(context, mode, epoch, resumes);

@@ -9,6 +9,7 @@ use ox_zab::is_probe_session;
 use subtle::ConstantTimeEq as _;
 
 use crate::event_context::{EventContext, PendingConnect};
+use crate::output::events::Refusal;
 use crate::roles::leaderless::LeaderlessRole;
 use crate::roles::server_role::ServerRole;
 use crate::sessions::client_queue::ClientQueue;
@@ -75,22 +76,20 @@ impl ServerRole {
             }
         };
         if !is_served {
-            context.effects.close(client);
-            return;
+            let reason = match self {
+                Self::ReadOnly(_) => Refusal::ReadOnly,
+                _ => Refusal::NotServing,
+            };
+            return context.refuse_connection(client, request.session_id, reason);
         }
         if let Self::Learner(learning) = self {
             learning.advance_to_epoch_start(context, request.last_zxid_seen);
         }
         let last = context.database.tree.last_zxid();
         if request.last_zxid_seen > last {
-            tracing::warn!(
-                session = %request.session_id,
-                "Refusing session request for client as it has seen zxid {} our last zxid is \
-                 {last} client must try another server",
-                request.last_zxid_seen,
-            );
-            context.effects.close(client);
-            return;
+            let seen = request.last_zxid_seen;
+            let reason = Refusal::ClientAhead { seen, last };
+            return context.refuse_connection(client, request.session_id, reason);
         }
         let needs_lease = context.settings.session_leases && !context.peer.is_standalone();
         if matches!(self, Self::ReadOnly(_)) || !needs_lease {
@@ -123,7 +122,7 @@ impl ServerRole {
                 if is_authentic && !is_probe_session(session) {
                     self.reattach_session(context, pending_connect(session));
                 } else {
-                    context.reject_expired_session(pending_connect(session));
+                    context.reject_session(pending_connect(session), Refusal::WrongPassword);
                 }
             }
         }

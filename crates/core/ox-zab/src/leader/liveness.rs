@@ -13,6 +13,7 @@ use crate::election::Vote;
 use crate::event::LinkId;
 use crate::learner_handler::HandlerState;
 use crate::quorum::AckTracker;
+use crate::report::ReportKind;
 use crate::settings::ZabSettings;
 use crate::signal::Signal;
 
@@ -167,13 +168,11 @@ impl Leader {
             self.transfer_before_rollover(cx);
             return Ok(());
         }
+        self.record_stall(cx, silence_ms);
         if let Err(reason) = self.check_disk_and_quorum(cx.now, cx.now - timeout) {
-            let was_stalled = timeout / 2 + cx.settings.tick_ms / 2 < silence_ms;
-            return Err(if was_stalled {
-                StepDownReason::Stalled(silence_ms)
-            } else {
-                reason
-            });
+            return Err(self
+                .stall
+                .map_or(reason, |(ms, _)| StepDownReason::Stalled(ms)));
         }
         for link in self.handlers.links_matching(|_| true) {
             if self.handler_mut(link).is_lagging(cx.now - timeout) {
@@ -184,6 +183,19 @@ impl Leader {
         }
         self.transfer_before_rollover(cx);
         Ok(())
+    }
+
+    /// Reports a gap between heartbeats that can make the followers leave. It is remembered, because the
+    /// quorum is checked only once per tick, and their disconnections may not have been read yet.
+    fn record_stall(&mut self, cx: &mut RoleContext<'_>, silence_ms: i64) {
+        self.stall.take_if(|(_, until)| *until < cx.now);
+        let tick_ms = cx.settings.tick_ms;
+        if cx.settings.sync_timeout_ms() / 2 + tick_ms / 2 < silence_ms {
+            self.stall = Some((silence_ms, cx.now.saturating_add(2 * tick_ms)));
+            let message = StepDownReason::Stalled(silence_ms).to_string();
+            tracing::warn!("{message}");
+            cx.report(ReportKind::Stalled(silence_ms), message);
+        }
     }
 
     /// Returns an error if no quorum has responded since `since_ms`, or if the log has been stalled

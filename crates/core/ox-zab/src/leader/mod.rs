@@ -115,6 +115,8 @@ pub(crate) struct Leader {
     heartbeats: u64,
     /// Whether this server has recently been too busy to read acknowledgments and log syncs.
     was_busy: bool,
+    /// The length of a recent gap between heartbeats, and until when it explains a timeout.
+    stall: Option<(i64, MonotonicMs)>,
     beacons: BeaconSchedule,
     confirmations: Confirmations,
     reports: RelayedReports,
@@ -148,6 +150,7 @@ impl Leader {
             next_heartbeat: cx.now,
             heartbeats: 0,
             was_busy: false,
+            stall: None,
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             reports: RelayedReports::default(),
@@ -198,6 +201,7 @@ impl Leader {
             next_heartbeat: MonotonicMs::START,
             heartbeats: 0,
             was_busy: false,
+            stall: None,
             beacons: BeaconSchedule::Off,
             confirmations: Confirmations::default(),
             reports: RelayedReports::default(),

@@ -15,6 +15,7 @@ use crate::context::RoleContext;
 use crate::disconnect_reason::{DisconnectReason, unexpected_packet_error};
 use crate::event::{DiskRequest, QuarantinePolicy};
 use crate::output::{CoreAction, NetworkAction};
+use crate::report::ReportKind;
 use crate::resumption::EpochSummary;
 
 impl Learner {
@@ -27,7 +28,8 @@ impl Learner {
         let (zxid, last) = (packet.zxid, cx.history.last_zxid());
         match packet.r#type {
             PacketType::Diff => {
-                tracing::info!("Getting a diff from the leader {zxid}");
+                let message = format!("Getting a diff from the leader {zxid}");
+                cx.report_sync(self.upstream_server(), message);
                 self.begin_log_sync(cx, last);
             }
             // This would leave a gap in the log.
@@ -48,7 +50,9 @@ impl Learner {
                 self.begin_log_sync(cx, zxid);
             }
             PacketType::Trunc => {
-                tracing::warn!("Truncating log to get in sync with the leader {zxid}");
+                let message = format!("Truncating log to get in sync with the leader {zxid}");
+                tracing::warn!("{message}");
+                cx.report(ReportKind::Synchronizing(self.upstream_server()), message);
                 let reload = zxid < cx.history.committed_zxid();
                 // This server did not commit its own proposals, and neither did the next leader.
                 let is_unacknowledged = !reload
@@ -65,7 +69,8 @@ impl Learner {
                 self.phase.advance(LearnerPhase::Truncating);
             }
             PacketType::Snap => {
-                tracing::info!("Getting a snapshot from leader {zxid}");
+                let message = format!("Getting a snapshot from leader {zxid}");
+                cx.report_sync(self.upstream_server(), message);
                 cx.push_output(CoreAction::DiscardDatabase);
                 self.phase.advance(LearnerPhase::ReceivingSnapshot);
             }

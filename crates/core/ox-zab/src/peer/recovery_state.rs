@@ -142,7 +142,7 @@ impl Peer {
             }
             RecoveryEffect::AnnounceWithheldStatus => state.announce_status(&mut cx, true),
             RecoveryEffect::SendStatus(to) => self.election.send_status(to),
-            RecoveryEffect::EndRole => self.end_role(now),
+            RecoveryEffect::EndRole => self.end_role_for_recovery(now),
             RecoveryEffect::StepDown => self.step_down(now, &StepDownReason::Diverged),
         }
     }

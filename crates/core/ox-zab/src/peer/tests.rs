@@ -40,6 +40,7 @@ impl SingleVoterEnsemble {
     fn process_outputs(&mut self) {
         while let Some(output) = self.peer.poll_output() {
             let done = match output {
+                PeerOutput::Core(CoreAction::Report(_)) => continue,
                 PeerOutput::Disk(request) if let DiskRequest::AcceptEpoch(epoch) = *request => {
                     DiskCompletion::EpochAccepted(epoch)
                 }

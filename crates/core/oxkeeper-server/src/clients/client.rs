@@ -3,22 +3,24 @@
 //! Invariant: bytes are sent in queue order, and nothing is queued after `close`. Responses and
 //! events are queued under the database lock, so their order matches the order of changes.
 
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 
 use atomic_waker::AtomicWaker;
 use ox_metrics::ConnectionStats;
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::{PauseReason, SessionLease};
+use ox_replica::{DetachReason, PauseReason, SessionLease};
 use ox_session::ClientId;
 use parking_lot::Mutex;
 
 use crate::clients::outbox::{EventCache, Outbox};
 use crate::clients::ports::ClientPortKind;
 use crate::clock::ServerClock;
+use crate::events::{Event, EventKind};
 
 pub(super) const NOT_TOUCHED: i64 = i64::MIN;
 
@@ -28,6 +30,16 @@ const NO_LEASE: i64 = i64::MAX;
 /// The maximum number of users that are recorded per connection, and the maximum length of a name.
 const MAX_USERS: usize = 4;
 const MAX_USER_BYTES: usize = 128;
+
+/// Why the server closes a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CloseCause {
+    /// A refusal or the session's close, which has its own event.
+    Reported,
+    Detached(DetachReason),
+    Silent,
+    AuthFailed,
+}
 
 /// A client connection.
 #[derive(Debug)]
@@ -45,6 +57,9 @@ pub struct ClientHandle {
     /// Set under the lock of `queue`, so that nothing is queued afterwards.
     is_closing: AtomicBool,
     close_waker: AtomicWaker,
+    close_cause: Mutex<Option<CloseCause>>,
+    /// The bytes received and sent. Only the connection's task writes this.
+    traffic_bytes: AtomicU64,
     pause_reason: Mutex<Option<PauseReason>>,
     /// The number of requests in the core that await a response.
     in_core: AtomicUsize,
@@ -52,6 +67,7 @@ pub struct ClientHandle {
     connect_time: AtomicI64,
     session: AtomicI64,
     timeout_ms: AtomicI32,
+    requested_timeout_ms: AtomicI32,
     /// The session's latest activity, and the latest that a quorum has confirmed, in monotonic
     /// milliseconds.
     pub(super) active_ms: AtomicI64,
@@ -92,11 +108,14 @@ impl ClientHandle {
             waker: AtomicWaker::new(),
             is_closing: AtomicBool::new(false),
             close_waker: AtomicWaker::new(),
+            close_cause: Mutex::default(),
+            traffic_bytes: AtomicU64::new(0),
             pause_reason: Mutex::default(),
             in_core: AtomicUsize::new(0),
             connect_time: AtomicI64::new(0),
             session: AtomicI64::new(SessionId::NONE.0),
             timeout_ms: AtomicI32::new(0),
+            requested_timeout_ms: AtomicI32::new(0),
             active_ms: AtomicI64::new(0),
             confirmed_ms: AtomicI64::new(NO_LEASE),
             awaits_confirmation: AtomicBool::new(false),
@@ -126,6 +145,59 @@ impl ClientHandle {
     /// Returns the negotiated session timeout in milliseconds.
     pub fn timeout_ms(&self) -> i32 {
         self.timeout_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn requested_timeout_ms(&self) -> i32 {
+        self.requested_timeout_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_requested_timeout(&self, timeout_ms: i32) {
+        self.requested_timeout_ms
+            .store(timeout_ms, Ordering::Relaxed);
+    }
+
+    /// Returns whether this is the connection through which an operator closes a session.
+    pub(crate) fn is_operator(&self) -> bool {
+        self.address.ip().is_unspecified()
+    }
+
+    /// Creates an event with this client's address, session and users.
+    pub(crate) fn new_event(
+        &self,
+        kind: EventKind,
+        message: impl Into<Cow<'static, str>>,
+    ) -> Event {
+        let mut event = Event::new(kind, message).with_client(self.address);
+        (event.session, event.users) = (self.session_id(), self.users().into());
+        event
+    }
+
+    /// Returns the time of the last request or ping, including the connect request.
+    pub(crate) fn last_activity(&self) -> MonotonicMs {
+        let active_ms = self.active_ms.load(Ordering::Relaxed);
+        MonotonicMs(active_ms.max(self.connect_time() / 1000))
+    }
+
+    pub(crate) fn close_cause(&self) -> Option<CloseCause> {
+        *self.close_cause.lock()
+    }
+
+    /// Records why the connection is about to be closed, unless there is an earlier cause.
+    pub(crate) fn set_close_cause(&self, cause: CloseCause) {
+        self.close_cause.lock().get_or_insert(cause);
+    }
+
+    /// Returns the number of bytes received and sent, before compression and encryption.
+    #[doc(hidden)]
+    #[inline]
+    pub fn traffic_bytes(&self) -> u64 {
+        self.traffic_bytes.load(Ordering::Relaxed)
+    }
+
+    #[inline]
+    pub(crate) fn add_traffic(&self, bytes: usize) {
+        let total = self.traffic_bytes().wrapping_add(bytes as u64);
+        self.traffic_bytes.store(total, Ordering::Relaxed);
     }
 
     /// Records the established session.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ox_session::ClientId;
 use parking_lot::Mutex;
 use slab::Slab;
+use tokio::sync::mpsc;
 
 use crate::clients::client::ClientHandle;
 use crate::clients::ports::ClientPortKind;
@@ -46,6 +47,7 @@ struct ConnectionTableState {
     slots: Slab<Option<Arc<ClientHandle>>>,
     by_address: HashMap<(ClientPortKind, IpAddr), usize>,
     open: HashMap<ClientPortKind, usize>,
+    close_subscribers: Vec<mpsc::UnboundedSender<Arc<ClientHandle>>>,
 }
 
 impl ConnectionTable {
@@ -108,7 +110,10 @@ impl ConnectionTable {
     /// Marks a connection as closed. Its ID stays reserved until [`release_id`](Self::release_id).
     pub(crate) fn mark_closed(&self, client: &ClientHandle) {
         let mut table = self.table.lock();
-        table.slots[slot_index(client.id)] = None;
+        if let Some(closed) = table.slots[slot_index(client.id)].take() {
+            let subscribers = &mut table.close_subscribers;
+            subscribers.retain(|subscriber| subscriber.send(Arc::clone(&closed)).is_ok());
+        }
         if let Some(open) = table.open.get_mut(&client.port) {
             *open -= 1;
         }
@@ -119,6 +124,16 @@ impl ConnectionTable {
                 table.by_address.remove(&address);
             }
         }
+    }
+
+    /// Returns the connections that close from now on. The caller must receive them promptly.
+    #[doc(hidden)]
+    pub fn subscribe_to_closes(&self) -> mpsc::UnboundedReceiver<Arc<ClientHandle>> {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let subscribers = &mut self.table.lock().close_subscribers;
+        subscribers.retain(|subscriber| !subscriber.is_closed());
+        subscribers.push(sender);
+        receiver
     }
 
     /// Frees the ID of a closed connection.

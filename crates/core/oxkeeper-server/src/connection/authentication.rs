@@ -17,7 +17,7 @@ use ox_sasl::{SaslError, SaslReply, ServerExchange};
 
 use super::{identities, reconfig_access};
 use crate::address::java_host_address;
-use crate::clients::client::ClientHandle;
+use crate::clients::client::{ClientHandle, CloseCause};
 use crate::context::ServerContext;
 use crate::security::random_nonce;
 
@@ -99,6 +99,7 @@ impl Authenticator {
         let scheme = &scheme[..scheme.floor_char_boundary(MAX_LOGGED_NAME_LEN)];
         tracing::warn!(client = %self.client.address, scheme, "authentication failed");
         self.send_reply(xid, ErrorCode::AuthFailed, |_| {});
+        self.client.set_close_cause(CloseCause::AuthFailed);
         self.client.close();
         Ok(AuthDecision::Refused)
     }
@@ -237,6 +238,7 @@ impl Authenticator {
             ErrorCode::AuthFailed
         };
         self.send_sasl_reply(xid, error, None);
+        self.client.set_close_cause(CloseCause::AuthFailed);
         self.client.close();
         Ok(AuthDecision::Refused)
     }

@@ -21,6 +21,10 @@ use crate::context::ServerContext;
 /// How long a shutdown waits for the responses to a connection's requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// How long a silent client's host has to acknowledge the close. A later acknowledgement may only show
+/// that an outage has ended.
+const OBSERVATION_TIME: Duration = Duration::from_secs(1);
+
 /// The number of a closed connection's watches that are removed under one database lock.
 const WATCHES_PER_STEP: usize = 4096;
 
@@ -44,6 +48,7 @@ impl ClientConnection {
         mut outcome: Result<(), CloseReason>,
         shutdown: &ShutdownSignal,
     ) {
+        let is_silent = self.report_close(outcome.as_ref().err());
         let (context, core) = (Arc::clone(&self.context), self.core.clone());
         let leased_linger = (outcome.as_ref().ok()).and_then(|()| self.leased_linger_timeout());
         let linger = leased_linger.unwrap_or(LINGER_TIMEOUT);
@@ -63,7 +68,11 @@ impl ClientConnection {
                 () = core.closed() => {}
             }
         }
-        self.record_close(outcome.as_ref().err());
+        if let Err(CloseReason::Client(reason)) = &outcome
+            && is_late
+        {
+            tracing::info!(client = %self.client.address, "closing connection: {reason}");
+        }
         if outcome.is_err() {
             self.client.discard_output();
         }
@@ -91,7 +100,8 @@ impl ClientConnection {
             if outcome.is_ok() {
                 is_late = true;
                 if let Ok(_place) = context.clients.lingering.try_acquire() {
-                    let closed = pin!(timeout(linger, self.shut_down()));
+                    let observation = is_silent.then(|| OBSERVATION_TIME.min(linger * 3 / 4));
+                    let closed = pin!(timeout(linger, self.shut_down(observation)));
                     is_late = matches!(shutdown.run_until_raised(closed).await, Some(Err(_)));
                 }
             }
@@ -119,25 +129,6 @@ impl ClientConnection {
         leased_linger(&database, session, self.client.timeout_ms())
     }
 
-    fn record_close(&self, reason: Option<&CloseReason>) {
-        let client = &self.client;
-        match reason {
-            None | Some(CloseReason::Stop) => {
-                tracing::debug!(client = %client.address, "connection closed");
-            }
-            Some(CloseReason::Client(reason)) => {
-                let session = client.session_id().unwrap_or_default();
-                tracing::info!(client = %client.address, %session, "closing connection: {reason}");
-            }
-            Some(CloseReason::Io(error)) => {
-                if client.session_id().is_some() && !client.is_closing() {
-                    self.context.metrics.connection_drop_count.add(1);
-                }
-                tracing::debug!(client = %client.address, %error, "connection lost");
-            }
-        }
-    }
-
     /// Sends the responses to the requests in flight, and accepts no new ones.
     async fn finish_requests(&mut self) -> Result<(), CloseReason> {
         let client = Arc::clone(&self.client);
@@ -149,20 +140,34 @@ impl ClientConnection {
             client.wait_for_wake().await;
         }
         self.flush().await?;
-        Ok(self.shut_down().await?)
+        Ok(self.shut_down(None).await?)
     }
 
     /// Shuts down the write side and discards input until the client closes the connection, because
-    /// closing with unread input would cause a TCP reset.
-    async fn shut_down(&mut self) -> io::Result<()> {
+    /// closing with unread input would cause a TCP reset. Reports how the client's side reacts within
+    /// `observation`.
+    async fn shut_down(&mut self, observation: Option<Duration>) -> io::Result<()> {
         self.socket.shut_down().await?;
+        if let Some(duration) = observation {
+            let input = timeout(duration, self.discard_input()).await;
+            self.report_reaction(input.is_ok(), duration);
+            if let Ok(count) = input
+                && count? == 0
+            {
+                return Ok(());
+            }
+        }
+        while self.discard_input().await? > 0 {}
+        Ok(())
+    }
+
+    /// Waits for input, and returns its length, which is 0 at the end of the stream.
+    async fn discard_input(&mut self) -> io::Result<usize> {
         loop {
             self.socket.readable().await?;
             match with_read_buffer(|scratch| self.socket.read_available(scratch)) {
-                Ok(0) => return Ok(()),
-                Ok(_) => {}
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error),
+                result => return result,
             }
         }
     }

@@ -7,10 +7,12 @@ use std::task::{Context, Poll};
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, PauseReason, SessionLease,
+    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, DetachReason, PauseReason,
+    SessionLease,
 };
 
 use super::{ClientConnection, CloseReason, MAX_BYTES_PER_SEND};
+use crate::clients::client::CloseCause;
 
 impl ClientConnection {
     /// Processes requests until either side closes the connection.
@@ -194,15 +196,13 @@ impl ConnectionDriver for ClientConnection {
     }
 
     fn begin_closing(&mut self) {
+        self.client
+            .set_close_cause(CloseCause::Detached(DetachReason::Unauthenticated));
         self.client.close();
     }
 
     fn disconnect_silent_client(&mut self) {
-        tracing::info!(
-            client = %self.client.address,
-            session = %self.client.session_id().unwrap_or_default(),
-            "closing connection: no request or ping was confirmed for two thirds of the session timeout"
-        );
+        self.client.set_close_cause(CloseCause::Silent);
         self.client.mark_aborted();
         self.client.close();
     }

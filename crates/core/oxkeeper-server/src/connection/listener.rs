@@ -14,6 +14,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tracing::Level;
 
 use super::shutdown::ShutdownGuard;
 use super::socket::enable_reset_on_close;
@@ -69,7 +70,11 @@ pub(crate) async fn run_accept_loop(
             }
         };
         match accepted {
-            Ok((stream, _)) if refusals.should_refuse(&stream) => {
+            Ok((stream, peer)) if refusals.should_refuse(&stream) => {
+                let message = "refusing connection: out of file descriptors";
+                context
+                    .events
+                    .emit_refusal(Level::INFO, canonical_address(peer), message);
                 context.metrics.connection_rejected.add(1);
                 enable_reset_on_close(&stream);
             }
@@ -188,18 +193,23 @@ fn reject_connection(
     context: &ServerContext,
 ) {
     let limits = &context.current_config().limits;
-    match reason {
-        RejectReason::PerAddress(_) => tracing::warn!(
-            "Error accepting new connection: Too many connections from /{} - max is {}",
-            peer.ip(),
-            limits.max_client_connections,
+    let (level, message) = match reason {
+        RejectReason::PerAddress(_) => (
+            Level::WARN,
+            format!(
+                "Error accepting new connection: Too many connections from /{} - max is {}",
+                peer.ip(),
+                limits.max_client_connections,
+            ),
         ),
-        RejectReason::Total(open) => {
-            tracing::error!(
+        RejectReason::Total(open) => (
+            Level::ERROR,
+            format!(
                 "Too many connections {open} - max is {}",
                 limits.max_connections
-            );
-        }
-    }
+            ),
+        ),
+    };
+    context.events.emit_refusal(level, peer, message);
     enable_reset_on_close(stream);
 }

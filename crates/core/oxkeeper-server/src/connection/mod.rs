@@ -8,6 +8,7 @@
 
 mod authentication;
 mod clickhouse;
+mod close_events;
 mod closing;
 mod control;
 mod driver;
@@ -200,6 +201,10 @@ impl ClientConnection {
         let time_limit = self.context.config.limits.sessionless_timeout;
         let Ok(request) = timeout(time_limit, self.read_first_packet()).await else {
             self.context.metrics.sessionless_connections_expired.add(1);
+            if self.protocol.partial_packet().is_empty() {
+                // A port probe is not a refused client.
+                return Err(CloseReason::Io(ErrorKind::TimedOut.into()));
+            }
             return Err(CloseReason::Client(
                 "timed out waiting for the connect request".into(),
             ));
@@ -343,6 +348,7 @@ impl ClientConnection {
             let bytes = u64::try_from(received.bytes).unwrap_or(0);
             context.metrics.packets_received.add(received.packets);
             context.metrics.bytes_received_count.add(bytes);
+            client.add_traffic(received.bytes);
             client.with_stats(|stats| stats.record_received(received.packets));
         }
         // Later reads may return data of this size.
@@ -390,6 +396,7 @@ impl ClientConnection {
             }
         }
         let count = self.sent - start;
+        self.client.add_traffic(count);
         let (length, capacity) = (self.outgoing.len(), self.outgoing.capacity());
         // A response that was built and then rejected as too large leaves an almost empty buffer.
         let is_oversized = length <= READ_BUFFER_SIZE && HIGH_WATER_MARK_BYTES < capacity;

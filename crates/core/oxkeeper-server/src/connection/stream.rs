@@ -4,6 +4,7 @@
 //! codec buffers the output of at most one call to [`ClientStream::send`].
 
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd as _;
 use std::task::{Context, Poll};
 
 use ox_clickhouse_codec::{Codec, CodecError};
@@ -156,6 +157,10 @@ impl ClientStream {
 
     pub(super) async fn has_hung_up(&self) -> bool {
         self.socket.has_hung_up().await
+    }
+
+    pub(super) fn is_fin_acknowledged(&self) -> Option<bool> {
+        ox_platform::is_fin_acknowledged(self.socket.tcp().as_fd())
     }
 
     pub(super) fn enable_reset_on_close(&self) {

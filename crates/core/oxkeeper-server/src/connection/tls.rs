@@ -12,11 +12,13 @@ use ox_tls::{HandshakeError, begins_with_tls, verify_peer_address};
 use rustls::pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
+use tracing::Level;
 
 use crate::clients::client::ClientHandle;
 use crate::clients::ports::ClientPortKind;
 use crate::connection::socket::{ClientSocket, TlsSocket};
 use crate::context::ServerContext;
+use crate::events::{EventKind, EventRecord};
 use crate::security::tls_acceptor::TlsAcceptor;
 
 /// An accepted connection.
@@ -76,7 +78,10 @@ pub(crate) async fn accept_connection(
     }
     let Some(_handshake) = acceptor.begin_handshake() else {
         context.metrics.tls_handshake_exceeded.add(1);
-        tracing::info!(client = %client.address, "connection rejected: too many concurrent TLS handshakes");
+        let message = "connection rejected: too many concurrent TLS handshakes";
+        context
+            .events
+            .emit_refusal(Level::INFO, client.address, message);
         return None;
     };
     let mut is_health_check = false;
@@ -92,7 +97,7 @@ pub(crate) async fn accept_connection(
             if is_health_check {
                 tracing::debug!(client = %client.address, "connection closed before the TLS handshake");
             } else {
-                log_failure(&error, client, acceptor);
+                log_failure(&context.events, &error, client, acceptor);
             }
             None
         }
@@ -101,19 +106,28 @@ pub(crate) async fn accept_connection(
 
 /// Logs a TLS handshake failure. Messages about client disconnects are rate-limited, because
 /// thousands can occur per second.
-fn log_failure(error: &HandshakeError, client: &ClientHandle, acceptor: &TlsAcceptor) {
-    let client = client.address;
+fn log_failure(
+    events: &EventRecord,
+    error: &HandshakeError,
+    client: &ClientHandle,
+    acceptor: &TlsAcceptor,
+) {
+    let event = client.new_event(
+        EventKind::Refused,
+        format!("Unsuccessful handshake: {error}"),
+    );
     match error {
         HandshakeError::Io(_) | HandshakeError::TimedOut => {
             if let Some(times) = acceptor.disconnect_log.record_event() {
-                tracing::warn!(%client, times, "Unsuccessful handshake: {error}");
+                tracing::warn!(client = %client.address, times, "{}", event.message);
             }
+            events.store(event);
         }
         HandshakeError::Tls(_)
         | HandshakeError::Plain
         | HandshakeError::Host { .. }
         | HandshakeError::NoTrustStore => {
-            tracing::warn!(%client, "Unsuccessful handshake: {error}");
+            events.emit(Level::WARN, event);
         }
     }
 }

@@ -4,8 +4,10 @@
 
 use ox_metrics::resources::Alarm;
 use ox_replica::MemoryCeiling;
+use tracing::Level;
 
 use super::MemorySample;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::resources::MIB;
 
 /// Returns the part of the available memory that is left for the kernel, buffers and locks.
@@ -46,24 +48,31 @@ pub(super) struct MemoryGuard {
 impl MemoryGuard {
     /// Raises or clears the alarm, and returns whether it is active. It is cleared only some way below
     /// its threshold, so that it does not flap.
-    pub(super) fn update_alarm(&mut self, sample: MemorySample) -> bool {
+    pub(super) fn update_alarm(&mut self, events: &EventRecord, sample: MemorySample) -> bool {
         let MemorySample { available, .. } = sample;
         let clear_below = alarm_threshold(available) - reserve(available) / 4;
         if !self.has_alarm && is_high(sample) {
             self.has_alarm = true;
-            tracing::error!(
-                resident_mib = sample.resident.unwrap_or(0) / MIB,
-                tree_mib = sample.tree / MIB,
-                reject_at_mib = (available - reserve(available)) / MIB,
-                available_mib = available / MIB,
+            let message = format!(
                 "memory alarm raised: resident memory is close to the limit of the host or cgroup, \
                  near which a leader rejects writes that grow the tree; delete data or add memory \
                  (oxkeeper doctor explain {})",
                 Alarm::Memory.fault_id()
             );
+            tracing::error!(
+                resident_mib = sample.resident.unwrap_or(0) / MIB,
+                tree_mib = sample.tree / MIB,
+                reject_at_mib = (available - reserve(available)) / MIB,
+                available_mib = available / MIB,
+                "{message}"
+            );
+            events.store(Event::new(EventKind::Alarm, message));
         } else if self.has_alarm && sample.resident < Some(clear_below) {
             self.has_alarm = false;
-            tracing::info!("resident memory alarm cleared");
+            events.emit(
+                Level::INFO,
+                Event::new(EventKind::Alarm, "resident memory alarm cleared"),
+            );
         }
         self.has_alarm
     }
@@ -101,7 +110,13 @@ mod tests {
     #[test]
     fn alarm_does_not_flap_at_its_threshold() {
         let mut guard = MemoryGuard::default();
-        let alarms = [447, 448, 447, 439, 447].map(|mib| guard.update_alarm(sample(1, mib)));
+        let events = EventRecord::start();
+        let alarms =
+            [447, 448, 447, 439, 447].map(|mib| guard.update_alarm(&events, sample(1, mib)));
+        assert_eq!(
+            events.select(|event| event.kind == EventKind::Alarm).len(),
+            2
+        );
         assert_eq!(alarms, [false, true, true, false, false]);
     }
 
@@ -112,6 +127,6 @@ mod tests {
             ..sample(600, 0)
         };
         assert_eq!(next_ceiling(sample, None), None);
-        assert!(!MemoryGuard::default().update_alarm(sample));
+        assert!(!MemoryGuard::default().update_alarm(&EventRecord::start(), sample));
     }
 }

@@ -102,7 +102,7 @@ impl MemoryMonitor {
                 database.memory_ceiling = ceiling;
             }
         }
-        let has_alarm = self.guard.update_alarm(sample);
+        let has_alarm = self.guard.update_alarm(&context.events, sample);
         (metrics.ext_resident_memory_alarm).set(Some(has_alarm.into()));
         metrics.ext_anonymous_memory_bytes.set(sample.resident);
 

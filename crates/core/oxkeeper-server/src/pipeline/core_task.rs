@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use ox_metrics::CompletedRequest;
 use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, PeerState, Zxid};
-use ox_replica::{Core, CoreInput, CoreOutput, CurrentTime, ServerMode};
+use ox_replica::{Core, CoreEvent, CoreInput, CoreOutput, CurrentTime, ServerMode};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::{PrefetchRange, TtlNodeCounters};
@@ -31,6 +31,7 @@ use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
 use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
 use crate::pipeline::latency::WriteLatencyTracker;
+use crate::pipeline::reporter::{EventReporter, RoleCircumstances};
 use crate::pipeline::response_counter::ResponseCounter;
 use crate::pipeline::transfer::PendingTransfer;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
@@ -93,6 +94,7 @@ pub(crate) struct CoreTask {
     /// Whether the snapshot that is being installed quarantines the whole local history.
     is_replacing_tree: bool,
     latency: WriteLatencyTracker,
+    reporter: EventReporter,
     /// The channel used to request a snapshot when this server first becomes leader after replaying
     /// its log. Apache ZooKeeper takes a snapshot at the same point. A learner skips this snapshot,
     /// because it may have to truncate the replayed transactions.
@@ -117,6 +119,7 @@ impl CoreTask {
                 context.config.ensemble.as_ref().map(|ensemble| ensemble.id),
                 applied,
             ),
+            reporter: EventReporter::new(Arc::clone(&context.events)),
             context,
             core,
             log,
@@ -231,6 +234,7 @@ impl CoreTask {
             };
         }
         self.log.close();
+        context.events.on_shutdown();
         // Unblocks the senders, so that the network tasks can exit.
         drop(peer_receivers);
         if let Some(quorum) = self.quorum.take() {
@@ -386,6 +390,7 @@ impl CoreTask {
                 request,
             } => {
                 let id = client.id;
+                client.set_requested_timeout(request.timeout_ms);
                 self.register_client(client);
                 let bounds = self.context.session_timeout_bounds();
                 self.core.set_session_timeout_bounds(bounds);
@@ -593,6 +598,9 @@ impl CoreTask {
         let context = Arc::clone(&self.context);
         let now = context.clock.elapsed_micros();
         self.write_audit_entries();
+        if let Some(events) = self.core.take_events() {
+            self.report_events(events);
+        }
         let mut count = ResponseCounter::new(&context.metrics);
         let mut copies = EventCache::new(&context.clients.backlog);
         let mut logged = None;
@@ -644,11 +652,14 @@ impl CoreTask {
                                 stats.record_completed(connect_request_stats(client, zxid, now));
                             }
                         });
+                        self.reporter.on_established(
+                            client,
+                            session,
+                            timeout_ms,
+                            created.is_some(),
+                        );
                         client.set_session(session, timeout_ms);
                         schedule_client_wakeup(&mut self.to_wake, id);
-                        tracing::debug!(
-                            client = %client.address, %session, timeout_ms, "session established"
-                        );
                     }
                 }
                 CoreOutput::Pause { client: id, reason } => {
@@ -723,6 +734,23 @@ impl CoreTask {
         self.latency.on_iteration_end();
     }
 
+    /// Must be called before the outputs that close or release the events' connections.
+    #[cold]
+    fn report_events(&mut self, events: Vec<CoreEvent>) {
+        let target = self.transfer.as_ref().map(|transfer| transfer.target);
+        let circumstances = RoleCircumstances {
+            link_failure: self
+                .quorum
+                .as_ref()
+                .and_then(QuorumTransport::upstream_failure),
+            is_stopping: target == Some(TransferTarget::AnyBeforeShutdown),
+        };
+        for event in events {
+            self.reporter
+                .on_core_event(event, &self.clients, circumstances);
+        }
+    }
+
     /// Passes pending audit entries to the audit log. This must be called while the clients that
     /// the entries refer to are still registered.
     fn write_audit_entries(&mut self) {
@@ -776,7 +804,8 @@ fn set_mode(context: &ServerContext, mode: Option<ServerMode>, epoch: u32) {
         Some(ServerMode::ReadOnly) => {
             tracing::info!("Read-only server started: there is no leader")
         }
-        Some(mode) => tracing::info!("serving clients in {mode} mode (epoch {epoch:#x})"),
+        // The core reports this as an event.
+        Some(_) => {}
         None => tracing::info!("not serving clients: there is no leader"),
     }
 }

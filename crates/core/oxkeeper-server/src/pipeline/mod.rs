@@ -4,5 +4,6 @@
 pub(crate) mod core_task;
 pub(crate) mod delivery;
 pub(crate) mod latency;
+mod reporter;
 pub(crate) mod response_counter;
 pub(crate) mod transfer;

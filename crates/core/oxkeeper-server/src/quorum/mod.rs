@@ -9,11 +9,12 @@ mod log_source;
 pub(crate) mod replaced_tree;
 mod snapshot;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_config::EnsembleSettings;
+use ox_config::{EnsembleSettings, KnownHosts};
 use ox_proto::{
     Endpoint, EnsembleConfig, EnsembleMember, Notification, PacketType, PeerAddress, ServerId, Zxid,
 };
@@ -22,14 +23,16 @@ use ox_store::{LogRangeReader, search_log};
 use ox_tls::QuorumTls;
 use ox_zab::{LinkId, LogSearchResult, NetworkAction, is_urgent_packet};
 use ox_zab_net::{
-    ElectionEvent, ElectionReceiver, ElectionTransport, LearnerListener, LearnerPortKind,
-    LearnerTransport, LinkEvent, MemberConfigs, ObserverPortGuard, QuorumLink,
+    CloseReason, ElectionEvent, ElectionReceiver, ElectionTransport, LearnerListener,
+    LearnerPortKind, LearnerTransport, LinkEvent, MemberConfigs, ObserverPortGuard, QuorumLink,
 };
 use tokio::sync::mpsc;
+use tracing::Level;
 
 use crate::clients::ports::ClientAddresses;
 use crate::context::ServerContext;
 use crate::error::PortError;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::link_traffic::{LinkTrafficStats, ObserverReport};
 use crate::security::member_hosts;
 use crate::settings;
@@ -94,6 +97,30 @@ impl PeerReceivers {
     }
 }
 
+/// Why the connection to a leader or an observer master ended.
+pub(crate) struct LinkFailure {
+    pub(crate) reason: String,
+    /// Whether the peer was silent or unreachable, as opposed to closing the connection.
+    pub(crate) is_timeout: bool,
+}
+
+impl LinkFailure {
+    fn new(reason: &CloseReason) -> Self {
+        let is_timeout = match reason {
+            CloseReason::ReadTimeout | CloseReason::WriteTimeout | CloseReason::Backlog(_) => true,
+            CloseReason::Broken(error) => matches!(
+                error.kind(),
+                ErrorKind::TimedOut | ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable
+            ),
+            _ => false,
+        };
+        Self {
+            reason: reason.to_string(),
+            is_timeout,
+        }
+    }
+}
+
 /// This server's connections to the other members.
 pub(crate) struct QuorumTransport {
     storage: Arc<ServerStorage>,
@@ -104,6 +131,7 @@ pub(crate) struct QuorumTransport {
     /// addresses to bind.
     own_member: EnsembleMember,
     listens_on_all: bool,
+    known_hosts: KnownHosts,
     config: Arc<EnsembleConfig>,
     last_seen: Arc<EnsembleConfig>,
     election: ElectionTransport,
@@ -128,6 +156,10 @@ pub(crate) struct QuorumTransport {
     /// The results of network operations that completed immediately, waiting to be passed to the
     /// core.
     completions: VecDeque<CoreInput>,
+    record: Arc<EventRecord>,
+    /// The members that have sent a message since their election connection last closed.
+    heard: BTreeSet<ServerId>,
+    upstream_failure: Option<LinkFailure>,
 }
 
 impl QuorumTransport {
@@ -139,7 +171,8 @@ impl QuorumTransport {
         let (families, credentials) = (context.config.families, &context.security.quorum);
         let storage = Arc::clone(&context.storage);
         let client_addresses = Arc::clone(&context.clients.addresses);
-        let config = Arc::new(ensemble.members.clone());
+        let mut known_hosts = KnownHosts::read(ensemble);
+        let config = Arc::new(known_hosts.resolve(&ensemble.members));
         let own = &config.members[&ensemble.id];
         let on_all = ensemble.settings.listen_on_all_addresses;
         let quorum = endpoints_to_bind(on_all, own, |address| address.quorum_port);
@@ -184,6 +217,7 @@ impl QuorumTransport {
             own: ensemble.id,
             own_member: own.clone(),
             listens_on_all: on_all,
+            known_hosts,
             last_seen: Arc::clone(&config),
             config,
             election,
@@ -198,6 +232,9 @@ impl QuorumTransport {
             observer_endpoints,
             serves_observers: None,
             completions: VecDeque::new(),
+            record: Arc::clone(&context.events),
+            heard: BTreeSet::new(),
+            upstream_failure: None,
         };
         let incoming = PeerReceivers {
             votes,
@@ -209,6 +246,11 @@ impl QuorumTransport {
     /// Returns whether this server's election votes are being delivered to at least one peer.
     pub(crate) fn has_delivered_votes(&self) -> bool {
         self.election.has_empty_send_queue()
+    }
+
+    /// Returns why the last connection to a leader or an observer master ended.
+    pub(crate) fn upstream_failure(&self) -> Option<&LinkFailure> {
+        self.upstream_failure.as_ref()
     }
 
     /// Returns the connection statistics of the given observers.
@@ -247,6 +289,9 @@ impl QuorumTransport {
     ) {
         match peer_input {
             PeerInput::Election(ElectionEvent::Message { from, message }) => {
+                if self.config.members.contains_key(&from) {
+                    self.heard.insert(from);
+                }
                 match Notification::parse(&message) {
                     Some(notification) => {
                         inputs.push(CoreInput::Peer(ox_zab::PeerInput::Notification {
@@ -265,6 +310,13 @@ impl QuorumTransport {
                 }
             }
             PeerInput::Election(ElectionEvent::Closed { server }) => {
+                if self.heard.remove(&server) {
+                    let kind = EventKind::PeerLost { peer: server.0 };
+                    self.record.emit(
+                        Level::INFO,
+                        Event::new(kind, "lost the election connection to a member"),
+                    );
+                }
                 inputs.push(CoreInput::Peer(ox_zab::PeerInput::PeerDisconnected {
                     server,
                 }));
@@ -338,8 +390,11 @@ impl QuorumTransport {
             LinkEvent::Closed { link, reason } => {
                 let link = LinkId(link.0);
                 self.snapshot_gates.remove(&link);
-                if self.links.remove(&link).is_none() {
+                let Some((_, traffic)) = self.links.remove(&link) else {
                     return;
+                };
+                if traffic.from.is_none() {
+                    self.upstream_failure = Some(LinkFailure::new(&reason));
                 }
                 match self.dialing.remove(&link) {
                     Some(server) => {
@@ -415,6 +470,8 @@ impl QuorumTransport {
         committed: Arc<EnsembleConfig>,
         last_seen: Arc<EnsembleConfig>,
     ) {
+        let committed = Arc::new(self.known_hosts.resolve(&committed));
+        let last_seen = Arc::new(self.known_hosts.resolve(&last_seen));
         let now = committed.members.get(&self.own).cloned();
         self.election.set_members(MemberConfigs {
             committed: Arc::clone(&committed),

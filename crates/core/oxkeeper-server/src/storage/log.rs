@@ -21,9 +21,11 @@ use ox_txnlog::SyncReport;
 use ox_zab::DiskRequest;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
+use tracing::Level;
 
 use super::ServerStorage;
 use super::space_watch::SpaceWatch;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::status::StatusCell;
 
 /// How long the log thread must be idle before it fsyncs `oxkeeper.synced`, the file that records
@@ -125,6 +127,7 @@ pub(crate) struct LogWriter {
     storage: Arc<ServerStorage>,
     metrics: Arc<Metrics>,
     status: Arc<StatusCell>,
+    events: Arc<EventRecord>,
     store: DiskStore,
     space: SpaceWatch,
     snapshots: SyncSender<()>,
@@ -135,6 +138,7 @@ impl LogWriter {
         storage: &Arc<ServerStorage>,
         metrics: &Arc<Metrics>,
         status: &Arc<StatusCell>,
+        events: &Arc<EventRecord>,
         snapshots: SyncSender<()>,
         takes_early_snapshots: bool,
     ) -> Self {
@@ -148,6 +152,7 @@ impl LogWriter {
             storage: Arc::clone(storage),
             metrics: Arc::clone(metrics),
             status: Arc::clone(status),
+            events: Arc::clone(events),
             store: store.with_last_zxid(last),
             space: SpaceWatch::new(storage, takes_early_snapshots),
             snapshots,
@@ -279,13 +284,15 @@ impl LogWriter {
         self.metrics.log_sync.record_micros(report.took);
         if report.slow {
             self.metrics.fsync_threshold_exceed_count.add(1);
-            tracing::warn!(
+            let message = format!(
                 "fsync-ing the write ahead log in SyncThread:0 took {}ms which will adversely \
                  effect operation latency. File size is {} bytes. See the ZooKeeper \
                  troubleshooting guide",
                 report.took.as_millis(),
                 report.file_size,
             );
+            self.events
+                .emit(Level::WARN, Event::new(EventKind::SlowSync, message));
         }
         Ok(report)
     }

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::disclosure::may_read_membership;
+use super::events::EventQuery;
 use super::member::MemberRequest;
 use super::token::Proof;
 use super::{ClusterService, MemberError, encode_outcome, to_value};
@@ -43,6 +44,10 @@ pub enum Command {
     Top,
     /// Returns a [`LockQueue`](super::LockQueue).
     Locks { path: String, limit: usize },
+    /// Returns a [`Timeline`](super::Timeline).
+    Events(EventQuery),
+    /// Returns pairs of a session ID and its latest client address, for `oxkeeper history`.
+    SessionClients,
     /// Returns a [`KilledSession`].
     KillSession { session: i64 },
     /// Returns a [`NewLeader`].
@@ -96,7 +101,12 @@ impl Command {
     /// Returns the audit log's operation name and target, if the command changes state.
     fn audited_change(&self) -> Option<(&'static str, Option<String>)> {
         match self {
-            Self::Status | Self::Sessions { .. } | Self::Top | Self::Locks { .. } => None,
+            Self::Status
+            | Self::Sessions { .. }
+            | Self::Top
+            | Self::Locks { .. }
+            | Self::Events(_)
+            | Self::SessionClients => None,
             Self::KillSession { session } => {
                 Some(("killSession", Some(SessionId(*session).to_string())))
             }
@@ -211,6 +221,8 @@ impl ClusterService {
                 let limit = MAX_LIST_LEN.min(*limit);
                 to_value(self.list_sessions(filter, None, limit).await)
             }
+            Command::Events(query) => to_value(self.collect_events(*query).await),
+            Command::SessionClients => to_value(self.collect_session_clients().await),
             Command::Top => to_value(self.collect_top().await),
             Command::Locks { path, limit } => {
                 let queue = self.read_lock_queue(path, MAX_LIST_LEN.min(*limit), None);

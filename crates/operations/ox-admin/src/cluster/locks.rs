@@ -2,7 +2,8 @@
 //!
 //! In the standard recipe, each contender creates an ephemeral sequential child and the lowest
 //! sequence number holds the lock. A reader holds it if no writer precedes it. In the simplest
-//! recipe, the lock is a single ephemeral znode.
+//! recipe, the lock is a single ephemeral znode. The holders of a semaphore own leases, and its
+//! waiters queue for an internal lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +23,26 @@ const MAX_NAME_BYTES: usize = 8 << 20;
 
 const SEQUENCE_DIGITS: usize = 10;
 
+/// What kazoo appends to a semaphore's path for its internal lock.
+const KAZOO_LOCK_SUFFIX: &str = "-__lock__";
+
+/// How the znodes at a path were interpreted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Recipe {
+    #[default]
+    Lock,
+    Semaphore,
+    /// Ephemeral children that follow no known recipe. Each counts as a holder.
+    Ephemerals,
+}
+
 /// The contenders for a lock, in the order in which they get it.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct LockQueue {
     pub path: String,
+    #[serde(default)]
+    pub recipe: Recipe,
     pub contenders: Vec<Contender>,
     /// The number of contenders, which may exceed the number listed.
     pub total: usize,
@@ -41,6 +58,9 @@ pub struct LockQueue {
 pub struct Contender {
     /// The name of the contender's znode.
     pub name: String,
+    /// The path of its parent, if that differs from the requested path.
+    #[serde(default)]
+    pub parent: Option<String>,
     pub holds: bool,
     /// The owning session, or `None` if the znode is not ephemeral or the caller may not read it.
     pub session: Option<String>,
@@ -55,6 +75,7 @@ pub struct Contender {
 struct Claim {
     owner: Option<SessionId>,
     created: i64,
+    czxid: i64,
 }
 
 impl Claim {
@@ -66,6 +87,7 @@ impl Claim {
         Self {
             owner,
             created: stat.ctime,
+            czxid: stat.czxid,
         }
     }
 }
@@ -73,6 +95,9 @@ impl Claim {
 /// The first contenders, by sequence number and name.
 #[derive(Default)]
 struct Scan {
+    path: String,
+    /// Whether the contenders are the ephemeral children in order of creation, whatever their names.
+    is_by_creation: bool,
     first: BTreeMap<(i64, String), Option<Claim>>,
     name_bytes: usize,
     total: usize,
@@ -87,13 +112,30 @@ impl ClusterService {
         limit: usize,
         caller: Option<&Caller>,
     ) -> Result<LockQueue, ErrorCode> {
-        let mut scan = Scan::default();
-        let mut rest = usize::MAX;
-        while rest > 0 {
-            rest = self.scan_batch(&mut scan, path, rest, limit, caller)?;
-            tokio::task::yield_now().await;
+        let mut queue = self.scan(path, false, limit, caller).await?;
+        let (mut recipe, mut leases) = (Recipe::Lock, Scan::default());
+        if let Some(semaphore) = self.scan_semaphore(path, queue.total, limit, caller).await {
+            (recipe, leases, queue) = semaphore;
         }
-        let owners = scan.first.values().filter_map(|claim| (*claim)?.owner);
+        let holders = if recipe == Recipe::Lock {
+            queue
+                .names()
+                .take_while(|name| is_reader(name))
+                .count()
+                .max(1)
+        } else if leases.ends_with_lease_of_waiter(&queue) {
+            queue.first.pop_first();
+            queue.total -= 1;
+            leases.first.len() - 1
+        } else {
+            leases.first.len()
+        };
+        let entries: Vec<_> = leases
+            .entries()
+            .chain(queue.entries())
+            .take(limit)
+            .collect();
+        let owners = entries.iter().filter_map(|(_, _, claim)| (*claim)?.owner);
         let owners: Vec<_> = owners.collect();
         let redacted = caller.is_some_and(|it| !it.is_privileged(&self.context));
         let connections = if redacted || owners.is_empty() {
@@ -101,14 +143,13 @@ impl ClusterService {
         } else {
             self.find_connections(Some(&owners)).await
         };
-        let names = scan.first.keys().map(|(_, name)| name);
-        let holders = names.take_while(|name| is_reader(name)).count().max(1);
-        let contenders = scan.first.into_iter().enumerate();
-        let contenders = contenders.map(|(position, ((_, name), claim))| {
+        let contenders = entries.into_iter().enumerate();
+        let contenders = contenders.map(|(position, (parent, name, claim))| {
             let owner = claim.and_then(|claim| claim.owner);
             let connection = owner.and_then(|owner| connections.by_session.get(&owner));
             Contender {
-                name,
+                name: name.to_owned(),
+                parent: (parent != path).then(|| parent.to_owned()),
                 holds: position < holders,
                 session: owner.map(|owner| owner.to_string()),
                 address: connection.map(|it| it.address.clone()),
@@ -119,10 +160,72 @@ impl ClusterService {
         Ok(LockQueue {
             path: path.to_owned(),
             contenders: contenders.collect(),
-            total: scan.total,
+            recipe,
+            total: leases.total + queue.total,
             missing: connections.missing,
             redacted,
         })
+    }
+
+    /// Returns the leases and the waiters, if `path` is a held semaphore or one of its internal znodes.
+    /// `queued` is the number of contenders if it is a lock.
+    async fn scan_semaphore(
+        &self,
+        path: &str,
+        queued: usize,
+        limit: usize,
+        caller: Option<&Caller>,
+    ) -> Option<(Recipe, Scan, Scan)> {
+        let curator_parent = path.strip_suffix("/locks").or(path.strip_suffix("/leases"));
+        let own = (queued == 0).then_some(path);
+        for base in [own, curator_parent].into_iter().flatten() {
+            let base = base.trim_end_matches('/');
+            if let Ok(leases) = self
+                .scan(&format!("{base}/leases"), true, limit, caller)
+                .await
+                && leases.names().any(|name| name.contains("-lease-"))
+            {
+                let waiters = self
+                    .scan(&format!("{base}/locks"), false, limit, caller)
+                    .await;
+                return Some((Recipe::Semaphore, leases, waiters.unwrap_or_default()));
+            }
+        }
+        let base = path.strip_suffix(KAZOO_LOCK_SUFFIX).or(own)?;
+        let leases = self
+            .scan(base, true, limit, caller)
+            .await
+            .ok()
+            .filter(|leases| leases.total > 0)?;
+        Some(
+            match self
+                .scan(&format!("{base}{KAZOO_LOCK_SUFFIX}"), false, limit, caller)
+                .await
+            {
+                Ok(waiters) => (Recipe::Semaphore, leases, waiters),
+                Err(_) => (Recipe::Ephemerals, leases, Scan::default()),
+            },
+        )
+    }
+
+    async fn scan(
+        &self,
+        path: &str,
+        is_by_creation: bool,
+        limit: usize,
+        caller: Option<&Caller>,
+    ) -> Result<Scan, ErrorCode> {
+        let mut scan = Scan {
+            path: path.to_owned(),
+            is_by_creation,
+            ..Scan::default()
+        };
+        let mut rest = usize::MAX;
+        while rest > 0 {
+            rest = self.scan_batch(&mut scan, path, rest, limit, caller)?;
+            tokio::task::yield_now().await;
+        }
+        Ok(scan)
     }
 
     /// Scans the last batch of the first `rest` children, and returns how many remain. The scan
@@ -149,10 +252,17 @@ impl ClusterService {
         let end = rest.min(node.child_count());
         let start = end.saturating_sub(SCAN_BATCH_SIZE);
         for (name, child) in node.children_in_range(start..end) {
-            if let Some(sequence) = sequence_number(name) {
-                let stat = may_read(child.acl()).then(|| child.stat_persisted());
-                let claim = stat.map(|stat| Claim::from_stat(tree, &stat));
-                scan.insert(sequence, name, claim, limit);
+            let claim =
+                || may_read(child.acl()).then(|| Claim::from_stat(tree, &child.stat_persisted()));
+            let position = if scan.is_by_creation {
+                claim()
+                    .filter(|claim| claim.owner.is_some())
+                    .map(|claim| claim.czxid)
+            } else {
+                sequence_number(name)
+            };
+            if let Some(position) = position {
+                scan.insert(position, name, claim(), limit);
             }
         }
         Ok(start)
@@ -160,6 +270,27 @@ impl ClusterService {
 }
 
 impl Scan {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.first.keys().map(|(_, name)| name.as_str())
+    }
+
+    /// Returns the parent, the name and the claim of each contender.
+    fn entries(&self) -> impl Iterator<Item = (&str, &str, Option<Claim>)> {
+        self.first
+            .iter()
+            .map(|((_, name), claim)| (self.path.as_str(), name.as_str(), *claim))
+    }
+
+    /// Curator's first waiter creates its lease at once, and keeps the internal lock until it is valid.
+    fn ends_with_lease_of_waiter(&self, waiters: &Self) -> bool {
+        match (self.first.last_key_value(), waiters.first.first_key_value()) {
+            (Some((_, Some(lease))), Some((_, Some(lock)))) => {
+                self.total > 1 && lease.owner == lock.owner && lock.czxid < lease.czxid
+            }
+            _ => false,
+        }
+    }
+
     fn insert(&mut self, sequence: i64, name: &str, claim: Option<Claim>, limit: usize) {
         self.total += 1;
         // Once a contender has been dropped, a later one would leave a gap in the list.
@@ -184,7 +315,9 @@ impl Scan {
 fn sequence_number(name: &str) -> Option<i64> {
     let digits = name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?;
     let is_number = digits.bytes().all(|byte| byte.is_ascii_digit());
-    digits.parse().ok().filter(|_| is_number)
+    // The random name of a kazoo lease may end in digits.
+    let is_uuid = name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+    digits.parse().ok().filter(|_| is_number && !is_uuid)
 }
 
 /// Returns whether a name requests a shared lock in the convention of Curator, kazoo or ZooKeeper's
@@ -211,6 +344,7 @@ mod tests {
             ("lock-+000000001", None, false),
             ("ä123456789", None, false),
             ("leases", None, false),
+            ("ffb9bb6c55f0439db082950123456789", None, false),
         ] {
             let found = (sequence_number(name), is_reader(name));
             assert_eq!(found, (sequence, reads), "{name}");

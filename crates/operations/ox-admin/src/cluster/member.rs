@@ -8,6 +8,7 @@ use ox_proto::{ServerId, SessionId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::events::{EventQuery, read_own_record};
 use super::{ClusterService, QUERY_TIMEOUT, encode_outcome, to_value};
 
 /// How long requests are counted for [`MemberRequest::Activity`].
@@ -15,6 +16,9 @@ pub(super) const SAMPLE_DURATION: Duration = Duration::from_secs(1);
 
 /// How long a member may take to make a change.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The start of the response to an unknown request. Members of other releases match on it.
+pub(super) const UNSUPPORTED_REQUEST: &str = "unsupported request";
 
 /// A request for one member. The response is a `Result` in JSON.
 #[derive(Clone, Serialize, Deserialize)]
@@ -29,6 +33,8 @@ pub enum MemberRequest {
         session: i64,
     },
     Activity,
+    Events(EventQuery),
+    SessionClients,
     CloseSession {
         session: i64,
     },
@@ -40,7 +46,11 @@ pub enum MemberRequest {
 impl MemberRequest {
     pub(super) fn timeout(&self) -> Duration {
         match self {
-            Self::Status | Self::Connections { .. } | Self::Watches { .. } => QUERY_TIMEOUT,
+            Self::Status
+            | Self::Connections { .. }
+            | Self::Watches { .. }
+            | Self::Events(_)
+            | Self::SessionClients => QUERY_TIMEOUT,
             Self::Activity => SAMPLE_DURATION + QUERY_TIMEOUT,
             Self::CloseSession { .. } | Self::TransferLeader { .. } => CHANGE_TIMEOUT,
         }
@@ -51,7 +61,7 @@ impl ClusterService {
     pub(super) async fn on_member_request(&self, request: &[u8]) -> Vec<u8> {
         encode_outcome(match serde_json::from_slice(request) {
             Ok(request) => self.execute_member_request(request).await,
-            Err(error) => Err(format!("unsupported request: {error}")),
+            Err(error) => Err(format!("{UNSUPPORTED_REQUEST}: {error}")),
         })
     }
 
@@ -61,6 +71,8 @@ impl ClusterService {
             MemberRequest::Connections { sessions } => to_value(self.own_connections(sessions)),
             MemberRequest::Watches { session } => to_value(self.own_watches(SessionId(session))),
             MemberRequest::Activity => to_value(self.sample_own_activity().await),
+            MemberRequest::Events(query) => to_value(read_own_record(&self.context, &query)),
+            MemberRequest::SessionClients => to_value(self.own_session_clients()),
             MemberRequest::CloseSession { session } => {
                 let closed = self.core.close_session(SessionId(session)).await;
                 to_value(closed.map_err(|error| error.to_string())?)

@@ -9,6 +9,7 @@ mod control;
 mod denials;
 mod digests;
 pub(crate) mod disclosure;
+mod events;
 mod fsync;
 pub(crate) mod locks;
 mod member;
@@ -36,7 +37,11 @@ use report::MemberReports;
 pub use client::{CallError, Credentials, Response, send_command};
 pub use control::{Command, KilledSession, NewLeader};
 pub use digests::{DigestSamples, compare_digests};
-pub use locks::{Contender, LockQueue};
+pub use events::{
+    Election, ElectionCause, EventQuery, ExplainedCause, RecordSummary, SessionDiagnosis, Timeline,
+    TimelineEntry, parse_client_address,
+};
+pub use locks::{Contender, LockQueue, Recipe};
 pub use member::MemberRequest;
 pub use sessions::{SessionList, SessionSummary, parse_session_id};
 pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use super::digests::{DigestSamples, compare_digests};
 use super::disclosure::HiddenFields;
+use super::events::{MemberRecord, find_last_election, read_own_elections};
 use super::fsync::FsyncTotals;
 use super::member::MemberRequest;
 use super::status::{NO_QUORUM, UNINITIALIZED};
@@ -44,6 +45,8 @@ pub(super) struct MemberReport {
     hidden: HiddenFields,
     /// The hosts in this member's configuration, except for wildcards.
     hosts: BTreeMap<i64, String>,
+    /// The events around the latest elections.
+    elections: Option<MemberRecord>,
 }
 
 /// The response of each member, by ID.
@@ -141,6 +144,22 @@ impl ClusterService {
             ..ClusterStatus::default()
         };
         status.assess();
+        let records = results.iter().map(|(id, result)| {
+            (
+                *id,
+                result
+                    .as_ref()
+                    .ok()
+                    .and_then(|report| report.elections.as_ref()),
+            )
+        });
+        status.last_election = find_last_election(&records.collect::<Vec<_>>(), status.leader);
+        if let Some(election) = &mut status.last_election
+            && hidden
+                .is_some_and(|own| own.metrics || reports().any(|report| report.hidden.metrics))
+        {
+            (election.causes, election.explanation) = (Vec::new(), None);
+        }
         if results.iter().any(|(_, result)| result.is_err()) {
             // This member cannot tell a failure of the others from its own isolation.
             status.summary = status
@@ -198,6 +217,7 @@ impl ClusterService {
         MemberReport {
             status,
             hidden: HiddenFields::from_whitelist(context),
+            elections: Some(read_own_elections(context)),
             hosts: hosts.filter(|(_, host)| !is_wildcard(host)).collect(),
             leader: server.leader.filter(|_| server.has_leader()).map(|id| id.0),
             learners: learners.collect(),

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 
-use ox_proto::SessionId;
+use ox_proto::{SessionId, WatcherType};
+use ox_session::{ClientId, WatchManager};
 use serde::{Deserialize, Serialize};
 
 use super::member::MemberRequest;
@@ -75,6 +76,9 @@ pub(super) struct Connections {
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct WatchedPaths {
     pub(crate) paths: BTreeSet<String>,
+    /// The kinds of watch on each of `paths`. Release 0.4 reports none.
+    #[serde(default)]
+    pub(crate) kinds: Vec<Vec<String>>,
     /// The number of watched paths, which may exceed the number listed.
     pub(crate) total: usize,
 }
@@ -257,10 +261,15 @@ impl ClusterService {
             bytes <= MAX_WATCHED_BYTES
         });
         watched.paths = listed.map(str::to_owned).collect();
+        let kinds = watched
+            .paths
+            .iter()
+            .map(|path| watch_kinds(watches, client.id, path));
+        watched.kinds = kinds.collect();
         watched
     }
 
-    fn global_session_timeout(&self, id: SessionId) -> Option<i32> {
+    pub(super) fn global_session_timeout(&self, id: SessionId) -> Option<i32> {
         let database = self.context.storage.database.read();
         database.sessions.get(&id).copied()
     }
@@ -282,6 +291,20 @@ impl ClusterService {
             users: connection.map(|it| it.users.clone()).unwrap_or_default(),
         }
     }
+}
+
+/// Names the kinds of watch that a client has on exactly this path.
+pub(crate) fn watch_kinds(watches: &WatchManager, client: ClientId, path: &str) -> Vec<String> {
+    let kinds = [
+        (WatcherType::Data, "one-time data"),
+        (WatcherType::Children, "one-time children"),
+        (WatcherType::Persistent, "persistent"),
+        (WatcherType::PersistentRecursive, "persistent recursive"),
+    ];
+    let set = kinds
+        .into_iter()
+        .filter(|(kind, _)| watches.contains(client, path, *kind));
+    set.map(|(_, name)| name.to_owned()).collect()
 }
 
 /// Parses a hexadecimal session ID such as `0x1000059a0f50000`.

@@ -6,6 +6,7 @@ use std::fmt;
 use ox_proto::{Endpoint, EnsembleConfig, EnsembleMember, ServerId, Zxid};
 use serde::{Deserialize, Serialize};
 
+use super::Election;
 use crate::address::{is_wildcard, reachable_address};
 
 /// The lag, in transactions, above which a member is degraded.
@@ -102,6 +103,8 @@ pub struct ClusterStatus {
     /// The health in one sentence.
     pub summary: String,
     pub leader: Option<i64>,
+    /// The last election, if a member's event record shows it.
+    pub last_election: Option<Election>,
     /// How many more voters may fail, whichever they are, without loss of the quorum. It is `None`
     /// unless a quorum is known to be serving.
     pub failures_tolerated: Option<usize>,

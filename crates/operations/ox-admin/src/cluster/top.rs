@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ox_metrics::subtrees::estimate_top_subtrees;
 use ox_server::service::ClientHandle;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, timeout_at};
 
 use super::member::{MemberRequest, SAMPLE_DURATION};
 use super::{ClusterService, describe_missing};
@@ -16,6 +16,9 @@ const RANKING_LEN: usize = 10;
 
 /// The number of hosts that a member reports. A host's connections may be spread over members.
 const HOSTS_PER_MEMBER: usize = 200;
+
+/// The traffic that weighs as much as one request in a ranking.
+const BYTES_PER_REQUEST: f64 = 10_240.0;
 
 /// The load on an ensemble. Each ranking starts with the largest entry.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -37,6 +40,9 @@ pub struct ClientActivity {
     pub address: String,
     pub member: Option<i64>,
     pub requests_per_second: f64,
+    /// The bytes received and sent.
+    #[serde(default)]
+    pub bytes_per_second: f64,
     pub outstanding: usize,
     pub last_operation: Option<String>,
     /// The users that the client has authenticated as, each as `scheme:name`.
@@ -50,6 +56,12 @@ pub struct HostActivity {
     pub host: String,
     pub connections: usize,
     pub requests_per_second: f64,
+    /// The number of connections that closed during the sample. `connections` excludes them.
+    #[serde(default)]
+    pub closed_connections: usize,
+    /// The bytes received and sent.
+    #[serde(default)]
+    pub bytes_per_second: f64,
 }
 
 /// A frequently requested path.
@@ -66,6 +78,18 @@ pub struct SubtreeSize {
     pub path: String,
     pub znodes: f64,
     pub bytes: f64,
+}
+
+impl ClientActivity {
+    fn load(&self) -> f64 {
+        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+    }
+}
+
+impl HostActivity {
+    fn load(&self) -> f64 {
+        self.requests_per_second + self.bytes_per_second / BYTES_PER_REQUEST
+    }
 }
 
 impl ClusterService {
@@ -99,7 +123,7 @@ impl ClusterService {
             bytes: size.bytes.round(),
         });
         TopReport {
-            clients: rank(top.clients, RANKING_LEN, |it| it.requests_per_second),
+            clients: rank(top.clients, RANKING_LEN, ClientActivity::load),
             hosts: rank_hosts(top.hosts, RANKING_LEN),
             paths: rank(paths, RANKING_LEN, |it| it.share),
             subtrees: rank(subtrees, RANKING_LEN, |it| it.bytes),
@@ -107,42 +131,60 @@ impl ClusterService {
         }
     }
 
-    /// Counts the requests of this member's clients for [`SAMPLE_DURATION`].
+    /// Counts the requests of this member's clients for [`SAMPLE_DURATION`], including clients that
+    /// disconnect meanwhile.
     pub(super) async fn sample_own_activity(&self) -> TopReport {
         let table = &self.context.clients.table;
-        let received = |client: &ClientHandle| client.with_stats(|stats| stats.received);
+        let totals = |client: &ClientHandle| {
+            (
+                client.with_stats(|stats| stats.received),
+                client.traffic_bytes(),
+            )
+        };
         let before = table.open_connections().into_iter();
-        let before: HashMap<_, _> = before.map(|it| (it.id, (received(&it), it))).collect();
-        let started = Instant::now();
-        sleep(SAMPLE_DURATION).await;
-        let seconds = started.elapsed().as_secs_f64();
+        let before: HashMap<_, _> = before.map(|it| (it.id, (totals(&it), it))).collect();
+        let (started, mut closes) = (Instant::now(), table.subscribe_to_closes());
         let (mut clients, mut hosts) = (Vec::new(), Vec::new());
-        for client in table.open_connections() {
+        let mut add = |client: Arc<ClientHandle>, is_open: bool| {
             let Some(session) = client.session_id() else {
-                continue;
+                return;
             };
             // The ID of a closed connection is reused.
             let earlier = before.get(&client.id);
             let earlier = earlier.filter(|(_, same)| Arc::ptr_eq(same, &client));
-            let count = received(&client).saturating_sub(earlier.map_or(0, |it| it.0));
-            let requests_per_second = (count as f64 / seconds * 10.0).round() / 10.0;
+            let (earlier, (requests, bytes)) = (earlier.map_or((0, 0), |it| it.0), totals(&client));
+            let seconds = started.elapsed().max(SAMPLE_DURATION).as_secs_f64();
+            let rate = |count: u64| (count as f64 / seconds * 10.0).round() / 10.0;
+            let requests_per_second = rate(requests.saturating_sub(earlier.0));
+            let bytes_per_second = rate(bytes.saturating_sub(earlier.1));
             hosts.push(HostActivity {
                 host: client.address.ip().to_string(),
-                connections: 1,
+                connections: is_open.into(),
+                closed_connections: (!is_open).into(),
                 requests_per_second,
+                bytes_per_second,
             });
-            if count > 0 {
+            if (requests, bytes) != earlier {
                 let last = client.with_stats(|stats| stats.last);
                 clients.push(ClientActivity {
                     session: session.to_string(),
                     address: client.address.to_string(),
                     member: self.own_id(),
                     requests_per_second,
+                    bytes_per_second,
                     outstanding: client.outstanding_requests(),
                     last_operation: last.map(|request| request.op.name().to_owned()),
                     users: client.users(),
                 });
             }
+        };
+        while started.elapsed() < SAMPLE_DURATION
+            && let Ok(Some(client)) = timeout_at(started + SAMPLE_DURATION, closes.recv()).await
+        {
+            add(client, false);
+        }
+        for client in table.open_connections() {
+            add(client, true);
         }
         let paths = self.context.metrics.hot_paths.most_requested_paths();
         let paths = paths.into_iter();
@@ -150,7 +192,7 @@ impl ClusterService {
             requests_per_second: clients
                 .iter()
                 .fold(0.0, |sum, it| sum + it.requests_per_second),
-            clients: rank(clients, RANKING_LEN, |it| it.requests_per_second),
+            clients: rank(clients, RANKING_LEN, ClientActivity::load),
             hosts: rank_hosts(hosts, HOSTS_PER_MEMBER),
             paths: paths
                 .map(|(path, share)| PathActivity { path, share })
@@ -160,17 +202,19 @@ impl ClusterService {
     }
 }
 
-/// Adds up the entries of each host, and ranks the hosts by request rate and then by connections.
+/// Adds up the entries of each host, and ranks the hosts by load and then by connections.
 fn rank_hosts(entries: Vec<HostActivity>, limit: usize) -> Vec<HostActivity> {
     let mut hosts = BTreeMap::<String, HostActivity>::new();
     for entry in entries {
         let sum = hosts.entry(entry.host.clone()).or_default();
         sum.host = entry.host;
         sum.connections += entry.connections;
+        sum.closed_connections += entry.closed_connections;
+        sum.bytes_per_second += entry.bytes_per_second;
         sum.requests_per_second += entry.requests_per_second;
     }
     let hosts = rank(hosts.into_values(), usize::MAX, |it| it.connections as f64);
-    rank(hosts, limit, |it| it.requests_per_second)
+    rank(hosts, limit, HostActivity::load)
 }
 
 fn rank<T>(entries: impl IntoIterator<Item = T>, limit: usize, size: fn(&T) -> f64) -> Vec<T> {

@@ -28,6 +28,7 @@ files! {
     "api.js": SCRIPT_CONTENT_TYPE,
     "changes.js": SCRIPT_CONTENT_TYPE,
     "dom.js": SCRIPT_CONTENT_TYPE,
+    "events.js": SCRIPT_CONTENT_TYPE,
     "format.js": SCRIPT_CONTENT_TYPE,
     "history.js": SCRIPT_CONTENT_TYPE,
     "icon.svg": "image/svg+xml",

@@ -33,6 +33,7 @@ pub(crate) use files::redirect_to_console;
 enum ApiRoute {
     Change,
     Children,
+    Events,
     History,
     Locks,
     Overview,
@@ -48,6 +49,7 @@ enum ApiRoute {
 const API_ROUTES: RouteTable<'static, ApiRoute> = RouteTable(&[
     ("change", ApiRoute::Change),
     ("children", ApiRoute::Children),
+    ("events", ApiRoute::Events),
     ("history", ApiRoute::History),
     ("locks", ApiRoute::Locks),
     ("overview", ApiRoute::Overview),
@@ -115,6 +117,7 @@ async fn dispatch_api_request(
     Ok(match route {
         ApiRoute::Change => change::handle_write_request(console, &caller?, request).await?,
         ApiRoute::Children => to_json(&children::list_children(context, &caller?, &query)?),
+        ApiRoute::Events => to_json(&sessions::list_events(console, &caller?, &query).await?),
         ApiRoute::History => to_json(
             &history::handle_history_request(context, console, caller?, query.path()?).await?,
         ),

@@ -1,4 +1,4 @@
-//! Lists sessions with their ephemeral znodes and watches.
+//! Lists sessions with their ephemeral znodes, watches and events.
 
 use hyper::StatusCode;
 use ox_proto::path;
@@ -6,7 +6,9 @@ use serde::Serialize;
 
 use super::api::{ApiError, ConsoleState, QueryString};
 use crate::caller::Caller;
-use crate::cluster::{SessionList, SessionSummary, parse_session_id};
+use crate::cluster::{
+    EventQuery, SessionList, SessionSummary, Timeline, parse_client_address, parse_session_id,
+};
 
 /// The maximum number of sessions per page. It also limits the number of paths listed per session.
 const PAGE_SIZE: usize = 200;
@@ -24,6 +26,33 @@ pub(super) struct SessionDetails {
     watches: Vec<String>,
     /// The total number of watched paths, which may exceed the number listed.
     watched: usize,
+    /// One entry for each of `watches`.
+    watch_details: Vec<WatchDetails>,
+}
+
+#[derive(Serialize)]
+struct WatchDetails {
+    kinds: Vec<String>,
+    exists: bool,
+}
+
+/// Returns the timeline, optionally of one `session` or `client`.
+pub(super) async fn list_events(
+    console: &ConsoleState,
+    caller: &Caller,
+    query: &QueryString<'_>,
+) -> Result<Timeline, ApiError> {
+    require_privileged(console, caller)?;
+    let mut filters = EventQuery::default();
+    if let Some(text) = query.get("session") {
+        let invalid = || ApiError::bad_request("Invalid session: expected a hexadecimal ID");
+        filters.session = Some(parse_session_id(&text).ok_or_else(invalid)?.0);
+    }
+    if let Some(text) = query.get("client") {
+        let invalid = |reason| ApiError::bad_request(format!("Invalid client: {reason}"));
+        filters.client = Some(parse_client_address(&text).map_err(invalid)?);
+    }
+    Ok(console.cluster.collect_events(filters).await)
 }
 
 /// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `part`.
@@ -66,11 +95,23 @@ pub(super) async fn get_session_details(
     let is_visible =
         |path: &String| caller.may_discover_path(context, &database.tree, path::ROOT_PATH, path);
     let owns = database.tree.ephemeral_paths(id).take(MAX_CHECKED_PATHS);
-    let watches = watched.paths.into_iter().filter(is_visible);
+    let mut kinds = watched.kinds.into_iter();
+    let watches = watched.paths.into_iter().map(|path| {
+        let (kinds, exists) = (
+            kinds.next().unwrap_or_default(),
+            database.tree.get_node(&path).is_some(),
+        );
+        (path, WatchDetails { kinds, exists })
+    });
+    let (watches, watch_details) = watches
+        .filter(|(path, _)| is_visible(path))
+        .take(PAGE_SIZE)
+        .unzip();
     Ok(SessionDetails {
         session,
         owns: owns.filter(is_visible).take(PAGE_SIZE).collect(),
-        watches: watches.take(PAGE_SIZE).collect(),
+        watches,
+        watch_details,
         watched: watched.total,
     })
 }

@@ -3,16 +3,17 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ox_proto::{
-    GetAclResponse, GetDataResponse, PathRequest, ReadOperation, ReadRequest, SessionId, Stat,
+    GetAclResponse, GetDataResponse, PathRequest, ReadOperation, ReadRequest, Stat, WatcherType,
 };
 use ox_server::service::ServerContext;
-use ox_session::ClientId;
+use ox_session::{ClientId, WatchManager};
 use ox_toolkit::acl::{PERMISSION_LETTERS, format_permissions};
 use ox_tree::{OwnerKind, owner_kind};
 use serde::{Deserialize, Serialize};
 
 use super::api::ApiError;
 use crate::caller::Caller;
+use crate::cluster::sessions::watch_kinds;
 
 /// The maximum number of watchers listed. Any others are only counted.
 const MAX_WATCHERS: usize = 100;
@@ -32,8 +33,19 @@ pub(super) struct ZnodeDetails {
     /// The number of watchers, or `None` if the caller may not see sessions.
     watches: Option<usize>,
     watchers: Vec<String>,
+    /// The first watches that cover the znode, including recursive ones on its ancestors.
+    watch_details: Vec<WatchJson>,
+    /// The member whose clients the watches belong to.
+    member: Option<i64>,
     /// Whether this znode's ACL proves the caller's password.
     password_verified: bool,
+}
+
+#[derive(Serialize)]
+struct WatchJson {
+    session: String,
+    path: String,
+    kinds: Vec<String>,
 }
 
 /// A znode's stat. Zxids are strings because JavaScript numbers cannot represent all 64-bit
@@ -120,11 +132,30 @@ pub(super) fn get_znode_details(
         OwnerKind::Container => ("container", None, None),
         OwnerKind::Ttl(ttl) => ("with a time to live", None, Some(ttl)),
     };
-    let watching: Option<Vec<ClientId>> =
-        is_privileged.then(|| database.watches.clients_watching(path).collect());
+    let watches = is_privileged.then(|| database.watches.clients_watching(path).count());
     let password_verified = (database.tree.get_node(path))
         .is_some_and(|node| caller.is_password_verified_by(context, node.acl()));
+    let covering = is_privileged.then(|| covering_watches(&database.watches, path));
     drop(database);
+    let covering = covering.unwrap_or_default();
+    let clients = if covering.is_empty() {
+        Vec::new()
+    } else {
+        context.clients.table.open_connections()
+    };
+    let watch_details = covering.into_iter().filter_map(|(id, path, kinds)| {
+        let session = clients
+            .iter()
+            .find(|client| client.id == id)?
+            .session_id()?;
+        Some(WatchJson {
+            session: session.to_string(),
+            path: path.to_owned(),
+            kinds,
+        })
+    });
+    let watch_details: Vec<_> = watch_details.collect();
+    let exact = watch_details.iter().filter(|watch| watch.path == path);
     Ok(ZnodeDetails {
         path: path.to_owned(),
         data: data.map(|data| BASE64_STANDARD.encode(data)),
@@ -133,25 +164,35 @@ pub(super) fn get_znode_details(
         kind,
         owner,
         ttl_ms,
-        watches: watching.as_ref().map(Vec::len),
-        watchers: watcher_sessions(context, &watching.unwrap_or_default()),
+        watches,
+        watchers: exact.map(|watch| watch.session.clone()).collect(),
+        watch_details,
+        member: context
+            .config
+            .ensemble
+            .as_ref()
+            .map(|ensemble| ensemble.id.0),
         password_verified,
     })
 }
 
-fn watcher_sessions(context: &ServerContext, clients: &[ClientId]) -> Vec<String> {
-    if clients.is_empty() {
-        return Vec::new();
-    }
-    let all = context.clients.table.open_connections();
-    let of_client = |id: &ClientId| -> Option<SessionId> {
-        all.iter().find(|client| client.id == *id)?.session_id()
-    };
-    let listed = clients.iter().take(MAX_WATCHERS);
-    listed
-        .filter_map(of_client)
-        .map(|session| session.to_string())
-        .collect()
+/// Returns the client, the watched path and the kinds of the first watches that cover `path`.
+fn covering_watches<'a>(
+    watches: &WatchManager,
+    path: &'a str,
+) -> Vec<(ClientId, &'a str, Vec<String>)> {
+    let parent = |path: &&'a str| (path.len() > 1).then(|| ox_proto::path::parent_path(path));
+    let all = std::iter::successors(Some(path), parent).flat_map(|watched| {
+        watches
+            .clients_watching(watched)
+            .map(move |client| (client, watched))
+    });
+    all.filter(|&(client, watched)| {
+        watched == path || watches.contains(client, watched, WatcherType::PersistentRecursive)
+    })
+    .take(MAX_WATCHERS)
+    .map(|(client, watched)| (client, watched, watch_kinds(watches, client, watched)))
+    .collect()
 }
 
 pub(super) fn parse_permissions(letters: &str) -> Result<i32, ApiError> {

@@ -521,6 +521,7 @@ impl SimulatedEnsemble {
             CoreAction::Revalidated { data } => server.revalidated.push(data),
             CoreAction::Forget { .. }
             | CoreAction::DiscardDatabase
+            | CoreAction::Report(_)
             | CoreAction::SessionExpired(_)
             | CoreAction::Confirmed
             | CoreAction::Relayed(_)

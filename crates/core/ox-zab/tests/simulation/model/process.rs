@@ -244,6 +244,7 @@ impl ModelState {
                 ));
             }
             CoreAction::DiscardDatabase
+            | CoreAction::Report(_)
             | CoreAction::Request { .. }
             | CoreAction::Revalidate { .. }
             | CoreAction::Touched { .. }

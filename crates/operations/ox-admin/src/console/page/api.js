@@ -29,6 +29,7 @@
  * @typedef {{
  *   path: string, data: string | null, stat: Stat, acl: Acl[] | null, kind: string,
  *   owner: string | null, ttl_ms: number | null, watches: number | null, watchers: string[],
+ *   watch_details: {session: string, path: string, kinds: string[]}[], member: number | null,
  *   password_verified: boolean,
  * }} Znode
  * @typedef {{name: string, children: number, length: number, ephemeral: boolean, unreadable: boolean}} Child
@@ -45,12 +46,24 @@
  *   timeout_ms: number, ephemerals: number, users: string[],
  * }} Session
  * @typedef {{sessions: Session[], total: number, matching: number, missing: string[]}} Sessions
- * @typedef {Session & {owns: string[], watches: string[], watched: number}} SessionDetails
+ * @typedef {Session & {
+ *   owns: string[], watches: string[], watched: number, watch_details: {kinds: string[], exists: boolean}[],
+ * }} SessionDetails
+ * @typedef {{observations: string[], causes: {explanation: string, next_step: string}[]}} Diagnosis
+ * @typedef {{
+ *   member: number | null, ensemble_since_ms: number, expiries_since_ms: number, sessions_since_ms: number,
+ *   omitted_until_ms: number | null,
+ * }} EventRecord
+ * @typedef {{
+ *   events: {time_ms: number, member: number | null, session: string | null, client: string | null, text: string}[],
+ *   elections: {time_ms: number, leader: number, explanation: string | null}[],
+ *   records: EventRecord[], missing: string[], diagnosis: Diagnosis | null,
+ * }} Timeline
  * @typedef {{
  *   name: string, holds: boolean, session: string | null, address: string | null, member: number | null,
- *   created: number | null,
+ *   created: number | null, parent: string | null,
  * }} Contender
- * @typedef {{contenders: Contender[], total: number, missing: string[], redacted: boolean}} LockQueue
+ * @typedef {{recipe: string, contenders: Contender[], total: number, missing: string[], redacted: boolean}} LockQueue
  * @typedef {{
  *   zxid: string, znodes: number, bytes: number, ephemerals: number, unreadable: number, paths: string[],
  *   is_complete: boolean,

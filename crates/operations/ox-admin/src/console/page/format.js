@@ -3,6 +3,14 @@
 const numbers = new Intl.NumberFormat("en");
 const short = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
 const times = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "long" });
+const preciseTimes = new Intl.DateTimeFormat(undefined, {
+  month: "short",
+  day: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  fractionalSecondDigits: 3,
+});
 
 /** @param {number} value */
 export const count = (value) => numbers.format(value);
@@ -22,6 +30,9 @@ export const latency = (ms) => `${ms.toFixed(ms > 0 && ms < 0.1 ? 3 : 1)} ms`;
 
 /** @param {number} ms since 1970 */
 export const time = (ms) => (ms > 0 ? times.format(new Date(ms)) : "never");
+
+/** @param {number} ms since 1970 */
+export const preciseTime = (ms) => preciseTimes.format(new Date(ms));
 
 /** @param {number} value */
 export function bytes(value) {

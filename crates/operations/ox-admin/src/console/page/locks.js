@@ -25,8 +25,9 @@ export class LockView {
     }
     /** @type {LockQueue | null} */
     const queue = owner || stat.children ? await ask("locks", { path }, this.signal) : null;
-    if (!queue?.contenders.some((contender) => contender.session)) {
-      this.unlockedAt = stat.pzxid;
+    if (!queue?.contenders.some((contender) => contender.session) || queue.recipe === "ephemerals") {
+      // The contenders for a Curator semaphore are below its two children.
+      this.unlockedAt = stat.children === 2 ? null : stat.pzxid;
       fill(this.element);
       return;
     }
@@ -39,7 +40,7 @@ export class LockView {
     }
     const row = (/** @type {Contender} */ contender) => [
       contender.holds ? make("strong", { class: "state good" }, "holder") : "waiter",
-      make("a", { href: link(join(path, contender.name)), title: visible(contender.name) }, contender.name.slice(-10)),
+      make("a", { href: link(join(contender.parent ?? path, contender.name)), title: visible(contender.name) }, contender.name.slice(-10)),
       contender.session && sessionLink(contender.session),
       contender.session ? clientOf(contender) : "not ephemeral, or not readable",
       contender.created === null ? "" : duration(Math.max(0, Date.now() - contender.created)),

@@ -2,6 +2,7 @@
 
 import { Refused } from "./api.js";
 import { fill, make } from "./dom.js";
+import * as events from "./events.js";
 import { signIn } from "./identity.js";
 import * as overview from "./overview.js";
 import * as quotas from "./quotas.js";
@@ -17,7 +18,7 @@ import * as tree from "./tree.js";
  */
 
 /** @type {Record<string, Page>} */
-const pages = { "": overview, tree, search, sessions, quotas };
+const pages = { "": overview, tree, search, sessions, events, quotas };
 
 const place = /** @type {HTMLElement} */ (document.getElementById("main"));
 const trouble = /** @type {HTMLElement} */ (document.getElementById("trouble"));

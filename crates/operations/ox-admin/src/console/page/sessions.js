@@ -1,10 +1,11 @@
 /** Sessions: whose they are, what they own and what they watch. */
 
-import { ask } from "./api.js";
+import { ask, Refused } from "./api.js";
 import { facts, fill, make, put, table, watch } from "./dom.js";
+import { timeline, verdict } from "./events.js";
 import { count, counted, duration, link, time, visible } from "./format.js";
 
-/** @import { Session, SessionDetails, Sessions } from "./api.js" */
+/** @import { Session, SessionDetails, Sessions, Timeline } from "./api.js" */
 
 /**
  * @param {HTMLElement} place
@@ -91,19 +92,37 @@ function all(place, signal, tell) {
 function one(place, id, signal, tell) {
   const details = make("section", {});
   put(place, make("h1", {}, `Session ${visible(id)}`), details);
-  const paths = (/** @type {string} */ title, /** @type {string[]} */ listed, /** @type {number} */ total) => [
+  const paths = (
+    /** @type {string} */ title,
+    /** @type {string[]} */ listed,
+    /** @type {number} */ total,
+    /** @type {string[]} */ notes = [],
+  ) => [
     make("h2", {}, `${title} (${count(total)})`),
     make(
       "ul",
       { class: "paths" },
-      ...listed.map((path) => make("li", {}, make("a", { href: link(path) }, visible(path)))),
+      ...listed.map((path, at) =>
+        make("li", {}, make("a", { href: link(path) }, visible(path)), " ", make("span", { class: "soft" }, notes[at])),
+      ),
     ),
-    listed.length < total && make("p", { class: "soft" }, `${count(listed.length)} shown. Only existing znodes that you have permission to list are included.`),
+    listed.length < total &&
+      make("p", { class: "soft" }, `${count(listed.length)} shown. Only superusers see paths that do not exist, or that ACLs hide.`),
   ];
+  const unlessEnded = (/** @type {unknown} */ error) =>
+    error instanceof Refused && error.status === 404 ? null : Promise.reject(error);
   watch(signal, () =>
     tell(async () => {
-      /** @type {SessionDetails} */
-      const session = await ask("session", { id }, signal);
+      /** @type {[SessionDetails | null, Timeline]} */
+      const [session, events] = await Promise.all([
+        ask("session", { id }, signal).catch(unlessEnded),
+        ask("events", { session: id }, signal),
+      ]);
+      if (!session) {
+        fill(details, make("p", {}, "This session is not open."), events.diagnosis && verdict(events.diagnosis), ...timeline(events));
+        return;
+      }
+      const kinds = session.watch_details.map((it) => [...it.kinds, ...(it.exists ? [] : ["znode does not exist"])].join(", "));
       fill(
         details,
         facts([
@@ -113,7 +132,8 @@ function one(place, id, signal, tell) {
           ["Timeout", duration(session.timeout_ms)],
         ]),
         ...paths("Ephemeral znodes", session.owns, session.ephemerals),
-        ...paths("Watches", session.watches, session.watched),
+        ...paths(session.member === null ? "Watches" : `Watches on server ${session.member}`, session.watches, session.watched, kinds),
+        ...timeline(events),
       );
     }),
   );

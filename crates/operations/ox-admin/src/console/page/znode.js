@@ -220,12 +220,21 @@ export class ZnodeView {
 
 /** @param {Znode} znode */
 function watchers(znode) {
-  if (!znode.watches) {
+  if (znode.watches === null) {
     return null;
   }
-  const sessions = znode.watchers.map((id) => make("li", {}, sessionLink(id)));
-  const title = `Watchers on this server (${count(znode.watches)})`;
-  return make("div", {}, make("h2", {}, title), make("ul", { class: "paths" }, ...sessions));
+  const items = znode.watch_details.map(({ session, path, kinds }) =>
+    make("li", {}, sessionLink(session), ` ${kinds.join(", ")}`, path !== znode.path && ` on ${visible(path)}`),
+  );
+  const total = znode.watches + znode.watch_details.filter(({ path }) => path !== znode.path).length;
+  const server = znode.member === null ? "this server" : `server ${znode.member}`;
+  return make(
+    "div",
+    {},
+    make("h2", {}, `Watchers on ${server} (${count(total)})`),
+    make("ul", { class: "paths" }, ...items),
+    znode.member !== null && make("p", { class: "soft" }, "Clients of other servers are not listed. A session's page shows its watches on any server."),
+  );
 }
 
 /**

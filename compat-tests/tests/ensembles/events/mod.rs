@@ -1,0 +1,27 @@
+//! Tests the answers that `oxkeeper cluster` and the log give after an incident.
+
+mod causes;
+mod lab;
+mod load_and_locks;
+mod record;
+
+use compat_tests::faults::namespaces;
+use compat_tests::suite::{self, TestCase};
+use compat_tests::test_cases;
+
+pub(crate) fn tests() -> Vec<TestCase> {
+    let mut tests = test_cases![
+        record::log_names_clients_but_no_probes_or_secrets,
+        record::record_is_filtered_and_ignores_the_log_level,
+        record::short_sessions_do_not_evict_an_election,
+        record::apache_member_is_named_and_undisturbed,
+        record::released_member_is_named_and_undisturbed,
+        load_and_locks::top_counts_short_sessions_and_bytes,
+        load_and_locks::semaphore_waiter_is_never_shown_as_holder,
+    ];
+    tests.extend(suite::with_setup(
+        namespaces::reexec_in_namespaces,
+        causes::tests(),
+    ));
+    tests
+}

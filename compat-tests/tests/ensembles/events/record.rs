@@ -1,0 +1,222 @@
+//! Tests what the log and the event record contain, and what bounds them.
+
+use std::net::TcpStream;
+use std::path::Path;
+use std::thread;
+
+use compat_tests::ensemble::{Ensemble, wait_for};
+use compat_tests::server::{ServerKind, ServerSetup};
+use compat_tests::suite::{SkipReason, count_from_env, print_line};
+use compat_tests::wire::{Client, Connection, WAIT_TIMEOUT, connect_request, session_password};
+use serde_json::json;
+
+use crate::console::cluster_commands::{
+    ANN_DIGEST, authenticate, cluster, column, config_path, connect, describe_client, plan,
+    wait_for_run,
+};
+
+const CHURN_THREADS: usize = 20;
+
+pub(super) fn log_names_clients_but_no_probes_or_secrets() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());
+    let server = setup.with_config("maxSessionTimeout", "300000").start()?;
+    let send = |bytes: &[u8]| {
+        let mut connection = Connection::open(server.address()).expect("connect");
+        connection.send(bytes);
+        let _ = connection.receive_frame(WAIT_TIMEOUT);
+        connection.stream().local_addr().expect("a bound socket")
+    };
+    drop(TcpStream::connect(server.address()));
+    let config = config_path(home.path());
+    assert!(cluster(&["status", &config]).stdout.contains("standalone"));
+
+    let mut client = connect(server.address());
+    let (id, (session, address)) = (client.session, describe_client(&mut client));
+    let fields = format!("client={address} session={session}");
+    let log = server.wait_for_log(&format!(
+        "session established {fields} timeout_ms=300000 requested_timeout_ms=600000"
+    ));
+    assert_eq!(log.matches(" client=").count(), 1, "{log}");
+    authenticate(&mut client, "ann:secret");
+    authenticate(&mut client, "a\nb\u{1b}[2J:secret");
+    drop(client);
+    server.wait_for_log(&format!("connection lost: closed by the client {fields}"));
+    let mut client = Client::resume_session(server.address(), id, 300_000).expect("connect");
+    let fields = format!(
+        "client={} session={session}",
+        describe_client(&mut client).1
+    );
+    client.close();
+    server.wait_for_log(&format!("session resumed {fields}"));
+    server.wait_for_log(&format!("session closed by its client {fields}"));
+    for (password, zxid, reason) in [
+        (session_password(id), 0, "an expired session"),
+        ([0; 16], 0, "incorrect session password"),
+        (session_password(id), 1 << 62, "must try another server"),
+    ] {
+        let address = send(&connect_request(id, &password, 4000, zxid));
+        server.wait_for_log(&format!("{reason} client={address} session={session}"));
+    }
+    for text in [
+        server.read_log(),
+        cluster(&["events", &config, "--session", &session]).stdout,
+    ] {
+        assert!(text.contains("digest:ann digest:a\\nb"), "{text}");
+        assert!(
+            ![ANN_DIGEST, "secret", "\u{1b}"]
+                .iter()
+                .any(|part| text.contains(part)),
+            "{text}"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn record_is_filtered_and_ignores_the_log_level() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_config("logLevel", "off");
+    let server = setup
+        .with_config("diskAlarmThresholdInMb", "2000000000")
+        .start()?;
+    let [(session, address), _] = [(); 2].map(|()| {
+        let mut client = connect(server.address());
+        let described = describe_client(&mut client);
+        client.close();
+        described
+    });
+    let config = config_path(home.path());
+    let kinds = |filters: &[&str]| {
+        column(
+            &cluster(&[&["events", &config, "--json"], filters].concat()).json()["events"],
+            "kind",
+        )
+    };
+    let unfiltered = wait_for("the alarm", || {
+        Some(kinds(&[]).to_string()).filter(|kinds| kinds.contains("alarm"))
+    });
+    assert!(!unfiltered.contains("session"), "{unfiltered}");
+    let both = ["session-started", "session-closed"];
+    assert_eq!(
+        kinds(&["--session", &session, "--since", "1h"]),
+        json!(both)
+    );
+    assert_eq!(kinds(&["--client", &address]), json!(both));
+    assert_eq!(
+        kinds(&["--client", "::ffff:127.0.0.1"]),
+        json!([both, both].concat())
+    );
+    for filter in [
+        ["--client", "127.0.0.11"],
+        ["--session", "0x1"],
+        ["--since", "2999-01-01"],
+    ] {
+        assert_eq!(kinds(&filter), json!([]));
+    }
+    assert!(
+        cluster(&["events", &config, "--client", "app1"])
+            .stderr
+            .contains("expected an IP address")
+    );
+    Ok(())
+}
+
+pub(super) fn short_sessions_do_not_evict_an_election() -> Result<(), SkipReason> {
+    let sessions = count_from_env("OX_SHORT_SESSIONS", 9000);
+    let plan = plan(&[ServerKind::Oxkeeper]).with_config("standaloneEnabled", "false");
+    let plan = plan
+        .with_config("forceSync", "no")
+        .with_config("maxClientCnxns", "0");
+    let ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
+    let (address, config) = (
+        ensemble.client_address(1),
+        config_path(ensemble.home_dir(1)),
+    );
+    let status = |member: &str| cluster(&["status", member, "--json"]).json();
+    let memory_after = |count: usize| {
+        thread::scope(|scope| {
+            for _ in 0..CHURN_THREADS {
+                scope.spawn(|| (0..count / CHURN_THREADS).for_each(|_| connect(address).close()));
+            }
+        });
+        ox_launch::memory_status_bytes(ensemble.server(1).pid(), "RssAnon").unwrap_or(0) >> 10
+    };
+    let election = status(&config)["last_election"].clone();
+    assert_eq!(election["causes"], json!(["startup"]));
+    let memory = [0, sessions / 10, sessions - sessions / 10].map(memory_after);
+    print_line(format!(
+        "   KiB of memory after none, a tenth and all of {sessions} sessions: {memory:?}"
+    ));
+    assert!(memory[2] < memory[1] + (16 << 10));
+
+    let timeline = cluster(&["events", &config, "--json"]).json();
+    assert_eq!(timeline["elections"], json!([election]));
+    let record = &timeline["records"][0];
+    assert_eq!(record["ensemble_since_ms"], record["started_ms"]);
+    assert_ne!(record["sessions_since_ms"], record["started_ms"]);
+    let anonymous = &status(&address.to_string())["last_election"];
+    assert_eq!(anonymous["time_ms"], election["time_ms"]);
+    assert!(anonymous["causes"] == json!([]) && anonymous["explanation"].is_null());
+
+    wait_for("every start to be logged or counted", || {
+        let log = ensemble.read_log(1);
+        let counts = log
+            .split(" starts=")
+            .skip(1)
+            .filter_map(|rest| rest.split(' ').next()?.parse::<usize>().ok());
+        (counts.sum::<usize>() + log.matches("session established").count() == sessions)
+            .then_some(())
+    });
+    Ok(())
+}
+
+pub(super) fn apache_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
+    check_mixed_ensemble(build_mixed_ensemble(), 1)
+}
+
+pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
+    let binary = std::env::var_os("OX_RELEASED_BIN");
+    let binary = binary.ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set".into()))?;
+    let mut ensemble = build_mixed_ensemble();
+    ensemble.update_setup(2, |setup| setup.with_binary(Path::new(&binary)));
+    check_mixed_ensemble(ensemble, 2)
+}
+
+fn build_mixed_ensemble() -> Ensemble {
+    plan(&[
+        ServerKind::Oxkeeper,
+        ServerKind::Oxkeeper,
+        ServerKind::reference(),
+    ])
+    .build()
+}
+
+fn check_mixed_ensemble(mut ensemble: Ensemble, without_record: usize) -> Result<(), SkipReason> {
+    ensemble.start_all()?;
+    let mut clients = [1, 2, 3].map(|sid| connect(ensemble.client_address(sid)));
+    let (epoch, config) = (
+        ensemble.wait_for_same_zxid() >> 32,
+        config_path(ensemble.home_dir(1)),
+    );
+    let sessions = [1, 3].map(|sid| {
+        let client = Client::resume_session(ensemble.client_address(sid), 0, 4000);
+        format!("{:#x}", client.expect("connect").session)
+    });
+    for (session, fewest_causes) in sessions.iter().zip([1, 4]) {
+        let arguments = ["events", &config, "--json", "--session", session];
+        let run = wait_for_run(&arguments, 3, |run| {
+            run.json()["diagnosis"]["ended_ms"].is_number()
+                && run.stderr.matches("keeps no event record").count() == without_record
+        });
+        let causes = column(&run.json()["diagnosis"]["causes"], "cause");
+        assert!(
+            causes[0] == "connection-closed" && causes[fewest_causes - 1].is_string(),
+            "{run:?}"
+        );
+    }
+    for client in &mut clients {
+        client.create(&format!("/{}", client.session), b"", 0);
+    }
+    assert_eq!(ensemble.wait_for_same_zxid() >> 32, epoch);
+    Ok(())
+}

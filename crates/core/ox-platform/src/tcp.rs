@@ -1,0 +1,39 @@
+//! Reads the kernel's state of a TCP connection.
+
+use std::os::fd::BorrowedFd;
+
+/// Returns whether the peer has acknowledged the shutdown of a socket that it has not closed itself.
+/// Returns `None` if the FIN waits behind a full receive window, or on systems other than Linux.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "neither rustix nor nix offers TCP_INFO")]
+pub fn is_fin_acknowledged(socket: BorrowedFd<'_>) -> Option<bool> {
+    use std::os::fd::AsRawFd as _;
+
+    const FIN_WAIT1: u8 = 4;
+    const FIN_WAIT2: u8 = 5;
+    let mut length = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).ok()?;
+    // SAFETY: `tcp_info` consists of integers, and the kernel writes at most `length` bytes to it.
+    let info = unsafe {
+        let mut info: libc::tcp_info = std::mem::zeroed();
+        let (socket, value) = (socket.as_raw_fd(), (&raw mut info).cast());
+        let status = libc::getsockopt(
+            socket,
+            libc::IPPROTO_TCP,
+            libc::TCP_INFO,
+            value,
+            &raw mut length,
+        );
+        (status == 0).then_some(info)?
+    };
+    match info.tcpi_state {
+        FIN_WAIT2 => Some(true),
+        FIN_WAIT1 if info.tcpi_unacked > 0 => Some(false),
+        _ => None,
+    }
+}
+
+/// Returns `None`, because the state is read only on Linux.
+#[cfg(not(target_os = "linux"))]
+pub fn is_fin_acknowledged(_: BorrowedFd<'_>) -> Option<bool> {
+    None
+}

@@ -1,0 +1,64 @@
+//! What the core reports to operators. The driver adds the clients' addresses, and logs the events.
+
+use ox_proto::{ServerId, SessionId, Zxid};
+use ox_session::ClientId;
+use ox_zab::PeerReport;
+
+use crate::input::CloseReason;
+use crate::output::mode::ServerMode;
+
+/// An event that needs no action from the driver.
+#[derive(Debug)]
+pub enum CoreEvent {
+    Peer(Box<PeerReport>),
+    /// This server leads, or has synchronized with its leader.
+    Serving {
+        mode: ServerMode,
+        epoch: u32,
+        leader: Option<ServerId>,
+    },
+    /// A connect request was refused.
+    Refused {
+        client: ClientId,
+        session: SessionId,
+        reason: Refusal,
+    },
+    /// The core closes a connection that has a session.
+    Detached(ClientId, DetachReason),
+    /// A session was closed on request. `client` is the requester, if it is connected to this server.
+    SessionClosed {
+        session: SessionId,
+        client: Option<ClientId>,
+    },
+    /// A session has expired. The timeout of a local session is not reported.
+    SessionExpired {
+        session: SessionId,
+        timeout_ms: Option<i32>,
+    },
+}
+
+/// Why a connect request was refused.
+#[derive(Clone, Copy, Debug)]
+pub enum Refusal {
+    Expired,
+    WrongPassword,
+    NoLeader,
+    ReadOnly,
+    /// `leaderServes` is `no`.
+    NotServing,
+    ClientAhead {
+        seen: Zxid,
+        last: Zxid,
+    },
+}
+
+/// Why the core closes a connection that has a session.
+#[derive(Clone, Copy, Debug)]
+pub enum DetachReason {
+    Expired,
+    /// Another connection has resumed or closed the session.
+    Moved,
+    /// The client has used none of the required authentication schemes.
+    Unauthenticated,
+    Aborted(CloseReason),
+}

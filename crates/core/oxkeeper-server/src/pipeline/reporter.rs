@@ -1,0 +1,220 @@
+//! Turns the core's reports into events, adding what only the server knows: addresses and socket errors.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use ox_proto::{ServerId, SessionId};
+use ox_replica::{CoreEvent, Refusal};
+use ox_zab::{PeerReport, ReportKind, RoleEnd};
+use tracing::Level;
+
+use crate::clients::client::{ClientHandle, CloseCause};
+use crate::clients::table::slot_index;
+use crate::events::{Event, EventKind, EventRecord, Trigger};
+use crate::quorum::LinkFailure;
+
+/// What the core task knows about the end of a role.
+#[derive(Clone, Copy)]
+pub(super) struct RoleCircumstances<'a> {
+    pub(super) link_failure: Option<&'a LinkFailure>,
+    pub(super) is_stopping: bool,
+}
+
+pub(super) struct EventReporter {
+    record: Arc<EventRecord>,
+    /// The epoch and the leader of the current role, once it is established.
+    serving: Option<(u32, ServerId)>,
+}
+
+impl EventReporter {
+    pub(super) fn new(record: Arc<EventRecord>) -> Self {
+        Self {
+            record,
+            serving: None,
+        }
+    }
+
+    #[inline(never)]
+    pub(super) fn on_established(
+        &self,
+        client: &ClientHandle,
+        session: SessionId,
+        timeout_ms: i32,
+        is_new: bool,
+    ) {
+        let requested_timeout_ms = client.requested_timeout_ms();
+        let (kind, message) = if is_new {
+            (
+                EventKind::SessionStarted {
+                    timeout_ms,
+                    requested_timeout_ms,
+                },
+                "session established",
+            )
+        } else {
+            (
+                EventKind::SessionResumed {
+                    timeout_ms,
+                    requested_timeout_ms,
+                },
+                "session resumed",
+            )
+        };
+        self.emit_for(
+            client,
+            Level::INFO,
+            client.new_event(kind, message).with_session(session),
+        );
+    }
+
+    pub(super) fn on_core_event(
+        &mut self,
+        event: CoreEvent,
+        clients: &[Option<Arc<ClientHandle>>],
+        circumstances: RoleCircumstances<'_>,
+    ) {
+        let find = |id| clients[slot_index(id)].as_deref();
+        match event {
+            CoreEvent::Peer(report) => self.on_peer_report(*report, circumstances),
+            CoreEvent::Serving {
+                mode,
+                epoch,
+                leader,
+            } => {
+                self.serving = leader.map(|leader| (epoch, leader));
+                let leader = leader.map(|id| id.0);
+                let message = format!("serving clients in {mode} mode (epoch {epoch:#x})");
+                self.record.emit(
+                    Level::INFO,
+                    Event::new(EventKind::Serving { epoch, leader }, message),
+                );
+            }
+            CoreEvent::Refused {
+                client,
+                session,
+                reason,
+            } => {
+                if let Some(client) = find(client) {
+                    client.set_close_cause(CloseCause::Reported);
+                    let (level, message) = describe_refusal(reason, client);
+                    let event = client.new_event(EventKind::Refused, message);
+                    self.emit_for(client, level, event.with_session(session));
+                }
+            }
+            CoreEvent::Detached(client, reason) => {
+                if let Some(client) = find(client) {
+                    client.set_close_cause(CloseCause::Detached(reason));
+                }
+            }
+            CoreEvent::SessionClosed { session, client } => {
+                self.on_session_closed(session, client.and_then(find))
+            }
+            CoreEvent::SessionExpired {
+                session,
+                timeout_ms,
+            } => {
+                let event = Event::new(EventKind::SessionExpired { timeout_ms }, "session expired");
+                let event = self.record.with_last_client(event.with_session(session));
+                // The leader has logged the expiry, and an open connection logs its own close.
+                match event.client {
+                    Some(_) => self.record.emit(Level::INFO, event),
+                    None => self.record.store(event),
+                }
+            }
+        }
+    }
+
+    fn emit_for(&self, client: &ClientHandle, level: Level, event: Event) {
+        if !client.is_operator() {
+            self.record.emit(level, event);
+        }
+    }
+
+    fn on_session_closed(&self, session: SessionId, requester: Option<&ClientHandle>) {
+        let Some(client) = requester else {
+            let event = Event::new(EventKind::SessionClosed, "session closed on request");
+            return self.record.store(event.with_session(session));
+        };
+        client.set_close_cause(CloseCause::Reported);
+        let event = if client.is_operator() {
+            let event = Event::new(EventKind::SessionKilled, "session killed by an operator");
+            self.record.with_last_client(event.with_session(session))
+        } else {
+            client.new_event(EventKind::SessionClosed, "session closed by its client")
+        };
+        self.record.emit(Level::INFO, event);
+    }
+
+    fn on_peer_report(&mut self, report: PeerReport, circumstances: RoleCircumstances<'_>) {
+        let kind = match report.kind {
+            ReportKind::RoleEnded(end) => {
+                return self.on_role_ended(end, report.message, circumstances);
+            }
+            ReportKind::Stalled(duration_ms) => EventKind::Paused { duration_ms },
+            ReportKind::Synchronizing(peer) => EventKind::Synchronization { peer: peer.0 },
+            ReportKind::Reconfigured => EventKind::Reconfiguration,
+        };
+        self.record.store(Event::new(kind, report.message));
+    }
+
+    fn on_role_ended(
+        &mut self,
+        end: RoleEnd,
+        mut reason: String,
+        circumstances: RoleCircumstances<'_>,
+    ) {
+        // A failed attempt to join a leader continues the same election.
+        let Some((epoch, ServerId(leader))) = self.serving.take() else {
+            return;
+        };
+        let trigger = match (end, circumstances.link_failure) {
+            (RoleEnd::LinkLost { expects_handover }, Some(failure)) => {
+                reason = format!("lost the leader: {}", failure.reason);
+                match (failure.is_timeout, expects_handover) {
+                    (true, _) => Trigger::LeaderTimedOut,
+                    (false, true) => Trigger::LeaderAborted,
+                    (false, false) => Trigger::LeaderDisconnected,
+                }
+            }
+            (RoleEnd::Handover, _) if circumstances.is_stopping => {
+                reason += " before a shutdown";
+                Trigger::Shutdown
+            }
+            (RoleEnd::Handover, _) => Trigger::Handover,
+            (RoleEnd::LeaderUnresponsive, _) => Trigger::LeaderUnresponsive,
+            (RoleEnd::QuorumLost, _) => Trigger::QuorumLost,
+            (RoleEnd::Stalled, _) => Trigger::Paused,
+            (RoleEnd::SlowDisk, _) => Trigger::SlowDisk,
+            (RoleEnd::Reconfigured, _) => Trigger::Reconfiguration,
+            (RoleEnd::LinkLost { .. } | RoleEnd::Other, _) => Trigger::Other,
+        };
+        let kind = EventKind::ElectionStarted {
+            epoch,
+            leader,
+            trigger,
+        };
+        self.record.emit(
+            Level::INFO,
+            Event::new(kind, format!("election started: {reason}")),
+        );
+    }
+}
+
+fn describe_refusal(reason: Refusal, client: &ClientHandle) -> (Level, Cow<'static, str>) {
+    let message = match reason {
+        Refusal::Expired => "rejecting a connection for an expired session",
+        Refusal::WrongPassword => "refusing session request: incorrect session password",
+        Refusal::NoLeader => "refusing session request: there is no leader",
+        Refusal::ReadOnly => "refusing session request: the server is in read-only mode",
+        Refusal::NotServing => "refusing session request: leaderServes is no",
+        Refusal::ClientAhead { seen, last } => {
+            let message = format!(
+                "Refusing session request for client /{} as it has seen zxid {seen} our last zxid \
+                 is {last} client must try another server",
+                client.address
+            );
+            return (Level::WARN, message.into());
+        }
+    };
+    (Level::INFO, message.into())
+}

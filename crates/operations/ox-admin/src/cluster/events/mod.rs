@@ -1,0 +1,225 @@
+//! Merges the members' event records into one timeline.
+
+mod elections;
+mod query;
+mod records;
+mod session_end;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, HashSet};
+use std::mem::discriminant;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use ox_proto::SessionId;
+use ox_server::events::{Category, Event, EventKind, Reach};
+use ox_server::service::{MemberCallError, wall_ms};
+use serde::{Deserialize, Serialize};
+
+use super::member::{MemberRequest, UNSUPPORTED_REQUEST};
+use super::{ClusterService, MemberError, describe_missing};
+use elections::find_elections;
+use records::{Located, Records, all_events};
+
+pub use elections::{Election, ElectionCause};
+pub use query::{EventQuery, parse_client_address};
+pub(super) use query::{read_own_elections, read_own_record};
+pub(super) use records::MemberRecord;
+pub use session_end::{ExplainedCause, SessionDiagnosis};
+
+/// For how long before a session's expiry, in addition to its timeout, the ensemble's events are shown.
+const CONTEXT_MS: i64 = 10_000;
+
+/// The events of an ensemble.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Timeline {
+    /// The events, oldest first.
+    pub events: Vec<TimelineEntry>,
+    pub elections: Vec<Election>,
+    pub records: Vec<RecordSummary>,
+    /// The members whose events are missing from the result, and why.
+    pub missing: Vec<String>,
+    /// Present if the query names a session.
+    pub diagnosis: Option<SessionDiagnosis>,
+}
+
+/// An event, and the member that recorded it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TimelineEntry {
+    pub member: Option<i64>,
+    /// The message with its values.
+    pub text: String,
+    #[serde(flatten)]
+    pub event: Event,
+}
+
+/// How far back a member's record reaches.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RecordSummary {
+    pub member: Option<i64>,
+    #[serde(flatten)]
+    pub reach: Reach,
+    /// The time up to which matching events were left out because there are too many.
+    pub omitted_until_ms: Option<i64>,
+    /// How far the member's clock is at least ahead. Its times have been corrected by this.
+    pub clock_offset_ms: i64,
+}
+
+/// The time and the address of each session's latest connection.
+type ClientsBySession = BTreeMap<i64, (i64, SocketAddr)>;
+
+impl ClusterService {
+    pub(crate) async fn collect_events(self: &Arc<Self>, query: EventQuery) -> Timeline {
+        let (mut timeline, asked_ms) = (Timeline::default(), wall_ms());
+        let mut results = self
+            .ask_all::<MemberRecord>(MemberRequest::Events(query))
+            .await;
+        let (asked, since_ms) = (asked_ms..=wall_ms(), query.since_ms.unwrap_or(i64::MIN));
+        for (member, result) in &mut results {
+            match result {
+                Ok(record) => timeline.records.push(RecordSummary {
+                    member: *member,
+                    clock_offset_ms: record.align_clock(&asked),
+                    reach: record.reach,
+                    omitted_until_ms: record.omitted_until_ms.filter(|until| since_ms <= *until),
+                }),
+                Err(error) => timeline
+                    .missing
+                    .push(describe_missing(*member, describe_failure(error))),
+            }
+        }
+        let records: Vec<_> = results
+            .iter()
+            .map(|(member, result)| (*member, result.as_ref().ok()))
+            .collect();
+        let mut events = all_events(&records);
+        let context = match query.session {
+            Some(_) => events.iter().find_map(|found| match found.event.kind {
+                EventKind::SessionExpired { timeout_ms } => {
+                    let expired_ms = found.event.time_ms;
+                    Some(expired_ms - i64::from(timeout_ms.unwrap_or(0)) - CONTEXT_MS..=expired_ms)
+                }
+                _ => None,
+            }),
+            None => Some(i64::MIN..=i64::MAX),
+        };
+        let is_context = |time_ms| {
+            since_ms <= time_ms
+                && context
+                    .as_ref()
+                    .is_some_and(|period| period.contains(&time_ms))
+        };
+        events.retain(|Located { event, .. }| match Category::of(event) {
+            Category::Ensemble => is_context(event.time_ms),
+            Category::Expiry | Category::Session => {
+                since_ms <= event.time_ms && query.matches_client(event)
+            }
+        });
+        timeline.events = merge_session_ends(&events);
+        timeline.elections = find_elections(&records);
+        timeline
+            .elections
+            .retain(|election| is_context(election.time_ms));
+        timeline.diagnosis = query
+            .session
+            .map(|id| self.diagnose_session(&records, SessionId(id)));
+        timeline
+    }
+
+    fn diagnose_session(&self, records: &Records<'_>, session: SessionId) -> SessionDiagnosis {
+        // Activity is reported to the leader twice per tick, and its deadlines are rounded up to a tick.
+        let tick_ms = i32::try_from(self.context.config.sessions.tick.as_millis());
+        let slack_ms = 2 * i64::from(tick_ms.unwrap_or(i32::MAX)) + 1000;
+        session_end::diagnose(records, session, slack_ms).unwrap_or_else(|| {
+            let observation = match self.global_session_timeout(session) {
+                Some(_) => "the session is still open",
+                None => "no record shows the end of this session; check its ID, or search the members' logs for it",
+            };
+            SessionDiagnosis { observations: vec![observation.to_owned()], ..SessionDiagnosis::default() }
+        })
+    }
+
+    /// Returns the latest address of each session that is connected, or that a record covers.
+    pub(super) async fn collect_session_clients(self: &Arc<Self>) -> Vec<(i64, SocketAddr)> {
+        let results = self
+            .ask_all::<ClientsBySession>(MemberRequest::SessionClients)
+            .await;
+        let mut all: Vec<_> = results
+            .into_iter()
+            .filter_map(|(_, result)| result.ok())
+            .flatten()
+            .collect();
+        all.sort_by_key(|(_, (time_ms, _))| *time_ms);
+        let latest: BTreeMap<_, _> = all
+            .into_iter()
+            .map(|(session, (_, client))| (session, client))
+            .collect();
+        latest.into_iter().collect()
+    }
+
+    pub(super) fn own_session_clients(&self) -> ClientsBySession {
+        let events = self.context.events.select(|event| event.client.is_some());
+        let recorded = events.iter().filter_map(|event| {
+            let age_ms = match event.kind {
+                EventKind::SessionStarted { .. }
+                | EventKind::SessionResumed { .. }
+                | EventKind::SessionClosed => 0,
+                EventKind::Disconnected(end) => end.age_ms,
+                // A refused client has not proved that the session is its own.
+                _ => return None,
+            };
+            Some((event.session?.0, (event.time_ms - age_ms, event.client?)))
+        });
+        let open = self.context.clients.table.open_connections();
+        let open = open.iter().filter_map(|client| {
+            Some((
+                client.session_id()?.0,
+                (client.established_ms, client.address),
+            ))
+        });
+        recorded.chain(open).collect()
+    }
+}
+
+/// Returns the election of the current leader, if the records show it.
+pub(super) fn find_last_election(records: &Records<'_>, leader: Option<i64>) -> Option<Election> {
+    let last = find_elections(records).pop();
+    last.filter(|election| leader.is_none_or(|leader| leader == election.leader))
+}
+
+/// Converts events to entries. Every member records the end of a session, but one entry is enough.
+fn merge_session_ends(events: &[Located<'_>]) -> Vec<TimelineEntry> {
+    let key = |event: &Event| match event.kind {
+        EventKind::SessionKilled => Some((event.session, discriminant(&EventKind::SessionClosed))),
+        EventKind::SessionClosed | EventKind::SessionExpired { .. } => {
+            Some((event.session, discriminant(&event.kind)))
+        }
+        _ => None,
+    };
+    let is_detailed =
+        |event: &Event| event.client.is_some() || event.kind == EventKind::SessionKilled;
+    let detailed = events.iter().filter(|found| is_detailed(found.event));
+    let mut shown: HashSet<_> = detailed.filter_map(|found| key(found.event)).collect();
+    let kept = events.iter().filter(|found| {
+        is_detailed(found.event) || key(found.event).is_none_or(|key| shown.insert(key))
+    });
+    kept.map(|found| TimelineEntry {
+        member: found.member,
+        text: found.event.describe(),
+        event: found.event.clone(),
+    })
+    .collect()
+}
+
+fn describe_failure(error: &MemberError) -> String {
+    const NO_RECORD: &str = "keeps no event record (Apache ZooKeeper, or Oxkeeper 0.4 or earlier)";
+    match error {
+        MemberError::Call(MemberCallError::Unsupported) => NO_RECORD.to_owned(),
+        MemberError::Failed(reason) if reason.starts_with(UNSUPPORTED_REQUEST) => {
+            NO_RECORD.to_owned()
+        }
+        error => format!("did not answer: {error}"),
+    }
+}

@@ -1,0 +1,121 @@
+//! Selects the events of this member that a query needs.
+
+use std::net::{IpAddr, SocketAddr};
+
+use ox_proto::SessionId;
+use ox_server::events::{Category, DisconnectReason, Event, EventKind};
+use ox_server::service::{ServerContext, wall_ms};
+use serde::{Deserialize, Serialize};
+
+use super::records::MemberRecord;
+
+/// The maximum number of events of one category in a member's response.
+const MAX_EVENTS: usize = 2048;
+
+/// The maximum number of refusals and server-side closes in a member's response without a filter.
+const MAX_UNFILTERED_CLIENT_EVENTS: usize = 50;
+
+/// The number of events from which the status infers the last election.
+const MAX_ELECTION_EVENTS: usize = 128;
+
+/// The filters of `cluster events`. An event must match all that are set.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct EventQuery {
+    pub session: Option<i64>,
+    /// The client's address. Port 0 matches any port.
+    pub client: Option<SocketAddr>,
+    /// The earliest time, in Unix milliseconds.
+    pub since_ms: Option<i64>,
+}
+
+impl EventQuery {
+    pub(super) fn matches_client(&self, event: &Event) -> bool {
+        self.client.is_none_or(|wanted| {
+            event.client.is_some_and(|client| {
+                client.ip() == wanted.ip().to_canonical()
+                    && [0, client.port()].contains(&wanted.port())
+            })
+        })
+    }
+
+    fn needs(&self, event: &Event) -> bool {
+        let category = Category::of(event);
+        match (self.session, self.client, event.kind) {
+            (Some(session), ..) => {
+                category == Category::Ensemble || event.session == Some(SessionId(session))
+            }
+            (None, Some(_), _) => self.matches_client(event),
+            (None, None, EventKind::Refused) => true,
+            (None, None, EventKind::Disconnected(end)) => {
+                !matches!(end.reason, DisconnectReason::Lost | DisconnectReason::Moved)
+            }
+            (None, None, _) => category != Category::Session,
+        }
+    }
+}
+
+/// Parses an IP address with an optional port, for [`EventQuery::client`].
+///
+/// # Errors
+/// Returns a message that names the expected forms.
+pub fn parse_client_address(text: &str) -> Result<SocketAddr, &'static str> {
+    // Java prints a slash before an address.
+    let text = text.trim_start_matches('/');
+    let host = text.trim_matches(['[', ']']).parse::<IpAddr>();
+    let address = host.map(|ip| (ip, 0).into()).or_else(|_| text.parse());
+    address.map_err(|_| "expected an IP address, optionally with a port, such as 10.0.0.7:51234")
+}
+
+/// Ignores `since_ms`, because a diagnosis may need earlier events.
+pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> MemberRecord {
+    let mut room = [MAX_EVENTS; 3];
+    if query.session.is_none() && query.client.is_none() {
+        room[Category::Session as usize] = MAX_UNFILTERED_CLIENT_EVENTS;
+    }
+    let mut record = new_record(context, Vec::new());
+    for event in context
+        .events
+        .select(|event| query.needs(event))
+        .into_iter()
+        .rev()
+    {
+        match &mut room[Category::of(&event) as usize] {
+            0 => _ = record.omitted_until_ms.get_or_insert(event.time_ms),
+            room => {
+                *room -= 1;
+                record.events.push(event);
+            }
+        }
+    }
+    record.events.reverse();
+    record
+}
+
+pub(crate) fn read_own_elections(context: &ServerContext) -> MemberRecord {
+    let is_wanted = |event: &Event| {
+        !matches!(
+            event.kind,
+            EventKind::SlowSync | EventKind::Alarm | EventKind::Synchronization { .. }
+        )
+    };
+    new_record(
+        context,
+        context
+            .events
+            .select_ensemble(MAX_ELECTION_EVENTS, is_wanted),
+    )
+}
+
+fn new_record(context: &ServerContext, events: Vec<Event>) -> MemberRecord {
+    let ensemble = context.config.ensemble.as_ref();
+    let limit = ensemble.map(|ensemble| &ensemble.settings.sync_limit);
+    let timeout = limit.map(|limit| limit.tick.as_millis() * u128::from(limit.count));
+    MemberRecord {
+        now_ms: wall_ms(),
+        sync_timeout_ms: timeout.and_then(|ms| ms.try_into().ok()).unwrap_or(0),
+        reach: context.events.reach(),
+        events,
+        omitted_until_ms: None,
+    }
+}

@@ -1,0 +1,159 @@
+//! Tests the diagnoses with incomplete or misleading evidence.
+
+use ox_server::events::{DisconnectReason, Disconnection, Reaction, Trigger};
+
+use super::*;
+
+const EXPIRY: (i64, EventKind) = (
+    111,
+    EventKind::SessionExpired {
+        timeout_ms: Some(10_000),
+    },
+);
+const ALL: &str = "connection-closed client-silent host-unreachable member-failed";
+
+/// Returns the record of a member. Times are in seconds.
+fn record(started: i64, events: &[(i64, EventKind)]) -> MemberRecord {
+    let event = |&(time, kind): &(i64, EventKind)| {
+        let mut event = Event::new(kind, "").with_session(SessionId(-1));
+        event.time_ms = time * 1000;
+        event
+    };
+    let started_ms = started * 1000;
+    let record = MemberRecord {
+        sync_timeout_ms: 10_000,
+        reach: Reach {
+            started_ms,
+            ensemble_since_ms: started_ms,
+            expiries_since_ms: started_ms,
+            sessions_since_ms: started_ms,
+        },
+        events: events.iter().map(event).collect(),
+        ..MemberRecord::default()
+    };
+    serde_json::from_slice(&serde_json::to_vec(&record).unwrap()).unwrap()
+}
+
+fn closed(reason: DisconnectReason, idle: i64, age: i64) -> EventKind {
+    EventKind::Disconnected(Disconnection {
+        reason,
+        timeout_ms: 10_000,
+        idle_ms: idle * 1000,
+        age_ms: age * 1000,
+    })
+}
+
+fn session_causes(first: &[(i64, EventKind)], second: Option<MemberRecord>) -> String {
+    let first = record(0, first);
+    let records = [(Some(1), Some(&first)), (Some(2), second.as_ref())];
+    let causes = session_end::diagnose(&records, SessionId(-1), 5000)
+        .unwrap()
+        .causes;
+    let names: Vec<_> = causes.into_iter().map(|cause| cause.cause).collect();
+    names.join(" ")
+}
+
+#[test]
+fn restart_explains_an_expiry_only_if_it_preceded_it() {
+    assert_eq!(
+        session_causes(&[EXPIRY], Some(record(105, &[]))),
+        "member-failed"
+    );
+    assert_eq!(session_causes(&[EXPIRY], Some(record(500, &[]))), ALL);
+    let exit = (100, EventKind::PeerLost { peer: 2 });
+    assert_eq!(session_causes(&[exit, EXPIRY], None), "member-failed");
+}
+
+#[test]
+fn earlier_connection_does_not_explain_an_expiry() {
+    let lost = closed(DisconnectReason::Lost, 1, 5);
+    assert_eq!(
+        session_causes(&[(100, lost), EXPIRY], None),
+        "connection-closed"
+    );
+    assert_eq!(session_causes(&[(20, lost), EXPIRY], None), ALL);
+    let abandoned = record(0, &[(111, closed(DisconnectReason::Expired, 50, 90))]);
+    assert_eq!(
+        session_causes(&[(100, lost), EXPIRY], Some(abandoned)),
+        "connection-closed"
+    );
+}
+
+#[test]
+fn client_is_blamed_for_silence_only_with_evidence() {
+    let silent = (111, closed(DisconnectReason::Expired, 11, 90));
+    assert_eq!(
+        session_causes(&[EXPIRY, silent], None),
+        "client-silent host-unreachable"
+    );
+    let acknowledged = (
+        112,
+        EventKind::CloseObserved {
+            reaction: Reaction::Acknowledged,
+        },
+    );
+    for (duration_ms, expected) in [(1500, "client-silent"), (9000, "member-failed")] {
+        let pause = (111, EventKind::Paused { duration_ms });
+        assert_eq!(
+            session_causes(&[pause, EXPIRY, silent, acknowledged], None),
+            expected
+        );
+    }
+}
+
+#[test]
+fn followers_alone_name_every_cause_that_they_cannot_exclude() {
+    use ElectionCause::{Crash, HungDisk, Other, Partition, Pause, Restart, Transfer};
+    for (trigger, exit, expected) in [
+        (Trigger::LeaderAborted, 100, &[Crash][..]),
+        (Trigger::LeaderDisconnected, 100, &[Crash, Restart]),
+        (
+            Trigger::LeaderAborted,
+            400,
+            &[Crash, Restart, Pause, Partition, HungDisk, Other],
+        ),
+        (Trigger::LeaderTimedOut, 400, &[Pause, Partition, Crash]),
+        (Trigger::Handover, 101, &[Restart]),
+        (Trigger::Handover, 400, &[Transfer]),
+    ] {
+        let left = EventKind::ElectionStarted {
+            epoch: 1,
+            leader: 3,
+            trigger,
+        };
+        let serving = EventKind::Serving {
+            epoch: 2,
+            leader: Some(2),
+        };
+        let follower = record(
+            0,
+            &[
+                (100, left),
+                (100, serving),
+                (exit, EventKind::PeerLost { peer: 3 }),
+            ],
+        );
+        let restarted = record(500, &[(500, serving)]);
+        let records = [
+            (Some(1), Some(&follower)),
+            (Some(2), Some(&follower)),
+            (Some(3), Some(&restarted)),
+        ];
+        assert_eq!(
+            find_last_election(&records, Some(2)).unwrap().causes,
+            expected
+        );
+    }
+}
+
+#[test]
+fn only_a_proven_clock_offset_is_corrected() {
+    for (now_ms, offset) in [(200_050, 0), (260_100, 60_000), (140_000, -60_000)] {
+        let mut record = MemberRecord {
+            now_ms,
+            ..record(0, &[EXPIRY])
+        };
+        assert_eq!(record.align_clock(&(200_000..=200_100)), offset);
+        assert_eq!(record.events[0].time_ms, 111_000 - offset);
+    }
+}

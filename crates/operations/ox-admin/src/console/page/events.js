@@ -1,0 +1,77 @@
+/** The timeline of the ensemble, of a client or of a session. */
+
+import { ask } from "./api.js";
+import { facts, fill, make, put, table, watch } from "./dom.js";
+import { count, preciseTime, time, visible } from "./format.js";
+
+/** @import { Diagnosis, EventRecord, Timeline } from "./api.js" */
+
+const MAX_ROWS = 500;
+
+/**
+ * @param {HTMLElement} place
+ * @param {string} rest a client's address, or nothing
+ * @param {AbortSignal} signal
+ * @param {import("./main.js").Tell} tell
+ */
+export function show(place, rest, signal, tell) {
+  const client = decodeURIComponent(rest);
+  const label = "Session ID or client address";
+  const field = make("input", { type: "search", placeholder: label, "aria-label": label, value: client, size: "30" });
+  const onsubmit = (/** @type {Event} */ event) => {
+    event.preventDefault();
+    const text = field.value.trim();
+    location.hash = `#/${text.startsWith("0x") ? "sessions" : "events"}/${encodeURIComponent(text)}`;
+  };
+  const list = make("section", {});
+  put(
+    place,
+    make("h1", {}, "Events"),
+    make("form", { onsubmit }, field, " ", make("button", {}, "Filter")),
+    !client && make("p", { class: "soft" }, "Ordinary sessions are shown only with a filter."),
+    list,
+  );
+  watch(signal, () => tell(async () => fill(list, ...timeline(await ask("events", client ? { client } : {}, signal)))));
+}
+
+/** @param {Timeline} result */
+export function timeline({ events, elections, records, missing }) {
+  const entries = [
+    ...events.map(({ time_ms, member, session, client, text }) => ({
+      time_ms,
+      cells: [String(member ?? ""), session && make("a", { href: `#/sessions/${session}` }, session), client, visible(text)],
+    })),
+    ...elections.map(({ time_ms, leader, explanation }) => ({
+      time_ms,
+      cells: [String(leader), "", "", make("strong", {}, `elected leader: ${visible(explanation ?? "")}`)],
+    })),
+  ];
+  const newest = entries.sort((one, other) => one.time_ms - other.time_ms).slice(-MAX_ROWS).reverse();
+  const rows = newest.map(({ time_ms, cells }) => [preciseTime(time_ms), ...cells]);
+  return [
+    ...missing.map((reason) => make("p", { class: "warn" }, `Events are missing for ${visible(reason)}`)),
+    make("h2", {}, "Timeline, newest first"),
+    make("div", { class: "timeline" }, rows.length ? table(["Time", "Server", "Session", "Client", "Event"], rows) : "No matching events."),
+    rows.length < entries.length && make("p", { class: "soft" }, `Showing the newest ${count(rows.length)}.`),
+    make("h2", {}, "Recorded since"),
+    table(["Server", "Ensemble events", "Expiries", "Other session events"], records.map(reach)),
+    records.some((record) => record.omitted_until_ms !== null) &&
+      make("p", { class: "soft" }, "Some older events are left out. Filter by session or client to see them."),
+  ];
+}
+
+/** @param {EventRecord} record */
+const reach = (record) => [
+  String(record.member ?? "standalone"),
+  ...[record.ensemble_since_ms, record.expiries_since_ms, record.sessions_since_ms].map(time),
+];
+
+/** @param {Diagnosis} diagnosis */
+export function verdict({ observations, causes }) {
+  /** @type {[string, import("./dom.js").Part][]} */
+  const pairs = observations.map((text) => ["Observed", visible(text)]);
+  for (const { explanation, next_step } of causes) {
+    pairs.push([causes.length > 1 ? "Possible cause" : "Cause", make("strong", {}, explanation)], ["Next step", next_step]);
+  }
+  return facts(pairs);
+}

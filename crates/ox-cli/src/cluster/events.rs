@@ -1,0 +1,168 @@
+//! Queries the members' event records, and formats the timeline. All text from a server is escaped.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use ox_admin::cluster::{Command, EventQuery, RecordSummary, Response, SessionDiagnosis, Timeline};
+use ox_proto::SessionId;
+use ox_toolkit::text::escape_for_display;
+use ox_toolkit::time::format_local_time;
+use ox_txnlog::CallerError;
+
+use super::tables::{format_table, optional};
+use super::target::{Target, TargetArgs};
+
+/// Returns the latest client of each session that is connected, or that a member's record covers.
+pub(crate) fn fetch_session_clients(
+    zoo_cfg: &Path,
+) -> Result<Vec<(SessionId, SocketAddr)>, CallerError> {
+    let clients: Vec<(i64, SocketAddr)> = query_member(zoo_cfg, &Command::SessionClients)?;
+    Ok(clients
+        .into_iter()
+        .map(|(id, client)| (SessionId(id), client))
+        .collect())
+}
+
+/// Returns the hosts that were last refused for `maxClientCnxns` since a Unix time in milliseconds.
+pub(crate) fn fetch_hosts_at_connection_limit(
+    zoo_cfg: &Path,
+    since_ms: i64,
+) -> Result<Vec<IpAddr>, CallerError> {
+    let query = EventQuery {
+        since_ms: Some(since_ms),
+        ..EventQuery::default()
+    };
+    let timeline: Timeline = query_member(zoo_cfg, &Command::Events(query))?;
+    let events = timeline.events.iter().map(|entry| &entry.event);
+    let refused = events.filter(|event| {
+        event
+            .message
+            .starts_with("Error accepting new connection: Too many connections")
+    });
+    let hosts: BTreeSet<_> = refused
+        .filter_map(|event| Some(event.client?.ip()))
+        .collect();
+    Ok(hosts.into_iter().collect())
+}
+
+fn query_member<T: Response>(zoo_cfg: &Path, command: &Command) -> Result<T, CallerError> {
+    let target = Target::resolve(&TargetArgs::for_config(zoo_cfg))?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()?;
+    let result = runtime.block_on(async {
+        target.reject_apache().await?;
+        query_record(&target, command).await
+    });
+    // Do not wait for pending DNS lookups.
+    runtime.shutdown_background();
+    Ok(result?)
+}
+
+pub(super) async fn query_record<T: Response>(
+    target: &Target,
+    command: &Command,
+) -> Result<T, String> {
+    target.execute(command).await.map_err(|error| {
+        match error.split_once("unsupported control request") {
+            Some((member, _)) => format!(
+                "{member}Oxkeeper 0.4 and earlier keep no event record; ask an upgraded member"
+            ),
+            None => error,
+        }
+    })
+}
+
+pub(super) fn format_timeline(timeline: &Timeline) -> String {
+    let events = timeline.events.iter().map(|entry| {
+        let event = &entry.event;
+        (
+            event.time_ms,
+            entry.member,
+            event.session,
+            event.client,
+            entry.text.clone(),
+        )
+    });
+    let elections = timeline.elections.iter().map(|election| {
+        let text = format!(
+            "ELECTED LEADER: {}",
+            optional(election.explanation.as_ref())
+        );
+        (election.time_ms, Some(election.leader), None, None, text)
+    });
+    let mut entries: Vec<_> = events.chain(elections).collect();
+    entries.sort_by_key(|entry| entry.0);
+    let mut text = if entries.is_empty() {
+        "No matching events.\n".to_owned()
+    } else {
+        let rows = entries
+            .into_iter()
+            .map(|(time_ms, member, session, client, text)| {
+                [
+                    format_local_time(time_ms).to_string(),
+                    optional(member),
+                    optional(session),
+                    optional(client),
+                    text,
+                ]
+            });
+        format_table(["TIME", "MEMBER", "SESSION", "CLIENT", "EVENT"], rows)
+    };
+    text.push('\n');
+    text.extend(timeline.records.iter().map(format_reach));
+    text.extend(timeline.diagnosis.iter().map(format_diagnosis));
+    text
+}
+
+fn format_reach(record: &RecordSummary) -> String {
+    let name = record
+        .member
+        .map_or("Server".to_owned(), |id| format!("Member {id}"));
+    let reach = record.reach;
+    let mut text = format!(
+        "{name}: recording since {}",
+        format_local_time(reach.started_ms)
+    );
+    for (kind, since_ms) in [
+        ("ensemble events", reach.ensemble_since_ms),
+        ("expiries", reach.expiries_since_ms),
+        ("session events", reach.sessions_since_ms),
+    ] {
+        if since_ms != reach.started_ms {
+            text += &format!("; {kind} reach back to {}", format_local_time(since_ms));
+        }
+    }
+    if let Some(until) = record.omitted_until_ms.map(format_local_time) {
+        text += &format!("; some events until {until} need a narrower --session or --client");
+    }
+    if record.clock_offset_ms != 0 {
+        text += &format!(
+            "; corrected for a clock offset of {:+} ms",
+            record.clock_offset_ms
+        );
+    }
+    text + "\n"
+}
+
+fn format_diagnosis(diagnosis: &SessionDiagnosis) -> String {
+    let line = |label: &str, text: &str| format!("{label}: {}.\n", escape_for_display(text));
+    let mut text = "\n".to_owned();
+    text.extend(
+        diagnosis
+            .observations
+            .iter()
+            .map(|observation| line("Observed", observation)),
+    );
+    let label = if diagnosis.causes.len() > 1 {
+        "Possible cause"
+    } else {
+        "Cause"
+    };
+    for cause in &diagnosis.causes {
+        text += &line(label, &cause.explanation);
+        text += &line("Next step", &cause.next_step);
+    }
+    text
+}
