@@ -18,12 +18,20 @@ pub(super) fn readme_can_be_followed() -> Result<(), SkipReason> {
     host.wait_until_serving();
     run("oxkeeper shell create /app; oxkeeper shell create /app/config Apache");
 
-    run(&page.block("java-stand-in"));
-    let block = page.block("conf/java.env");
+    let [check, block] = ["java-stand-in", "java.env"].map(|fragment| page.block(fragment));
+    let mut guide = Page::read("docs/getting-started/migration.md");
+    assert_eq!(check, guide.block("java-stand-in"));
+    assert_eq!(block, guide.block("java.env"));
+    host.run(&check);
     let (switch, srvr) = block.rsplit_once('\n').expect("several commands");
-    run(switch);
+    host.run(&switch.replace(
+        "systemctl restart zookeeper",
+        "/srv/zookeeper/bin/zkServer.sh restart",
+    ));
     assert_serves(host, "Apache");
-    assert!(run(srvr).contains("-oxkeeper-"));
+    assert!(host.run(srvr).contains("-oxkeeper-"));
+    assert!(run("bin/zkServer.sh status").contains("Mode: standalone"));
+    run("bin/zkCleanup.sh -n 3");
     assert!(run(&page.block("/hello").replace("target/quick/", "")).contains("world"));
     page.assert_all_blocks_used();
     Ok(())

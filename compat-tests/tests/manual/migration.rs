@@ -10,7 +10,6 @@ use super::site::Site;
 struct Launcher {
     name: &'static str,
     start: &'static str,
-    /// The first command of the launcher's block.
     stop: &'static str,
 }
 
@@ -52,26 +51,18 @@ pub(super) fn migration_page_can_be_followed() -> Result<(), SkipReason> {
     }
     site.write("Apache");
 
-    let create_stand_in = page.block("java-stand-in").replace(
-        "/usr/lib/jvm/java-17-openjdk-amd64",
-        "$(dirname $(dirname $(readlink -f /usr/bin/java)))",
-    );
-    for host in &site.members {
-        host.run(&create_stand_in);
-        host.run(page.inline("oxkeeper trial check --stand-in zoo.cfg"));
-    }
     site.members[0].run(page.inline("oxkeeper backup zoo.cfg before.tar"));
 
-    let srvr = page.block("four-letter-word");
+    let (check, switch) = (page.block("java-stand-in"), page.block("java.env"));
+    let srvr = switch.lines().last().expect("the block ends with srvr");
     members.sort_by_cached_key(|(host, _)| host.wait_until_serving().contains("Mode: leader"));
     for (host, launcher) in &members {
         site.wait_until_serving();
         host.run(page.inline("oxkeeper cluster status zoo.cfg"));
-        let block = page.block(launcher.stop);
-        let switch = block.strip_suffix(&srvr).expect("the block ends with srvr");
-        launch(host, switch);
+        host.run(&check);
+        launch(host, &switch_commands(&mut page, launcher));
         wait_for("srvr to name Oxkeeper and a mode", || {
-            let (_, output) = host.try_run(&srvr);
+            let (_, output) = host.try_run(srvr);
             (output.contains("-oxkeeper-") && output.contains("Mode: ")).then_some(())
         });
     }
@@ -93,6 +84,30 @@ pub(super) fn migration_page_can_be_followed() -> Result<(), SkipReason> {
     site.assert_serves("Oxkeeper");
     page.assert_all_blocks_used();
     Ok(())
+}
+
+/// Returns the commands that apply a launcher's row of the table, and restart the server.
+fn switch_commands(page: &mut Page, Launcher { name, start, stop }: &Launcher) -> String {
+    let home = page.inline("JAVA_HOME=/opt/oxkeeper-java");
+    let append = |setting: &str, file: &str| format!("echo {setting} >> {}", page.inline(file));
+    let set = match *name {
+        "tarball" => append(home, "conf/java.env"),
+        "bigtop" => append(home, "/etc/zookeeper/conf/java.env"),
+        "debian" => append(
+            page.inline("JAVA=/opt/oxkeeper-java/bin/java"),
+            "/etc/default/zookeeper",
+        ),
+        "kafka" => format!("export {home}"),
+        _ => {
+            let block = page.block(stop);
+            return block
+                .rsplit_once('\n')
+                .expect("the block ends with srvr")
+                .0
+                .to_owned();
+        }
+    };
+    format!("{stop}\n{set}\n{start}")
 }
 
 #[track_caller]

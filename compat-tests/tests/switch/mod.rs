@@ -1,9 +1,12 @@
 //! Tests the switch from Apache ZooKeeper and back under an existing launcher, with the `java`
 //! stand-in and with Oxkeeper's own commands.
 
+mod exporter;
 mod matrix;
 mod options;
+mod outputs;
 mod restarts;
+mod tls;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -22,6 +25,13 @@ pub(crate) fn tests() -> Vec<TestCase> {
         options::stand_in_gets_the_properties_of_the_real_jvm,
         options::real_jvm_and_its_tools_run_through_the_stand_in,
         options::check_names_the_replacement_for_jmx,
+        "exporter_0.20_has_the_same_series" => { exporter::series_match_the_agent("0.20.0") },
+        "exporter_1.0_has_the_same_series" => { exporter::series_match_the_agent("1.0.1") },
+        exporter::exporter_port_exposes_no_more_than_the_agent,
+        outputs::suggested_settings_keep_the_logs_and_the_admin_server,
+        outputs::root_check_uses_the_permissions_of_the_server,
+        tls::wildcard_member_is_verified_by_its_configured_host,
+        tls::tls_only_members_with_their_own_certificates_are_reached,
         matrix::check_blocks_a_relative_data_dir,
         matrix::matrix_ready_means_the_same_security_and_data,
         restarts::ensemble_switches_and_rolls_back_under_load,
@@ -55,6 +65,15 @@ fn create_stand_in(dir: &Path) -> Result<PathBuf, SkipReason> {
     command.arg("java-stand-in").arg(&home).arg("--java-home");
     assert_succeeds(command.arg(real_java_home()?));
     Ok(home)
+}
+
+/// Runs `oxkeeper` with `arguments` on the `zoo.cfg` in `dir`, and returns its output.
+#[track_caller]
+fn run_tool(dir: &Path, arguments: &str, expected_code: i32) -> String {
+    let mut command = Command::new(oxkeeper_binary());
+    let (code, text) = run(command.args(arguments.split(' ')).arg(dir.join("zoo.cfg")));
+    assert_eq!(code, Some(expected_code), "{text}");
+    text
 }
 
 /// Returns the exit code of a command, and its standard output followed by its standard error.

@@ -89,15 +89,14 @@ pub(super) fn check_names_the_replacement_for_jmx() -> Result<(), SkipReason> {
     // The launcher's next start reads the file again.
     write_file(
         &file,
-        "-javaagent:/opt/jmx_prometheus_javaagent.jar=127.0.0.1:9404:secret.yml \
+        "-javaagent:/opt/jmx_prometheus_javaagent.jar=127.0.0.1:9404:missing.yml -javaagent:jolokia.jar=password=secret \
          -Dcom.sun.management.jmxremote.port=9999",
     );
     let (code, text) = check(&["--stand-in"]);
     for expected in [
-        "monitoring will stop",
+        "monitoring will stop, because Oxkeeper cannot load the agent -javaagent:jolokia.jar",
         "monitoring that uses it will stop",
-        "metricsProvider.httpPort=9404 metricsProvider.httpHost=127.0.0.1\n",
-        "PrometheusMetricsProvider metricsProvider.httpPort=7000\n",
+        "port 9404 will stay closed: missing.yml: No such file",
     ] {
         assert!(text.contains(expected), "{expected}: {text}");
     }

@@ -82,7 +82,7 @@ pub(super) fn check_uses_the_running_jvm_and_changes_nothing() -> Result<(), Ski
         dir,
         "trial check zoo.cfg -Dzookeeper.extendedTypesEnabled=true",
     )
-    .expect(0, &["not running"]);
+    .expect(0, &["not running", "no running JVM can be inspected"]);
     run(dir, "trial check missing.cfg").expect(1, &["missing.cfg: No such file"]);
     Ok(())
 }
@@ -315,7 +315,7 @@ const ORDINARY_CONFIGS: [(&str, &str); 10] = [
     ),
     (
         "Pulsar",
-        "tickTime=2000 initLimit=10 syncLimit=5 admin.enableServer=true admin.serverPort=PORT forceSync=yes sslQuorum=false portUnification=false metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider metricsProvider.httpPort=PORT metricsProvider.exportJvmInfo=true",
+        "tickTime=2000 initLimit=10 syncLimit=5 admin.enableServer=true admin.serverPort=PORT forceSync=yes sslQuorum=false portUnification=false metricsProvider.className=org.apache.pulsar.metrics.prometheus.zookeeper.PrometheusMetricsProvider metricsProvider.httpPort=PORT metricsProvider.exportJvmInfo=true",
     ),
     (
         "Cloudera",

@@ -116,6 +116,9 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
             let now = Timestamp::now().as_millisecond();
             let report = online::check_servers(&found, client, now)?;
             let mut report = check::check_files(&found, *digests, now, report);
+            report
+                .findings
+                .extend(found.iter().filter_map(check_stand_in));
             report.unchecked.splice(..0, unknown);
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))
@@ -154,6 +157,16 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
             Ok(outcome.exit_code())
         }
     })
+}
+
+fn check_stand_in(target: &CheckTarget) -> Option<ox_doctor::Finding> {
+    let data_dir = match target {
+        CheckTarget::Config(_, config) => &config.data_dir,
+        CheckTarget::Directory(dirs) => &dirs.data_dir,
+        _ => return None,
+    };
+    let what = crate::stand_in::check_running_server(data_dir)?;
+    Some(ox_doctor::Finding::new_warning(Id::Cfg2, what))
 }
 
 fn explanation_to_json(id: Id) -> serde_json::Value {

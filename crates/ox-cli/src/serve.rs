@@ -21,6 +21,7 @@ use ox_config::{
     Config, ConfigErrors, EnvFiles, Launch, LoggingSettings, SettingOrigin, SystemProperty,
 };
 use ox_doctor::{Id, startup_errors};
+use ox_exporter::Agent;
 use ox_server::ServeError;
 use ox_server::service::Service;
 use ox_toolkit::apache_process::find_apache_server;
@@ -62,13 +63,23 @@ pub(crate) fn run_with_service(arguments: &ServeArgs, service: impl Service) -> 
     if arguments.check_config {
         check_config(&launch, arguments.repair_from_peers)
     } else {
-        run_server(&launch, arguments.repair_from_peers, service)
+        run_server(&launch, arguments.repair_from_peers, service, None)
     }
 }
 
-/// Runs the server in place of a JVM.
-pub(crate) fn run_as_java(launch: &Launch) -> ExitCode {
-    run_server(launch, false, HttpServices::default())
+/// Runs the server in place of a JVM and its JMX exporter, and logs `warning` at startup.
+pub(crate) fn run_as_java(mut launch: Launch, warning: Option<String>) -> ExitCode {
+    let exporter = Agent::find(&launch.options);
+    if let Some(agent) = &exporter {
+        // The remaining agents are reported as having no effect.
+        launch.options.retain(|option| option.text != agent.option);
+    }
+    run_server(
+        &launch,
+        false,
+        HttpServices::with_exporter(exporter),
+        warning,
+    )
 }
 
 fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
@@ -122,13 +133,21 @@ fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
 }
 
 /// Runs the server until shutdown.
-fn run_server(launch: &Launch, repair_from_peers: bool, service: impl Service) -> ExitCode {
+fn run_server(
+    launch: &Launch,
+    repair_from_peers: bool,
+    service: impl Service,
+    warning: Option<String>,
+) -> ExitCode {
     let (sources, env_files) = (&launch.sources, &launch.env_files);
     // This comes first, because SIGHUP terminates the process until then.
     let process = Process::new();
     let log_filter = logging::init_logging(&LoggingSettings::load(sources));
     for file in &env_files.applied {
         tracing::info!("using the JVM flags in {}", file.display());
+    }
+    if let Some(warning) = warning {
+        tracing::warn!("{warning}");
     }
     let mut loaded = launch.load();
     if let Some(class) = launch.main_class() {

@@ -14,6 +14,7 @@ use std::process::{Command, ExitCode};
 
 use ox_config::{EnvironmentVariables, Launch};
 use ox_platform::java::{HBASE_MAIN_CLASS, JavaCommand, OptionReader, is_server_class};
+use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 use ox_toolkit::text::escape_message;
 
 use crate::serve;
@@ -42,6 +43,37 @@ pub(crate) fn run_if_invoked_as_java() -> Option<ExitCode> {
     is_java.then(|| run(program.as_ref(), &arguments))
 }
 
+/// Returns a warning if the server that uses `data_dir` was started through a stand-in that can no
+/// longer run other commands.
+pub(crate) fn check_running_server(data_dir: &Path) -> Option<String> {
+    let (platform, is_lock) = (ox_platform::current(), |file: &Path| {
+        file.ends_with(LOCK_FILE_NAME)
+    });
+    let (pid, _) = platform.find_open_file(data_dir, &is_lock).ok()??;
+    let line = platform.command_line(pid).ok()??;
+    let (home, _) = line
+        .split_once("/bin/java ")
+        .filter(|(home, _)| home.starts_with('/'))?;
+    describe_broken_home(&Path::new(home).join("bin/java"))
+}
+
+fn describe_broken_home(program: &Path) -> Option<String> {
+    if program.is_absolute() && matches!(program.try_exists(), Ok(false)) {
+        return Some(format!(
+            "the java stand-in {} no longer leads to Oxkeeper, so the launcher's next start may fail \
+             or run Apache ZooKeeper. Create it again with 'oxkeeper java-stand-in'",
+            program.display()
+        ));
+    }
+    let home = StandInHome::of_program(program)?;
+    Some(format!(
+        "the java stand-in cannot run commands such as 'zkServer.sh status' and zkCleanup.sh, because \
+         {}. Record a Java home that upgrades do not move, such as /usr, with: {}",
+        home.read_real_home().err()?,
+        home.format_record_command()
+    ))
+}
+
 fn run(program: &Path, arguments: &[OsString]) -> ExitCode {
     let words = arguments.iter().map(|word| word.to_string_lossy().into());
     let words: Vec<String> = words.collect();
@@ -49,7 +81,7 @@ fn run(program: &Path, arguments: &[OsString]) -> ExitCode {
     let variable = |name: &str| variables.value_or_empty(name);
     match OptionReader::new(&variable, &Path::to_path_buf).read_command(&words) {
         Ok(command) if command.is_server() => {
-            return serve::run_as_java(&Launch::from_java(command));
+            return serve::run_as_java(Launch::from_java(command), describe_broken_home(program));
         }
         Ok(command) if starts_apache(&command) => print_message(
             "this command starts Apache ZooKeeper in the real JVM, not Oxkeeper. Only the main \

@@ -225,3 +225,31 @@ fn server_keeps_the_process_and_is_not_taken_for_apache() {
         assert!(log.contains("KAFKA_OPTS: these properties"), "{log}");
     }
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "reads /proc")]
+fn server_and_doctor_report_what_an_upgrade_has_removed() {
+    let place = Installation::new();
+    place.write_config("");
+    let start = || {
+        let mut command = place.command("home/bin/java", "CLASS zoo.cfg");
+        let mut server = Process::spawn(&mut command, &place.path("log")).unwrap();
+        server.wait_while_running("the port", |log| log.find("binding to port"));
+        server
+    };
+    let doctor = || {
+        let output = place.command(OXKEEPER, "doctor check zoo.cfg").output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    let server = start();
+    assert!(!server.read_log().contains("zkCleanup.sh") && !doctor().contains("stand-in"));
+
+    let warning = "real/bin/java is unusable";
+    fs::remove_dir_all(place.path("real")).unwrap();
+    assert!(doctor().contains(warning));
+    drop(server);
+    let server = start();
+    assert!(server.read_log().contains(warning));
+    fs::remove_dir_all(place.path("home")).unwrap();
+    assert!(doctor().contains("no longer leads to Oxkeeper"));
+}

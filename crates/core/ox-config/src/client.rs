@@ -104,7 +104,7 @@ impl ClientConfig {
             settings.contains_key(&location)
         });
         let applies = |flag: &&SystemProperty| {
-            if flag.name.starts_with(TRUST_STORE_PREFIX) {
+            if flag.name.contains(".trustStore.") {
                 !named[1]
             } else {
                 named == [false, false]
@@ -119,7 +119,8 @@ impl ClientConfig {
         check_socket_class(&mut reader);
         let secure = is_secure(&mut reader);
         let tls = if sources.secure.unwrap_or(secure) {
-            tls::build_tls_connector(&mut reader, purpose, key_file)
+            let uses_server_stores = !named[1] && !sources.server_stores.is_empty();
+            tls::build_tls_connector(&mut reader, purpose, key_file, uses_server_stores)
         } else {
             None
         };

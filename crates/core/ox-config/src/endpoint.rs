@@ -23,7 +23,8 @@ pub struct ServerEndpoint {
     pub port: u16,
     /// Whether the port requires TLS.
     pub secure: bool,
-    /// Client properties that use the server's key store as both key store and trust store.
+    /// Client properties that use the server's key store as both key store and trust store, and
+    /// that name the server's trust store.
     pub server_stores: Vec<SystemProperty>,
 }
 
@@ -104,22 +105,38 @@ fn secure_endpoint(reader: &mut ConfigReader) -> Option<ServerEndpoint> {
 
 fn read_server_store_properties(reader: &mut ConfigReader) -> Vec<SystemProperty> {
     let mut flags = Vec::new();
-    for (key, part) in [
-        (keys::TLS_KEY_STORE_LOCATION, "location"),
-        (keys::TLS_KEY_STORE_PASSWORD, "password"),
-        (keys::TLS_KEY_STORE_PASSWORD_PATH, "passwordPath"),
-        (keys::TLS_KEY_STORE_TYPE, "type"),
+    for (part, key_store, trust_store) in [
+        (
+            "location",
+            keys::TLS_KEY_STORE_LOCATION,
+            keys::TLS_TRUST_STORE_LOCATION,
+        ),
+        (
+            "password",
+            keys::TLS_KEY_STORE_PASSWORD,
+            keys::TLS_TRUST_STORE_PASSWORD,
+        ),
+        (
+            "passwordPath",
+            keys::TLS_KEY_STORE_PASSWORD_PATH,
+            keys::TLS_TRUST_STORE_PASSWORD_PATH,
+        ),
+        ("type", keys::TLS_KEY_STORE_TYPE, keys::TLS_TRUST_STORE_TYPE),
     ] {
-        let Some(RawSetting { value, origin }) = reader.read_setting(key.with_prefix("ssl."))
-        else {
-            continue;
-        };
-        for store in ["keyStore", "trustStore"] {
-            flags.push(SystemProperty {
-                name: format!("zookeeper.ssl.{store}.{part}"),
-                value: value.clone(),
-                origin: origin.clone(),
-            });
+        for (store, key) in [
+            ("keyStore", key_store),
+            ("trustStore", key_store),
+            ("server.trustStore", trust_store),
+        ] {
+            if let Some(RawSetting { value, origin }) = reader.read_setting(key.with_prefix("ssl."))
+            {
+                let name = format!("zookeeper.ssl.{store}.{part}");
+                flags.push(SystemProperty {
+                    name,
+                    value,
+                    origin,
+                });
+            }
         }
     }
     flags

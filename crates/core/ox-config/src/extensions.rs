@@ -2,6 +2,8 @@
 //!
 //! Invariant: each key is parsed once, and the key table decides whether a reload replaces it.
 
+use std::path::PathBuf;
+
 use crate::clickhouse::read_max_read_bytes;
 use crate::keys::{self, Key, Reload};
 use crate::problem::SettingOrigin;
@@ -47,6 +49,13 @@ extensions! {
     multi_read_max_bytes: Option<usize> = read_max_bytes[MULTI_READ_MAX_RESPONSE_BYTES],
     /// Whether `snapSizeLimitInKb` is set, which turns off early snapshots on a small volume.
     has_snapshot_size_limit: bool = read_is_set[SNAP_SIZE_LIMIT_IN_KB],
+    /// `auditLogFile`, relative to [`AuditSettings::directory`](crate::AuditSettings::directory).
+    audit_log_file: PathBuf = read_path[AUDIT_LOG_FILE],
+}
+
+fn read_path(reader: &mut ConfigReader, key: Key) -> PathBuf {
+    let setting = reader.read_non_empty(key);
+    setting.map_or_else(|| key.default_value(), |setting| setting.value.into())
 }
 
 fn read_is_set(reader: &mut ConfigReader, key: Key) -> bool {

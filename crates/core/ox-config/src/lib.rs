@@ -57,6 +57,8 @@ pub use clickhouse::{ClickHouseSettings, KeeperCommand};
 pub use client::{ClientConfig, ClientSources};
 pub use config::Config;
 pub use endpoint::ServerEndpoint;
+#[doc(hidden)]
+pub use ensemble::KnownHosts;
 pub use ensemble::{
     ElectionSettings, EnsembleSettings, LeaderSettings, LearnerSettings, MemberSettings,
     ObserverMasterSettings, ReconfigSettings, TickDuration,

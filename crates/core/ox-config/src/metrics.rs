@@ -34,6 +34,8 @@ impl MetricsSettings {
         const NULL_PROVIDER_CLASS: &str = "org.apache.zookeeper.metrics.impl.NullMetricsProvider";
         const PROMETHEUS_PROVIDER_CLASS: &str =
             "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+        const PULSAR_PROVIDER_CLASS: &str =
+            "org.apache.pulsar.metrics.prometheus.zookeeper.PrometheusMetricsProvider";
         let key = keys::METRICS_CLASS_NAME;
         let https = Self::read_port(reader, keys::METRICS_HTTPS_PORT);
         let http = match reader.read_setting(keys::METRICS_HTTP_PORT) {
@@ -47,7 +49,7 @@ impl MetricsSettings {
         let RawSetting { value, origin } = reader.read_or_default(key);
         match value.as_str() {
             DEFAULT_PROVIDER_CLASS | NULL_PROVIDER_CLASS => return None,
-            PROMETHEUS_PROVIDER_CLASS => {}
+            PROMETHEUS_PROVIDER_CLASS | PULSAR_PROVIDER_CLASS => {}
             _ => {
                 let allowed = [
                     DEFAULT_PROVIDER_CLASS,

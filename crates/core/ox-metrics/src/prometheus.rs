@@ -143,6 +143,14 @@ fn write_namespace_metrics(
     }
 }
 
+/// Returns only the `process_*` and `jvm_*` series. Not part of the stable API.
+#[doc(hidden)]
+pub fn render_process_metrics() -> String {
+    let mut out = ExpositionWriter::default();
+    write_process_metrics(&mut out, &ProcessUsage::current());
+    out.into_text()
+}
+
 /// Writes process metrics under the JVM exporter's names, so that existing dashboards keep working.
 fn write_process_metrics(out: &mut ExpositionWriter, usage: &ProcessUsage) {
     let (heap, pages) = (&[("area", "heap")], &[("pool", "pages")]);

@@ -71,6 +71,17 @@ pub trait Platform: Sync {
     /// Returns the TCP ports on which a process listens, or `None` if it cannot be inspected.
     fn listening_ports(&self, pid: u32) -> Option<Vec<u16>>;
 
+    /// Like [`Self::listening_ports`], with the bound addresses. Unknown to the fallback.
+    fn listening_addresses(&self, _pid: u32) -> Option<Vec<SocketAddr>> {
+        None
+    }
+
+    /// Makes this thread access files as the user and groups of a process, until the result is
+    /// dropped. Only root can adopt another user. Unsupported by the fallback.
+    fn access_files_as(&self, _pid: u32) -> io::Result<Box<dyn Any>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Returns the command line of a process, or `None` if there is no such process.
     ///
     /// # Errors
@@ -182,6 +193,11 @@ impl JavaProcess {
         let resolve = |path: &Path| self.resolve(path);
         let words = self.arguments.get(1..).unwrap_or_default();
         OptionReader::new(&variable, &resolve).read_command(words)
+    }
+
+    /// Returns paths that lead to the JVM's standard output and standard error.
+    pub fn standard_streams(&self) -> [PathBuf; 2] {
+        ["1", "2"].map(|number| self.root_dir.with_file_name("fd").join(number))
     }
 
     /// Translates one of the JVM's paths for use by this process. The JVM may be in a container.

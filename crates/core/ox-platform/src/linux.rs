@@ -25,6 +25,7 @@ use crate::interface::{
     JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
 
+mod file_identity;
 mod host;
 mod processes;
 
@@ -110,7 +111,16 @@ impl Platform for Linux {
     }
 
     fn listening_ports(&self, pid: u32) -> Option<Vec<u16>> {
-        processes::listening_ports(pid)
+        let addresses = processes::listening_addresses(pid)?;
+        Some(addresses.iter().map(SocketAddr::port).collect())
+    }
+
+    fn listening_addresses(&self, pid: u32) -> Option<Vec<SocketAddr>> {
+        processes::listening_addresses(pid)
+    }
+
+    fn access_files_as(&self, pid: u32) -> io::Result<Box<dyn Any>> {
+        Ok(Box::new(file_identity::adopt(pid)?))
     }
 
     fn command_line(&self, pid: u32) -> io::Result<Option<String>> {

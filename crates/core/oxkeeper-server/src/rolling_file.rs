@@ -72,6 +72,10 @@ impl RollingFile {
     }
 
     fn rotate_files(&self) -> io::Result<()> {
+        // The server log and the audit log may share a file. Interleaved renames would overwrite
+        // its newest backup.
+        static ROTATION: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _rotating = ROTATION.lock();
         for number in (0..MAX_BACKUPS).rev() {
             match fs::rename(self.backup_path(number), self.backup_path(number + 1)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),

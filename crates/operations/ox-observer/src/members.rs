@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ox_config::Config;
+use ox_config::{Config, KnownHosts};
 use ox_proto::{Endpoint, EnsembleConfig};
 use ox_server::QuorumCredentials;
 use ox_txnlog::CallerError;
@@ -13,7 +13,8 @@ pub struct VotingMembers {
     /// The name and quorum addresses of each voter.
     pub(crate) members: Vec<(String, Vec<Endpoint>)>,
     pub(crate) credentials: QuorumCredentials,
-    /// The host that a wildcard address stands for.
+    known_hosts: KnownHosts,
+    /// The host that any other wildcard address stands for.
     own_host: String,
     /// How long an Apache ZooKeeper leader's snapshot may take, if that exceeds the default limit.
     pub snapshot_timeout: Duration,
@@ -25,6 +26,7 @@ impl VotingMembers {
         Ok(Self {
             members: voter_quorum_addresses(&EnsembleConfig::parse(membership)?, &server.host),
             credentials: QuorumCredentials::default(),
+            known_hosts: KnownHosts::default(),
             own_host: server.host.clone(),
             snapshot_timeout: Duration::ZERO,
         })
@@ -32,8 +34,14 @@ impl VotingMembers {
 
     /// Uses the credentials in a member's configuration.
     pub fn from_config(config: &Config, members: &EnsembleConfig) -> Result<Self, CallerError> {
+        let mut known_hosts = config
+            .ensemble
+            .as_ref()
+            .map(KnownHosts::read)
+            .unwrap_or_default();
         Ok(Self {
-            members: voter_quorum_addresses(members, "localhost"),
+            members: voter_quorum_addresses(&known_hosts.resolve(members), "localhost"),
+            known_hosts,
             credentials: QuorumCredentials::from_config(config)?,
             own_host: "localhost".into(),
             snapshot_timeout: Duration::ZERO,
@@ -41,7 +49,7 @@ impl VotingMembers {
     }
 
     pub(crate) fn reconfigure(&mut self, config: &EnsembleConfig) {
-        self.members = voter_quorum_addresses(config, &self.own_host);
+        self.members = voter_quorum_addresses(&self.known_hosts.resolve(config), &self.own_host);
     }
 }
 

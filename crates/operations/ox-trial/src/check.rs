@@ -5,13 +5,19 @@
 
 mod canary;
 mod data;
+mod exporter;
 mod host;
 mod jvm;
+mod listeners;
+mod logs;
+mod open_files;
 mod properties;
+mod quorum_tls;
 mod report;
 mod source;
 mod trees;
 
+use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -20,6 +26,8 @@ use ox_command::output::{self, ignore_broken_pipe};
 use ox_command::progress::ProgressIndicator;
 use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_doctor::Severity;
+use ox_exporter::Agent;
+use ox_platform::JavaProcess;
 use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 use ox_toolkit::apache_process::{find_apache_process, is_running_with};
 use ox_toolkit::file_type::reject_data_file;
@@ -28,7 +36,7 @@ use ox_txnlog::CallerError;
 use canary::Canary;
 use jvm::RunningJvm;
 
-pub(super) use report::{Finding, Report};
+pub(super) use report::{Finding, Report, SETTINGS_ADVICE};
 pub(super) use source::{list_changes, parse_version};
 pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};
 
@@ -105,7 +113,8 @@ pub(super) fn check_member(
     } else {
         Launch::direct(flags, vec![name])
     };
-    jvm.check_monitoring(&launch, &mut report);
+    let agent = stand_in.then(|| Agent::find(&launch.options)).flatten();
+    jvm.check_monitoring(&launch, agent.as_ref(), &mut report);
     let has_same_providers = match (&process, &canary) {
         (Some(process), _) => {
             is_running_with(process, &path) && jvm.has_same_auth_providers(&launch.sources.flags)
@@ -126,6 +135,8 @@ pub(super) fn check_member(
         let remedy = "run this check while the server is running, so that its flags can be read";
         report.add_unknown_setting(problem, remedy);
     }
+    let pid = report.pid.or_else(|| canary.as_ref()?.pid());
+    let _identity = pid.and_then(|pid| adopt_server_user(pid, &mut report));
     match launch.load() {
         Ok(config) => {
             add_config_warnings(&config.warnings, &mut report);
@@ -134,6 +145,8 @@ pub(super) fn check_member(
             let server = source::check(&config, process.as_ref(), canary.is_some(), &mut report);
             host::check_ports(&config, server.as_ref(), &mut report);
             host::check_permissions(&config, &mut report);
+            quorum_tls::check(&config, server.is_some(), &mut report)?;
+            compare_outputs(&config, process.as_ref(), &jvm, agent.as_ref(), &mut report);
             let progress = server.and_then(|server| server.progress);
             data::check(&config, progress, has_same_providers, &mut report)?;
             report.is_serving = progress.is_some();
@@ -154,8 +167,53 @@ pub(super) fn check_member(
     }
 }
 
+/// Makes this thread access files as the server does, until the result is dropped.
+fn adopt_server_user(pid: u32, report: &mut Report) -> Option<Box<dyn Any>> {
+    let adopted = ox_platform::current().access_files_as(pid);
+    if let Err(error) = &adopted {
+        report.add_warning(
+            format!("file permissions were not checked as the server's user: {error}"),
+            "run this check as that user",
+        );
+    }
+    adopted.ok()
+}
+
+/// Compares the JVM's metrics, logs and ports with those that Oxkeeper would have.
+fn compare_outputs(
+    config: &Config,
+    process: Option<&JavaProcess>,
+    jvm: &RunningJvm,
+    agent: Option<&Agent>,
+    report: &mut Report,
+) {
+    let addresses =
+        process.and_then(|process| ox_platform::current().listening_addresses(process.pid));
+    logs::check(config, process, jvm.options(), report);
+    if let Some(addresses) = &addresses {
+        listeners::check(config, addresses.clone(), jvm.options(), agent, report);
+    } else if !report.runs_oxkeeper {
+        report.add_warning(
+            "no running JVM can be inspected, so it is unknown which of its ports and log files would stop",
+            "run this check on the server's host, as its user or root, while it is running",
+        );
+    }
+    if let Some(agent) = agent {
+        exporter::check(
+            config,
+            agent,
+            addresses.as_deref().unwrap_or_default(),
+            report,
+        );
+    }
+}
+
 fn add_config_warnings(warnings: &[ConfigWarning], report: &mut Report) {
     for warning in warnings.iter().filter(|it| !jvm::is_jvm_warning(it)) {
+        if report.pid.is_some() && warning.text.contains("the file appender is ignored") {
+            // The JVM's open files show which log that is.
+            continue;
+        }
         if warning.text.starts_with("set the same value") {
             report.add_warning(
                 warning,

@@ -4,6 +4,7 @@
 mod check;
 mod replay;
 mod run;
+mod scrape;
 mod shadow;
 mod stop;
 
@@ -20,8 +21,9 @@ pub enum TrialCommand {
     Run(run::RunArgs),
     /// Report whether Oxkeeper would start and serve with a server's settings and data
     ///
-    /// Changes nothing. Run it as the server's user while Apache ZooKeeper is running, so that the
-    /// JVM's flags are included. Exits with 0 if the server is ready, 3 if it is blocked, and 1 if
+    /// Changes nothing. Run it as root or the server's user while Apache ZooKeeper is running, so that
+    /// the JVM's flags, ports and logs are included. Prints the settings that keep those ports and logs.
+    /// Exits with 0 if the server is ready, 3 if it is blocked, and 1 if
     /// the check could not finish.
     Check(check::CheckArgs),
     /// Follow a running ensemble as an observer, and verify each transaction's digest

@@ -27,6 +27,9 @@ pub const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginMod
 /// reads only the module's options, so it is equivalent to [`DIGEST_MODULE`].
 pub const KAFKA_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
+/// Kafka's other login module for passwords, which is equivalent for the same reason.
+const KAFKA_SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
 /// The login module for Kerberos.
 pub const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
@@ -110,7 +113,12 @@ impl JaasConfig {
 impl JaasSection {
     /// Returns the login modules in this section that Oxkeeper does not support.
     pub fn unknown_modules(&self) -> impl Iterator<Item = &LoginModule> {
-        let known = [DIGEST_MODULE, KAFKA_MODULE, KERBEROS_MODULE];
+        let known = [
+            DIGEST_MODULE,
+            KAFKA_MODULE,
+            KAFKA_SCRAM_MODULE,
+            KERBEROS_MODULE,
+        ];
         let unknown = move |module: &&LoginModule| !known.contains(&&*module.class);
         self.modules.iter().filter(unknown)
     }

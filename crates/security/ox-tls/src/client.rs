@@ -56,15 +56,16 @@ impl TlsClient {
     /// # Errors
     /// Fails if a store cannot be loaded.
     pub fn load(settings: &ClientSettings) -> Result<Self, LoadError> {
-        Self::load_with_key_file(settings, None)
+        Self::load_with_key_file(settings, None, None)
     }
 
-    /// Like [`Self::load`], for a PEM key store whose private key may be in a separate file. Not
-    /// part of the stable API.
+    /// Like [`Self::load`], for a PEM key store whose private key may be in a separate file. The
+    /// certificates in `also_trusted` are trusted too, if it can be read. Not part of the stable API.
     #[doc(hidden)]
     pub fn load_with_key_file(
         settings: &ClientSettings,
         key_file: Option<&Path>,
+        also_trusted: Option<&StoreFile>,
     ) -> Result<Self, LoadError> {
         let provider = Arc::new(build_crypto_provider(&settings.suites));
         let key = settings.key_store.as_ref();
@@ -84,7 +85,10 @@ impl TlsClient {
         };
         let store = settings.trust_store.as_ref();
         let crls = load_crls(settings.crls.as_deref())?;
-        let trust = build_trust_verifier(store, crls, ClientAuth::None, weak, &provider)?;
+        let additional = also_trusted.and_then(|store| store.load_trusted_certificates().ok());
+        let additional = additional.unwrap_or_default();
+        let trust =
+            build_trust_verifier(store, additional, crls, ClientAuth::None, weak, &provider)?;
         let config = build_client_config(
             &provider,
             &to_rustls_versions(&settings.protocols),

@@ -211,6 +211,7 @@ impl TlsConfigs {
         let load = |store| {
             build_trust_verifier(
                 store,
+                Vec::new(),
                 crls.clone(),
                 settings.client_auth,
                 weak.clone(),
@@ -290,9 +291,11 @@ pub(crate) fn load_crls(path: Option<&Path>) -> Result<Option<Arc<CrlSet>>, Stor
     path.map(|path| store::parse_file(path, parse)).transpose()
 }
 
-/// Builds a verifier from the trust store, or from the system CAs if there is none.
+/// Builds a verifier from the trust store, or from the system CAs if there is none. It also
+/// trusts `additional`.
 pub(crate) fn build_trust_verifier(
     store: Option<&StoreFile>,
+    additional: Vec<CertificateDer<'static>>,
     crls: Option<Arc<CrlSet>>,
     client_auth: ClientAuth,
     weak_policy: WeakCertificatePolicy,
@@ -310,7 +313,7 @@ pub(crate) fn build_trust_verifier(
     };
     let algorithms = provider.signature_verification_algorithms;
     let trust = TrustVerifier::new(
-        trusted,
+        [trusted, additional].concat(),
         store.is_none(),
         crls,
         client_auth,

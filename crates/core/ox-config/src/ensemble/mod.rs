@@ -16,11 +16,13 @@ use super::value;
 
 mod consistency_checks;
 mod hosts;
+mod known_hosts;
 mod members;
 mod my_id;
 mod reconfig;
 mod settings;
 
+pub use known_hosts::KnownHosts;
 pub use reconfig::ReconfigSettings;
 pub use settings::{
     ElectionSettings, LeaderSettings, LearnerSettings, MemberSettings, ObserverMasterSettings,

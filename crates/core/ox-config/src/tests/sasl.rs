@@ -88,7 +88,8 @@ fn users_can_be_defined_in_kafka_login_module() {
     let kafka = jaas_fixture(
         "",
         "Server { org.apache.kafka.common.security.plain.PlainLoginModule required\n\
-         username=op password=one user_ann=two; };",
+         username=op password=one user_ann=two;\n\
+         org.apache.kafka.common.security.scram.ScramLoginModule required; };",
     );
     assert_warnings(&kafka, &[]);
     assert_client_login(&kafka, "ann", "two", true);

@@ -21,11 +21,13 @@ pub enum ConnectionPurpose {
     FourLetterWord,
 }
 
-/// Builds the TLS connector. Returns `None` after reporting an error.
+/// Builds the TLS connector. Returns `None` after reporting an error. With `uses_server_stores`, the
+/// server's trust store is trusted too, because other members have other certificates.
 pub(crate) fn build_tls_connector(
     reader: &mut ConfigReader,
     purpose: ConnectionPurpose,
     key_file: Option<&Path>,
+    uses_server_stores: bool,
 ) -> Option<ox_tls::TlsClient> {
     let problems = reader.problems.len();
     let protocols = read_protocols(reader, &CLIENT_PROFILE, true);
@@ -51,7 +53,15 @@ pub(crate) fn build_tls_connector(
     if problems < reader.problems.len() {
         return None;
     }
-    match ox_tls::TlsClient::load_with_key_file(&settings, key_file) {
+    let also_trusted = uses_server_stores
+        .then(|| read_store_settings(reader, &CLIENT_KEY_NAMES.server_trust_store, true));
+    // The server itself can be reached without that store.
+    reader.problems.truncate(problems);
+    match ox_tls::TlsClient::load_with_key_file(
+        &settings,
+        key_file,
+        also_trusted.flatten().as_ref(),
+    ) {
         Ok(client) => Some(client),
         Err(error) => {
             report_load_error(reader, &CLIENT_KEY_NAMES, &error);

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, ErrorKind};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -93,20 +94,20 @@ fn start_time(process: &Process) -> Option<SystemTime> {
     Some(UNIX_EPOCH + boot + Duration::from_millis(since_boot_ms))
 }
 
-pub(super) fn listening_ports(pid: u32) -> Option<Vec<u16>> {
+pub(super) fn listening_addresses(pid: u32) -> Option<Vec<SocketAddr>> {
     let process = Process::new(pid.cast_signed()).ok()?;
     // The tables cover the whole network namespace. There is no `tcp6` if IPv6 is disabled.
     let mut sockets = process.tcp().ok()?;
     sockets.extend(process.tcp6().unwrap_or_default());
     sockets.retain(|socket| socket.state == TcpState::Listen);
-    let ports = process.fd().ok()?.flatten().filter_map(|fd| {
+    let addresses = process.fd().ok()?.flatten().filter_map(|fd| {
         let FDTarget::Socket(inode) = fd.target else {
             return None;
         };
         let socket = sockets.iter().find(|socket| socket.inode == inode)?;
-        Some(socket.local_address.port())
+        Some(socket.local_address)
     });
-    Some(ports.collect())
+    Some(addresses.collect())
 }
 
 pub(super) fn command_line(pid: u32) -> io::Result<Option<String>> {

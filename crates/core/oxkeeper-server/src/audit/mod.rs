@@ -8,10 +8,10 @@ mod line;
 mod queue;
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use ox_config::AuditSettings;
 use ox_metrics::process;
 use ox_net::LogRateLimiter;
 use ox_replica::AuditEntry;
@@ -23,8 +23,6 @@ use queue::{AuditBatch, AuditQueue};
 
 pub use line::AdminAuditEntry;
 pub(crate) use line::ServerEvent;
-
-const FILE_NAME: &str = "zookeeper_audit.log";
 
 /// A handle for submitting audit events.
 #[derive(Clone, Debug)]
@@ -56,13 +54,14 @@ pub(crate) struct AuditWriter {
 
 impl AuditWriter {
     /// Opens the file and starts the writer thread.
-    pub(crate) fn start(settings: &AuditSettings) -> Result<Self, ServeError> {
-        let path = settings.directory.join(FILE_NAME);
+    pub(crate) fn start(path: PathBuf) -> Result<Self, ServeError> {
         let failed = |source| ServeError::AuditLog {
             path: path.clone(),
             source,
         };
         let file = RollingFile::open(&path).map_err(failed)?;
+        let shown = std::path::absolute(&path).unwrap_or(path);
+        tracing::info!("writing the audit log to {}", shown.display());
         let queue = Arc::<AuditQueue>::default();
         let reading = Arc::clone(&queue);
         let thread = std::thread::Builder::new().name("audit".into());
@@ -145,12 +144,9 @@ mod tests {
     #[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
     fn lost_lines_are_reported_after_disk_recovers() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join(FILE_NAME);
+        let path = directory.path().join("audit.log");
         std::os::unix::fs::symlink("/dev/full", &path).unwrap();
-        let settings = AuditSettings {
-            directory: directory.path().to_owned(),
-        };
-        let writer = AuditWriter::start(&settings).unwrap();
+        let writer = AuditWriter::start(path.clone()).unwrap();
         let log = writer.audit_log_handle();
         // The file is open, so this line is lost whenever it is written.
         log.record_server_event(ServerEvent::Started);

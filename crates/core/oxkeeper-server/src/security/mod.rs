@@ -6,7 +6,7 @@ pub(crate) mod tls_reload;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use ox_config::{Config, QuorumSasl};
+use ox_config::{Config, KnownHosts, QuorumSasl};
 use ox_proto::EnsembleConfig;
 use ox_replica::AuthSettings;
 use ox_sasl::Nonce;
@@ -101,6 +101,7 @@ fn load_quorum_tls(config: &Config) -> Result<Option<Arc<QuorumTls>>, LoadError>
     };
     let reconfig = ensemble.reconfig.as_ref();
     let proposed = reconfig.and_then(|reconfig| reconfig.proposed.as_ref());
+    let members = KnownHosts::read(ensemble).resolve(&ensemble.members);
     Ok(Some(Arc::new(QuorumTls {
         context: Arc::new(TlsContext::load(tls.settings.clone())?),
         connects_with_tls: tls.connects_with_tls,
@@ -108,7 +109,7 @@ fn load_quorum_tls(config: &Config) -> Result<Option<Arc<QuorumTls>>, LoadError>
         detection: tls.detection,
         accepts_joiners: tls.accepts_joiners,
         checks_source: tls.checks_source,
-        hosts: MemberHostNames::new(member_hosts([Some(&ensemble.members), proposed])),
+        hosts: MemberHostNames::new(member_hosts([Some(&members), proposed])),
     })))
 }
 

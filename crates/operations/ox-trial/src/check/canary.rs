@@ -58,6 +58,10 @@ impl Canary {
         })
     }
 
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.proc_dir.file_name()?.to_str()?.parse().ok()
+    }
+
     pub(super) fn working_dir(&self) -> PathBuf {
         self.proc_dir.join("cwd")
     }

@@ -9,7 +9,7 @@ use indicatif::HumanBytes;
 use ox_config::{Config, EnsembleSettings};
 use ox_proto::PeerAddress;
 use ox_toolkit::logs::VERSION_DIR_NAME;
-use rustix::fs::{Access, access, statvfs};
+use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 
 use super::report::Report;
 use super::source::RunningServer;
@@ -105,7 +105,7 @@ fn check_shared_quorum_port(config: &Config, ensemble: &EnsembleSettings, report
 }
 
 /// Returns the name, bind address and number of each port.
-fn list_ports(config: &Config) -> Vec<(&'static str, Option<String>, u16)> {
+pub(super) fn list_ports(config: &Config) -> Vec<(&'static str, Option<String>, u16)> {
     let secure = config
         .tls
         .client
@@ -159,20 +159,41 @@ fn probe_port(config: &Config, host: Option<&str>, port: u16) -> io::Result<()> 
 }
 
 pub(super) fn check_permissions(config: &Config, report: &mut Report) {
-    let audit = config.audit.iter().map(|audit| audit.directory.clone());
+    // With reconfigEnabled, the server starts by writing zoo.cfg.bak.
+    let reconfig = config
+        .ensemble
+        .iter()
+        .flat_map(|ensemble| &ensemble.reconfig);
+    let reconfig = reconfig.filter(|reconfig| reconfig.in_static_file);
+    let config_dir =
+        reconfig.filter_map(|reconfig| reconfig.files.path.parent().map(Path::to_owned));
     let data = [&config.data_dir, &config.data_log_dir].map(|dir| dir.join(VERSION_DIR_NAME));
-    let dirs = data.into_iter().chain(audit);
+    let dirs = data.into_iter().chain(config_dir);
     for dir in dirs
         .map(|dir| nearest_existing_dir(&dir))
         .collect::<BTreeSet<_>>()
     {
-        if let Err(error) = access(&dir, Access::WRITE_OK | Access::EXEC_OK) {
+        if let Err(error) = check_writable(&dir) {
+            let dir = std::path::absolute(&dir).unwrap_or(dir);
             report.add_blocker(
                 format!("cannot write to {}: {error}", dir.display()),
                 "run this check as the server's user, or correct the directory's owner and mode",
             );
         }
     }
+}
+
+/// Checks that this thread's file system user could write or create `path`.
+pub(super) fn check_writable(path: &Path) -> io::Result<()> {
+    let existing = nearest_existing_dir(path);
+    let access = if existing.is_dir() {
+        Access::WRITE_OK | Access::EXEC_OK
+    } else if existing == path {
+        Access::WRITE_OK
+    } else {
+        return Err(ErrorKind::NotADirectory.into());
+    };
+    Ok(accessat(CWD, &existing, access, AtFlags::EACCESS)?)
 }
 
 /// Checks the memory and disk space for a tree of `tree_bytes`. Returns the memory to provision.

@@ -1,11 +1,11 @@
 //! Checks the options of the JVM that Oxkeeper would replace.
 //!
-//! Invariant: no value of a property or agent option is printed, because it may be a password. The
-//! exception is the address of a metrics exporter.
+//! Invariant: no value of a property or agent option is printed, because it may be a password.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use ox_config::{ConfigWarning, Launch, SettingOrigin, SystemProperty};
+use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
+use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{JavaCommand, JvmOption, OptionError};
 
@@ -13,9 +13,9 @@ use super::report::Report;
 
 const ORIGIN: SettingOrigin = SettingOrigin::Variable("the running JVM");
 
-const PROMETHEUS_PROVIDER: &str =
-    "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
-const DEFAULT_METRICS_PORT: u16 = 7000;
+const MONITORING_REMEDY: &str = "move dashboards and alerts to the Prometheus endpoint, on a port of \
+    its own, or to the four-letter word mntr; see docs/operating/monitoring.md. Only the Prometheus \
+    JMX exporter keeps working, and only under the java stand-in";
 
 /// The command of the running JVM, if there is one and its options can be read.
 pub(super) struct RunningJvm(Option<JavaCommand>);
@@ -70,28 +70,34 @@ impl RunningJvm {
         launch
     }
 
-    /// Reports agents and remote JMX, which Oxkeeper lacks.
-    pub(super) fn check_monitoring(&self, launch: &Launch, report: &mut Report) {
+    /// Reports remote JMX and the agents other than `exporter`, which Oxkeeper lacks.
+    pub(super) fn check_monitoring(
+        &self,
+        launch: &Launch,
+        exporter: Option<&Agent>,
+        report: &mut Report,
+    ) {
         let options = launch.options.iter().chain(self.options());
         let options =
-            options.map(|JvmOption { text, .. }| text.split_once('=').unwrap_or((text, "")));
-        for (name, value) in options.collect::<BTreeMap<_, _>>() {
+            options.filter(|option| exporter.is_none_or(|agent| agent.option != option.text));
+        for name in BTreeSet::from_iter(options.filter_map(|option| option.text.split('=').next()))
+        {
             let mut agents = ["-javaagent:", "-agentlib:", "-agentpath:"].into_iter();
             let is_exporter = ["jmx", "jolokia", "prometheus"].map(|word| name.contains(word));
             if name == "-Dcom.sun.management.jmxremote.port" {
-                report.add_warning(
+                report.add_stop(
                     "remote JMX is enabled, but Oxkeeper has no JMX, so monitoring that uses it will stop",
-                    format_monitoring_remedy(""),
+                    MONITORING_REMEDY,
                 );
             } else if !agents.any(|prefix| name.starts_with(prefix)) {
                 continue;
             } else if is_exporter.contains(&true) {
-                report.add_warning(
+                report.add_stop(
                     format!("monitoring will stop, because Oxkeeper cannot load the agent {name}"),
-                    format_monitoring_remedy(value),
+                    MONITORING_REMEDY,
                 );
             } else {
-                report.add_warning(
+                report.add_stop(
                     format!("Oxkeeper cannot load the agent {name}"),
                     "check that neither monitoring nor security depends on this agent",
                 );
@@ -112,7 +118,7 @@ impl RunningJvm {
         providers.all(|flag| own.contains(&(flag.name.clone(), flag.value.clone())))
     }
 
-    fn options(&self) -> &[JvmOption] {
+    pub(super) fn options(&self) -> &[JvmOption] {
         self.0.as_ref().map_or(&[], |command| &command.options)
     }
 }
@@ -122,24 +128,17 @@ pub(super) fn is_provider(flag: &SystemProperty) -> bool {
     flag.name.contains("Provider")
 }
 
-/// Returns the settings for the Prometheus endpoint. It takes over the address from the argument of
-/// the JMX exporter, `[host:]port:file`.
-fn format_monitoring_remedy(exporter_argument: &str) -> String {
-    let parse = |address: &str| match address.rsplit_once(':') {
-        Some((host, port)) => Some((Some(host.to_owned()), port.parse::<u16>().ok()?)),
-        None => Some((None, address.parse().ok()?)),
-    };
-    let address = exporter_argument.rsplit_once(':');
-    let address = address.and_then(|(address, _)| parse(address));
-    let (host, port) = address.unwrap_or((None, DEFAULT_METRICS_PORT));
-    let host = host.map(|host| format!(" metricsProvider.httpHost={host}"));
-    format!(
-        "move dashboards and alerts to the Prometheus endpoint, whose metrics have other names, or \
-         to the four-letter word mntr. Add these lines to zoo.cfg when you switch, and remove them \
-         for a rollback: metricsProvider.className={PROMETHEUS_PROVIDER} \
-         metricsProvider.httpPort={port}{}",
-        host.unwrap_or_default()
-    )
+/// Returns the value of a key in `zoo.cfg`, or else of its system property.
+pub(super) fn find_setting<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
+    let property = config.redacted.properties.get(&format!("zookeeper.{key}"));
+    config
+        .redacted
+        .file_value(key)
+        .or(property.map(String::as_str))
+}
+
+pub(super) fn is_unset(config: &Config, key: &str) -> bool {
+    find_setting(config, key).is_none()
 }
 
 /// Returns whether a warning only says that an option of the JVM or of its launcher has no effect.

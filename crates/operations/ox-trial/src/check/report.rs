@@ -11,12 +11,24 @@ use ox_toolkit::output::write_json_line;
 use ox_toolkit::text::{escape_message, format_count};
 use serde_json::json;
 
+/// A major, minor and patch version.
+pub(super) type Release = (u32, u32, u32);
+
+pub(crate) const SETTINGS_ADVICE: &str =
+    "Add these lines to zoo.cfg before you switch. Apache ZooKeeper also starts with them.";
+
 #[derive(Default)]
 pub(crate) struct Report {
     /// The process whose JVM flags were read.
     pub(crate) pid: Option<u32>,
     /// The version of the running server.
     pub(crate) version: Option<String>,
+    pub(super) release: Option<Release>,
+    /// The running server's role, as in `srvr`.
+    pub(super) mode: Option<String>,
+    pub(super) runs_oxkeeper: bool,
+    /// The lines for `zoo.cfg` that keep the JVM's logs and ports.
+    pub(crate) settings: Vec<String>,
     /// The files that the settings come from.
     pub(super) files: Vec<PathBuf>,
     /// The data, if it was loaded.
@@ -54,6 +66,8 @@ impl Finding {
 
 enum Topic {
     General,
+    /// A port, log or metric that stops or moves.
+    Stop,
     /// Behaviour that differs from the running release.
     Change,
     /// A message of the configuration parser, with the setting's location. It may quote a value,
@@ -98,6 +112,30 @@ impl Report {
             .push((Finding::new(what, remedy), Topic::General));
     }
 
+    /// Adds a warning about something that stops or moves. These precede the other warnings.
+    pub(super) fn add_stop(&mut self, what: impl Display, remedy: impl Display) {
+        let position = self.stops().count();
+        self.warnings
+            .insert(position, (Finding::new(what, remedy), Topic::Stop));
+    }
+
+    /// Suggests a line for `zoo.cfg`. The value is escaped as in a Java properties file.
+    pub(super) fn suggest_setting(&mut self, key: &str, value: impl Display) {
+        let mut line = format!("{key}=");
+        for unit in value.to_string().encode_utf16() {
+            match u8::try_from(unit) {
+                Ok(byte @ b' '..=b'~') if byte != b'\\' => line.push(byte.into()),
+                _ => line += &format!("\\u{unit:04x}"),
+            }
+        }
+        self.settings.push(line);
+    }
+
+    pub(crate) fn stops(&self) -> impl Iterator<Item = &Finding> {
+        let warnings = self.warnings.iter();
+        warnings.filter_map(|(finding, topic)| matches!(topic, Topic::Stop).then_some(finding))
+    }
+
     pub(super) fn add_change(&mut self, change: Finding) {
         self.warnings.push((change, Topic::Change));
     }
@@ -136,7 +174,7 @@ impl Report {
         to_shareable(&self.blockers, "cannot start because of")
     }
 
-    /// Like [`Self::shareable_blockers`], for the warnings other than [`Self::changes`].
+    /// Like [`Self::shareable_blockers`], for the warnings other than changes and stops.
     pub(crate) fn shareable_warnings(&self) -> Vec<Finding> {
         to_shareable(&self.warnings, "warns about")
     }
@@ -185,10 +223,13 @@ impl Report {
                 text += &format!("\n{label}: {what}\n remedy: {remedy}\n");
             }
         }
+        writeln!(out, "{}", escape_message(&text))?;
+        if !self.settings.is_empty() {
+            writeln!(out, "# {SETTINGS_ADVICE}\n{}\n", self.settings.join("\n"))?;
+        }
         writeln!(
             out,
-            "{}\n{verdict}: {}, {}",
-            escape_message(&text),
+            "{verdict}: {}, {}",
             format_count(self.blockers.len(), "blocker"),
             format_count(self.warnings.len(), "warning")
         )
@@ -214,6 +255,7 @@ impl Report {
             "data": data,
             "blockers": list(&self.blockers),
             "warnings": list(&self.warnings),
+            "settings": self.settings,
         })
     }
 }
@@ -221,7 +263,7 @@ impl Report {
 fn to_shareable(findings: &[(Finding, Topic)], verb: &str) -> Vec<Finding> {
     let shareable = findings.iter().filter_map(|(finding, topic)| match topic {
         Topic::General => Some(finding.clone()),
-        Topic::Change | Topic::Unknown(_) => None,
+        Topic::Change | Topic::Stop | Topic::Unknown(_) => None,
         Topic::Setting(setting) => Some(Finding::new(
             format!(
                 "Oxkeeper {verb} {setting}. 'oxkeeper trial check' prints the reason, which is \

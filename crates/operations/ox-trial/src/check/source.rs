@@ -11,8 +11,7 @@ use ox_proto::{Endpoint, Zxid};
 use ox_toolkit::apache_process::find_config_file;
 use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 
-use self::changes::Release;
-use super::report::{Finding, Report};
+use super::report::{Finding, Release, Report};
 
 /// The server that Oxkeeper would replace.
 pub(super) struct RunningServer {
@@ -70,6 +69,9 @@ pub(super) fn check(
     };
     let srvr = query_srvr(config, process, &server).unwrap_or_default();
     server.progress = Progress::parse(&srvr);
+    report.mode = srvr
+        .lines()
+        .find_map(|line| Some(line.strip_prefix("Mode: ")?.to_owned()));
     let served = parse_version(&srvr);
     let is_running = process.is_some() || served.is_some();
     let version = served.or_else(|| {
@@ -85,6 +87,7 @@ pub(super) fn check(
             .is_some_and(|text| text.contains("oxkeeper"))
     {
         report.version = version;
+        report.runs_oxkeeper = true;
         return Some(server);
     }
     let remedy = "run this check on the server's host, as its user or root, while it is running";
@@ -100,6 +103,7 @@ pub(super) fn check(
         ),
     }
     let release = version.as_deref().and_then(parse_release);
+    report.release = release;
     changes::report_changes(config, release, report);
     report.version = release.and(version).map(|it| {
         format!(

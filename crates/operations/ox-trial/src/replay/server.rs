@@ -3,20 +3,13 @@
 //! Neither Apache ZooKeeper nor Oxkeeper reports its CPU time on the client port, but both export
 //! the standard process metrics to Prometheus.
 
-use std::io;
-use std::time::Duration;
-
 use ox_client::Client;
 use ox_command::four_letter_word::query;
 use ox_proto::Endpoint;
 use ox_shell::access::ServerTarget;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::task::block_in_place;
-use tokio::time::timeout;
 
-const SCRAPE_TIMEOUT: Duration = Duration::from_secs(30);
-const MAX_METRICS_BYTES: u64 = 16 << 20;
+use crate::scrape::scrape;
 
 /// Returns the version of the client's server, unless `srvr` is unavailable.
 pub(super) fn read_version(client: &Client, target: &ServerTarget) -> Option<String> {
@@ -39,8 +32,8 @@ impl Usage {
             return Ok(Self::default());
         };
         let describe = |why: &str| format!("cannot read http://{port}/metrics: {why}");
-        let text = (timeout(SCRAPE_TIMEOUT, scrape(port)).await)
-            .map_err(|_| describe("timed out"))?
+        let text = scrape(port)
+            .await
             .map_err(|error| describe(&error.to_string()))?;
         let value = |name: &str| {
             let mut samples = text.lines().filter_map(|line| line.split_once(' '));
@@ -68,17 +61,4 @@ impl Usage {
             ..self
         }
     }
-}
-
-async fn scrape(port: &Endpoint) -> io::Result<String> {
-    let mut stream = TcpStream::connect((&*port.host, port.port)).await?;
-    // HTTP/1.0 has no chunked encoding, so the response ends with the connection.
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {port}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut response = Vec::new();
-    stream
-        .take(MAX_METRICS_BYTES)
-        .read_to_end(&mut response)
-        .await?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
 }

@@ -67,7 +67,11 @@ pub(super) struct Assessment {
     pub(super) missing_evidence: Vec<Finding>,
     pub(super) verified: Vec<String>,
     pub(super) not_verified: Vec<Finding>,
+    /// The warnings about ports, logs and metrics that stop or move.
+    pub(super) stops: Vec<Finding>,
     pub(super) warnings: Vec<Finding>,
+    /// The suggested lines for `zoo.cfg`.
+    pub(super) settings: Vec<String>,
 }
 
 impl Assessment {
@@ -111,6 +115,7 @@ impl Assessment {
         ]);
         let quoting = [
             &mut this.blockers,
+            &mut this.stops,
             &mut this.warnings,
             &mut this.missing_evidence,
         ];
@@ -135,6 +140,15 @@ impl Assessment {
         }
     }
 
+    /// Returns a text such as `3 warnings, 1 about what will stop`.
+    pub(super) fn count_warnings(&self) -> String {
+        let all = format_count(self.stops.len() + self.warnings.len(), "warning");
+        match self.stops.len() {
+            0 => all,
+            stops => format!("{all}, {stops} about what will stop"),
+        }
+    }
+
     fn add_skipped(&mut self, what: &str) {
         self.not_verified.push(Finding::new(
             what,
@@ -145,6 +159,9 @@ impl Assessment {
     fn assess_check(&mut self, check: &check::Report) {
         self.blockers.extend(check.shareable_blockers());
         self.missing_evidence.extend(check.unknowns());
+        self.stops.extend(check.stops().cloned());
+        self.settings
+            .extend(check.settings.iter().map(|line| mask_passwords(line)));
         self.warnings.extend(check.shareable_warnings());
         if let Some(data) = check.data.as_ref().filter(|_| check.is_ready()) {
             let flags = if check.pid.is_some() {
@@ -173,9 +190,8 @@ impl Assessment {
         }
         if shadow.stats.verified > 0 {
             self.verified.push(format!(
-                "Oxkeeper's tree matched the leader's digest after {} of {}, including {} to znodes",
-                shadow.stats.verified,
-                format_count(shadow.stats.transactions, "transaction"),
+                "Oxkeeper's tree matched the leader's digest after {}, including {} to znodes",
+                format_count(shadow.stats.verified, "transaction"),
                 format_count(shadow.stats.verified_writes, "write")
             ));
         }

@@ -29,7 +29,8 @@ pub(super) fn to_json(evidence: &Evidence, assessment: &Assessment) -> Value {
         "missingEvidence": list(&assessment.missing_evidence),
         "verified": assessment.verified,
         "notVerified": list(&assessment.not_verified),
-        "warnings": list(&assessment.warnings),
+        "warnings": list(&[&assessment.stops[..], &assessment.warnings].concat()),
+        "settings": assessment.settings,
         "changes": list(&evidence.changes),
         "members": Vec::from_iter(evidence.members.iter().map(member_to_json)),
         "shadow": shadow.map(shadow::Report::counters_to_json),
@@ -75,6 +76,12 @@ fn member_to_json(member: &Member) -> Value {
 pub(super) fn summarize(assessment: &Assessment, report: &Path) -> String {
     let mut lines = Vec::from_iter(
         assessment
+            .stops
+            .iter()
+            .map(|stop| format!("warning: {}", stop.what)),
+    );
+    lines.extend(
+        assessment
             .verified
             .iter()
             .map(|what| format!("verified: {what}")),
@@ -89,9 +96,10 @@ pub(super) fn summarize(assessment: &Assessment, report: &Path) -> String {
         }
     }
     lines.push(format!(
-        "\n{}: see {} for what was not verified, and what will change",
+        "\n{}: see {} for what was not verified, and what will change ({})",
         assessment.verdict().name(),
-        report.display()
+        report.display(),
+        assessment.count_warnings()
     ));
     lines.join("\n")
 }

@@ -8,7 +8,7 @@ use ox_toolkit::text::{escape_message, format_count};
 use super::assessment::{ATTRACT_CLIENTS, Assessment};
 use super::evidence::Evidence;
 use super::members::{COUNTERS, Member};
-use crate::check::Finding;
+use crate::check::{Finding, SETTINGS_ADVICE};
 
 pub(super) fn render(evidence: &Evidence, assessment: &Assessment) -> String {
     let (mut page, verdict) = (
@@ -18,8 +18,15 @@ pub(super) fn render(evidence: &Evidence, assessment: &Assessment) -> String {
     page.element("h1", "Oxkeeper trial report");
     page.markup(&["<section class=\"verdict ", verdict.name(), "\">"]);
     page.element("strong", verdict.name());
+    page.element("span", &format!("with {}", assessment.count_warnings()));
     page.element("p", verdict.meaning());
     page.markup(&["</section>\n"]);
+    page.findings("What will stop", ["Finding", "Remedy"], &assessment.stops);
+    if !assessment.settings.is_empty() {
+        page.element("h2", "Suggested settings");
+        page.element("p", SETTINGS_ADVICE);
+        page.element("pre", &assessment.settings.join("\n"));
+    }
     add_overview(&mut page, evidence);
     page.findings(
         "Differences",

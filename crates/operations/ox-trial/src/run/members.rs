@@ -182,6 +182,10 @@ impl Member {
         };
         match probe(&self.election) {
             Ok(()) => State::NotQueried(reason),
+            // A wildcard leads to this host, whichever member it belongs to.
+            Err(_) if self.election.iter().all(Endpoint::is_wildcard) => {
+                State::Unreachable(format!("its address is a wildcard, and {reason}"))
+            }
             Err(error) if is_on_member && error.kind() == ErrorKind::ConnectionRefused => {
                 State::Down("its election port refuses connections")
             }

@@ -12,7 +12,7 @@ use ox_command::membership::read_membership;
 use ox_command::memory_budget::{memory_budget, run_with_limit};
 use ox_command::progress::ProgressIndicator;
 use ox_command::session::background_runtime;
-use ox_config::Config;
+use ox_config::{Config, KnownHosts};
 use ox_observer::VotingMembers;
 use ox_proto::{Endpoint, EnsembleConfig};
 use ox_shell::access::{ClientOptions, ServerTarget, TargetKind};
@@ -115,7 +115,8 @@ impl Trial {
         let Some(ensemble) = &config.ensemble else {
             return Err(self.describe_standalone());
         };
-        let survey = Survey::new(&ensemble.members, Some(ensemble.id), own, self.tls());
+        let members = KnownHosts::read(ensemble).resolve(&ensemble.members);
+        let survey = Survey::new(&members, Some(ensemble.id), own, self.tls());
         let voters = VotingMembers::from_config(&config, &ensemble.members);
         let voters = voters.map_err(|error| describe_failure("the shadow", &error))?;
         let state = self.observe(voters, survey, Some(&config), evidence)?;

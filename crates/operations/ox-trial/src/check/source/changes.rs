@@ -7,10 +7,8 @@ use std::ops::Range;
 
 use ox_config::Config;
 
-use crate::check::report::{Finding, Report};
-
-/// A major, minor and patch version.
-pub(super) type Release = (u32, u32, u32);
+use crate::check::jvm::is_unset;
+use crate::check::report::{Finding, Release, Report};
 
 struct Change {
     /// The releases that behave differently.
@@ -105,7 +103,19 @@ const CHANGES: &[Change] = &[
         releases: &[(3, 5, 0)..(3, 10, 0)],
         applies: |config| is_unset(config, "admin.enableServer"),
         what: "Apache ZooKeeper 3.5 to 3.9 enable the AdminServer by default, but Oxkeeper does not",
-        remedy: "set admin.enableServer to true if anything uses it, and otherwise to false",
+        remedy: "if anything uses it, add the settings that this check prints while Apache ZooKeeper \
+                 is running. Otherwise set admin.enableServer=false",
+    },
+    Change {
+        releases: &[(3, 5, 5)..(3, 9, 6)],
+        applies: |config| {
+            let tls = config.tls.quorum.as_ref();
+            tls.is_some_and(|tls| tls.settings.check_server_host)
+                && is_unset(config, "ssl.quorum.hostnameVerification")
+        },
+        what: "Apache ZooKeeper before 3.9.6 may not verify the host names in quorum certificates, but \
+               Oxkeeper does",
+        remedy: "make sure that each certificate names the host in its member's server.N line",
     },
     Change {
         releases: &[OLDEST..(3, 6, 0)],
@@ -132,11 +142,6 @@ const CHANGES: &[Change] = &[
 
 fn checks_acls(config: &Config) -> bool {
     !config.auth.skip_acl
-}
-
-fn is_unset(config: &Config, key: &str) -> bool {
-    let (settings, property) = (&config.redacted, format!("zookeeper.{key}"));
-    settings.file_value(key).is_none() && !settings.properties.contains_key(&property)
 }
 
 /// Returns the changes for a migration from `release`, or from any release if it is unknown.
