@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use ox_config::Config;
 use ox_proto::{DataDirMetadata, DataState, LastZxidAndDigest, Zxid};
 use ox_store::recover_command;
 use ox_toolkit::directory::DataDirListing;
@@ -9,7 +10,8 @@ use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure, LogSpan};
 
 use super::summary::{DirectorySummary, report_io_error};
 use super::{
-    digests, epochs, logs, ownership, quarantine, snapshots, space, stale_pzxid, state, tree,
+    digests, epochs, first_start, logs, ownership, quarantine, snapshots, space, stale_pzxid,
+    state, tree,
 };
 use crate::dry_run_disk::DryRunDisk;
 use crate::finding::{Finding, Severity};
@@ -18,14 +20,15 @@ use crate::progress;
 use crate::recover;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
-use crate::target::ServerDirs;
+use crate::target::{CheckTarget, ServerDirs};
 
 /// The file name prefix of a snapshot that was received from a leader and is not fully installed.
 const RECEIVED_SNAPSHOT_PREFIX: &str = "oxkeeper.received.";
 
 pub(super) fn check_data_directory(
     server_dirs: ServerDirs,
-    is_standalone: bool,
+    config: Option<&Config>,
+    targets: &[CheckTarget],
     with_digests: bool,
     report: &mut DiagnosticReport,
 ) -> DirectorySummary {
@@ -38,7 +41,7 @@ pub(super) fn check_data_directory(
         metadata: DataDirMetadata::default(),
         recover: String::new(),
     };
-    if let Err(failure) = inspect_directories(&mut summary, is_standalone, with_digests, report) {
+    if let Err(failure) = inspect_directories(&mut summary, config, targets, with_digests, report) {
         report_io_error(report, &failure);
     }
     progress::clear();
@@ -58,10 +61,12 @@ pub(super) fn check_data_directory(
     summary
 }
 
-/// Opens a server's data directories. Returns `None` if server startup would fail before reading
-/// them.
+/// Opens a server's data directories. Returns `None` if they do not exist, or if server startup would
+/// fail before reading them.
 fn open_dirs_or_report(
     server_dirs: &ServerDirs,
+    config: Option<&Config>,
+    targets: &[CheckTarget],
     report: &mut DiagnosticReport,
 ) -> Result<Option<DataDirs>, IoFailure> {
     let open =
@@ -71,33 +76,48 @@ fn open_dirs_or_report(
         Err(DirError::Io(failure)) => return Err(failure),
         Err(error) => error,
     };
-    let found = Finding::new_problem(
-        startup_errors::directory_fault_id(&error),
-        error.to_string(),
-    );
-    let mut found = found.with_path(&server_dirs.data_dir);
-    let dirs = match (error, open(&server_dirs.data_dir)) {
+    let (dirs, is_fatal) = match (&error, open(&server_dirs.data_dir)) {
         // A server creates the missing log directory and finds it empty.
-        (DirError::Missing(_), Ok(dirs)) if LogSpan::from_dirs(&dirs)?.is_none() => Some(dirs),
-        (DirError::Missing(_), Err(_)) => None,
-        _ => {
-            found = found.into_fatal();
-            None
+        (DirError::Missing(_), Ok(dirs)) if LogSpan::from_dirs(&dirs)?.is_none() => {
+            (Some(dirs), false)
         }
+        (DirError::Missing(_), Err(_)) => (None, false),
+        _ => (None, true),
     };
-    report.findings.push(found);
+    let what = match (
+        &error,
+        config.filter(|config| config.tree.create_directories),
+    ) {
+        (DirError::Missing(missing), Some(_)) if is_fatal => format!(
+            "missing data directory {}, and the transaction logs are in dataDir instead",
+            missing.display()
+        ),
+        (DirError::Missing(missing), Some(config)) => {
+            // A restore requires the old logs to be moved away.
+            if !is_just_restored(server_dirs) {
+                first_start::report_missing_directory(missing, config, targets, report)?;
+            }
+            return Ok(dirs);
+        }
+        _ => error.to_string(),
+    };
+    let found = Finding::new_problem(startup_errors::directory_fault_id(&error), what);
+    let found = if is_fatal { found.into_fatal() } else { found };
+    report.findings.push(found.with_path(&server_dirs.data_dir));
     Ok(dirs)
 }
 
 /// Reports the faults found in a server's data directories, and fills in `summary`.
 fn inspect_directories(
     summary: &mut DirectorySummary,
-    is_standalone: bool,
+    config: Option<&Config>,
+    targets: &[CheckTarget],
     with_digests: bool,
     report: &mut DiagnosticReport,
 ) -> Result<(), IoFailure> {
     let (place, before) = (&summary.place, report.findings.len());
-    let Some(own) = open_dirs_or_report(place, report)? else {
+    let is_standalone = config.is_some_and(|config| config.ensemble.is_none());
+    let Some(own) = open_dirs_or_report(place, config, targets, report)? else {
         return Ok(());
     };
     let mut named = own.clone();
@@ -193,17 +213,18 @@ fn check_logs(
         report.unchecked.push(error.to_string());
     }
     space::check_disk_space(dirs, base, &history, report)?;
-    let is_just_restored = || {
-        let found = DataDirListing::open(&server_dirs.data_dir, None);
-        found.is_ok_and(|directory| directory.is_unused_since_restore())
-    };
     if history.logs.is_empty()
         && (base.zxid().counter() > 0 || is_log_missing)
-        && !is_just_restored()
+        && !is_just_restored(server_dirs)
     {
         report
             .unchecked
             .extend(server_dirs.separate_log_dir_hint(dirs)?);
     }
     Ok(Some((history.last, history.last_time)))
+}
+
+fn is_just_restored(server_dirs: &ServerDirs) -> bool {
+    let found = DataDirListing::open(&server_dirs.data_dir, None);
+    found.is_ok_and(|directory| directory.is_unused_since_restore())
 }

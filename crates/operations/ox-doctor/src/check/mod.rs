@@ -11,6 +11,7 @@ mod config_diff;
 mod digests;
 mod directory;
 mod epochs;
+mod first_start;
 mod host;
 mod logs;
 mod ownership;
@@ -76,15 +77,18 @@ pub fn check_files(
             continue;
         }
         let first_finding = report.findings.len();
-        let is_standalone =
-            matches!(target, CheckTarget::Config(_, config) if config.ensemble.is_none());
+        let config = match target {
+            CheckTarget::Config(_, config) => Some(&**config),
+            _ => None,
+        };
         summary.push(directory::check_data_directory(
             place,
-            is_standalone,
+            config,
+            targets,
             with_digests,
             &mut report,
         ));
-        if let CheckTarget::Config(_, config) = target {
+        if let Some(config) = config {
             let limit = config.limits.jute_max_buffer;
             let is_resolved =
                 |it: &mut Finding| it.required_max_buffer.is_some_and(|it| it <= limit);
