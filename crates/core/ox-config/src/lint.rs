@@ -5,6 +5,8 @@
 
 use ox_proto::properties::PropertyEntry;
 
+use crate::keys;
+
 /// Returns a warning for each likely mistake in `entry`.
 pub(crate) fn check_entry(entry: &PropertyEntry) -> Vec<String> {
     let PropertyEntry {
@@ -29,13 +31,20 @@ pub(crate) fn check_entry(entry: &PropertyEntry) -> Vec<String> {
             warnings.push(format!("the {part} contains {name} (U+{code:04X})"));
         }
     }
-    if find_trailing_comment(value).is_some() {
+    let safeguards = [
+        keys::SESSION_LEASES,
+        keys::KEEP_CONNECTIONS_ON_LEADER_CHANGE,
+    ];
+    let is_verbatim = !safeguards
+        .iter()
+        .any(|safeguard| safeguard.matches_name(key));
+    if is_verbatim && find_trailing_comment(value).is_some() {
         warnings.push(format!(
             "the trailing comment is treated as part of the value{shown}; move it to a \
              separate line"
         ));
     }
-    if strip_quotes(value).is_some() {
+    if is_verbatim && strip_quotes(value).is_some() {
         warnings.push(format!(
             "the quotes are treated as part of the value{shown}"
         ));

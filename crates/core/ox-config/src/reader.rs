@@ -11,7 +11,7 @@ use ox_proto::{ClientAddress, ServerId};
 
 use super::keys::{self, Key, KeySource, ValueType};
 use super::problem::{ConfigProblem, ConfigWarning, SettingOrigin};
-use super::value;
+use super::{lint, value};
 
 /// A setting's unparsed value and its origin.
 #[derive(Clone, Debug)]
@@ -230,11 +230,23 @@ impl ConfigReader {
         self.parse_bool(key, key.default_value(), is_in_file)
     }
 
-    /// Parses a boolean like [`Self::read_bool`], but also accepts `yes`, `on` and `1`. Used for
-    /// Oxkeeper's own safeguards, which an attempt to enable them must not disable.
-    pub(crate) fn read_lenient_bool(&mut self, key: Key) -> bool {
-        let value = self.read_string(key).to_ascii_lowercase();
-        matches!(value.as_str(), "yes" | "on" | "1") || self.read_bool(key)
+    /// Parses the switch of a safeguard, which only an explicit negative value disables. Quotes and a
+    /// trailing comment are ignored.
+    pub(crate) fn read_safeguard(&mut self, key: Key) -> bool {
+        let RawSetting { value, origin } = self.read_or_default(key);
+        let bare = value.split('#').next().unwrap_or_default();
+        let bare = lint::strip_comment_quotes_and_whitespace(bare).unwrap_or(bare);
+        match bare.to_ascii_lowercase().as_str() {
+            "false" | "no" | "off" | "disabled" | "0" => false,
+            "true" | "yes" | "on" | "1" => true,
+            _ => {
+                let text = format!(
+                    "\"{value}\" is not a boolean, so the safeguard stays enabled; set it to true or false"
+                );
+                self.report_warning(origin, key, text);
+                true
+            }
+        }
     }
 
     fn parse_bool(&mut self, key: Key, default: bool, is_strict: bool) -> bool {

@@ -8,7 +8,7 @@ use ox_session::LocalSessions;
 
 use crate::keys::{self, Key};
 use crate::reader::{ConfigReader, RawSetting};
-use crate::value::duration_from_ms;
+use crate::value::{decode_java_long, duration_from_ms};
 
 /// A duration measured in ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +73,7 @@ impl MemberSettings {
             learner: LearnerSettings::read(reader, init_limit),
             observer_master: ObserverMasterSettings::read(reader),
             local_sessions: read_local_sessions_mode(reader),
-            session_leases: reader.read_lenient_bool(keys::SESSION_LEASES),
+            session_leases: reader.read_safeguard(keys::SESSION_LEASES),
             read_only: reader.is_true(keys::READ_ONLY_MODE),
             create_database: reader.read_bool(keys::DB_AUTOCREATE),
         }
@@ -174,20 +174,37 @@ impl LeaderSettings {
 
     fn read(reader: &mut ConfigReader) -> Self {
         let wait_ms: i32 = reader.read_number(keys::LEADER_MAX_TIME_TO_WAIT_FOR_EPOCH);
-        let failure_ms: i32 = reader.read_number_at_least(keys::LEADER_FAILURE_TIMEOUT_MS, 0);
         let snaps: i32 = reader.read_number_at_least(keys::LEADER_MAX_CONCURRENT_SNAP_SYNCS, 1);
         let diffs: i32 = reader.read_number_at_least(keys::LEADER_MAX_CONCURRENT_DIFF_SYNCS, 1);
         let kept = reader.read_number_at_least(keys::COMMIT_LOG_COUNT, Self::MIN_COMMIT_LOG_COUNT);
         Self {
             serves_clients: reader.read_string(keys::LEADER_SERVES) != "no",
-            keeps_connections: reader.read_lenient_bool(keys::KEEP_CONNECTIONS_ON_LEADER_CHANGE),
-            failure_timeout: (failure_ms > 0).then(|| duration_from_ms(failure_ms)),
+            keeps_connections: reader.read_safeguard(keys::KEEP_CONNECTIONS_ON_LEADER_CHANGE),
+            failure_timeout: Self::read_failure_timeout(reader),
             max_time_to_wait_for_epoch: (wait_ms >= 0).then(|| duration_from_ms(wait_ms)),
             max_concurrent_snap_syncs: snaps.unsigned_abs(),
             max_concurrent_diff_syncs: diffs.unsigned_abs(),
             snapshot_size_factor: Self::snapshot_size_factor(reader),
             commit_log_count: usize::try_from(kept).unwrap_or(usize::MAX),
             force_snapshot_sync: reader.read_bool(keys::FORCE_SNAPSHOT_SYNC),
+        }
+    }
+
+    fn read_failure_timeout(reader: &mut ConfigReader) -> Option<Duration> {
+        let key = keys::LEADER_FAILURE_TIMEOUT_MS;
+        let RawSetting { value, origin } = reader.read_or_default(key);
+        match decode_java_long(&value).and_then(|ms| i32::try_from(ms).ok()) {
+            Some(0) => None,
+            Some(ms @ 1..) => Some(duration_from_ms(ms)),
+            _ => {
+                let text = format!(
+                    "\"{value}\" is not a number of milliseconds, so the timeout is disabled, and \
+                     followers wait syncLimit for a silent leader; use a number without a unit, \
+                     such as 1000"
+                );
+                reader.report_warning(origin, key, text);
+                None
+            }
         }
     }
 

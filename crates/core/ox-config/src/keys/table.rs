@@ -330,8 +330,8 @@ key_table! {
             "Reject a request that has been throttled for longer than this many milliseconds; 0 \
              is unlimited");
         ANY_REQUEST_RATE = key("requestRate.*", Property, Text, Unset, Family,
-            "Oxkeeper extension. Requests per second for one user or subtree, such as `100 \
-             digest:bob` or `500 /app`").on_reload(Live);
+            "Oxkeeper extension. Requests per second for one user, address or subtree, such as `100 \
+             digest:bob`, `20 ip:10.0.0.7` or `500 /app`").on_reload(Live);
     }
     KeySection {
         title: "Authentication and ACLs",
@@ -591,7 +591,7 @@ key_table! {
     } => {
         METRICS_CLASS_NAME = key("metricsProvider.className", File, Text, Value("org.apache.zookeeper.metrics.impl.DefaultMetricsProvider"), Supported,
             "`org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider` enables the \
-             Prometheus endpoint. `org.apache.zookeeper.metrics.impl.NullMetricsProvider` is also \
+             Prometheus endpoint, as does Pulsar's copy of it. `org.apache.zookeeper.metrics.impl.NullMetricsProvider` is also \
              accepted");
         METRICS_HTTP_HOST = key("metricsProvider.httpHost", File, Text, Derived("all addresses"), Supported,
             "Address or host name to which the endpoint is bound");
@@ -609,6 +609,9 @@ key_table! {
             "Write an audit log");
         AUDIT_IMPL_CLASS = key("audit.impl.class", Property, Text, Value("org.apache.zookeeper.audit.Slf4jAuditLogger"), Supported,
             "Only the default and `org.apache.zookeeper.audit.Log4jAuditLogger` are accepted");
+        AUDIT_LOG_FILE = key("auditLogFile", Property, Path, Value("zookeeper_audit.log"), Supported,
+            "Oxkeeper extension. The audit log, relative to `zookeeper.log.dir`. It may be the same \
+             file as `logFile`");
         LOG_DIR = key("zookeeper.log.dir", Flag, Path, Value("."), Supported,
             "Directory of the audit log and the log file. Also set by `ZOO_LOG_DIR`");
         LOG_LEVEL = key("logLevel", Property, Text, Derived("`RUST_LOG`, or `zookeeper.root.logger`"), Supported,

@@ -935,19 +935,46 @@ fn emptied_dynamic_file_is_named() {
     );
 }
 
+/// Returns the settings of a member with additional lines, and the warnings that mention `key`.
+fn load_member_with(lines: &str, key: &str) -> (MemberSettings, Vec<String>) {
+    let text = format!(
+        "dataDir={{dir}}\ninitLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:1:2;11\n\
+         server.2=127.0.0.1:3:4;12\nserver.3=127.0.0.1:5:6;13\n{lines}"
+    );
+    let fixture = ConfigFixture::with_file(&text).add_file("myid", "1");
+    let mut warnings = fixture.load_warnings();
+    warnings.retain(|warning| warning.contains(key));
+    (load_ensemble_settings(&fixture).settings, warnings)
+}
+
 #[test]
-fn affirmative_values_keep_the_safeguards_enabled() {
-    for (values, expected) in [(["yes", "ON", "1"], true), (["false", "off", "0"], false)] {
-        for value in values {
-            let text = format!(
-                "dataDir={{dir}}\ninitLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:1:2;11\n\
-                 server.2=127.0.0.1:3:4;12\nserver.3=127.0.0.1:5:6;13\n\
-                 sessionLeases={value}\nkeepConnectionsOnLeaderChange={value}"
-            );
-            let fixture = ConfigFixture::with_file(&text).add_file("myid", "1");
-            let settings = load_ensemble_settings(&fixture).settings;
+fn only_negative_values_disable_the_safeguards() {
+    for (values, expected, warning_count) in [
+        ("yes|ON|1|true # locks|\"true\"", true, 0),
+        ("false|No|off|disabled|0|'false' # why|off#why", false, 0),
+        ("|enabled|${LEASES}|# false|flase", true, 1),
+    ] {
+        for value in values.split('|') {
+            let lines = format!("sessionLeases={value}\nkeepConnectionsOnLeaderChange={value}");
+            let (settings, warnings) = load_member_with(&lines, "sessionLeases");
             assert_eq!(settings.session_leases, expected, "{value}");
             assert_eq!(settings.leader.keeps_connections, expected, "{value}");
+            assert_eq!(warnings.len(), warning_count, "{value}: {warnings:?}");
         }
+    }
+}
+
+#[test]
+fn failure_timeout_with_a_unit_is_reported_as_disabled() {
+    let key = "leader.failureTimeoutMs";
+    for (value, ms, warns) in [
+        ("500", Some(500), false),
+        ("0", None, false),
+        ("1s", None, true),
+    ] {
+        let (settings, warnings) = load_member_with(&format!("{key}={value}"), key);
+        let timeout = settings.leader.failure_timeout;
+        assert_eq!(timeout.map(|timeout| timeout.as_millis()), ms);
+        assert_eq!(warnings.concat().contains("is disabled"), warns, "{value}");
     }
 }

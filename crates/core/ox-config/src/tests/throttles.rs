@@ -114,3 +114,42 @@ fn invalid_limits_and_log_settings_are_errors() {
         );
     }
 }
+
+#[test]
+fn rate_limit_addresses_are_normalized() {
+    for (address, identity) in [
+        ("::1", "0:0:0:0:0:0:0:1"),
+        ("[2001:0DB8::A]", "2001:db8:0:0:0:0:0:a"),
+        ("fe80::1%eth0", "fe80:0:0:0:0:0:0:1"),
+        ("::ffff:10.0.0.7", "10.0.0.7"),
+        ("/10.0.0.7", "10.0.0.7"),
+        ("2001:db8", "2001:db8"),
+    ] {
+        let start = minimal_fixture(&format!("requestRate.a=5 ip:{address}\n"));
+        let expected = RateScope::User {
+            scheme: "ip".into(),
+            name: identity.into(),
+        };
+        assert_eq!(start.expect_config().throttles.rates[0].scope, expected);
+        assert_warnings(&start, &[]);
+    }
+}
+
+#[test]
+fn only_rate_limits_that_cannot_match_get_a_warning() {
+    for (scopes, count) in [
+        (
+            "ip:10.0.0.0/8 ip:10.0.0.7:5 ip:[::1]:5 ip:zk1 ip: 10.0.0.7:5",
+            1,
+        ),
+        ("user:bob world:anyone digest:* digest:bob:secret /app/*", 1),
+        ("sasl:bob x509:CN=*.example.org super: / /a:b", 0),
+        ("digest:bob:fyVmFCwVbTJYrznoSu1koqYEYF0=", 0),
+    ] {
+        for scope in scopes.split(' ') {
+            let warnings = minimal_fixture(&format!("requestRate.a=5 {scope}\n")).load_warnings();
+            assert_eq!(warnings.len(), count, "{scope}: {warnings:?}");
+            assert!(!warnings.concat().contains("secret"));
+        }
+    }
+}
