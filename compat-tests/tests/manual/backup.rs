@@ -89,7 +89,7 @@ fn restore_points_in_time(page: &mut Page, site: &Site) {
     });
     first.run(page.inline("oxkeeper history --recursive zoo.cfg /app"));
     let preview = page.block("--into");
-    let preview = preview.replace("0x100000007", &format!("{zxid:#x}"));
+    let preview = preview.replace("0x100000008", &format!("{zxid:#x}"));
     first.run(&preview);
     first.run(&format!("{preview} {}", page.inline("--yes")));
     site.assert_serves("b");

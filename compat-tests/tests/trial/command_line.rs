@@ -170,7 +170,7 @@ pub(super) fn history_prints_the_command_that_undoes_deleteall() -> Result<(), S
     run(dir, "shell -server zoo.cfg deleteall /app -b 2").expect(0, &[]);
     let history = run(dir, "history zoo.cfg /app").expect(0, &["5 znodes in 3 transactions"]);
     let (_, undo) = history.rsplit_once("oxkeeper ").expect("a command");
-    run(dir, &undo.replace("HOST:PORT\n", "zoo.cfg --yes")).expect(0, &["Applied 5 changes"]);
+    run(dir, &undo.trim().replace("HOST:PORT", "zoo.cfg --yes")).expect(0, &["Applied 5 changes"]);
     assert_eq!(run(dir, "export zoo.cfg /app").expect(0, &[]), before);
     Ok(())
 }

@@ -22,7 +22,7 @@ use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 use ox_toolkit::missing_logs::describe_missing_logs;
 use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome, write_json_line};
-use ox_toolkit::text::escape_message;
+use ox_toolkit::text::{escape_message, format_count};
 use ox_txnlog::shell_quote;
 use serde_json::json;
 
@@ -352,7 +352,7 @@ fn verify_backups(
     out: &mut BufferedStdout,
 ) -> Result<ToolOutcome, ToolError> {
     let progress = ProgressIndicator::show("reading");
-    let (mut lines, mut wrong) = (Vec::new(), Vec::new());
+    let (mut lines, mut wrong, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     let intact = verify_checksums(&inputs.paths, &mut |error| wrong.push(error.to_string()));
     let mut chain = BackupChainVerifier::default();
     for backup in &intact {
@@ -360,18 +360,31 @@ fn verify_backups(
         let found = chain.replay_backup(backup)?;
         if found.is_empty() {
             lines.push(inputs.name_streams(&format!("{path} contains {}.", backup.manifest)));
+            let znodes = chain
+                .znode_count()
+                .map(|count| format_count(count, "znode"));
+            lines.extend(znodes.map(|znodes| format!("Its tree has {znodes}.")));
         }
+        let mismatch = backup.manifest.describe_source_mismatch(&backup.path);
+        warnings.extend(mismatch.map(|text| inputs.name_streams(&text)));
         wrong.extend(found.iter().map(|text| format!("{path}: {text}")));
     }
     lines.extend(chain.spans.iter().map(ToString::to_string));
     drop(progress);
     if json {
         let problems: Vec<_> = wrong.iter().map(|text| inputs.name_streams(text)).collect();
-        let result = json!({"intact": wrong.is_empty(), "notes": lines, "problems": problems});
+        let result = json!({
+            "intact": wrong.is_empty(),
+            "notes": lines,
+            "problems": problems,
+            "warnings": warnings,
+            "znodes": chain.znode_count(),
+        });
         ignore_broken_pipe(write_json_line(out, &result))?;
     } else {
         print_lines(&lines, out)?;
     }
+    print_warnings(&warnings);
     for text in &wrong {
         eprintln!("{}", escape_message(&inputs.name_streams(text)));
     }

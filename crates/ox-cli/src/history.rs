@@ -1,22 +1,23 @@
 //! `oxkeeper history`: lists the logged changes of a znode.
 
+mod undo;
+
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_proto::OpCode;
-use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::history::{
-    HistoryPrinter, HistoryScope, SessionAddresses, SubtreeDeletion, find_enclosing_deletion,
-    find_last_deletion, read_znode_history,
-};
+use ox_toolkit::history::{HistoryPrinter, HistoryScope, SessionAddresses, read_znode_history};
 use ox_toolkit::text::{escape_for_display, escape_message, format_count};
 use ox_toolkit::{operation, time};
-use ox_txnlog::{CallerError, shell_quote};
+use ox_txnlog::CallerError;
 
+use crate::access::TargetKind;
+use crate::cluster::fetch_session_clients;
 use crate::data_files::DataFiles;
 use crate::output::{self, BufferedStdout};
 use crate::restore::parse_znode_path;
+use undo::UndoAdvice;
 
 #[derive(clap::Args)]
 pub(crate) struct HistoryArgs {
@@ -29,8 +30,9 @@ pub(crate) struct HistoryArgs {
     /// Include descendants
     #[arg(short, long)]
     recursive: bool,
-    /// Only changes at or after this time, such as 2026-11-22T10:00 or 2026-11-22T10:00:20Z
-    #[arg(long, value_name = "TIME", value_parser = time::parse_timestamp)]
+    /// Only changes at or after this time, such as 2026-11-22T10:00 or 2026-11-22T10:00:20Z,
+    /// or within this duration, such as 1h
+    #[arg(long, value_name = "TIME|DURATION", value_parser = time::parse_since)]
     since: Option<i64>,
     /// Only changes by this operation: create, setData, setACL, delete or closeSession. May be
     /// repeated
@@ -39,8 +41,9 @@ pub(crate) struct HistoryArgs {
     /// The dataLogDir, if zoo.cfg sets one
     #[arg(long, value_name = "DIR")]
     data_log_dir: Option<PathBuf>,
-    /// An audit log from which to look up client addresses. Repeat for each server
-    #[arg(long, value_name = "FILE")]
+    /// A server log or audit log from which to look up client addresses, for sessions that the running
+    /// members no longer remember. Repeat for each file. --server-log is an alias
+    #[arg(long, alias = "server-log", value_name = "FILE")]
     audit_log: Vec<PathBuf>,
     /// Print one JSON object per line
     #[arg(long)]
@@ -61,6 +64,7 @@ fn print_history(
     for log in &arguments.audit_log {
         addresses.read(log)?;
     }
+    let why_unattributed = add_recorded_clients(&arguments.data_dir, &mut addresses);
     let scope = HistoryScope {
         path: arguments.path.clone(),
         is_recursive: arguments.recursive,
@@ -72,13 +76,14 @@ fn print_history(
         since: arguments.since,
         operations: &arguments.op,
         events: 0,
+        unattributed: 0,
         is_complete: true,
     };
     read_znode_history(&directory, &scope, &mut printer)?;
     let first = directory.logs.first().map_or(0, |(_, zxid)| zxid.0);
+    let is_filtered = arguments.since.is_some() || !arguments.op.is_empty();
     if printer.events == 0 && !arguments.json {
         let path = escape_for_display(&arguments.path);
-        let is_filtered = arguments.since.is_some() || !arguments.op.is_empty();
         let changes = if is_filtered {
             "matching changes"
         } else {
@@ -93,57 +98,42 @@ fn print_history(
         if !directory.starts_at_first_txn() {
             eprintln!("The logs start at {first:#x}, so any earlier changes are not listed.");
         }
-        print_undo_commands(arguments, &directory)?;
+        if printer.unattributed > 0 {
+            eprintln!(
+                "The client's address is unknown for {}, because {}. To look it up, add \
+                 --server-log FILE for each member's log of that time.",
+                format_count(printer.unattributed, "change"),
+                escape_message(&why_unattributed)
+            );
+        }
+    }
+    // A failed deletion may have removed only descendants.
+    if !arguments.json && (printer.events > 0 || !is_filtered) {
+        printer.out.flush()?;
+        let advice = UndoAdvice {
+            source: &arguments.data_dir,
+            data_log_dir: arguments.data_log_dir.as_deref(),
+            addresses: &addresses,
+        };
+        for line in advice.describe(&directory, &arguments.path)? {
+            eprintln!("{}", escape_message(&line));
+        }
     }
     Ok(ExitCode::from(if printer.is_complete { 0 } else { 3 }))
 }
 
-fn print_undo_commands(
-    arguments: &HistoryArgs,
-    directory: &DataDirListing,
-) -> Result<(), CallerError> {
-    let path = &arguments.path;
-    let Some(deletion) = find_last_deletion(directory, path)? else {
-        return Ok(());
-    };
-    let size = |deletion: &SubtreeDeletion| {
-        let znodes = format_count(deletion.znodes, "znode");
-        format!(
-            "{znodes} in {}",
-            format_count(deletion.transactions, "transaction")
-        )
-    };
-    let command = format_restore_command(arguments, path, &deletion);
-    let text = match find_enclosing_deletion(directory, path)? {
-        Some((ancestor, whole)) => format!(
-            "{path} was last deleted as part of {ancestor}, whose deletion removed {}. To preview \
-             undoing all of it, run:\n  {}\nTo preview restoring only {path}, run:\n  {command}",
-            size(&whole),
-            format_restore_command(arguments, &ancestor, &whole),
-        ),
-        None => format!(
-            "The last deletion of {path} removed {}, counting only that subtree. To preview \
-             undoing it, run:\n  {command}",
-            size(&deletion)
-        ),
-    };
-    eprintln!("{}", escape_message(&text));
-    Ok(())
-}
-
-fn format_restore_command(
-    arguments: &HistoryArgs,
-    path: &str,
-    deletion: &SubtreeDeletion,
-) -> String {
-    let logs = arguments.data_log_dir.iter();
-    let logs: String = logs
-        .map(|dir| format!(" --data-log-dir {}", shell_quote(dir)))
-        .collect();
-    format!(
-        "oxkeeper restore {}{logs} --at {} --path {} --into HOST:PORT",
-        shell_quote(&arguments.data_dir),
-        deletion.before,
-        shell_quote(path.as_ref()),
-    )
+/// Adds the clients that the running members have recorded. Returns why others would be missing.
+fn add_recorded_clients(target: &Path, addresses: &mut SessionAddresses) -> String {
+    if TargetKind::of(target) != TargetKind::Config {
+        return "the target is not a running member's zoo.cfg".to_owned();
+    }
+    match fetch_session_clients(target) {
+        Ok(clients) => {
+            for (session, client) in clients {
+                addresses.insert(session, client.ip());
+            }
+            "no member that responded has a record of the session".to_owned()
+        }
+        Err(error) => format!("the member's event record cannot be read ({error})"),
+    }
 }

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use ox_proto::path;
 use ox_toolkit::export::ExportReader;
 use ox_toolkit::operation::is_within_subtree;
-use ox_toolkit::restore::DesiredZnode;
+use ox_toolkit::restore::{DesiredZnode, RestorePlan};
 use ox_txnlog::{CallerError, IoContext};
 
 use crate::access::ClientOptions;
@@ -92,7 +92,7 @@ fn import_subtree(
     let wanted = above.into_iter().rev().chain(wanted);
     reconcile_subtree(
         wanted,
-        &top,
+        RestorePlan::new(&top),
         &destination,
         arguments.yes,
         arguments.json,

@@ -64,8 +64,9 @@ struct TxnFilterArgs {
     /// Stop after this zxid
     #[arg(long, value_name = "ZXID", value_parser = filter::parse_zxid)]
     to: Option<Zxid>,
-    /// Only transactions at or after this time, such as 2026-11-22T10:00 or 2026-11-22T10:00:20Z
-    #[arg(long, value_name = "TIME", value_parser = time::parse_timestamp)]
+    /// Only transactions at or after this time, such as 2026-11-22T10:00 or 2026-11-22T10:00:20Z,
+    /// or within this duration, such as 1h
+    #[arg(long, value_name = "TIME|DURATION", value_parser = time::parse_since)]
     since: Option<i64>,
     /// Only transactions before this time
     #[arg(long, value_name = "TIME", value_parser = time::parse_timestamp)]

@@ -25,6 +25,9 @@ const UNELECTABLE_WARNING: &str = "Warning: this member is an observer or has ze
     cannot lead. Before you start the voters, move their version-2 directories to a backup \
     location, and replace them with copies of this member's.\n";
 
+const KEPT_SESSIONS_WARNING: &str = "Warning: the sessions in this data remain valid. If any writes \
+    are lost, restart all clients, or a lock can have two holders.\n";
+
 #[derive(clap::Args)]
 pub(crate) struct RecoverArgs {
     /// The dataDir or zoo.cfg of the server whose data to keep
@@ -53,6 +56,7 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
         } else {
             ""
         };
+        let warning = format!("{warning}{KEPT_SESSIONS_WARNING}");
         let settings =
             recover::recovery_store_settings(rand::random(), Timestamp::now().as_millisecond());
         if !arguments.yes {
@@ -79,8 +83,7 @@ pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
         });
         let cluster = applied.map_err(|refusal| refusal.to_string())?;
         if arguments.json {
-            let result =
-                json!({"applied": true, "plan": plan + warning, "clusterId": cluster.to_string()});
+            let result = json!({"applied": true, "plan": plan + warning.as_str(), "clusterId": cluster.to_string()});
             write_json_line(out, &result)?;
             return Ok(ExitCode::SUCCESS);
         }

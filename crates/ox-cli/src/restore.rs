@@ -7,12 +7,12 @@ use std::process::ExitCode;
 
 use jiff::Timestamp;
 use ox_proto::{Zxid, path};
-use ox_toolkit::backup::check_chain;
+use ox_toolkit::backup::{BackupManifest, check_chain};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::{
-    RebuiltState, RestorePoint, RestoreTarget, iter_desired_znodes, parse_restore_point,
-    retain_only_subtree,
+    EndedSessions, RebuiltState, RestorePlan, RestorePoint, RestoreTarget, end_sessions,
+    iter_desired_znodes, parse_restore_point, retain_only_subtree,
 };
 use ox_toolkit::text::{escape_message, format_count};
 use ox_toolkit::time::{format_local_time, format_utc_time};
@@ -25,6 +25,10 @@ use crate::data_files::DataFiles;
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{self, Destination, prefixed_path};
+
+const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore point remain valid. If \
+    this restore discards writes, restart all clients, or a lock can have two holders. To expire the \
+    sessions instead, restore every server with --end-sessions";
 
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("target").required(true)))]
@@ -44,10 +48,18 @@ pub(crate) struct RestoreArgs {
     /// Restore to a new directory, or to a stopped server's dataDir whose version-2 is missing or empty
     #[arg(long, value_name = "DIR", group = "target")]
     to: Option<PathBuf>,
+    /// With --to, end all sessions and delete their ephemeral znodes, so that no client keeps an
+    /// outdated lock or watch. Use it on every member
+    #[arg(long, conflicts_with = "into")]
+    end_sessions: bool,
     /// Restore into the running ensemble of this server. Prints the changes, and applies them only
     /// with --yes
     #[arg(long, value_name = "HOST:PORT|ZOO.CFG", group = "target")]
     into: Option<String>,
+    /// With --into, only create missing znodes. Existing znodes keep their data and ACLs, and none is
+    /// deleted
+    #[arg(long, conflicts_with = "to")]
+    only_missing: bool,
     /// Apply the changes printed by --into
     #[arg(long, requires = "into")]
     yes: bool,
@@ -143,6 +155,12 @@ fn run_restore(
         )
         .into());
     }
+    for path in inputs.paths.iter().filter(|_| are_backups) {
+        if let Ok(manifest) = BackupManifest::read(path) {
+            past.warnings
+                .extend(manifest.describe_source_mismatch(path));
+        }
+    }
     for warning in &past.warnings {
         eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
     }
@@ -153,17 +171,23 @@ fn run_restore(
         .map_or(path::ROOT_PATH, |server| &server.chroot);
     let top = &prefixed_path(chroot, arguments.path.as_deref().unwrap_or(path::ROOT_PATH));
     retain_only_subtree(&mut past.tree, top)?;
+    let ended = arguments.end_sessions.then(|| end_sessions(&mut past));
     let written = target.map(|target| {
         let _progress = ProgressIndicator::show("writing");
         target.write(&past)
     });
     let file = written.transpose()?.map(|file| file.path);
-    print_state(&past, file.as_deref(), arguments.json, out)?;
+    print_state(&past, last, ended, file.as_deref(), arguments.json, out)?;
     if let Some(destination) = &destination {
         let wanted = iter_desired_znodes(&past.tree, top).map(Ok);
+        let plan = if arguments.only_missing {
+            RestorePlan::for_missing_znodes(top)
+        } else {
+            RestorePlan::new(top)
+        };
         return remote_tree::reconcile_subtree(
             wanted,
-            top,
+            plan,
             destination,
             arguments.yes,
             arguments.json,
@@ -173,21 +197,29 @@ fn run_restore(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Describes the restored state, and the snapshot `file` if one was written.
+/// Describes the state that was restored at `zxid`, and the snapshot `file` if one was written.
 fn print_state(
     state: &RebuiltState,
+    zxid: Zxid,
+    ended: Option<EndedSessions>,
     file: Option<&Path>,
     json: bool,
     out: &mut BufferedStdout,
 ) -> std::io::Result<()> {
-    let (zxid, znodes) = (state.tree.last_zxid(), state.tree.node_count());
+    let znodes = state.tree.node_count();
     if json {
-        let result = json!({
+        let mut result = json!({
             "zxid": zxid.to_string(),
             "time": state.last_txn_time_ms().map(format_utc_time),
             "znodes": znodes,
             "file": file.map(Path::to_string_lossy),
         });
+        if let Some(ended) = ended {
+            result["endedSessions"] = ended.sessions.into();
+            result["deletedEphemerals"] = ended.ephemerals.into();
+        } else if file.is_some() {
+            result["warning"] = KEPT_SESSIONS_WARNING.into();
+        }
         return write_json_line(out, &result);
     }
     write!(out, "State at transaction {zxid}")?;
@@ -198,7 +230,19 @@ fn print_state(
     let Some(file) = file else {
         return Ok(());
     };
+    if let Some(ended) = ended {
+        writeln!(
+            out,
+            "Ended {} and deleted {}, which advances the zxid to {}.",
+            format_count(ended.sessions, "session"),
+            format_count(ended.ephemerals, "ephemeral znode"),
+            state.tree.last_zxid()
+        )?;
+    }
     writeln!(out, "Restored to {}.", file.display())?;
+    if ended.is_none() {
+        writeln!(out, "Warning: {KEPT_SESSIONS_WARNING}.")?;
+    }
     if zxid.epoch() > 0 {
         writeln!(
             out,

@@ -8,6 +8,8 @@
 
 mod load;
 mod model;
+mod sessions;
+mod undo;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -29,6 +31,11 @@ use compat_tests::wire::{Client, JuteWriter, connect_request, op, set_data_body}
 use rand::RngExt;
 
 use model::StateModel;
+use sessions::{
+    apache_members_agree_if_only_some_end_sessions, members_agree_if_only_some_end_sessions,
+    running_clients_expire_after_restore,
+};
+use undo::repeated_deletion_is_attributed_and_undone;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -39,6 +46,10 @@ pub(crate) fn tests() -> Vec<TestCase> {
         clients_reconnect_after_ensemble_restore,
         logs_from_a_diverged_history_are_detected,
         usage_errors_are_explained,
+        running_clients_expire_after_restore,
+        members_agree_if_only_some_end_sessions,
+        apache_members_agree_if_only_some_end_sessions,
+        repeated_deletion_is_attributed_and_undone,
     ]
 }
 
@@ -242,7 +253,8 @@ fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
     expected.insert("/app/new".into(), changed["/app/new"].clone());
     assert_eq!(read_app_subtree(&server), expected);
 
-    let reported = expect_success(&["history", data_dir, "/app/c"]);
+    let config = home.path().join("zoo.cfg").display().to_string();
+    let reported = expect_success(&["history", &config, "/app/c"]);
     let lines: Vec<&str> = reported.lines().collect();
     assert_eq!(lines.len(), 3, "{reported}");
     assert!(lines[0].contains("created \"3\", version 0"), "{reported}");
@@ -386,6 +398,17 @@ fn logs_from_a_diverged_history_are_detected() -> Result<(), SkipReason> {
     let proven = proven.split('.').next().expect("a zxid");
     expect_success(&["restore", &data, "--at", proven, "--to", &to]);
     crate::export::expect_exit(&["export", &to, "/"], 0, &["\n/one\n"]);
+
+    for (source, code) in [(&data, 3), (&to, 0)] {
+        let file = format!("{to}{code}.tar");
+        crate::export::expect_exit(&["backup", source, &file], code, &[]);
+        let verified = crate::export::expect_exit(&["backup", "verify", &file], 0, &[" znodes."]);
+        assert_eq!(
+            verified.contains("digest mismatch"),
+            code == 3,
+            "{verified}"
+        );
+    }
     Ok(())
 }
 

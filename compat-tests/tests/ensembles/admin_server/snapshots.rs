@@ -249,6 +249,8 @@ pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReas
     let response = send_restore_request(port.number(), &file);
     assert_eq!(response.status, 200, "{}", response.body);
     assert_eq!(response.parse_json()["last_zxid"], before + 1);
+    let warning = response.parse_json()["warning"].to_string();
+    assert!(warning.contains("Restart all clients"), "{warning}");
     let mut heard =
         [client.receive_event(), client.receive_event()].map(|event| (event.path, event.kind));
     heard.sort();

@@ -437,7 +437,7 @@ fn history_names_the_enclosing_deletion() -> Result<(), SkipReason> {
     ];
     run(dir, "history . /app/a/x").expect(0, &expected);
     write_log(dir, 1, 1, DAY_MS, txns);
-    run(dir, "history . /app/a/x").expect(0, &["1 znode in 1 transaction, counting only"]);
+    run(dir, "history . /app/a/x").expect(0, &["of /app/a/x removed 1 znode in"]);
     Ok(())
 }
 

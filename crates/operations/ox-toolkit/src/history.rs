@@ -32,7 +32,9 @@ use initial_state::InitialState;
 use shortened_lists::SuspectedLists;
 
 pub use addresses::SessionAddresses;
-pub use deletion::{SubtreeDeletion, find_enclosing_deletion, find_last_deletion};
+pub use deletion::{
+    RepeatedDeletions, SubtreeDeletion, find_enclosing_deletion, find_last_deletions,
+};
 pub use known_state::{KnownState, VersionedData};
 pub use print::HistoryPrinter;
 

@@ -9,6 +9,7 @@ mod identity;
 mod plan;
 mod point_in_time;
 mod sequence;
+mod sessions;
 mod state;
 mod subtree;
 mod target;
@@ -23,6 +24,7 @@ pub use plan::{
 };
 pub use point_in_time::{ResolveError, RestorePoint, parse_restore_point};
 pub use sequence::SequenceCounterUpdate;
+pub use sessions::{EndedSessions, end_sessions};
 pub use state::{DigestMismatch, IncomingSnapshot, RebuiltState, RestoreError};
 pub use subtree::{NoSuchZnode, retain_only_subtree};
 pub use target::{RestoreTarget, TargetError};

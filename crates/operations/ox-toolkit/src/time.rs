@@ -4,7 +4,7 @@ use std::fmt;
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Unit};
+use jiff::{Span, SpanRelativeTo, Timestamp, Unit};
 
 /// Parses a date or a date and time into milliseconds since the Unix epoch. Without an offset, the
 /// local time zone is used. Examples: `2026-11-22`, `2026-11-22 10:00`, `2026-11-22T10:00:20.5Z`.
@@ -18,6 +18,24 @@ pub fn parse_timestamp(text: &str) -> Result<i64, String> {
         "expected a time such as 2026-11-22, 2026-11-22T10:00 or 2026-11-22T10:00:20Z".to_owned()
     })?;
     Ok(parsed.as_millisecond())
+}
+
+/// Parses a time like [`parse_timestamp`], or a duration before now, such as `90s`, `1h` or `2d`.
+pub fn parse_since(text: &str) -> Result<i64, String> {
+    parse_since_at(text, Timestamp::now())
+}
+
+fn parse_since_at(text: &str, now: Timestamp) -> Result<i64, String> {
+    let relative = || {
+        let span = text.parse::<Span>().ok()?.abs();
+        let duration = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+        Some(now.checked_sub(duration).ok()?.as_millisecond())
+    };
+    parse_timestamp(text).or_else(|error| {
+        // jiff would read the time of day 10:00:20 as ten hours.
+        let since = relative().filter(|_| !text.contains(':'));
+        since.ok_or_else(|| format!("{error}, or a duration such as 90s, 1h or 2d"))
+    })
 }
 
 /// Formats a timestamp in the local time zone, with its UTC offset.
@@ -70,6 +88,23 @@ mod tests {
                 .unwrap_err()
                 .starts_with("expected a time")
         );
+    }
+
+    #[test]
+    fn since_is_a_time_or_a_duration() {
+        let parse = |text| parse_since_at(text, Timestamp::UNIX_EPOCH);
+        assert_eq!(parse("1970-01-01T00:00:01Z"), Ok(1000));
+        for (text, seconds) in [
+            ("90s", 90),
+            ("1h30m", 5400),
+            ("1h ago", 3600),
+            ("2d", 172_800),
+        ] {
+            assert_eq!(parse(text), Ok(-1000 * seconds), "{text}");
+        }
+        for text in ["", "5", "10:00:20", "1mo", "7000000d"] {
+            assert!(parse(text).unwrap_err().contains("or a duration"), "{text}");
+        }
     }
 
     #[test]

@@ -37,19 +37,20 @@ const NEEDS_PERMISSIONS: &str = "that needs the create and delete permissions";
 /// The growth of the transaction log, in megabytes, above which the plan suggests another method.
 const LARGE_LOG_MEGABYTES: usize = 100;
 
-/// Prints the changes that would bring the subtree at `subtree_root` to the desired state, and
+/// Prints the changes that would bring the subtree of `plan` to the desired state, and
 /// applies them if `confirmed` is set.
 ///
-/// `desired_znodes` must include the ancestors of `subtree_root` and be sorted by
+/// `desired_znodes` must include the ancestors of that subtree and be sorted by
 /// [`ox_toolkit::restore::compare_paths_depth_first`].
 pub(crate) fn reconcile_subtree(
     mut desired_znodes: impl Iterator<Item = Result<DesiredZnode, CallerError>>,
-    subtree_root: &str,
+    mut plan: RestorePlan,
     destination: &Destination,
     confirmed: bool,
     json: bool,
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
+    let subtree_root = &plan.subtree_root().to_owned();
     reject_reserved_path(subtree_root)?;
     with_session(&destination.target, async |client: &Client| {
         let mut changes = ChangeApplier {
@@ -63,10 +64,7 @@ pub(crate) fn reconcile_subtree(
             deletions: 0,
             transactions: 0,
         };
-        let (mut current, mut plan) = (
-            RemoteTreeWalker::with_ancestors(client, subtree_root),
-            RestorePlan::new(subtree_root),
-        );
+        let mut current = RemoteTreeWalker::with_ancestors(client, subtree_root);
         let (mut then, mut now) = (desired_znodes.next().transpose()?, current.next().await?);
         while then.is_some() || now.is_some() {
             if let Some(change) = plan.next_change(&mut then, &mut now) {

@@ -32,6 +32,9 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between checks for a new leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
+const KEPT_SESSIONS_WARNING: &str = "The sessions in the snapshot remain valid. Restart all clients, \
+    or a lock can have two holders";
+
 /// Restores this server and its ensemble from the snapshot in the request body.
 pub(super) async fn handle_restore_command(
     server: &AdminServer,
@@ -66,7 +69,7 @@ pub(super) async fn handle_restore_command(
         .map_err(|_| refused(StatusCode::SERVICE_UNAVAILABLE, failed))?;
     let replacement = read?;
     tracing::warn!(
-        "restoring a snapshot at zxid {}, replacing all existing data",
+        "restoring a snapshot at zxid {}, replacing all existing data. {KEPT_SESSIONS_WARNING}",
         replacement.last_zxid()
     );
     let Some(last) = server.core.restore_snapshot(replacement).await else {
@@ -79,7 +82,9 @@ pub(super) async fn handle_restore_command(
          timed out";
         refused(StatusCode::GATEWAY_TIMEOUT, error)
     })??;
-    Ok(ResponseFields::from([("last_zxid", last.0)]))
+    let mut fields = ResponseFields::from([("last_zxid", last.0)]);
+    fields.push_field("warning", KEPT_SESSIONS_WARNING);
+    Ok(fields)
 }
 
 /// Builds the error response for an uploaded snapshot that cannot be restored. `path` is the

@@ -50,6 +50,10 @@ pub struct BackupManifest {
     /// The ensemble members listed in `/zookeeper/config`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<String>,
+    /// The digest mismatch in the source of a full backup. The backup has the digest of its own
+    /// tree, so a replay cannot detect it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source_mismatch: Option<String>,
 }
 
 /// The header fields that identify a transaction: time, session ID and cxid. They distinguish
@@ -105,6 +109,7 @@ impl BackupManifest {
             count: tree.node_count() as u64,
             epoch,
             members: members.map(str::to_owned).collect(),
+            source_mismatch: state.verify_digests().err().map(|error| error.to_string()),
         }
     }
 
@@ -115,8 +120,18 @@ impl BackupManifest {
             source,
             after: Some(base_manifest.zxid.clone()),
             count: 0,
+            source_mismatch: None,
             ..base_manifest.clone()
         }
+    }
+
+    /// Returns a warning if this backup, which is at `path`, was taken despite a digest mismatch.
+    pub fn describe_source_mismatch(&self, path: &Path) -> Option<String> {
+        Some(format!(
+            "{} was taken despite a {}. Its data may be wrong, so prefer another backup",
+            path.display(),
+            self.source_mismatch.as_ref()?
+        ))
     }
 
     /// Updates the manifest for an appended transaction.

@@ -183,6 +183,11 @@ fn for_each_chunk(
 }
 
 impl BackupChainVerifier {
+    /// Returns the number of znodes after the last replayed backup, if it could be replayed.
+    pub fn znode_count(&self) -> Option<usize> {
+        self.past.as_ref().map(|past| past.tree.node_count())
+    }
+
     /// Replays the next backup, and returns the problems found in it.
     pub fn replay_backup(&mut self, backup: &VerifiedBackup) -> Result<Vec<String>, ToolError> {
         let manifest = &backup.manifest;

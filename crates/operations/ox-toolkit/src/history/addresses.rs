@@ -2,7 +2,7 @@
 //! addresses.
 //!
 //! A line is used if it contains both a session and an address: `session=0x1..` and `ip=..` in an
-//! audit log, or `session 0x1.. .. client /1.2.3.4:5` in a DEBUG log. Source: operations.md 9.2.
+//! audit log, or `session 0x1.. .. client /1.2.3.4:5` in a server log. Source: operations.md 9.2.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -14,6 +14,9 @@ use ox_proto::SessionId;
 use ox_txnlog::{IoContext, IoFailure};
 
 use crate::filter::parse_session_id;
+
+/// Marks the messages about a client that has named a session without proving that it owns it.
+const REFUSALS: [&str; 3] = ["Invalid session", "Incorrect password", "Refusing session"];
 
 /// The most recent client address of each session.
 #[derive(Debug, Default)]
@@ -33,9 +36,21 @@ impl SessionAddresses {
             if rest.read_until(b'\n', &mut line).io_context("read", path)? == 0 {
                 return Ok(());
             }
-            let found = find_session_address(&String::from_utf8_lossy(&line));
-            self.0.extend(found);
+            self.read_line(&String::from_utf8_lossy(&line));
         }
+    }
+
+    fn read_line(&mut self, line: &str) {
+        let Some((session, address)) = find_session_address(line) else {
+            return;
+        };
+        if !(self.0.contains_key(&session) && REFUSALS.iter().any(|text| line.contains(text))) {
+            self.insert(session, address);
+        }
+    }
+
+    pub fn insert(&mut self, session: SessionId, address: IpAddr) {
+        self.0.insert(session, address);
     }
 
     pub fn address_of(&self, session: SessionId) -> Option<IpAddr> {
@@ -54,11 +69,16 @@ fn find_session_address(line: &str) -> Option<(SessionId, IpAddr)> {
     }
     let (mut id, mut address) = (None, None);
     let mut before = "";
-    for word in line.split(|character: char| character.is_whitespace() || "=,".contains(character))
-    {
+    // Text that a client has chosen follows the session and the address.
+    let line = line.split(" user=\"").next()?;
+    let words =
+        line.split(|character: char| character.is_whitespace() || "=,\"".contains(character));
+    for word in words.filter(|word| !matches!(*word, "" | ":")) {
         match before {
-            "session" | "Session" if word.starts_with("0x") => id = parse_session_id(word).ok(),
-            "ip" | "client" => address = address.or(parse(word)),
+            "session" | "Session" if word.starts_with("0x") => {
+                id = id.or(parse_session_id(word).ok())
+            }
+            "ip" | "client" | "address" => address = address.or(parse(word)),
             _ => {}
         }
         before = word;
@@ -103,5 +123,20 @@ mod tests {
         );
         assert_eq!(found("session=0x10\toperation=create"), None);
         assert_eq!(found("ip=10.0.0.7"), None);
+        for line in [
+            "it probably closed the socket: address = /10.0.0.7:99, session = 0x10",
+            r#"{"message":"session established","client":"10.0.0.7:99","session":"0x10"}"#,
+            r#"session closed by its client client=10.0.0.7:99 session=0x10 user="a session=0x11""#,
+        ] {
+            assert_eq!(found(line), expected("10.0.0.7"), "{line}");
+        }
+    }
+
+    #[test]
+    fn refused_client_does_not_replace_the_owner() {
+        let mut addresses = SessionAddresses::default();
+        addresses.read_line("session established client=10.0.0.7:9 session=0x10");
+        addresses.read_line("Invalid session 0x10 for client /10.0.0.8:9, probably expired");
+        assert_eq!(addresses.address_of(SessionId(0x10)), parse("10.0.0.7"));
     }
 }

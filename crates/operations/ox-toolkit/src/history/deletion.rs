@@ -2,11 +2,12 @@
 //!
 //! `deleteall` takes many transactions, and only the last one deletes the root. They are recognized
 //! as consecutive deletions by one session, or by a series of short sessions, as the console uses.
+//! On a subtree that is in use, it can fail with `NotEmpty`, and is then repeated.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 
 use ox_proto::path::ROOT_PATH;
-use ox_proto::{SessionId, Txn, Zxid};
+use ox_proto::{ErrorCode, SessionId, Txn, Zxid};
 use ox_txnlog::IoFailure;
 
 use super::is_error_txn;
@@ -20,6 +21,9 @@ const MAX_PAUSE_MS: i64 = 60_000;
 /// The longest pause if the next transaction comes from a new session.
 const MAX_PAUSE_BETWEEN_SESSIONS_MS: i64 = 5_000;
 
+/// The longest time between two deletions that count as repetitions.
+const MAX_PAUSE_BETWEEN_ATTEMPTS_MS: i64 = 3_600_000;
+
 /// The transactions that deleted a znode and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SubtreeDeletion {
@@ -29,28 +33,73 @@ pub struct SubtreeDeletion {
     pub transactions: usize,
     /// The time of the last transaction, in milliseconds since the Unix epoch.
     pub time: i64,
+    /// The session of the last transaction.
+    pub session: SessionId,
+    /// Whether the deletion ended with a `NotEmpty` error.
+    pub has_failed: bool,
 }
 
-/// Returns the last deletion of `root` by a client, unless its start is missing from the logs.
-pub fn find_last_deletion(
+/// The last deletion of a subtree, with those that it repeats.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RepeatedDeletions {
+    /// The deletions that removed the root or failed, oldest first. There is at least one.
+    pub attempts: Vec<SubtreeDeletion>,
+    /// An earlier deletion that removed more znodes than all attempts. The log does not distinguish an
+    /// interrupted `deleteall` from ordinary work, such as consuming a queue.
+    pub larger: Option<SubtreeDeletion>,
+}
+
+/// Returns the last deletions of `root` by clients, unless their start is missing from the logs.
+pub fn find_last_deletions(
     directory: &DataDirListing,
     root: &str,
-) -> Result<Option<SubtreeDeletion>, IoFailure> {
-    let mut found = None;
-    scan_deletions(directory, root, |_, deleted, deletion| {
-        if deleted.contains(&root) {
-            found = deletion;
+) -> Result<Option<RepeatedDeletions>, IoFailure> {
+    find_deletions_until(directory, root, Zxid(i64::MAX))
+}
+
+fn find_deletions_until(
+    directory: &DataDirListing,
+    root: &str,
+    end: Zxid,
+) -> Result<Option<RepeatedDeletions>, IoFailure> {
+    let mut by_start = BTreeMap::new();
+    let (mut largest, mut largest_before_attempt) = (None::<SubtreeDeletion>, None);
+    scan_deletions(directory, root, |zxid, deleted, deletion| match deletion {
+        _ if zxid > end => {}
+        None if deleted.contains(&root) => by_start.clear(),
+        None => {}
+        Some(deletion) => {
+            if largest.is_none_or(|largest| largest.znodes <= deletion.znodes) {
+                largest = Some(deletion);
+            }
+            // A lock recipe may delete its own znode, and then try to delete the parent.
+            if deleted.contains(&root) || deletion.has_failed && deletion.znodes > 1 {
+                by_start.insert(deletion.before, deletion);
+                largest_before_attempt = largest;
+            } else {
+                by_start.remove(&deletion.before);
+            }
         }
     })?;
-    Ok(found)
+    let all = Vec::from_iter(by_start.into_values());
+    let mut groups = all.chunk_by(|earlier, later| {
+        later.time.saturating_sub(earlier.time) <= MAX_PAUSE_BETWEEN_ATTEMPTS_MS
+    });
+    Ok(groups.next_back().map(|attempts| {
+        let znodes: usize = attempts.iter().map(|attempt| attempt.znodes).sum();
+        RepeatedDeletions {
+            attempts: attempts.to_vec(),
+            larger: largest_before_attempt.filter(|largest| largest.znodes > znodes),
+        }
+    }))
 }
 
 /// Returns the highest ancestor that was deleted together with `path` in its last deletion, and
-/// the deletion of that ancestor.
+/// the deletions of that ancestor until then.
 pub fn find_enclosing_deletion(
     directory: &DataDirListing,
     path: &str,
-) -> Result<Option<(String, SubtreeDeletion)>, IoFailure> {
+) -> Result<Option<(String, RepeatedDeletions)>, IoFailure> {
     let (mut series, mut highest) = (None, None);
     scan_deletions(directory, ROOT_PATH, |zxid, deleted, deletion| {
         let start = deletion.map(|deletion| deletion.before);
@@ -65,17 +114,12 @@ pub fn find_enclosing_deletion(
     let Some((ancestor, end)) = highest else {
         return Ok(None);
     };
-    let mut found = None;
-    scan_deletions(directory, &ancestor, |zxid, _, deletion| {
-        if zxid == end {
-            found = deletion;
-        }
-    })?;
+    let found = find_deletions_until(directory, &ancestor, end)?;
     Ok(found.map(|deletion| (ancestor, deletion)))
 }
 
 /// Calls `visit` for each transaction that deletes znodes within `root`, with its zxid, their paths,
-/// and the deletion so far if its start is known.
+/// and the deletion so far if its start is known. A failure is visited without paths.
 fn scan_deletions(
     directory: &DataDirListing,
     root: &str,
@@ -93,6 +137,16 @@ fn scan_deletions(
         let before = previous.replace(header.zxid);
         let operations = flatten_operations(txn);
         if operations.iter().any(is_error_txn) {
+            if operations.iter().any(is_not_empty_error)
+                && let Some(&deletion) = in_progress.get(&header.client_id)
+                && header.time.saturating_sub(deletion.time) <= MAX_PAUSE_MS
+            {
+                let failed = SubtreeDeletion {
+                    has_failed: true,
+                    ..deletion
+                };
+                visit(header.zxid, &[], Some(failed));
+            }
             continue;
         }
         let deleted = operations.iter().filter_map(|operation| match operation {
@@ -120,6 +174,8 @@ fn scan_deletions(
             znodes: znodes + deleted.len(),
             transactions: transactions + 1,
             time: header.time,
+            session: header.client_id,
+            has_failed: false,
         });
         visit(header.zxid, &deleted, deletion);
         if !deleted.contains(&root) {
@@ -129,15 +185,28 @@ fn scan_deletions(
     Ok(())
 }
 
+fn is_not_empty_error(txn: &Txn) -> bool {
+    matches!(txn, Txn::Error(error) if ErrorCode::from_code(error.err) == Some(ErrorCode::NotEmpty))
+}
+
 #[cfg(test)]
 mod tests {
+    use ox_proto::{ErrorTxn, OpCode};
+
     use super::*;
     use crate::restore::testing::{encode_log_file, make_delete_record};
 
+    /// Replaces the path of a deletion that fails.
+    const NOT_EMPTY: &str = "/not-empty";
+
     /// Searches a log of deletions, each given as a session, a time in seconds and a path.
-    fn find(deletions: &[(i64, i64, &str)]) -> Option<(i64, usize)> {
+    fn search(deletions: &[(i64, i64, &str)]) -> Option<RepeatedDeletions> {
         let record = |(zxid, &(session, seconds, path)): (i64, &(i64, i64, &str))| {
             let mut record = make_delete_record(zxid, path);
+            if path == NOT_EMPTY {
+                record.header.op = OpCode::Error;
+                record.txn = Txn::Error(ErrorTxn { err: -111 });
+            }
             record.header.client_id = SessionId(session);
             record.header.time = seconds * 1000;
             record
@@ -146,8 +215,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("log.1"), encode_log_file(&records)).unwrap();
         let directory = DataDirListing::open(dir.path(), None).unwrap();
-        let found = find_last_deletion(&directory, "/app").unwrap();
-        found.map(|it| (it.before.0, it.znodes))
+        find_last_deletions(&directory, "/app").unwrap()
+    }
+
+    /// Returns the restore point and the size of each attempt.
+    fn find(deletions: &[(i64, i64, &str)]) -> Vec<(i64, usize)> {
+        let attempts = search(deletions)
+            .into_iter()
+            .flat_map(|found| found.attempts);
+        attempts
+            .map(|attempt| (attempt.before.0, attempt.znodes))
+            .collect()
     }
 
     #[test]
@@ -161,7 +239,40 @@ mod tests {
             (1, 101, "/app/b"),
             (1, 101, "/app"),
         ];
-        assert_eq!(find(&log), Some((3, 3)));
-        assert_eq!(find(&log[..6]), None);
+        assert_eq!(find(&log), [(3, 3)]);
+        assert_eq!(find(&log[..6]), []);
+    }
+
+    #[test]
+    fn failed_and_repeated_deletions_are_listed() {
+        let log = [
+            (1, 0, "/other"),
+            (1, 0, "/app/a"),
+            (1, 0, "/app/b"),
+            (1, 0, NOT_EMPTY),
+            (2, 300, "/app"),
+            (3, 600, "/app"),
+            (4, 90_000, "/app"),
+        ];
+        assert_eq!(find(&log[..4]), [(1, 2)]);
+        assert_eq!(find(&log[..6]), [(1, 2), (4, 1), (5, 1)]);
+        assert_eq!(search(&log[..6]).unwrap().larger, None);
+        assert_eq!(find(&log), [(6, 1)]);
+    }
+
+    #[test]
+    fn ordinary_deletions_are_not_attempts() {
+        let log = [
+            (1, 0, "/other"),
+            (1, 0, "/app/lock/1"),
+            (1, 0, NOT_EMPTY),
+            (2, 0, "/app/a/1"),
+            (2, 0, "/app/a"),
+            (2, 0, NOT_EMPTY),
+            (2, 0, "/app/b/1"),
+            (3, 9, "/app"),
+        ];
+        assert_eq!(find(&log), [(7, 1)]);
+        assert_eq!(search(&log).unwrap().larger.unwrap().before, Zxid(3));
     }
 }

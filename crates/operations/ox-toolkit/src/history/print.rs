@@ -28,6 +28,8 @@ pub struct HistoryPrinter<'a, W> {
     pub operations: &'a [OpCode],
     /// The number of events printed.
     pub events: u64,
+    /// The number of printed events whose client's address is unknown.
+    pub unattributed: u64,
     /// Whether the history is complete, meaning that no log records are missing.
     pub is_complete: bool,
 }
@@ -70,6 +72,7 @@ impl<W: Write> HistorySink for HistoryPrinter<'_, W> {
         }
         self.events += 1;
         let address = self.addresses.address_of(event.session);
+        self.unattributed += u64::from(address.is_none() && event.session != SessionId(0));
         if self.json {
             let line = JsonChangeEvent {
                 zxid: event.zxid.to_string(),

@@ -28,6 +28,7 @@ fn read_history_lines(
         since: None,
         operations: &[],
         events: 0,
+        unattributed: 0,
         is_complete: true,
     };
     read_znode_history(&directory, &scope, &mut printer).unwrap();

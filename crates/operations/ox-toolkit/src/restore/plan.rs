@@ -108,6 +108,10 @@ pub fn iter_desired_znodes<'a>(
 pub struct RestorePlan {
     /// The root of the subtree. Missing ancestors are created; existing ones are left unchanged.
     top: String,
+    /// Whether existing znodes keep their data and ACLs, and none is deleted.
+    only_missing: bool,
+    /// The number of existing znodes that differ, and are kept because of `only_missing`.
+    kept: u64,
     /// Existing znodes that are not in the desired state, including ephemeral znodes, in
     /// depth-first order.
     others: Vec<CurrentZnode>,
@@ -134,6 +138,8 @@ impl RestorePlan {
     pub fn new(top: &str) -> Self {
         Self {
             top: top.to_owned(),
+            only_missing: false,
+            kept: 0,
             others: Vec::new(),
             blocking_ephemeral: None,
             ephemerals: 0,
@@ -143,6 +149,19 @@ impl RestorePlan {
             acls: Vec::new(),
             notes: Vec::new(),
         }
+    }
+
+    /// Creates an empty plan that only creates missing znodes and raises sequence counters.
+    pub fn for_missing_znodes(top: &str) -> Self {
+        Self {
+            only_missing: true,
+            ..Self::new(top)
+        }
+    }
+
+    /// Returns the root of the subtree.
+    pub fn subtree_root(&self) -> &str {
+        &self.top
     }
 
     /// Compares the next desired znode with the next current znode and returns the required change,
@@ -167,7 +186,7 @@ impl RestorePlan {
         match (desired.take_if(|_| order.is_le()), now) {
             (Some(desired), now) => self.diff_znode(desired, now),
             (None, now) => {
-                self.others.extend(now);
+                self.others.extend(now.filter(|_| !self.only_missing));
                 None
             }
         }
@@ -212,6 +231,10 @@ impl RestorePlan {
             return None;
         }
         if !is_within_subtree(&desired.path, &self.top) {
+            return None;
+        }
+        if self.only_missing {
+            self.kept += u64::from(current.data != desired.data || current.acl != desired.acl);
             return None;
         }
         if current.acl != desired.acl {
@@ -260,6 +283,12 @@ impl RestorePlan {
         }
         self.advances = std::mem::take(&mut self.sequences)
             .into_counter_advances(&mut self.notes, &mut self.unreachable_counters);
+        if self.kept > 0 {
+            self.notes.push(format!(
+                "kept {} whose data or ACL has changed since the restore point",
+                format_count(self.kept, "znode")
+            ));
+        }
         if self.ephemerals > 0 {
             self.notes.push(format!(
                 "skipped {}, which only the owning session can create",

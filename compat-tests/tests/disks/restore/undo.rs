@@ -1,0 +1,70 @@
+//! Follows the output of `history` after a deletion.
+
+use compat_tests::server::{ServerKind, ServerSetup};
+use compat_tests::suite::SkipReason;
+use compat_tests::wire::{Client, JuteWriter, op};
+
+use crate::export::expect_exit;
+
+pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let server = ServerSetup::new(ServerKind::under_test(), home.path()).start()?;
+    let [config, log] =
+        ["zoo.cfg", "server.log"].map(|name| home.path().join(name).display().to_string());
+    let [mut app, mut first, mut second] = [(); 3].map(|()| Client::connect(server.address()));
+    let delete = |client: &mut Client, path: &str| {
+        client.call(
+            op::DELETE,
+            &JuteWriter::new().write_string(path).write_int(-1),
+        );
+    };
+    for path in ["/jobs", "/jobs/a", "/jobs/b"] {
+        app.create(path, b"old", 0);
+    }
+    delete(&mut first, "/jobs/a");
+    app.create("/jobs/between", b"old", 0);
+    delete(&mut first, "/jobs/b");
+    delete(&mut first, "/jobs");
+    delete(&mut second, "/jobs/between");
+    delete(&mut second, "/jobs");
+    let culprit = format!("{:#x} from 127.0.0.1", second.session);
+    second.close();
+    for path in ["/jobs", "/jobs/a", "/jobs/after"] {
+        app.create(path, b"new", 0);
+    }
+
+    let history = ["history", &config, "/jobs", "--since", "1h"];
+    let text = expect_exit(
+        &history,
+        0,
+        &["2 deletions", "first removed 2 znodes", &culprit],
+    );
+    assert!(!text.contains("--server-log"), "{text}");
+    for line in text
+        .lines()
+        .filter(|line| line.contains("oxkeeper restore"))
+    {
+        let options = line.split(' ').skip_while(|word| *word != "--at");
+        let mut command = vec!["restore", &config, "--yes"];
+        command.extend(options.map(|word| if word == "HOST:PORT" { &config } else { word }));
+        expect_exit(&command, 0, &["Applied"]);
+    }
+    for (name, value) in [
+        ("a", "new"),
+        ("after", "new"),
+        ("b", "old"),
+        ("between", "old"),
+    ] {
+        let (data, _) = app.get(&format!("/jobs/{name}")).expect(name);
+        assert_eq!(data.as_deref(), Some(value.as_bytes()), "{name}");
+    }
+
+    server.terminate();
+    assert!(!expect_exit(&history, 0, &["--server-log"]).contains(&culprit));
+    expect_exit(
+        &["history", &config, "/jobs", "--server-log", &log],
+        0,
+        &[&culprit],
+    );
+    Ok(())
+}
