@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::error::ErrorKind;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ox_command::{
     config_znode, data_files, duration, init_supervisor, membership, memory_budget, output,
     progress,
@@ -20,6 +20,7 @@ mod default_target;
 mod doctor;
 mod export;
 mod four_letter_word;
+mod help;
 mod history;
 mod import;
 mod java_toolkit;
@@ -69,7 +70,7 @@ enum Command {
     ///
     /// All subcommands but status need authorization: pass the member's zoo.cfg and run them as the
     /// server's user or root, or pass a superuser's credentials. They exit with 3 if a member's data is
-    /// missing from the result.
+    /// missing from the result. To omit the member, set OXKEEPER_TARGET.
     #[command(subcommand)]
     Cluster(cluster::ClusterCommand),
     /// Run the ZooKeeper shell (zkCli), interactively or for one command
@@ -119,8 +120,9 @@ enum Command {
     /// znodes are equal, 3 if they differ, 4 if no difference was found but some data could not be
     /// compared, and 1 if a target cannot be read.
     Compare(compare::CompareArgs),
-    /// List the logged changes to a znode, with the previous values
+    /// List the logged changes to a znode, with their clients and the previous values
     ///
+    /// Given a running member's zoo.cfg, asks the ensemble for the clients' addresses.
     /// Exits with 0 if the history is complete since the oldest log, 3 if changes may be missing, and
     /// 1 if the files cannot be read.
     History(history::HistoryArgs),
@@ -181,7 +183,9 @@ enum Command {
 }
 
 fn parse_arguments() -> Result<Oxkeeper, clap::Error> {
-    Oxkeeper::try_parse().or_else(|error| {
+    let matches = help::group_subcommands(Oxkeeper::command()).try_get_matches();
+    let parsed = matches.and_then(|matches| Oxkeeper::from_arg_matches(&matches));
+    parsed.or_else(|error| {
         let lacks_argument = matches!(
             error.kind(),
             ErrorKind::MissingRequiredArgument
@@ -215,7 +219,7 @@ fn main() -> ExitCode {
         Ok(parsed) => parsed.command,
         // clap would put the program name before the line that scripts parse.
         Err(error) if error.kind() == ErrorKind::DisplayVersion => Command::Version,
-        Err(error) => error.exit(),
+        Err(error) => help::improve_suggestions(error, &Oxkeeper::command()).exit(),
     };
     match command {
         Command::Serve(arguments) => serve::run(&arguments),

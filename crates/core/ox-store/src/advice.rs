@@ -144,6 +144,13 @@ fn recovery_advice_for_error(
         Ok(Some(logs)) if error.is_missing_snapshot() && logs.oldest.counter() == 1 && is_from_apache => {
             LATER_EPOCH_ADVICE.to_owned()
         }
+        // A new container has another empty log volume, which lacks the directory.
+        Ok(None) if matches!(error, StartError::LogMissing(_)) && dirs.log != dirs.snap => format!(
+            "If the log volume is lost, so are the writes after the newest snapshot. On a new \
+             volume, first run: mkdir -p {} ; then make that volume persistent. {}",
+            shell_quote(&dirs.log),
+            general_recovery_advice(dirs, settings)
+        ),
         _ => general_recovery_advice(dirs, settings),
     }
 }

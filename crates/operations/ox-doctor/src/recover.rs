@@ -182,7 +182,7 @@ fn unrecoverable_error(server_dirs: &ServerDirs, kind: ServerKind, cause: &str) 
     };
     RepairError::Manual(format!(
         "{cause}. The snapshots and transaction logs in {server_dirs} cannot be loaded. {advice}: \
-         oxkeeper restore BACKUP --to DATADIR"
+         oxkeeper restore BACKUP --to DATADIR --end-sessions"
     ))
 }
 

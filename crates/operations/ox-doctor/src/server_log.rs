@@ -143,7 +143,8 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
     let mut seen = vec![(0_u64, String::new()); LOG_MESSAGE_PATTERNS.len()];
     let (mut wrong_protocol, mut oversized) = ((0_u64, String::new()), (0_u64, String::new()));
     let mut tagged = BTreeMap::<(Id, Severity), (u64, String)>::new();
-    let mut line = Vec::new();
+    let (mut line, mut first_error) = (Vec::new(), None);
+    let earlier_findings = report.findings.len();
     loop {
         line.clear();
         if input
@@ -156,6 +157,9 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
         }
         let text = String::from_utf8_lossy(&line);
         let text = text.trim_end();
+        if first_error.is_none() && text.contains("ERROR") {
+            first_error = Some(format!(". Its first error is: {text}"));
+        }
         // A warning that also matches a pattern keeps that pattern's threshold and details.
         let has_pattern = || {
             text.contains(PACKET_LENGTH_LOG_PREFIX)
@@ -206,6 +210,14 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
             };
             report.findings.push(found.with_path(path));
         }
+    }
+    if report.findings.len() == earlier_findings {
+        report.notes.push(format!(
+            "no known fault was recognized in {}; to check the server's files and settings, pass \
+             its zoo.cfg{}",
+            path.display(),
+            first_error.unwrap_or_default()
+        ));
     }
     Ok(())
 }

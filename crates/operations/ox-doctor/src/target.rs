@@ -110,7 +110,7 @@ impl CheckTarget {
             FileKind::Directory => {
                 return Err(format!(
                     "{shown} is a backup. To verify it, run: oxkeeper backup verify {argument}; \
-                     to restore it, run: oxkeeper restore {argument} --to DATADIR",
+                     to restore it, run: oxkeeper restore {argument} --to DATADIR --end-sessions",
                     argument = shell_quote(path)
                 ));
             }
@@ -150,10 +150,11 @@ impl ServerDirs {
     /// # Errors
     /// Returns a message for the user if a path is not a data directory.
     pub fn from_paths(path: &Path, data_log_dir: Option<&Path>) -> Result<Self, String> {
-        let data_dir = find_data_dir(path)?;
+        let data_dir = find_data_dir(path, describe_empty_data_dir)?;
         let is_log_dir_known = data_log_dir.is_some();
         let data_log_dir = match data_log_dir {
-            Some(path) => find_data_dir(path)?,
+            Some(path) if !path.exists() => return Err(describe_empty_log_dir(path)),
+            Some(path) => find_data_dir(path, describe_empty_log_dir)?,
             None => data_dir.clone(),
         };
         Ok(Self {
@@ -223,7 +224,7 @@ fn is_unrelated_text(path: &Path, errors: &ConfigErrors) -> bool {
 }
 
 /// Resolves `path` to the data directory, which is the directory that contains `version-2`.
-fn find_data_dir(path: &Path) -> Result<PathBuf, String> {
+fn find_data_dir(path: &Path, describe_empty: fn(&Path) -> String) -> Result<PathBuf, String> {
     if path.join(VERSION_DIR_NAME).is_dir() {
         return Ok(path.to_path_buf());
     }
@@ -251,12 +252,35 @@ fn find_data_dir(path: &Path) -> Result<PathBuf, String> {
         [] if path.join("zoo.cfg").is_file() => {
             format!("{shown} is not a data directory; pass {shown}/zoo.cfg or its dataDir instead")
         }
-        [] => format!("{shown} is not a data directory; check dataDir in zoo.cfg"),
+        [] => describe_empty(path),
         candidates => format!(
             "{shown} is not a data directory; did you mean {}?",
             candidates.join(" or ")
         ),
     })
+}
+
+fn describe_empty_data_dir(path: &Path) -> String {
+    format!(
+        "{} is not a data directory; check dataDir in zoo.cfg",
+        path.display()
+    )
+}
+
+/// Describes a `dataLogDir` without `version-2`, whose volume may be either unmounted or lost.
+pub(crate) fn describe_empty_log_dir(path: &Path) -> String {
+    let logs = if path.ends_with(VERSION_DIR_NAME) {
+        path.to_path_buf()
+    } else {
+        path.join(VERSION_DIR_NAME)
+    };
+    format!(
+        "{} does not exist. First check that the log volume is mounted and that dataLogDir is \
+         correct. Only if the logs are lost, run: mkdir -p {} ; then repeat this command. This \
+         server has then lost all writes after its newest snapshot",
+        logs.display(),
+        shell_quote(&logs)
+    )
 }
 
 fn list_file_names(directory: &Path) -> std::io::Result<Vec<String>> {

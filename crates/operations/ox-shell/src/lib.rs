@@ -30,11 +30,14 @@ use std::process::ExitCode;
 
 use tokio::runtime;
 
+use access::TargetKind;
 use console::{Console, OutputMode};
 use invocation::{ShellCredentials, ShellInvocation};
 use shell::Shell;
 
 const USAGE: &str = "oxkeeper shell [OPTIONS] [COMMAND [ARGS]...]";
+
+const SERVER_HINT: &str = "To name the server, use -server with one dash: oxkeeper shell -server HOST:PORT|ZOO.CFG COMMAND";
 
 const OPTIONS_HELP: &str = "\
 Options:
@@ -75,6 +78,11 @@ fn format_help() -> String {
         commands::format_synopses("  "),
         commands::format_extension_help()
     )
+}
+
+/// Returns whether `name` is a command of the shell.
+pub fn is_command(name: &str) -> bool {
+    commands::command_names().any(|command| command == name)
 }
 
 /// Runs the shell and returns its exit code.
@@ -129,6 +137,14 @@ async fn run_session(invocation: ShellInvocation, credentials: ShellCredentials)
     match invocation.command {
         Some(words) => {
             commands::run(&mut shell, &words).await;
+            let has_server_option = invocation
+                .unknown_option
+                .is_some_and(|option| option.starts_with("--server"));
+            let is_server =
+                |word: &String| !is_command(word) && TargetKind::of(word) != TargetKind::Files;
+            if has_server_option || words.first().is_some_and(is_server) {
+                shell.console.print_warning(SERVER_HINT);
+            }
             shell.exit_code
         }
         None => interactive::run(shell, invocation.no_prompt).await,

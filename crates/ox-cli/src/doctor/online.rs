@@ -7,14 +7,20 @@ use std::path::Path;
 
 use ox_admin::cluster::AdminToken;
 use ox_config::Config;
+use ox_doctor::Id;
 use ox_doctor::check::is_for_this_host;
 use ox_doctor::ensemble::{NamedServer, check_ensemble};
+use ox_doctor::finding::Finding;
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::CheckTarget;
 use ox_proto::Endpoint;
 
 use super::network::TcpNetwork;
 use crate::access::{ClientOptions, ServerTarget, locate_client_port};
+use crate::cluster::fetch_hosts_at_connection_limit;
+
+/// How long a refused connection is reported.
+const RECENT_MINUTES: i64 = 10;
 
 pub(super) fn check_servers(
     targets: &[CheckTarget],
@@ -66,10 +72,27 @@ pub(super) fn check_servers(
     if let Some(why) = network.describe_missing_tls(&addresses, &report) {
         (report.findings, report.unchecked) = (Vec::new(), vec![why]);
     }
+    if let Some((path, ..)) = configs.first() {
+        report_refused_hosts(path, now_ms, &mut report);
+    }
     if addresses.is_empty() {
         report.notes.append(&mut report.unchecked);
     }
     Ok(report)
+}
+
+/// Reports the hosts at `maxClientCnxns` from the members' events, because the four-letter words that
+/// show them are disabled by default.
+fn report_refused_hosts(config: &Path, now_ms: i64, report: &mut DiagnosticReport) {
+    let hosts = fetch_hosts_at_connection_limit(config, now_ms - RECENT_MINUTES * 60_000);
+    // The other checks report a member that does not respond.
+    report
+        .findings
+        .extend(hosts.into_iter().flatten().map(|host| {
+            let text =
+                format!("{host} reached maxClientCnxns in the last {RECENT_MINUTES} minutes");
+            Finding::new_warning(Id::Conn1, text)
+        }));
 }
 
 fn locate_server(

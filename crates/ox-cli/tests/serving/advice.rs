@@ -297,3 +297,71 @@ fn corrupt_log_with_readable_records_is_not_called_intact() {
     home.run("doctor repair LOG-2 zoo.cfg --yes", 0);
     home.run("export zoo.cfg /a", 0);
 }
+
+#[test]
+fn empty_log_volume_is_refused_until_its_directory_is_created() {
+    let home = Home::with_data();
+    fs::remove_dir_all(home.path("logs/version-2")).unwrap();
+    let recover = "recover data --data-log-dir logs --yes";
+    for command in [recover, "recover zoo.cfg --yes"] {
+        assert_mentions(
+            &home.run(command, 1),
+            &["mounted", "mkdir -p", "newest snapshot"],
+        );
+    }
+    let log = home.run("serve zoo.cfg", 1);
+    assert_mentions(first_error(&log), &["mounted", "mkdir -p", "--yes"]);
+    assert_mentions(&home.run(recover, 0), &["Gives up", "restart all clients"]);
+}
+
+#[test]
+fn doctor_reports_the_connection_limit_with_the_default_whitelist() {
+    let home = Home::new();
+    home.configure(
+        "zoo.cfg",
+        "dataDir=data\nmaxClientCnxns=10\nminSessionTimeout=600000\nmaxSessionTimeout=600000",
+    );
+    let server = home.start("zoo.cfg");
+    home.create_znode(&server);
+    let check = || {
+        let output = home.command("doctor check zoo.cfg").output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(!check().contains("CONN-1"));
+    let connect = |_| std::net::TcpStream::connect(("127.0.0.1", server.port)).unwrap();
+    let connections = Vec::from_iter((0..20).map(connect));
+    let text = check();
+    assert!(
+        text.contains("CONN-1 (problem)") && !text.contains("NET-1"),
+        "{text}"
+    );
+    drop(connections);
+    ox_launch::wait_for("the recorded refusal", || {
+        check()
+            .contains("127.0.0.1 reached maxClientCnxns")
+            .then_some(())
+    });
+}
+
+#[test]
+fn command_line_mistakes_get_hints() {
+    let home = Home::new();
+    assert_mentions(
+        &home.run("--help", 0),
+        &["Diagnose an", "  doctor ", "Back up and", "Options:"],
+    );
+    assert_mentions(&home.run("get /a", 2), &["oxkeeper shell -server"]);
+    assert_mentions(&home.run("bakup", 2), &["'backup'"]);
+    assert!(!home.run("generate", 2).contains("generate-manuals"));
+    home.configure("zoo.cfg", "dataDir=data");
+    let text = home.run("shell -q -server zoo.cfg --server zoo.cfg ls /", 127);
+    assert_mentions(&text, &["-server with one dash"]);
+    home.write(
+        "server.log",
+        "2026-03-01 07:15:00,004 - ERROR Unable to load\n",
+    );
+    assert_mentions(
+        &home.run("doctor check server.log", 0),
+        &["no known fault", "Unable to load"],
+    );
+}

@@ -105,6 +105,9 @@ fn raise_connection_limit(incident: &mut Incident) -> Outcome {
     incident.start()?;
     let mut clients = Vec::from_iter((0..50).map(|_| incident.connect()));
     let advice = incident.diagnose(&incident.address());
+    advice
+        .run("oxkeeper cluster top")
+        .assert_contains("127.0.0.1");
     let connections = advice.run("oxkeeper four-letter-word zoo.cfg");
     connections.assert_contains(&format!("sid={:#x}", clients[0].session));
     advice.assert_contains("raise `maxClientCnxns`");

@@ -3,6 +3,7 @@
 use std::fs;
 use std::rc::Rc;
 
+use compat_tests::ensemble::wait_for;
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::tracer::SyscallFault;
@@ -19,7 +20,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("DISK-1", "purge", free_disk_space),
     ("DISK-2", "move_the_logs", move_logs_off_slow_disk),
     ("DISK-3", "replace_the_disk", replace_failed_disk),
-    ("PURGE-1", "purge", purge_running_server),
+    ("PURGE-1", "enable_autopurge", enable_autopurge),
 ];
 
 fn set_directory(incident: &mut Incident, key: &str, relative: &str) {
@@ -126,7 +127,7 @@ fn replace_failed_disk(incident: &mut Incident) -> Outcome {
     incident.ensemble.start(1)
 }
 
-fn purge_running_server(incident: &mut Incident) -> Outcome {
+fn enable_autopurge(incident: &mut Incident) -> Outcome {
     incident.ensemble.set_config_on_all("snapCount", "20");
     incident.start()?;
     while incident.snapshots().len() < 6 {
@@ -139,7 +140,8 @@ fn purge_running_server(incident: &mut Incident) -> Outcome {
             .ensemble
             .set_config_on_all(key, advice.word_after(&format!("`{key}=")));
     }
-    advice.run("oxkeeper purge");
-    assert!(!oldest.exists());
-    incident.restart_member()
+    assert!(!advice.text().contains("oxkeeper purge"));
+    incident.restart_member()?;
+    wait_for("the automatic purge", || (!oldest.exists()).then_some(()));
+    Ok(())
 }

@@ -31,7 +31,7 @@ pub(super) fn check_disk_space(
         let old = snapshots.iter().skip(MIN_RETAINED_SNAPSHOTS);
         let bytes: u64 = old.map(|file| file_size(&file.path)).sum();
         let what = format!(
-            "{} has {} snapshots, but only {MIN_RETAINED_SNAPSHOTS} are needed; the others use {} MiB",
+            "{} has {} snapshots; those before the newest {MIN_RETAINED_SNAPSHOTS} use {} MiB",
             dirs.snap.display(),
             snapshots.len(),
             bytes >> 20

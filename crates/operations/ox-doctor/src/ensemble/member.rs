@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::io::ErrorKind;
 use std::str::FromStr;
 
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
@@ -94,6 +95,8 @@ pub(super) enum QueryError {
     /// The server is running, but has no leader or is still loading its data.
     NotServing,
     Unreachable(String),
+    /// The port accepted the connection, and closed it without a response.
+    Closed,
     /// The response is not from a ZooKeeper server.
     NotZooKeeper(String),
     /// The command was skipped, because it would be expensive or `srvr` failed.
@@ -106,6 +109,7 @@ impl fmt::Display for QueryError {
             Self::NotWhitelisted => "the command is not in 4lw.commands.whitelist",
             Self::NotServing => "the server is running but not serving requests",
             Self::Unreachable(why) | Self::NotZooKeeper(why) => why,
+            Self::Closed => "the connection was closed without a response",
             Self::Skipped => "the command was skipped",
         })
     }
@@ -117,7 +121,12 @@ impl QueriedMember {
     pub(super) fn query(endpoint: Endpoint, network: &dyn Network) -> Self {
         let query = |word| match network.send_four_letter_word(&endpoint, word) {
             Ok(text) => classify_response(text),
-            Err(error) => Err(QueryError::Unreachable(error.to_string())),
+            Err(error) => Err(match error.kind() {
+                ErrorKind::ConnectionReset | ErrorKind::BrokenPipe | ErrorKind::NotConnected => {
+                    QueryError::Closed
+                }
+                _ => QueryError::Unreachable(error.to_string()),
+            }),
         };
         let srvr = query("srvr").and_then(validate_srvr);
         let more = |word| match srvr {
@@ -251,9 +260,7 @@ fn classify_response(text: String) -> CommandResponse {
     } else if text.contains("is not currently serving requests") {
         Err(QueryError::NotServing)
     } else if text.is_empty() {
-        let why = "the connection was closed without a response; the server may have too many \
-         connections, or use another protocol";
-        Err(QueryError::Unreachable(why.into()))
+        Err(QueryError::Closed)
     } else {
         Ok(text)
     }

@@ -60,6 +60,19 @@ fn find_unreachable_ports(
                 report.unchecked.push(format!("{}: {why}", member.at));
                 continue;
             }
+            Err(error @ QueryError::Closed) => {
+                let text = format!(
+                    "{error}. The server has probably reached maxClientCnxns for this host, or \
+                     maxCnxns. Otherwise, the port uses another protocol, or is a proxy without a backend"
+                );
+                if member.is_guess {
+                    report.unchecked.push(format!("{}: {text}", member.name()));
+                } else {
+                    let found = Finding::new_problem(Id::Conn1, text);
+                    unreachable.push(found.with_server(member.at.to_string()));
+                }
+                continue;
+            }
             Err(QueryError::Unreachable(why) | QueryError::NotZooKeeper(why)) => why,
             _ => continue,
         };

@@ -21,7 +21,7 @@ use ox_txnlog::{DataDirs, DirError, RealDisk, shell_quote};
 use crate::dry_run_disk::DryRunDisk;
 use crate::explanation::FaultExplanation;
 use crate::id::Id;
-use crate::target::ServerDirs;
+use crate::target::{ServerDirs, describe_empty_log_dir};
 
 pub(crate) use file_ownership::restore_ownership;
 pub(crate) use history::is_followed_by_records;
@@ -126,6 +126,7 @@ pub(crate) fn open_data_dirs(
     };
     opened.map_err(|error| match error {
         DirError::Io(failure) => RepairError::Io(failure),
+        DirError::Missing(dir) if dir.parent() != Some(data.as_path()) => RepairError::Manual(describe_empty_log_dir(logs)),
         DirError::Missing(dir) => RepairError::Manual(format!(
             "{} does not exist. Mount its volume or correct the path. If it is lost, run: mkdir -p {}",
             dir.display(),
