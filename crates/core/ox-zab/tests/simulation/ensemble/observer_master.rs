@@ -3,7 +3,9 @@
 use bytes::Bytes;
 use ox_proto::time::MonotonicMs;
 use ox_proto::{Id, LearnerInfo, OpCode, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
-use ox_zab::{NetworkAction, ObserverSettings, PeerInput, PeerOutput, ServingRole, ZabSettings};
+use ox_zab::{
+    CoreAction, NetworkAction, ObserverSettings, PeerInput, PeerOutput, ServingRole, ZabSettings,
+};
 
 use super::harness::{FakeLearner, SimulatedEnsemble, new_empty_member};
 use super::unfollowed_leader::{deliver_vote, looking_vote};
@@ -400,6 +402,10 @@ fn observer_applies_reconnect_and_election_delays() {
     assert_eq!(peer.poll_output(), Some(dial));
     let (server, link) = (ServerId(3), None);
     peer.handle_input(at, PeerInput::Dialed { server, link });
+    assert!(matches!(
+        peer.poll_output(),
+        Some(PeerOutput::Core(CoreAction::Report(_)))
+    ));
     assert_eq!(peer.poll_output(), None);
     let again = peer.poll_timeout().unwrap();
     assert!((at + 1..at + 1000).contains(&again));

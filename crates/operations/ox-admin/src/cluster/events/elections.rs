@@ -276,16 +276,19 @@ fn causes_from_followers(
             .filter(|witness| witness.trigger == trigger)
             .count()
     };
-    let has_survived = records.iter().any(|(member, record)| {
-        *member == Some(leader)
-            && record
-                .is_some_and(|record| record.reach.started_ms < left_ms - record.sync_timeout_ms)
-    });
+    let own = records
+        .iter()
+        .find_map(|(member, record)| record.filter(|_| *member == Some(leader)));
+    let start_delay_ms = own.map(|record| record.reach.started_ms - left_ms);
+    let has_survived =
+        own.is_some_and(|record| record.reach.started_ms < left_ms - record.sync_timeout_ms);
+    // After a quick restart, a new election connection replaces the old one before its loss is reported.
     let has_exited = |limit_ms| {
-        !has_survived
-            && witnesses
-                .iter()
-                .any(|witness| witness.saw_exit_within(limit_ms))
+        start_delay_ms.is_some_and(|delay| (-COINCIDENCE_MS..=limit_ms).contains(&delay))
+            || !has_survived
+                && witnesses
+                    .iter()
+                    .any(|witness| witness.saw_exit_within(limit_ms))
     };
     let mut causes = if count(Trigger::Handover) > 0 {
         vec![if has_exited(SHUTDOWN_MS) {

@@ -147,6 +147,25 @@ fn followers_alone_name_every_cause_that_they_cannot_exclude() {
 }
 
 #[test]
+fn quick_restart_is_not_mistaken_for_a_transfer() {
+    let left = EventKind::ElectionStarted {
+        epoch: 1,
+        leader: 2,
+        trigger: Trigger::Handover,
+    };
+    let serving = EventKind::Serving {
+        epoch: 2,
+        leader: Some(1),
+    };
+    let (follower, restarted) = (record(0, &[(100, left), (100, serving)]), record(101, &[]));
+    let records = [(Some(1), Some(&follower)), (Some(2), Some(&restarted))];
+    assert_eq!(
+        find_last_election(&records, None).unwrap().causes,
+        [ElectionCause::Restart]
+    );
+}
+
+#[test]
 fn only_a_proven_clock_offset_is_corrected() {
     for (now_ms, offset) in [(200_050, 0), (260_100, 60_000), (140_000, -60_000)] {
         let mut record = MemberRecord {

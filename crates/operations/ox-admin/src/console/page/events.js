@@ -17,7 +17,7 @@ const MAX_ROWS = 500;
 export function show(place, rest, signal, tell) {
   const client = decodeURIComponent(rest);
   const label = "Session ID or client address";
-  const field = make("input", { type: "search", placeholder: label, "aria-label": label, value: client, size: "30" });
+  const field = make("input", { type: "search", placeholder: label, "aria-label": label, value: client });
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const text = field.value.trim();
@@ -27,7 +27,7 @@ export function show(place, rest, signal, tell) {
   put(
     place,
     make("h1", {}, "Events"),
-    make("form", { onsubmit }, field, " ", make("button", {}, "Filter")),
+    make("form", { class: "event-filter", onsubmit }, field, make("button", {}, "Filter")),
     !client && make("p", { class: "soft" }, "Ordinary sessions are shown only with a filter."),
     list,
   );
