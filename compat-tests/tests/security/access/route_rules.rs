@@ -122,7 +122,11 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         &[r#", "client": "127.0.0.1:0""#],
         DisclosureRule::Superuser(&[Session]),
     ),
-    cluster_command("session-clients", &[""], DisclosureRule::Superuser(&[])),
+    cluster_command(
+        "session-clients",
+        &[""],
+        DisclosureRule::Superuser(&[Session]),
+    ),
     cluster_command(
         "locks",
         &[r#", "path": "/zookeeper/quota/digest-acl", "limit": 9"#],
