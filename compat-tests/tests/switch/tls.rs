@@ -140,6 +140,9 @@ pub(super) fn wildcard_member_is_verified_by_its_configured_host() -> Result<(),
         "{text}"
     );
 
+    assert!(!text.contains("switch this member last"), "{text}");
+    members.wait_for_output(3, "trial check", "switch this member last");
+
     configure(2, 1);
     let _misnamed = members.start(2);
     members.wait_for_output(
@@ -154,7 +157,7 @@ pub(super) fn wildcard_member_is_verified_by_its_configured_host() -> Result<(),
 pub(super) fn tls_only_members_with_their_own_certificates_are_reached() -> Result<(), SkipReason> {
     let members = Members::new()?;
     let port = members.ports[0][2].number();
-    let _running = [1, 2, 3].map(|id| {
+    let running = [1, 2, 3].map(|id| {
         members.configure(
             id,
             id,
@@ -176,5 +179,13 @@ pub(super) fn tls_only_members_with_their_own_certificates_are_reached() -> Resu
         text.contains("server.2 runs Oxkeeper") && !text.contains("UnknownIssuer"),
         "{text}"
     );
+
+    // A certificate from the same CA for another host does not pass as this server.
+    drop(running);
+    let listen = format!("secureClientPort={port}\nsecureClientPortAddress=127.0.0.11");
+    members.configure(1, 2, &listen);
+    let _misnamed = members.start(1);
+    members.configure(3, 3, &listen);
+    members.wait_for_output(3, "cluster status", "does not match");
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! A rotating log file: `name`, with backups `name.1` (newest) to `name.10`.
 //!
 //! Invariant: each file contains only complete lines, and at most slightly more than [`MAX_FILE_SIZE`]
-//! bytes. If another program renames or deletes the file, the next write creates a new one.
+//! bytes unless it may not be renamed. If another program renames or deletes the file, the next write
+//! creates a new one.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -58,8 +59,21 @@ impl RollingFile {
         };
         let added = u64::try_from(lines.len()).unwrap_or(u64::MAX);
         if open.length > 0 && open.length.saturating_add(added) > self.max_size {
-            self.rotate_files()?;
-            open = OpenFile::new(&self.path)?;
+            match self.rotate_files() {
+                Ok(()) => open = OpenFile::new(&self.path)?,
+                // The file is a mount point, or in a directory where only logrotate may rename it.
+                Err(error)
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::PermissionDenied
+                            | ErrorKind::ResourceBusy
+                            | ErrorKind::ReadOnlyFilesystem
+                    ) =>
+                {
+                    self.max_size = u64::MAX
+                }
+                Err(error) => return Err(error),
+            }
         }
         if let Err(error) = open.file.write_all(lines) {
             // Remove any partial line. A file that cannot be truncated has accepted no data.

@@ -3,6 +3,9 @@
 use regex_lite::{Regex, RegexBuilder};
 
 const MAX_COMPILED_BYTES: usize = 64 << 10;
+/// The memory for a match grows with the product of a pattern's size and its groups.
+const MAX_GROUPS: usize = 32;
+const MAX_TEMPLATE_BYTES: usize = 1 << 10;
 
 /// Compiles a pattern in Java's syntax.
 pub(crate) fn compile(java: &str) -> Result<Regex, String> {
@@ -15,6 +18,14 @@ pub(crate) fn compile(java: &str) -> Result<Regex, String> {
                 Some(bracket @ ('<' | '>')) => pattern.push(bracket),
                 escaped => pattern.extend(['\\'].into_iter().chain(escaped)),
             },
+            // Java does not take this for a range.
+            '-' if is_in_class
+                && [r"\w", r"\d", r"\s"]
+                    .iter()
+                    .any(|class| pattern.ends_with(class)) =>
+            {
+                pattern += r"\-"
+            }
             // This would be accepted as a nested repetition, which matches more.
             '+' if follows_quantifier => {
                 return Err("possessive quantifiers are not supported".to_owned());
@@ -27,11 +38,20 @@ pub(crate) fn compile(java: &str) -> Result<Regex, String> {
     let built = RegexBuilder::new(&pattern)
         .size_limit(MAX_COMPILED_BYTES)
         .build();
-    built.map_err(|error| error.to_string())
+    let regex = built.map_err(|error| error.to_string())?;
+    if regex.captures_len() > MAX_GROUPS + 1 {
+        return Err(format!("the pattern has more than {MAX_GROUPS} groups"));
+    }
+    Ok(regex)
 }
 
 /// Converts a Java replacement string for `regex` to the syntax of `Captures::expand`.
 pub(crate) fn convert_template(java: &str, regex: &Regex) -> Result<String, String> {
+    if java.len() > MAX_TEMPLATE_BYTES {
+        return Err(format!(
+            "a name, label, value or help text is longer than {MAX_TEMPLATE_BYTES} bytes"
+        ));
+    }
     let (mut template, mut characters) = (String::new(), java.chars());
     while let Some(character) = characters.next() {
         match character {

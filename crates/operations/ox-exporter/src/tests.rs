@@ -32,6 +32,7 @@ fn equivalent_files_give_the_same_series() {
         "rules:\n- pattern: (Node)Count\n  name: $1_s",
         "\u{feff}---\r\nrules:\r\n- pattern: (Node)Count\r\n  name: $1_s\r\n",
         r#"{"rules":[{"pattern":"\\<\\>(?<a>Node)[*+C]+","name":"${a}..s"}]}"#,
+        r"rules: [{pattern: 'Node[\w-.]+', name: Node_s}]",
         "base: &base {name: Node_s, pattern: x}\nrules: [{<<: *base, pattern: NodeCount}]",
         "ssl: false\nhttpServer: {threads: {maximum: 2}}\nrules: [{pattern: Node, name: Node_s}]",
         &format!(
@@ -87,6 +88,14 @@ fn file_that_cannot_be_applied_is_refused() {
         (
             "rules: [{pattern: (a), name: $2}]",
             "group that the pattern lacks",
+        ),
+        (
+            &format!("rules: [{{pattern: '{}'}}]", "(a)".repeat(33)),
+            "32 groups",
+        ),
+        (
+            &format!("rules: [{{name: '{}'}}]", "$0".repeat(513)),
+            "longer than",
         ),
         ("rules: [", "invalid YAML"),
         ("rules: all", "must be a list"),

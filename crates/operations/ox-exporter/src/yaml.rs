@@ -8,7 +8,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle, StrInput};
 use serde_json::{Map, Value};
 
 const MAX_DEPTH: usize = 16;
-const MAX_TREE_BYTES: usize = 4 << 20;
+const MAX_TREE_BYTES: usize = 1 << 20;
 /// The estimated size of a node, without its text.
 const NODE_BYTES: usize = 64;
 

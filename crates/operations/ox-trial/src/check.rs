@@ -157,6 +157,8 @@ pub(super) fn check_member(
             for problem in &errors.problems {
                 let remedy = if problem.key.contains("authProvider") {
                     "Oxkeeper cannot load Java plugins; move the clients and ACLs to a built-in scheme"
+                } else if pid.is_some() && problem.reason.contains("Permission denied") {
+                    "make the file readable for the server's user, as whom this check reads it"
                 } else {
                     "correct or remove the setting, and run this check again"
                 };

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
+use rustls::client::danger::ServerCertVerifier;
+use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -20,7 +21,7 @@ use crate::settings::ClientAuth;
 use crate::store::StoreFile;
 use crate::stream::MaybeTlsStream;
 use crate::suites::{TlsCipherSuite, TlsVersion};
-use crate::trust::WeakCertificatePolicy;
+use crate::trust::{TrustVerifier, WeakCertificatePolicy};
 use crate::{HostVerificationRules, host, name};
 
 /// The client's `zookeeper.ssl.*` settings.
@@ -48,6 +49,9 @@ pub struct ClientSettings {
 pub struct TlsClient {
     config: Arc<ClientConfig>,
     check_host: bool,
+    /// The trust store alone, if there is a second one. The second may also cover applications, so a
+    /// certificate that needs it must always match the host.
+    primary_trust: Option<Arc<TrustVerifier>>,
 }
 
 impl TlsClient {
@@ -86,9 +90,21 @@ impl TlsClient {
         let store = settings.trust_store.as_ref();
         let crls = load_crls(settings.crls.as_deref())?;
         let additional = also_trusted.and_then(|store| store.load_trusted_certificates().ok());
-        let additional = additional.unwrap_or_default();
-        let trust =
-            build_trust_verifier(store, additional, crls, ClientAuth::None, weak, &provider)?;
+        let build = |additional| {
+            build_trust_verifier(
+                store,
+                additional,
+                crls.clone(),
+                ClientAuth::None,
+                weak.clone(),
+                &provider,
+            )
+        };
+        let primary_trust = additional
+            .is_some()
+            .then(|| build(Vec::new()))
+            .transpose()?;
+        let trust = build(additional.unwrap_or_default())?;
         let config = build_client_config(
             &provider,
             &to_rustls_versions(&settings.protocols),
@@ -98,6 +114,7 @@ impl TlsClient {
         Ok(Self {
             config: Arc::new(config),
             check_host: settings.check_host,
+            primary_trust,
         })
     }
 
@@ -115,10 +132,19 @@ impl TlsClient {
         let name = ServerName::try_from(bare.to_owned());
         let name = name.unwrap_or_else(|_| ServerName::IpAddress(to.ip().into()));
         let connector = TlsConnector::from(Arc::clone(&self.config));
-        let connected = connector.connect(name, stream).await;
+        let connected = connector.connect(name.clone(), stream).await;
         let stream = connected.map_err(HandshakeError::from_io)?;
-        if self.check_host {
-            let certificates = stream.get_ref().1.peer_certificates();
+        let certificates = stream.get_ref().1.peer_certificates();
+        let needs_second_store = self.primary_trust.as_ref().is_some_and(|trust| {
+            certificates
+                .and_then(<[_]>::split_first)
+                .is_none_or(|(leaf, rest)| {
+                    trust
+                        .verify_server_cert(leaf, rest, &name, &[], UnixTime::now())
+                        .is_err()
+                })
+        });
+        if self.check_host || needs_second_store {
             let own = certificates.and_then(<[_]>::first);
             let own = own.ok_or(HandshakeError::Plain)?;
             if !host::matches_certificate(own, bare, HostVerificationRules::ZooKeeper) {

@@ -58,6 +58,23 @@ pub(super) fn check_ports(config: &Config, server: Option<&RunningServer>, repor
     }
     if let Some(ensemble) = &config.ensemble {
         check_shared_quorum_port(config, ensemble, report);
+        check_stored_wildcard(ensemble, report);
+    }
+}
+
+/// Warns if this member's wildcard is in the configuration that all members share.
+fn check_stored_wildcard(ensemble: &EnsembleSettings, report: &mut Report) {
+    let is_shared = ensemble
+        .reconfig
+        .as_ref()
+        .is_some_and(|reconfig| !reconfig.in_static_file);
+    let mut addresses = ensemble.members.members[&ensemble.id].addresses.iter();
+    if is_shared && addresses.all(|address| address.election_endpoint().is_wildcard()) {
+        report.add_warning(
+            "the dynamic configuration lists this member with a wildcard address, which Apache \
+             ZooKeeper members on other hosts cannot connect to, so it may not rejoin them after a restart",
+            "switch this member last, or first give it its host name with reconfig",
+        );
     }
 }
 
@@ -177,7 +194,7 @@ pub(super) fn check_permissions(config: &Config, report: &mut Report) {
             let dir = std::path::absolute(&dir).unwrap_or(dir);
             report.add_blocker(
                 format!("cannot write to {}: {error}", dir.display()),
-                "run this check as the server's user, or correct the directory's owner and mode",
+                "make the directory writable for the server's user, and run this check as that user or root",
             );
         }
     }
