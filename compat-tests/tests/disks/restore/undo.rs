@@ -25,6 +25,13 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
     app.create("/jobs/between", b"old", 0);
     delete(&mut first, "/jobs/b");
     delete(&mut first, "/jobs");
+    for path in ["/", "/jobs", "/jobs/b"] {
+        expect_exit(
+            &["history", &config, path],
+            0,
+            &["of /jobs removed 2 znodes", "--path /jobs "],
+        );
+    }
     delete(&mut second, "/jobs/between");
     delete(&mut second, "/jobs");
     let culprit = format!("{:#x} from 127.0.0.1", second.session);

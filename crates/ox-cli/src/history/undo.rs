@@ -14,6 +14,9 @@ use ox_txnlog::{IoFailure, shell_quote};
 /// The maximum number of deletions that are listed after the first.
 const MAX_REPETITIONS: usize = 5;
 
+const ORDER_NOTE: &str = "In this order, a znode that was deleted twice gets its older value. For its \
+    latest value, run the last command first.";
+
 pub(super) struct UndoAdvice<'a> {
     /// The `dataDir` or `zoo.cfg` as specified on the command line.
     pub(super) source: &'a Path,
@@ -39,8 +42,8 @@ impl UndoAdvice<'_> {
         lines.push(format!("To preview restoring only {path}, run:"));
         lines.extend(
             own.attempts
-                .first()
-                .map(|first| self.format_command(path, first)),
+                .last()
+                .map(|last| self.format_command(path, last)),
         );
         Ok(lines)
     }
@@ -51,15 +54,16 @@ impl UndoAdvice<'_> {
             [] => {}
             [only] => lines.extend([
                 format!(
-                    "The last deletion of {path} {}. To preview undoing it, run:",
+                    "The last deletion of {} {}. To preview undoing it, run:",
+                    only.subtree,
                     self.summarize(only)
                 ),
-                self.format_command(path, only),
+                self.format_command(&only.subtree, only),
             ]),
             [first, later @ ..] => {
                 let (omitted, listed) = later.split_at(later.len().saturating_sub(MAX_REPETITIONS));
                 lines.push(format!(
-                    "There were {} deletions of {path}:",
+                    "There were {} deletions in {path}:",
                     deletions.attempts.len()
                 ));
                 lines.push(format!("  The first {}.", self.summarize(first)));
@@ -73,9 +77,14 @@ impl UndoAdvice<'_> {
                 );
                 lines
                     .push("To preview restoring the znodes from before the first, run:".to_owned());
-                lines.push(self.format_command(path, first));
+                lines.push(self.format_command(&first.subtree, first));
                 lines.push("Then, for the znodes that were created in between:".to_owned());
-                lines.extend(listed.iter().map(|next| self.format_command(path, next)));
+                lines.extend(
+                    listed
+                        .iter()
+                        .map(|next| self.format_command(&next.subtree, next)),
+                );
+                lines.push(ORDER_NOTE.to_owned());
             }
         }
         if let Some(larger) = &deletions.larger {
@@ -83,7 +92,7 @@ impl UndoAdvice<'_> {
                 "An earlier deletion in {path} {}. If that was a mistake too, start with:",
                 self.summarize(larger)
             ));
-            lines.push(self.format_command(path, larger));
+            lines.push(self.format_command(&larger.subtree, larger));
         }
         lines
     }

@@ -15,8 +15,14 @@ use ox_txnlog::{IoContext, IoFailure};
 
 use crate::filter::parse_session_id;
 
-/// Marks the messages about a client that has named a session without proving that it owns it.
-const REFUSALS: [&str; 3] = ["Invalid session", "Incorrect password", "Refusing session"];
+/// Marks, in lower case, the messages about a client that has named a session without proving that it
+/// owns it.
+const REFUSALS: [&str; 4] = [
+    "invalid session",
+    "incorrect password",
+    "refusing session",
+    "rejecting a connection",
+];
 
 /// The most recent client address of each session.
 #[derive(Debug, Default)]
@@ -44,7 +50,8 @@ impl SessionAddresses {
         let Some((session, address)) = find_session_address(line) else {
             return;
         };
-        if !(self.0.contains_key(&session) && REFUSALS.iter().any(|text| line.contains(text))) {
+        let line = line.to_ascii_lowercase();
+        if !REFUSALS.iter().any(|text| line.contains(text)) {
             self.insert(session, address);
         }
     }
@@ -69,8 +76,7 @@ fn find_session_address(line: &str) -> Option<(SessionId, IpAddr)> {
     }
     let (mut id, mut address) = (None, None);
     let mut before = "";
-    // Text that a client has chosen follows the session and the address.
-    let line = line.split(" user=\"").next()?;
+    // Text that a client has chosen follows the session and the address, so the first match counts.
     let words =
         line.split(|character: char| character.is_whitespace() || "=,\"".contains(character));
     for word in words.filter(|word| !matches!(*word, "" | ":")) {
@@ -126,17 +132,22 @@ mod tests {
         for line in [
             "it probably closed the socket: address = /10.0.0.7:99, session = 0x10",
             r#"{"message":"session established","client":"10.0.0.7:99","session":"0x10"}"#,
-            r#"session closed by its client client=10.0.0.7:99 session=0x10 user="a session=0x11""#,
+            "session closed by its client client=10.0.0.7:99 session=0x10 user=digest:a,session=0x11",
         ] {
             assert_eq!(found(line), expected("10.0.0.7"), "{line}");
         }
     }
 
     #[test]
-    fn refused_client_does_not_replace_the_owner() {
+    fn refused_client_is_not_taken_for_the_owner() {
         let mut addresses = SessionAddresses::default();
-        addresses.read_line("session established client=10.0.0.7:9 session=0x10");
-        addresses.read_line("Invalid session 0x10 for client /10.0.0.8:9, probably expired");
-        assert_eq!(addresses.address_of(SessionId(0x10)), parse("10.0.0.7"));
+        for line in [
+            "Invalid session 0x10 for client /10.0.0.8:9, probably expired",
+            "refusing session request: incorrect session password client=10.0.0.8:9 session=0x10",
+            "rejecting a connection for an expired session client=10.0.0.8:9 session=0x10",
+        ] {
+            addresses.read_line(line);
+            assert_eq!(addresses.address_of(SessionId(0x10)), None, "{line}");
+        }
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use ox_proto::path::ROOT_PATH;
+use ox_proto::path::{ROOT_PATH, parent_path};
 use ox_proto::{ErrorCode, SessionId, Txn, Zxid};
 use ox_txnlog::IoFailure;
 
@@ -25,10 +25,12 @@ const MAX_PAUSE_BETWEEN_SESSIONS_MS: i64 = 5_000;
 const MAX_PAUSE_BETWEEN_ATTEMPTS_MS: i64 = 3_600_000;
 
 /// The transactions that deleted a znode and its descendants.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubtreeDeletion {
     /// The last transaction before the deletion, which is the point to restore.
     pub before: Zxid,
+    /// The root of the smallest subtree that contains all deleted znodes.
+    pub subtree: String,
     pub znodes: usize,
     pub transactions: usize,
     /// The time of the last transaction, in milliseconds since the Unix epoch.
@@ -69,13 +71,16 @@ fn find_deletions_until(
         None if deleted.contains(&root) => by_start.clear(),
         None => {}
         Some(deletion) => {
-            if largest.is_none_or(|largest| largest.znodes <= deletion.znodes) {
-                largest = Some(deletion);
+            if largest
+                .as_ref()
+                .is_none_or(|largest| largest.znodes <= deletion.znodes)
+            {
+                largest = Some(deletion.clone());
             }
             // A lock recipe may delete its own znode, and then try to delete the parent.
             if deleted.contains(&root) || deletion.has_failed && deletion.znodes > 1 {
-                by_start.insert(deletion.before, deletion);
-                largest_before_attempt = largest;
+                by_start.insert(deletion.before, deletion.clone());
+                largest_before_attempt.clone_from(&largest);
             } else {
                 by_start.remove(&deletion.before);
             }
@@ -94,7 +99,7 @@ fn find_deletions_until(
     }))
 }
 
-/// Returns the highest ancestor that was deleted together with `path` in its last deletion, and
+/// Returns the highest ancestor that the last deletion of `path` removed or failed to remove, and
 /// the deletions of that ancestor until then.
 pub fn find_enclosing_deletion(
     directory: &DataDirListing,
@@ -103,6 +108,11 @@ pub fn find_enclosing_deletion(
     let (mut series, mut highest) = (None, None);
     scan_deletions(directory, ROOT_PATH, |zxid, deleted, deletion| {
         let start = deletion.map(|deletion| deletion.before);
+        if let Some(failed) = deletion.filter(|deletion| deletion.has_failed && series == start)
+            && ![path, ROOT_PATH].contains(&failed.subtree.as_str())
+        {
+            highest = Some((failed.subtree.clone(), zxid));
+        }
         for &other in deleted {
             if other == path {
                 (series, highest) = (start, None);
@@ -123,7 +133,7 @@ pub fn find_enclosing_deletion(
 fn scan_deletions(
     directory: &DataDirListing,
     root: &str,
-    mut visit: impl FnMut(Zxid, &[&str], Option<SubtreeDeletion>),
+    mut visit: impl FnMut(Zxid, &[&str], Option<&SubtreeDeletion>),
 ) -> Result<(), IoFailure> {
     let mut records = RecordCursor::starting_after(directory, None);
     let mut in_progress: HashMap<SessionId, SubtreeDeletion> = HashMap::new();
@@ -138,14 +148,14 @@ fn scan_deletions(
         let operations = flatten_operations(txn);
         if operations.iter().any(is_error_txn) {
             if operations.iter().any(is_not_empty_error)
-                && let Some(&deletion) = in_progress.get(&header.client_id)
+                && let Some(deletion) = in_progress.get(&header.client_id)
                 && header.time.saturating_sub(deletion.time) <= MAX_PAUSE_MS
             {
                 let failed = SubtreeDeletion {
                     has_failed: true,
-                    ..deletion
+                    ..deletion.clone()
                 };
-                visit(header.zxid, &[], Some(failed));
+                visit(header.zxid, &[], Some(&failed));
             }
             continue;
         }
@@ -167,22 +177,38 @@ fn scan_deletions(
             let inherited = of_closed_session.take();
             inherited.filter(|it| is_within(it, MAX_PAUSE_BETWEEN_SESSIONS_MS))
         });
+        let first = continued
+            .as_ref()
+            .map_or(deleted[0], |earlier| earlier.subtree.as_str());
+        let subtree = common_ancestor(first, &deleted).to_owned();
         let deletion = continued.map(|it| (it.before, it.znodes, it.transactions));
         let deletion = deletion.or(before.map(|before| (before, 0, 0)));
         let deletion = deletion.map(|(before, znodes, transactions)| SubtreeDeletion {
             before,
+            subtree,
             znodes: znodes + deleted.len(),
             transactions: transactions + 1,
             time: header.time,
             session: header.client_id,
             has_failed: false,
         });
-        visit(header.zxid, &deleted, deletion);
+        visit(header.zxid, &deleted, deletion.as_ref());
         if !deleted.contains(&root) {
             in_progress.extend(deletion.map(|deletion| (header.client_id, deletion)));
         }
     }
     Ok(())
+}
+
+/// Returns the root of the smallest subtree that contains `first` and all `others`.
+fn common_ancestor<'a>(first: &'a str, others: &[&str]) -> &'a str {
+    let mut ancestor = first;
+    for other in others {
+        while ancestor != ROOT_PATH && !is_within_subtree(other, ancestor) {
+            ancestor = parent_path(ancestor);
+        }
+    }
+    ancestor
 }
 
 fn is_not_empty_error(txn: &Txn) -> bool {
