@@ -69,6 +69,10 @@ pub(super) async fn query_record<T: Response>(
             Some((member, _)) => format!(
                 "{member}Oxkeeper 0.4 and earlier keep no event record; ask an upgraded member"
             ),
+            None if error.contains("Connection refused") => format!(
+                "{error}. If this member is down, run the command on another member's host, or \
+                 'oxkeeper doctor check zoo.cfg' on this one"
+            ),
             None => error,
         }
     })

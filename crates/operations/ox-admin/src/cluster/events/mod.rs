@@ -8,7 +8,6 @@ mod session_end;
 mod tests;
 
 use std::collections::{BTreeMap, HashSet};
-use std::mem::discriminant;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -191,10 +190,10 @@ pub(super) fn find_last_election(records: &Records<'_>, leader: Option<i64>) -> 
 
 /// Converts events to entries. Every member records the end of a session, but one entry is enough.
 fn merge_session_ends(events: &[Located<'_>]) -> Vec<TimelineEntry> {
+    // The other members mistake a close with xid 0 for an expiry, so the kinds are not told apart.
     let key = |event: &Event| match event.kind {
-        EventKind::SessionKilled => Some((event.session, discriminant(&EventKind::SessionClosed))),
-        EventKind::SessionClosed | EventKind::SessionExpired { .. } => {
-            Some((event.session, discriminant(&event.kind)))
+        EventKind::SessionKilled | EventKind::SessionClosed | EventKind::SessionExpired { .. } => {
+            event.session
         }
         _ => None,
     };

@@ -1,5 +1,6 @@
 //! Selects the events of this member that a query needs.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 use ox_proto::SessionId;
@@ -14,6 +15,12 @@ const MAX_EVENTS: usize = 2048;
 
 /// The maximum number of refusals and server-side closes in a member's response without a filter.
 const MAX_UNFILTERED_CLIENT_EVENTS: usize = 50;
+
+/// How many of them may have the same host and reason, so that one retry loop does not hide the others.
+const MAX_REPETITIONS: usize = 3;
+
+/// The length of the part of a message that names its reason, but no values.
+const REASON_CHARS: usize = 36;
 
 /// The number of events from which the status infers the last election.
 const MAX_ELECTION_EVENTS: usize = 128;
@@ -70,7 +77,9 @@ pub fn parse_client_address(text: &str) -> Result<SocketAddr, &'static str> {
 /// Ignores `since_ms`, because a diagnosis may need earlier events.
 pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> MemberRecord {
     let mut room = [MAX_EVENTS; 3];
-    if query.session.is_none() && query.client.is_none() {
+    let is_unfiltered = query.session.is_none() && query.client.is_none();
+    let mut repetitions = HashMap::<_, usize>::new();
+    if is_unfiltered {
         room[Category::Session as usize] = MAX_UNFILTERED_CLIENT_EVENTS;
     }
     let mut record = new_record(context, Vec::new());
@@ -80,6 +89,17 @@ pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> Me
         .into_iter()
         .rev()
     {
+        if is_unfiltered && Category::of(&event) == Category::Session {
+            let reason: String = event.message.chars().take(REASON_CHARS).collect();
+            let count = repetitions
+                .entry((event.client.map(|client| client.ip()), reason))
+                .or_default();
+            *count += 1;
+            if *count > MAX_REPETITIONS {
+                record.omitted_until_ms.get_or_insert(event.time_ms);
+                continue;
+            }
+        }
         match &mut room[Category::of(&event) as usize] {
             0 => _ = record.omitted_until_ms.get_or_insert(event.time_ms),
             room => {

@@ -8,6 +8,7 @@ use ox_proto::SessionId;
 use ox_server::events::{DisconnectReason, Disconnection, EventKind, Reaction};
 use serde::{Deserialize, Serialize};
 
+use super::elections::find_elections;
 use super::records::{Located, MemberRecord, Records, all_events, member_name};
 
 /// The fate of a session.
@@ -161,10 +162,25 @@ impl Findings {
         let silence = expired_ms - i64::from(timeout_ms.unwrap_or(0)) - slack_ms..=expired_ms;
         self.note_lowered_timeout(events);
         let Some((found, end)) = last else {
-            return self.explain_unrecorded(records, &silence);
+            return self.explain_unrecorded(records, &silence, slack_ms);
         };
         let active_ms = found.event.time_ms - end.idle_ms;
         self.explain_connection(events, found, end, expired_ms);
+        if end.reason == DisconnectReason::Expired {
+            // A new leader restarts all timeouts, if it is elected before they have run out.
+            let latest_ms = active_ms + i64::from(end.timeout_ms) + found.record.sync_timeout_ms;
+            let extending = active_ms.max(*silence.start())..=latest_ms.min(expired_ms);
+            if find_elections(records)
+                .iter()
+                .any(|election| extending.contains(&election.time_ms))
+            {
+                return self.add("an election extended the timeout".to_owned(), &[]);
+            }
+            // A client that still has this socket open has not moved.
+            if self.causes == [Cause::ClientSilent] {
+                return;
+            }
+        }
         // Either an election has extended the session, or it has had a connection that no record shows.
         let is_complete = |record: &MemberRecord| record.reach.sessions_since_ms <= active_ms;
         if active_ms < *silence.start()
@@ -173,10 +189,10 @@ impl Findings {
                 .all(|(_, record)| record.is_some_and(is_complete))
         {
             self.add(
-                "the session outlived that connection by more than its timeout".to_owned(),
+                "the session outlived that activity by more than its timeout".to_owned(),
                 &[],
             );
-            self.explain_unrecorded(records, &silence);
+            self.explain_unrecorded(records, &silence, slack_ms);
         }
     }
 
@@ -280,7 +296,15 @@ impl Findings {
     }
 
     /// Explains an expiry whose last connection may be missing from the records.
-    fn explain_unrecorded(&mut self, records: &Records<'_>, silence: &RangeInclusive<i64>) {
+    fn explain_unrecorded(
+        &mut self,
+        records: &Records<'_>,
+        silence: &RangeInclusive<i64>,
+        slack_ms: i64,
+    ) {
+        // A client that was alive until its member failed had pinged within a third of its timeout.
+        let timeout_ms = silence.end() - silence.start() - slack_ms;
+        let onset = *silence.start()..=silence.end() - timeout_ms * 2 / 3;
         let available = || records.iter().filter_map(|(_, record)| *record);
         let (mut has_failure, mut has_gap) = (false, false);
         for &(id, record) in records {
@@ -292,10 +316,19 @@ impl Findings {
             }
             if has_restarted || available().any(|other| other.has_lost(id, silence)) {
                 has_failure = true;
-                self.add(
-                    format!("{member} stopped or lost contact during the session's timeout"),
-                    &[Cause::MemberFailed],
+                let was_back = record
+                    .iter()
+                    .flat_map(|record| &record.events)
+                    .any(|event| {
+                        matches!(event.kind, EventKind::Serving { .. })
+                            && silence.contains(&event.time_ms)
+                    });
+                has_gap |= was_back || !available().any(|other| other.has_lost(id, &onset));
+                let observation = format!(
+                    "{member} stopped or lost contact during the session's timeout; only its log \
+                     shows whether the client had left just before"
                 );
+                self.add(observation, &[Cause::MemberFailed]);
             } else {
                 has_gap = true;
                 self.add(format!("{member} has provided no record of that time"), &[]);
@@ -309,7 +342,7 @@ impl Findings {
         ];
         let others: &[Cause] = if has_failure && !has_gap { &[] } else { &all };
         self.add(
-            "no record shows a connection at the end of the session".to_owned(),
+            "the session's last connection may be missing from the records".to_owned(),
             others,
         );
     }

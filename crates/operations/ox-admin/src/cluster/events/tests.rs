@@ -54,11 +54,20 @@ fn session_causes(first: &[(i64, EventKind)], second: Option<MemberRecord>) -> S
 }
 
 #[test]
-fn restart_explains_an_expiry_only_if_it_preceded_it() {
-    assert_eq!(
-        session_causes(&[EXPIRY], Some(record(105, &[]))),
-        "member-failed"
+fn member_failure_explains_an_expiry_only_if_it_spans_the_timeout() {
+    let serving = (
+        105,
+        EventKind::Serving {
+            epoch: 1,
+            leader: Some(1),
+        },
     );
+    for (exit, second) in [(100, Some(record(105, &[serving]))), (108, None)] {
+        assert_eq!(
+            session_causes(&[(exit, EventKind::PeerLost { peer: 2 }), EXPIRY], second),
+            "member-failed connection-closed client-silent host-unreachable"
+        );
+    }
     assert_eq!(session_causes(&[EXPIRY], Some(record(500, &[]))), ALL);
     let exit = (100, EventKind::PeerLost { peer: 2 });
     assert_eq!(session_causes(&[exit, EXPIRY], None), "member-failed");
@@ -99,6 +108,26 @@ fn client_is_blamed_for_silence_only_with_evidence() {
             expected
         );
     }
+}
+
+#[test]
+fn election_that_extends_a_timeout_is_not_its_cause() {
+    let events = [
+        (100, EventKind::PeerLost { peer: 2 }),
+        (
+            100,
+            EventKind::Serving {
+                epoch: 2,
+                leader: Some(1),
+            },
+        ),
+        EXPIRY,
+        (111, closed(DisconnectReason::Expired, 18, 90)),
+    ];
+    assert_eq!(
+        session_causes(&events, None),
+        "client-silent host-unreachable"
+    );
 }
 
 #[test]
