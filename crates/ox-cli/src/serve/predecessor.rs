@@ -3,6 +3,7 @@
 //! Apache ZooKeeper's and Kafka's stop scripts only send a signal, so under their launchers a server
 //! can start while the previous one still has the directories.
 
+use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -30,8 +31,22 @@ pub(super) fn wait_for_exit(config: &Config) -> bool {
         TIMEOUT.as_secs()
     );
     let started = Instant::now();
-    while started.elapsed() < TIMEOUT && find_used().is_some() {
+    while started.elapsed() < TIMEOUT && (find_used().is_some() || is_client_port_used(config)) {
         std::thread::sleep(POLL_INTERVAL);
     }
     true
+}
+
+/// Returns whether a client port has a listener. An exiting JVM can no longer be identified while
+/// the kernel frees its memory, but its sockets are closed only after that.
+fn is_client_port_used(config: &Config) -> bool {
+    let secure = config.tls.client.iter().flat_map(|tls| &tls.listen);
+    let mut addresses = config.client.iter().chain(secure).flat_map(|listen| {
+        let host = listen.address.as_deref().unwrap_or("127.0.0.1");
+        ox_net::resolve_host_blocking(host, listen.port, config.families).unwrap_or_default()
+    });
+    addresses.any(|address| {
+        let reserved = ox_platform::current().reserve_port(address);
+        reserved.is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    })
 }
