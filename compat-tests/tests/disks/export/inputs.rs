@@ -184,5 +184,11 @@ fn received_snapshot_needs_no_log() -> Result<(), SkipReason> {
     fs::remove_file(lost.join("log.100000001")).expect("remove the log");
     fs::remove_dir_all(unmounted).expect("remove the directory");
     assert_eq!([1, 3].map(|sid| export(&ensemble, sid)), [Some(3); 2]);
+
+    // An incomplete copy has the same files as a member that has logged nothing.
+    for dir in [lost, ensemble.home_dir(1).join("data/version-2")] {
+        fs::remove_file(dir.join("oxkeeper.synced")).expect("remove the sync marker");
+    }
+    assert_eq!(export(&ensemble, 1), Some(3));
     Ok(())
 }

@@ -9,7 +9,7 @@ use ox_txnlog::{DataDirs, IoFailure, detect_missing_log, meta};
 
 use crate::apache_process::contains_running_server_logs;
 use crate::directory::DataDirListing;
-use crate::directory_in_use::LOCK_FILE_NAME;
+use crate::directory_in_use::is_locked;
 use crate::records::RecordCursor;
 
 /// Returns the reason why `directory` may lack the latest transactions, if there is one. `log_dir`
@@ -49,13 +49,14 @@ pub fn describe_missing_logs(
         .then(|| format!("the transaction logs in {dir} end before the snapshot at zxid {zxid}")))
 }
 
-/// Returns whether Oxkeeper uses these directories, and has logged nothing since its only snapshot, as
-/// after receiving it from a leader. It records its newest log next to the snapshots.
+/// Returns whether Oxkeeper is running on these directories, and has logged nothing since its only
+/// snapshot, as after receiving it from a leader. It records its newest log next to the snapshots. The
+/// absence of that record proves nothing in a copy, or after Apache ZooKeeper has used the directories.
 fn awaits_first_log(directory: &DataDirListing) -> Result<bool, IoFailure> {
     let (found, parent) = (&directory.version_dirs, |dir: Option<&PathBuf>| {
         Some(dir?.parent()?.to_owned())
     });
-    let is_used = found.iter().all(|dir| dir.join(LOCK_FILE_NAME).exists());
+    let is_used = found.iter().all(|dir| is_locked(dir));
     let dirs = parent(found.first()).zip(parent(found.last()));
     match dirs.and_then(|(data, logs)| DataDirs::open(&data, &logs, false).ok()) {
         Some(dirs) if is_used && directory.snapshots.len() == 1 => Ok(detect_missing_log(&dirs)?
