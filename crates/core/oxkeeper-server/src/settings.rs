@@ -320,12 +320,12 @@ mod tests {
     use super::*;
     use ox_config::ConfigSources;
 
-    /// Returns the storage settings for a server in an ensemble of `members`, configured with a
+    /// Returns the configuration of a server in an ensemble of `members`, with a
     /// small `jute.maxbuffer` and without extended types.
-    fn member_store_settings(members: &[i64]) -> StoreSettings {
+    fn member_config(members: &[i64], more_lines: &str) -> Config {
         let dir = tempfile::tempdir().unwrap();
         let mut text = format!(
-            "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\n",
+            "dataDir={}\nclientPort=0\ninitLimit=5\nsyncLimit=2\n{more_lines}",
             dir.path().display()
         );
         for id in members {
@@ -345,7 +345,18 @@ mod tests {
         };
         let config = Config::load(&sources).unwrap_or_else(|errors| panic!("{errors}"));
         assert_eq!(config.limits.max_record_size(), 2024);
-        store_settings(&config, 0)
+        config
+    }
+
+    fn member_store_settings(members: &[i64]) -> StoreSettings {
+        store_settings(&member_config(members, ""), 0)
+    }
+
+    #[test]
+    fn expiry_batches_shrink_only_with_a_failure_timeout() {
+        let batch = |lines| step_limits(&member_config(&[1, 2, 3], lines)).expiry_deletions;
+        assert_eq!(batch(""), 65_536);
+        assert_eq!(batch("leader.failureTimeoutMs=1000\n"), 4096);
     }
 
     #[test]
