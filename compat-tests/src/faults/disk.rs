@@ -138,7 +138,7 @@ impl Ext4Image {
     /// Limits each write to the loop device to one page. This is needed because a loop device
     /// reports success for a larger write that only partly fits, which would hide the error.
     #[track_caller]
-    pub fn limit_writes_to_one_page(&self) {
+    pub fn limit_writes_to_one_page(&self) -> WriteSizeLimit {
         let device = run(&[
             "losetup",
             "-n",
@@ -150,7 +150,12 @@ impl Ext4Image {
         let device = device.expect("find the loop device");
         let device = device.trim().trim_start_matches("/dev/");
         let limit = format!("/sys/block/{device}/queue/max_sectors_kb");
+        let previous = fs::read_to_string(&limit).expect("read the limit");
         fs::write(&limit, "4").unwrap_or_else(|error| panic!("{limit}: {error}"));
+        WriteSizeLimit {
+            path: limit,
+            previous,
+        }
     }
 
     /// Syncs the whole file system.
@@ -177,6 +182,23 @@ impl Drop for Ext4Image {
     fn drop(&mut self) {
         if self.mounted {
             unmount(&self.at);
+        }
+    }
+}
+
+/// Restores a loop device's request size when dropped. The setting would outlast the image, and slow down
+/// the device's next user.
+#[derive(Debug)]
+#[must_use]
+pub struct WriteSizeLimit {
+    path: String,
+    previous: String,
+}
+
+impl Drop for WriteSizeLimit {
+    fn drop(&mut self) {
+        if let Err(error) = fs::write(&self.path, &self.previous) {
+            print_line(format!("   cleanup failed: {}: {error}", self.path));
         }
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn write_back_errors() -> Result<(), SkipReason> {
         let memory = Tmpfs::mount(&home.path().join("memory"), REPAIRED_DISK_SIZE)?;
         let image = memory.path().join("image");
         let mut disk = Ext4Image::create(&image, &home.path().join("disk"), 256)?;
-        disk.limit_writes_to_one_page();
+        let limit = disk.limit_writes_to_one_page();
         disk.sync();
         let data = disk.path().join("data");
         let preallocate = ["256", "1024", "65536"][round % 3];
@@ -53,6 +53,7 @@ pub(crate) fn write_back_errors() -> Result<(), SkipReason> {
             .sum::<usize>();
 
         memory.set_limits(REPAIRED_DISK_SIZE);
+        drop(limit);
         disk.unmount();
         disk.mount();
         let server = setup.start()?;
