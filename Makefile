@@ -202,6 +202,11 @@ compat-degraded: ## compare Oxkeeper with Apache under the same network, pause, 
 	OXKEEPER_BIN=$(abspath $(or $(OXKEEPER_BIN),$(QUICK))) OX_SITUATIONS=yes OX_SCHEDULES=$(SCHEDULES) OX_FIRST_SCHEDULE=$(FIRST) \
 	    $(RUN_SUITES) $(addprefix degraded::,$(or $(ONLY),situation schedule))
 
+.PHONY: compat-defaults
+compat-defaults: BINARY ?= $(RELEASE)
+compat-defaults: $(if $(BINARY),,build) test-programs fetch ## run ten minutes of routine maintenance with default settings beside Apache (needs root); BINARY=<file>
+	OXKEEPER_BIN=$(abspath $(BINARY)) OX_MAINTENANCE_SECONDS=600 $(RUN_SUITES) --suite defaults
+
 .PHONY: compat-aged
 compat-aged: SEEDS := 100
 compat-aged: OX_LANES ?= 4

@@ -12,6 +12,7 @@ mod state;
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -162,6 +163,18 @@ impl Ensemble {
     /// unless `dataLogDir` is set.
     pub fn data_dir(&self, sid: ServerId) -> PathBuf {
         self.member(sid).setup.snapshot_dir()
+    }
+
+    /// Returns the bytes that the files in all members' [`Self::data_dir`] occupy.
+    pub fn disk_usage(&self) -> u64 {
+        fn measure(path: &Path) -> u64 {
+            match fs::read_dir(path) {
+                Ok(entries) => entries.flatten().map(|entry| measure(&entry.path())).sum(),
+                Err(_) => path.metadata().map_or(0, |file| file.blocks() * 512),
+            }
+        }
+        let members = self.server_ids().into_iter();
+        members.map(|sid| measure(&self.data_dir(sid))).sum()
     }
 
     /// Returns a member's log output since its last start.

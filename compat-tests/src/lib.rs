@@ -22,6 +22,7 @@ mod keytool;
 pub mod load;
 pub mod pki;
 pub mod programs;
+pub mod prometheus;
 pub mod server;
 pub mod service;
 pub mod shells;

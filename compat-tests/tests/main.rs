@@ -33,6 +33,8 @@ mod console;
 mod copy;
 #[path = "disks/datadirs.rs"]
 mod datadirs;
+#[path = "ensembles/defaults/mod.rs"]
+mod defaults;
 #[path = "faults/degraded/mod.rs"]
 mod degraded;
 #[path = "clients/deliberate.rs"]
@@ -146,6 +148,7 @@ fn main() -> ExitCode {
         ("collectors", collectors::tests()),
         ("console", console::tests()),
         ("datadirs", datadirs::tests()),
+        ("defaults", defaults::tests()),
         ("degraded", degraded::tests()),
         ("deliberate", deliberate::tests()),
         ("disk_full", disk_full::tests()),

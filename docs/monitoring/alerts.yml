@@ -46,11 +46,18 @@ groups:
         annotations:
           summary: "One more server failure will cause quorum loss"
 
-      - alert: ZooKeeperOftenElects
-        expr: increase(election_time_count{job="zookeeper"}[1h]) > 3
+      - alert: ZooKeeperFrequentRestarts
+        expr: changes(process_start_time_seconds{job="zookeeper"}[1h]) > 4
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} took part in {{ $value | humanize }} leader elections in the last hour"
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in the last hour"
+
+      # Each restart accounts for one election, so that rolling restarts do not fire this alert.
+      - alert: ZooKeeperOftenElects
+        expr: increase(election_time_count{job="zookeeper"}[1h]) - scalar(sum(changes(process_start_time_seconds{job="zookeeper"}[1h])) or vector(0)) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} took part in {{ $value | humanize }} leader elections in the last hour that no restart explains"
 
       - alert: ZooKeeperSlowDisk
         expr: rate(fsynctime_sum{job="zookeeper"}[5m]) / rate(fsynctime_count{job="zookeeper"}[5m]) > 50

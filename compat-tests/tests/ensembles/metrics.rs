@@ -9,7 +9,7 @@ mod server_log;
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 use std::thread;
@@ -20,11 +20,11 @@ use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::http::loopback_address;
 use compat_tests::pki::{CertificateAuthority, CertificateValidity, STORE_PASSWORD};
 use compat_tests::ports::ReservedPort;
+use compat_tests::prometheus::PrometheusProcess;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, op, set_data_body};
-use ox_launch::Process;
 use serde_json::Value;
 
 const ALERT_RULES_YAML: &str = include_str!("../../../docs/monitoring/alerts.yml");
@@ -88,6 +88,7 @@ quota_bytes_usage_per_namespace / quota_bytes_limit_per_namespace
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
         every_expression_returns_series,
+        election_alerts_ignore_only_routine_restarts,
         a_slow_request_is_logged_with_its_stage,
         metric_values::subtree_figures_are_exact,
         metric_values::namespace_traffic_follows_acls,
@@ -100,17 +101,6 @@ pub(crate) fn tests() -> Vec<TestCase> {
         server_log::tcp_health_checks_are_not_logged,
         metric_values::mntr_can_omit_the_data_state,
     ]
-}
-
-/// Returns the body of an HTTP response, or `None` if the request fails.
-fn get(port: u16, path: &str) -> Option<String> {
-    let mut stream = TcpStream::connect(loopback_address(port)).ok()?;
-    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut text = String::new();
-    stream.read_to_string(&mut text).ok()?;
-    let (_, body) = text.split_once("\r\n\r\n")?;
-    Some(body.to_owned())
 }
 
 /// Starts an HTTP server that returns `text` for every request until the test ends. Returns its
@@ -132,51 +122,6 @@ fn serve_static_text(text: &'static str) -> u16 {
         }
     });
     port
-}
-
-/// A Prometheus process that is killed on drop.
-struct PrometheusProcess {
-    _process: Process,
-    port: ReservedPort,
-}
-
-impl PrometheusProcess {
-    fn start(program: &Path, work_dir: &Path, jobs: &str) -> Self {
-        let config = work_dir.join("prometheus.yml");
-        // A scrape that times out hides its series, and the timeout cannot exceed the interval.
-        let text =
-            format!("global: {{scrape_interval: 4s, scrape_timeout: 4s}}\nscrape_configs:\n{jobs}");
-        std::fs::write(&config, text).expect("write the file");
-        let port = ReservedPort::reserve();
-        let mut command = Command::new(program);
-        command
-            .arg(format!("--config.file={}", config.display()))
-            .arg(format!(
-                "--storage.tsdb.path={}",
-                work_dir.join("tsdb").display()
-            ))
-            .arg(format!("--web.listen-address=127.0.0.1:{}", port.number()))
-            .arg("--log.level=warn");
-        let log = work_dir.join("prometheus.log");
-        let _process = Process::spawn(&mut command, &log).expect("start Prometheus");
-        Self { _process, port }
-    }
-
-    /// Evaluates a PromQL expression and returns the resulting time series, or `None` if Prometheus
-    /// does not respond.
-    fn query(&self, expression: &str) -> Option<Vec<Value>> {
-        let escaped: String = expression
-            .bytes()
-            .map(|byte| format!("%{byte:02x}"))
-            .collect();
-        let response = get(
-            self.port.number(),
-            &format!("/api/v1/query?query={escaped}"),
-        )?;
-        let response: Value = serde_json::from_str(&response).ok()?;
-        assert_eq!(response["status"], "success", "{expression}: {response}");
-        response["data"]["result"].as_array().cloned()
-    }
 }
 
 /// Appends the PromQL expressions of all dashboard panels in `value` to `found`.
@@ -283,6 +228,13 @@ fn generate_activity(ensemble: &Ensemble) {
     let stats = "/zookeeper/quota/server1/zookeeper_stats";
     client.create(stats, b"count=21,bytes=20000", 0);
     client.close();
+}
+
+fn election_alerts_ignore_only_routine_restarts() -> Result<(), SkipReason> {
+    let cases = cache::repository_root().join("compat-tests/tests/ensembles/election-alerts.yml");
+    let mut promtool = Command::new(cache::prometheus_bin_dir()?.join("promtool"));
+    compat_tests::programs::assert_succeeds(promtool.args(["test", "rules"]).arg(cases));
+    Ok(())
 }
 
 fn every_expression_returns_series() -> Result<(), SkipReason> {

@@ -1,7 +1,6 @@
 //! Runs one schedule against one kind of ensemble.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::thread::{self, sleep};
@@ -66,7 +65,7 @@ impl Lab {
         ensemble.wait_until_all_serving();
         let leader = ensemble.wait_for_leader();
         Client::connect(ensemble.client_address(leader)).create(PATH, b"", 0);
-        let (transfers, bytes) = (count_snapshot_transfers(&ensemble), disk_usage(home.path()));
+        let (transfers, bytes) = (count_snapshot_transfers(&ensemble), ensemble.disk_usage());
 
         let (members, progress) = (ensemble.client_addresses(), Progress::default());
         let mut clients = Vec::new();
@@ -112,7 +111,7 @@ impl Lab {
             .map(|sid| peak_mib(&ensemble, sid));
         outcome.peak_mib = peaks.max().unwrap_or_default();
         outcome.snapshot_transfers = count_snapshot_transfers(&ensemble) - transfers;
-        outcome.disk_growth_mib = disk_usage(home.path()).saturating_sub(bytes) >> 20;
+        outcome.disk_growth_mib = ensemble.disk_usage().saturating_sub(bytes) >> 20;
         Ok(outcome)
     }
 
@@ -259,13 +258,4 @@ fn count_snapshot_transfers(ensemble: &Ensemble) -> usize {
 
 fn peak_mib(ensemble: &Ensemble, sid: ServerId) -> u64 {
     ensemble.server(sid).peak_rss_bytes() >> 20
-}
-
-/// Returns the bytes that the files under `path` occupy, except for the servers' own logs.
-fn disk_usage(path: &Path) -> u64 {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|it| disk_usage(&it.path())).sum(),
-        Err(_) if path.ends_with("server.log") => 0,
-        Err(_) => path.metadata().map_or(0, |it| it.blocks() * 512),
-    }
 }
