@@ -19,4 +19,3 @@ pub fn fault_id(error: &ServeError) -> Id {
         ServeError::Tls(_) => Id::Tls1,
     }
 }
-

@@ -65,4 +65,3 @@ impl ProgressSink for ProgressIndicator {
         Self::set_message(self, message);
     }
 }
-
