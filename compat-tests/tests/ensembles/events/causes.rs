@@ -157,6 +157,7 @@ fn client_faults(lab: &mut Lab) -> Outcome {
 fn leader_outage(lab: &mut Lab, truth: &str, begin: fn(&mut Lab), end: fn(&mut Lab)) -> Outcome {
     let address = lab.ensemble.client_address(lab.leader).to_string();
     let holders = lab.start_holders(CLIENT_HOST, &address)?;
+    wait_until_starts_are_unrelated(lab);
     begin(lab);
     lab.ensemble.wait_for_log(lab.follower, "election started");
     judge_election(lab, truth);
@@ -166,6 +167,19 @@ fn leader_outage(lab: &mut Lab, truth: &str, begin: fn(&mut Lab), end: fn(&mut L
     let mut verdicts = judge_sessions(lab, &holders, &[], "member-failed");
     verdicts.push(election);
     Ok(verdicts)
+}
+
+/// A member that has started within a few ticks before a fault counts as another possible cause.
+fn wait_until_starts_are_unrelated(lab: &Lab) {
+    for sid in lab.ensemble.server_ids() {
+        wait_for("an uptime of 10 s", || {
+            let metrics = lab.ensemble.send_four_letter_word(sid, "mntr");
+            let uptime = metrics
+                .lines()
+                .find_map(|line| line.strip_prefix("zk_uptime\t"));
+            uptime?.parse::<u64>().ok().filter(|ms| *ms > 10_000)
+        });
+    }
 }
 
 fn start_leader(lab: &mut Lab) {
