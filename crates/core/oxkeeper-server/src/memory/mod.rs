@@ -75,6 +75,8 @@ struct MemorySample {
 
 impl MemoryMonitor {
     /// Handles one sample, and returns the time until the next. Blocks.
+    // The growth tests exclude this function from their counts by its symbol.
+    #[inline(never)]
     fn poll(&mut self, context: &ServerContext) -> Duration {
         let (database, metrics) = (&context.storage.database, &context.extension_metrics);
         let (generation, tree, previous) = {
