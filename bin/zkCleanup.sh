@@ -12,7 +12,7 @@ case "${1:-}" in
     data_dir="$(setting dataDir)"
     data_log_dir="$(setting dataLogDir)"
     if [ -z "$data_dir" ]; then
-      echo "$ZOOCFG: no dataDir there" >&2
+      echo "$ZOOCFG: file not found, or dataDir is not set" >&2
       exit 1
     fi
     exec "$OXKEEPER" purge "${data_log_dir:-$data_dir}" "$data_dir" "$@"

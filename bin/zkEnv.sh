@@ -28,7 +28,7 @@ has_settings() {
     echo "$1: remove the byte order mark; the shell would skip the first line" >&2
     exit 2
   elif ! "$BASH" -O extglob -n "$1"; then
-    echo "$1: correct it; no server starts without its settings" >&2
+    echo "$1: fix the syntax error above; the server cannot start without these settings" >&2
     exit 2
   fi
 }
@@ -97,7 +97,7 @@ find_oxkeeper() {
 
 # shellcheck disable=SC2034 # The scripts that source this run it.
 if ! OXKEEPER="$(find_oxkeeper)"; then
-  echo "No oxkeeper binary: set OXKEEPER_BIN, or put it beside this script or on the PATH." >&2
+  echo "Cannot find the oxkeeper binary: set OXKEEPER_BIN to its path, or install it next to this script or in PATH." >&2
   exit 1
 fi
 

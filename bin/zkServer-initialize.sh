@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Makes the empty directories of a new server, and marks them as meant to be empty. What is there stays,
-# unless --force says that it may go.
+# Creates the data directories of a new server, and marks them as intentionally empty. Existing data is
+# deleted only with --force.
 
 script="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$script")" && pwd)"
@@ -41,7 +41,7 @@ while [ $# -gt 0 ]; do
 done
 
 if [ -n "$myid" ] && ! [[ "$myid" =~ ^[0-9]+$ ]]; then
-  echo "--myid=$myid: the id of a member is a number"
+  echo "--myid=$myid: the server ID must be a non-negative integer"
   exit 1
 fi
 if [ ! -e "$ZOOCFG" ]; then
@@ -55,7 +55,7 @@ if [ -z "$data_dir" ]; then
   exit 1
 fi
 
-# A server of ours holds a lock while it runs, and its data must not go away under it.
+# A running Oxkeeper server holds this lock, and its data must not be deleted.
 in_use() {
   local lock="$1/version-2/oxkeeper.lock"
   [ -e "$lock" ] || return 1

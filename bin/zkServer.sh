@@ -115,7 +115,7 @@ start() {
   # Found out before there is a server that nobody could stop.
   if ! { : >> "$ZOOPIDFILE"; } 2> /dev/null; then
     echo "FAILED TO WRITE PID"
-    echo "$ZOOPIDFILE cannot be written. Nothing was started." >&2
+    echo "Cannot write $ZOOPIDFILE. The server was not started." >&2
     exit 1
   fi
   # Not every BusyBox has nohup.
@@ -135,7 +135,7 @@ start() {
     # Another start at the same time may have been the one that succeeded.
     [ "$(recorded_pid)" != "$pid" ] || rm -f "$ZOOPIDFILE"
     echo "FAILED TO START"
-    echo "The reason is in $out" >&2
+    echo "See $out for details" >&2
     exit 1
   fi
 }
@@ -150,7 +150,7 @@ stop() {
   local pid
   pid="$(recorded_pid)"
   if ! serves_here "$pid"; then
-    echo "no zookeeper to stop ($ZOOPIDFILE names no server of this data directory)"
+    echo "no zookeeper to stop ($ZOOPIDFILE does not refer to a running server for this data directory)"
     rm -f "$ZOOPIDFILE"
     return
   fi
@@ -166,7 +166,7 @@ stop() {
   done
   if running "$pid"; then
     echo "FAILED TO STOP"
-    echo "Process $pid does not end. kill -9 $pid ends it; nothing that was acknowledged is lost." >&2
+    echo "Process $pid did not exit after SIGTERM. Run 'kill -9 $pid'; no acknowledged writes will be lost." >&2
     return 1
   fi
   rm -f "$ZOOPIDFILE"

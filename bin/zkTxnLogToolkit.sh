@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints a transaction log, mends its checksums, or cuts it off: zkTxnLogToolkit.sh -h.
+# Prints a transaction log, repairs its checksums, or truncates it. See zkTxnLogToolkit.sh -h.
 
 script="$(readlink -f "${BASH_SOURCE[0]}")"
 ZOOBINDIR="$(cd "$(dirname "$script")" && pwd)"

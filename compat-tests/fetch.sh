@@ -33,14 +33,14 @@ jars() { # what, version, pom, folder, the property of the pom that is the versi
     want=$(cksum <"$here/drivers/java/$3")
     filled "$4" "$want" && return
     command -v mvn >/dev/null || { missing "$1 $2 (jars)" "no mvn in PATH"; return; }
-    echo "fetch: jars of $1 $2"
+    echo "fetch: $1 $2 (jars)"
     rm -rf "${cache:?}/$4"
     if mvn -B -q -f "$here/drivers/java/$3" -D"${5:-zookeeper.version}=$2" dependency:copy-dependencies \
         -DoutputDirectory="$cache/$4" >>"$log" 2>&1; then
         stamp "$4" "$want"
     else
         rm -rf "${cache:?}/$4"
-        missing "$1 $2 (jars)" "Maven could not fetch them"
+        missing "$1 $2 (jars)" "the Maven download failed"
     fi
 }
 
@@ -48,8 +48,8 @@ jars() { # what, version, pom, folder, the property of the pom that is the versi
 own_jars() { # version, the earlier version
     local folder=$cache/jars-$1 name
     filled "jars-$1" "$2" && return
-    [ -f "$cache/jars-$2/.stamp" ] || { missing "Apache ZooKeeper $1 (jars)" "it needs those of $2"; return; }
-    echo "fetch: jars of Apache ZooKeeper $1"
+    [ -f "$cache/jars-$2/.stamp" ] || { missing "Apache ZooKeeper $1 (jars)" "requires the $2 jars"; return; }
+    echo "fetch: Apache ZooKeeper $1 (jars)"
     rm -rf "$folder"
     mkdir "$folder"
     cp "$cache/jars-$2"/*.jar "$folder"
@@ -57,7 +57,7 @@ own_jars() { # version, the earlier version
         rm "$folder/$name-$2.jar"
         (cd "$folder" && mvn -B -q dependency:copy -Dartifact="org.apache.zookeeper:$name:$1" \
             -DoutputDirectory="$folder") >>"$log" 2>&1 ||
-            { missing "Apache ZooKeeper $1 (jars)" "Maven could not fetch them"; return; }
+            { missing "Apache ZooKeeper $1 (jars)" "the Maven download failed"; return; }
     done
     stamp "jars-$1" "$2"
 }
@@ -112,8 +112,8 @@ c_secure() {
     for step in apt-get dpkg dpkg-source cmake cc java; do
         command -v $step >/dev/null || { missing "$what" "no $step in PATH"; return; }
     done
-    [ -f "$cache/jars-3.9.5/.stamp" ] || { missing "$what" "it needs the jars"; return; }
-    echo "fetch: $what (a build)"
+    [ -f "$cache/jars-3.9.5/.stamp" ] || { missing "$what" "requires the Apache ZooKeeper 3.9.5 jars"; return; }
+    echo "fetch: $what (building from source)"
     rm -rf "$folder"
     mkdir -p "$folder/packages" "$folder/source"
     for step in c_secure_libraries c_secure_source c_secure_build; do
@@ -196,7 +196,7 @@ done
 own_jars 3.8.7 3.8.6
 debian debian "zookeeper-bin libzookeeper-mt2 libzookeeper-mt-dev" "the C client"
 c_secure
-debian debian-st "libzookeeper-st2 libzookeeper-st-dev" "the C client without threads"
+debian debian-st "libzookeeper-st2 libzookeeper-st-dev" "the single-threaded C client"
 debian shellcheck shellcheck shellcheck
 debian prometheus prometheus Prometheus
 for script in "$here"/fetch/gate/*.sh; do

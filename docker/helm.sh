@@ -12,7 +12,7 @@ if [ ! -x "$folder/bin/helm" ]; then
         ln -s "$own" "$folder/bin/helm"
     elif ! { command -v micromamba && micromamba create -y -q -p "$folder" -c conda-forge "kubernetes-helm=$version"; } &&
         ! { command -v go && GOBIN=$folder/bin go install "helm.sh/helm/v4/cmd/helm@v$version"; }; then
-        echo "There is no helm, and neither micromamba nor Go could get it."
+        echo "helm is not in PATH, and could not be installed with micromamba or Go."
         exit 1
     fi >&2
 fi

@@ -8,7 +8,7 @@ application() { # its folder in drivers/apps
     want=$(cksum <"$pom")
     filled "$folder" "$want" && return
     command -v mvn >/dev/null || { missing "$1 (jars)" "no mvn in PATH"; return; }
-    echo "fetch: jars of $1"
+    echo "fetch: $1 (jars)"
     rm -rf "${cache:?}/$folder"
     if mvn -B -q -f "$pom" dependency:copy-dependencies dependency:build-classpath \
         -DoutputDirectory="$cache/$folder/jars" -Dmdep.prependGroupId=true \
@@ -16,7 +16,7 @@ application() { # its folder in drivers/apps
         stamp "$folder" "$want"
     else
         rm -rf "${cache:?}/$folder"
-        missing "$1 (jars)" "Maven could not fetch them"
+        missing "$1 (jars)" "the Maven download failed"
     fi
 }
 

@@ -46,7 +46,7 @@ rust_client() {
         --target-dir "$cache/clients/rust" >>"$log" 2>&1; then
         stamp clients/rust "$want"
     else
-        missing "Rust's zookeeper-client" "cargo could not build it"
+        missing "Rust's zookeeper-client" "cargo build failed"
     fi
 }
 

@@ -5,8 +5,8 @@ debian_root() { # name, suite, more packages
     local folder=roots/$1 packages=systemd,systemd-sysv,dbus,logrotate,adduser,libnss-myhostname$3
     filled "$folder" "$packages" && return
     command -v debootstrap >/dev/null && [ "$(id -u)" = 0 ] ||
-        { missing "a root of $1" "it needs debootstrap, run by root"; return; }
-    echo "fetch: a root of $1"
+        { missing "the $1 root file system" "requires root and debootstrap"; return; }
+    echo "fetch: the $1 root file system"
     rm -rf --one-file-system "${cache:?}/$folder"
     mkdir -p "$cache/$folder"
     # What it mounts goes with it, however it ends.
@@ -15,10 +15,10 @@ debian_root() { # name, suite, more packages
         rm -f "$cache/$folder"/root/var/cache/apt/archives/*.deb "$cache/$folder"/root/var/lib/apt/lists/*_*
         stamp "$folder" "$packages"
     else
-        missing "a root of $1" "debootstrap failed"
+        missing "the $1 root file system" "debootstrap failed"
     fi
 }
 
 debian_root debian-12 bookworm ,rpm
 debian_root debian-11 bullseye ,rpm
-debian roots/musl "musl busybox-static bash-static" "a root with musl and BusyBox"
+debian roots/musl "musl busybox-static bash-static" "the musl and BusyBox root file system"

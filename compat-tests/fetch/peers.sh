@@ -7,8 +7,8 @@ kazoo_suite() {
     local folder=peers/kazoo want
     want=$(cat "$here/drivers/python/requirements-peers.txt")
     filled $folder "$want" && return
-    [ -x "$cache/venv/bin/pip" ] || { missing "kazoo's suite" "no pip"; return; }
-    echo "fetch: kazoo's suite"
+    [ -x "$cache/venv/bin/pip" ] || { missing "the kazoo tests" "no pip"; return; }
+    echo "fetch: the kazoo tests"
     rm -rf "${cache:?}/$folder"
     mkdir -p "$cache/$folder"
     if (cd "$cache/$folder" &&
@@ -20,7 +20,7 @@ kazoo_suite() {
             -r "$here/drivers/python/requirements-peers.txt" ./kazoo-2.11.0) >>"$log" 2>&1; then
         stamp $folder "$want"
     else
-        missing "kazoo's suite" "pip failed"
+        missing "the kazoo tests" "pip failed"
     fi
 }
 
@@ -29,8 +29,8 @@ go_suite() {
     local folder=peers/go want module=$cache/clients/go/github.com/go-zookeeper/zk@v1.0.4
     want=$(cat "$here/drivers/stand-ins/go/serving_test.go")
     filled $folder "$want" && return
-    [ -d "$module" ] || { missing "the suite of go-zookeeper/zk" "the module is not there"; return; }
-    echo "fetch: the suite of go-zookeeper/zk"
+    [ -d "$module" ] || { missing "the go-zookeeper/zk tests" "the module was not downloaded"; return; }
+    echo "fetch: the go-zookeeper/zk tests"
     rm -rf "${cache:?}/$folder"
     mkdir -p "$cache/$folder"
     cp "$module"/*.go "$module/go.mod" "$here/drivers/stand-ins/go/serving_test.go" "$cache/$folder"
@@ -48,14 +48,14 @@ crate_suite() { # name, version, words
     lines=$(cat)
     want=$(cat - "$here"/drivers/stand-ins/testcontainers/{Cargo.toml,src/*.rs} <<<"$lines" | cksum)
     filled "$folder" "$want" && return
-    echo "fetch: the suite of the crate $name"
+    echo "fetch: the $name crate's tests"
     rm -rf "${cache:?}/$folder"
     mkdir -p "$cache/peers"
     # A package that needs it has cargo unpack it.
     cargo fetch --locked --manifest-path "$here/drivers/rust/Cargo.toml" >>"$log" 2>&1
     source=$(find "${CARGO_HOME:-$HOME/.cargo}/registry/src" -maxdepth 2 \
         -name "$name-$version" 2>>"$log" | head -n 1)
-    [ -d "$source" ] || { missing "the suite of $name" "cargo has not got it"; return; }
+    [ -d "$source" ] || { missing "the $name crate's tests" "the crate was not downloaded"; return; }
     cp -r "$source" "$cache/$folder"
     chmod -R u+w "$cache/$folder"
     # Its lock file may name the crate that the stand-in stands for.
@@ -65,7 +65,7 @@ crate_suite() { # name, version, words
         cargo test --no-run "$@") >>"$log" 2>&1; then
         stamp "$folder" "$want"
     else
-        missing "the suite of $name" "cargo could not build it"
+        missing "the $name crate's tests" "the build failed"
     fi
 }
 

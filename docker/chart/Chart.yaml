@@ -1,6 +1,6 @@
 apiVersion: v2
 name: oxkeeper
-description: An ensemble of Oxkeeper, a drop-in replacement for Apache ZooKeeper
+description: A Helm chart for Oxkeeper, a drop-in replacement for Apache ZooKeeper
 type: application
 version: 0.5.0
 appVersion: 0.5.0

@@ -128,7 +128,7 @@ containerPorts:
   election: 3888
   adminServer: 8080
   metrics: 9141
-  # Oxkeeper only: used only by the image of version 0.1.
+  # Oxkeeper only: ignored by all images except version 0.1.
   scaling: 3889
 
 service:
@@ -195,14 +195,15 @@ backup:
     storageClass: ""
     accessModes: [ReadWriteOnce]
     existingClaim: ""
-  # A container that runs after each successful backup and finds the volume at /backups.
+  # A container that runs after each successful backup, with the volume mounted at /backups.
   uploadContainer: {}
   # The job needs about as much memory as a server.
   resources: {}
   podLabels: {}
   podAnnotations: {}
 
-# Allows one unavailable pod, or none of two, unless minAvailable or maxUnavailable is set.
+# The PodDisruptionBudget. Unless minAvailable or maxUnavailable is set, it allows one unavailable pod,
+# or none if replicaCount is 2.
 pdb:
   create: true
   minAvailable: ""

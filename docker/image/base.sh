@@ -3,10 +3,10 @@
 # It is Debian 12 with packages.txt, from DEBIAN_MIRROR or else from where this machine gets Debian.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-archive=${1:?name the archive to write}
+archive=${1:?missing output file}
 
 if [ "$(id -u)" != 0 ] || ! command -v debootstrap >/dev/null; then
-    echo "base.sh needs root and debootstrap. BASE=debian:12-slim takes the base from a registry instead." >&2
+    echo "base.sh requires root and debootstrap. Set BASE=debian:12-slim to pull the base image instead." >&2
     exit 1
 fi
 mirror=${DEBIAN_MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n 1p)}

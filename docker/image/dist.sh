@@ -7,16 +7,16 @@ binary=$1 arch=$2 version=$3 folder=$4
 declare -A debian=([x86_64]=amd64 [aarch64]=arm64)
 
 if ! command -v podman >/dev/null; then
-    echo "dist: the images ... skipped: no podman in PATH; 'compat-tests/fetch.sh images' installs it, as root"
+    echo "dist: the images ... skipped: no podman in PATH; run 'compat-tests/fetch.sh images' as root to install it"
     exit 0
 fi
 if [ -z "${BASE:-}" ] && ! { [ "$(id -u)" = 0 ] && command -v debootstrap >/dev/null; }; then
-    echo "dist: the images ... skipped: their base needs root and debootstrap, or BASE=debian:12-slim"
+    echo "dist: the images ... skipped: building the base image requires root and debootstrap; set BASE=debian:12-slim to pull it"
     exit 0
 fi
 # The build runs the base system's programs.
 if [ "$arch" != "$(uname -m)" ] && ! "$binary" version &>/dev/null; then
-    echo "dist: the images for $arch ... skipped: cannot run its programs; install qemu-user-static and binfmt-support"
+    echo "dist: the images for $arch ... skipped: cannot run $arch binaries; install qemu-user-static and binfmt-support"
     exit 0
 fi
 store=$(mktemp -d)

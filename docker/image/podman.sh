@@ -2,7 +2,7 @@
 # podman.sh STORE ...: podman with a store of its own, and without systemd. The machine's images,
 # containers and networks are neither seen nor changed.
 set -euo pipefail
-store=${1:?name the folder of the store}
+store=${1:?missing storage directory}
 shift
 
 # vfs works everywhere, but copies the whole image for each container.

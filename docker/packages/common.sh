@@ -6,7 +6,7 @@ umask 022
 export LC_ALL=C
 
 if [ $# -lt 4 ] || [ ! -f "$1" ]; then
-    echo "usage: $0 <binary> <x86_64|aarch64> <version> <folder for the result>" >&2
+    echo "usage: $0 <binary> <x86_64|aarch64> <version> <output directory>" >&2
     exit 2
 fi
 mkdir -p "$4"

@@ -2,7 +2,7 @@
 # Prints the licenses of everything that is linked into the static binary: notice.sh <architecture>.
 # Run it on the machine that linked the binary, because it describes that machine's toolchain.
 set -euo pipefail
-arch=${1:?name the architecture}
+arch=${1:?missing architecture}
 cd "$(dirname "$0")/../.."
 compiler=$arch-linux-gnu-gcc
 [ "$arch" != "$(uname -m)" ] || compiler=cc

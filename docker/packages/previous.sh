@@ -5,7 +5,7 @@
 #
 # Without a binary, it builds an unoptimized one.
 set -euo pipefail
-commit=${1:?name the commit} out=$(realpath -m "${2:?name the output directory}")
+commit=${1:?missing commit} out=$(realpath -m "${2:?missing output directory}")
 binary=${3:+$(realpath "$3")}
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)

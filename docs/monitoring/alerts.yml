@@ -57,7 +57,7 @@ groups:
         expr: increase(election_time_count{job="zookeeper"}[1h]) - scalar(sum(changes(process_start_time_seconds{job="zookeeper"}[1h])) or vector(0)) > 3
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} took part in {{ $value | humanize }} leader elections in the last hour that no restart explains"
+          summary: "{{ $labels.instance }} took part in {{ $value | humanize }} leader elections in the last hour, excluding those caused by restarts"
 
       - alert: ZooKeeperSlowDisk
         expr: rate(fsynctime_sum{job="zookeeper"}[5m]) / rate(fsynctime_count{job="zookeeper"}[5m]) > 50
@@ -146,7 +146,7 @@ groups:
         expr: increase(zk_ext_limit_rejections_total{job="zookeeper",limit!="memory"}[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} is rejecting requests of a session that has too many {{ $labels.limit }}"
+          summary: "{{ $labels.instance }} is rejecting requests from a session that has too many {{ $labels.limit }}"
       - alert: ZooKeeperLogLinesDropped
         expr: increase(zk_ext_log_lines_dropped_total{job="zookeeper"}[10m]) > 0
         labels: {severity: warning}

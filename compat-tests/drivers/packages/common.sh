@@ -2,14 +2,14 @@
 # Sourced by the scripts beside it, which the suite `packages` runs inside a fresh system. That has no
 # network but its own loopback, the packages in /dist, and those of the previous release in /previous.
 set -Eeuo pipefail
-[ -n "${OX_FRESH_SYSTEM:-}" ] || { echo "$0 changes the system: only the suite runs it" >&2; exit 2; }
+[ -n "${OX_FRESH_SYSTEM:-}" ] || { echo "$0 modifies the system: run it only through 'make compat-packages'" >&2; exit 2; }
 trap 'echo "failed: ${BASH_SOURCE[0]}:$LINENO (from ${BASH_LINENO[*]}): $BASH_COMMAND" >&2' ERR
 export DEBIAN_FRONTEND=noninteractive
 
 says() { # text, command...
     local said
     said=$("${@:2}" 2>&1 || true)
-    [[ "$said" = *"$1"* ]] || { echo "${*:2} does not say '$1' but: $said" >&2; return 1; }
+    [[ "$said" = *"$1"* ]] || { echo "${*:2}: expected '$1' in the output, but got: $said" >&2; return 1; }
 }
 
 fails() { if "$@"; then return 1; fi; }

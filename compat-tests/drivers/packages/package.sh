@@ -40,31 +40,31 @@ systemctl enable --now zookeeper-backup.timer
 systemctl start zookeeper-backup.service
 says "can be restored" oxkeeper backup verify /var/lib/zookeeper-backup/*.tar
 
-echo "== the script does not start a second one"
+echo "== the script does not start a second server"
 says "FAILED TO START" zkServer.sh start
 is_kept
 
-echo "== goes on logging after a rotation"
+echo "== keeps logging after a rotation"
 logrotate --force /etc/logrotate.d/oxkeeper
 says "binding to port" zcat $log.1.gz
 fails grep -q "binding to port" $log
 kill -QUIT "$pid"
 eventually grep -qI myid $log
 
-echo "== comes back after kill -9"
+echo "== restarts after kill -9"
 kill -9 "$pid"
 eventually says 1 unit NRestarts
 eventually says running unit SubState
 is_kept
 
-echo "== a wrong configuration fails the start, which is retried"
+echo "== startup fails with an invalid configuration, and is retried"
 echo "tickTime=soon" >>$conf/zoo.cfg
 fails systemctl restart zookeeper
 eventually says tickTime journalctl -t oxkeeper
 sed -i '$d' $conf/zoo.cfg
 eventually says running unit SubState
 
-echo "== so do settings that it may not read"
+echo "== startup fails with an unreadable environment file"
 chmod 600 $conf/environment
 fails systemctl restart zookeeper
 eventually says "must be able to read" journalctl -t oxkeeper
@@ -86,7 +86,7 @@ echo "== it stops cleanly"
 systemctl stop zookeeper
 [ "$(unit Result)" = success ]
 
-echo "== after root has run the script, the service does not start without what was written"
+echo "== the service refuses to start if it cannot read data that root wrote"
 (umask 077 && zkServer.sh start)
 eventually zkServer.sh status
 says Created zkCli.sh create /by-root

@@ -4,13 +4,13 @@
 actionlint_from_conda() { # version
     command -v actionlint >/dev/null && return
     filled actionlint "$1" && return
-    command -v micromamba >/dev/null || { missing actionlint "neither it nor micromamba is in PATH"; return; }
+    command -v micromamba >/dev/null || { missing actionlint "no actionlint or micromamba in PATH"; return; }
     echo "fetch: actionlint $1"
     rm -rf "${cache:?}/actionlint"
     if micromamba create -y -q --no-deps -p "$cache/actionlint" -c conda-forge "actionlint=$1" >>"$log" 2>&1; then
         stamp actionlint "$1"
     else
-        missing actionlint "micromamba could not fetch it"
+        missing actionlint "micromamba failed"
     fi
 }
 

@@ -26,7 +26,7 @@ page_checks() {
     local want
     want=$(cat "$here/drivers/console/package-lock.json")
     filled console "$want" && return
-    command -v npm >/dev/null || { missing "checks of the console" "no npm in PATH"; return; }
+    command -v npm >/dev/null || { missing "the console test tools" "no npm in PATH"; return; }
     echo "fetch: ESLint, TypeScript and Puppeteer"
     rm -rf "${cache:?}/console"
     mkdir -p "$cache/console"
@@ -34,7 +34,7 @@ page_checks() {
     if (cd "$cache/console" && npm ci --ignore-scripts) >>"$log" 2>&1; then
         stamp console "$want"
     else
-        missing "checks of the console" "npm ci failed"
+        missing "the console test tools" "npm ci failed"
     fi
 }
 

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2154 # fetch.sh sources this, and sets cache and log
 # The launchers for the suite `manual`: Debian's init script, and the scripts of Apache's tarball.
 
-debian debian-zookeeper "zookeeper zookeeperd" "Debian's packages of ZooKeeper"
+debian debian-zookeeper "zookeeper zookeeperd" "Debian's ZooKeeper packages"
 
 apache_scripts() {
     local folder=$cache/apache-scripts

@@ -43,7 +43,7 @@
   {{- $plain = merge $plain (dict
     "ZOO_ENABLE_AUTH" true
     "ZOO_CLIENT_USER" $auth.clientUser
-    "ZOO_SERVER_USERS" (required "auth.client.serverUsers is needed" $auth.serverUsers)) }}
+    "ZOO_SERVER_USERS" (required "auth.client.serverUsers is required" $auth.serverUsers)) }}
   {{- include "oxkeeper.fromSecret" (list "ZOO_SERVER_PASSWORDS" $secret "server-password") }}
   {{- if $auth.clientUser }}
     {{- include "oxkeeper.fromSecret" (list "ZOO_CLIENT_PASSWORD" $secret "client-password") }}
@@ -55,8 +55,8 @@
   {{- $secret := tpl $auth.existingSecret $ | default (print $name "-quorum-auth") }}
   {{- $plain = merge $plain (dict
     "ZOO_ENABLE_QUORUM_AUTH" true
-    "ZOO_QUORUM_LEARNER_USER" (required "auth.quorum.learnerUser is needed" $auth.learnerUser)
-    "ZOO_QUORUM_SERVER_USERS" (required "auth.quorum.serverUsers is needed" $auth.serverUsers)) }}
+    "ZOO_QUORUM_LEARNER_USER" (required "auth.quorum.learnerUser is required" $auth.learnerUser)
+    "ZOO_QUORUM_SERVER_USERS" (required "auth.quorum.serverUsers is required" $auth.serverUsers)) }}
   {{- include "oxkeeper.fromSecret" (list "ZOO_QUORUM_SERVER_PASSWORDS" $secret "quorum-server-password") }}
   {{- include "oxkeeper.fromSecret" (list "ZOO_QUORUM_LEARNER_PASSWORD" $secret "quorum-learner-password") }}
 {{- end }}

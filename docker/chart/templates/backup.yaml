@@ -39,7 +39,7 @@ kind: CronJob
 {{- /* The name of a CronJob has at most 52 characters. */}}
 metadata: {{ include "oxkeeper.metadata" (dict "root" $ "name" (print (trunc 45 $name | trimAll "-.") "-backup") "labels" $labels) }}
 spec:
-  schedule: {{ required "backup.schedule is needed" $backup.schedule | quote }}
+  schedule: {{ required "backup.schedule is required" $backup.schedule | quote }}
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:

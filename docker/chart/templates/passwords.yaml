@@ -17,7 +17,7 @@ kind: Secret
 metadata: {{ include "oxkeeper.metadata" (dict "root" $ "name" $secret) }}
 data:
   {{- range $key, $field := $fields }}
-  {{- $needed := printf "auth.%s.%s or auth.%s.existingSecret is needed" $side $field $side }}
+  {{- $needed := printf "auth.%s.%s or auth.%s.existingSecret is required" $side $field $side }}
   {{ $key }}: {{ get $auth $field | include "oxkeeper.text" | b64enc | default (get $kept $key) | required $needed | quote }}
   {{- end }}
 {{- end }}

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A server that runs is restarted. A new one is not started: it would be open to everybody.
+# Restarts a running server. A new installation is not started, because it has no authentication yet.
 set -e
 [ "$1" = configure ] || exit 0
 
@@ -9,8 +9,8 @@ if [ -d /run/systemd/system ]; then
     systemctl daemon-reload || true
     if systemctl --quiet is-active zookeeper.service; then
         deb-systemd-invoke restart zookeeper.service ||
-            echo "oxkeeper: the server did not start again: see journalctl -u zookeeper" >&2
+            echo "oxkeeper: the server failed to restart: see journalctl -u zookeeper" >&2
         exit 0
     fi
 fi
-echo "oxkeeper: look at /etc/zookeeper/conf/zoo.cfg, then: systemctl enable --now zookeeper"
+echo "oxkeeper: review /etc/zookeeper/conf/zoo.cfg, then run: systemctl enable --now zookeeper"

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Even a purge leaves data, configuration, logs and their owner: Java's server may be using them by now.
+# Even a purge keeps the data, configuration, logs and user, because Apache ZooKeeper may now be using them.
 set -e
 
 if [ "$1" = remove ] && [ -d /run/systemd/system ]; then
@@ -8,5 +8,5 @@ fi
 if [ "$1" = purge ]; then
     # The links that `oxkeeper java-stand-in` has added.
     rm -rf /usr/share/oxkeeper/java
-    echo "oxkeeper: /var/lib/zookeeper, /var/log/zookeeper, /etc/zookeeper, any backups and the user zookeeper are kept"
+    echo "oxkeeper: keeping /var/lib/zookeeper, /var/log/zookeeper, /etc/zookeeper, any backups and the zookeeper user"
 fi

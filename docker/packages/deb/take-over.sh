@@ -1,25 +1,25 @@
 #!/bin/sh
-# Takes over from Debian's packages zookeeper and zookeeperd, which have been removed and not purged.
-# Invariant: purging them later takes nothing that this server needs.
+# Migrates from Debian's zookeeper and zookeeperd packages, which have been removed but not purged.
+# Invariant: purging them later deletes nothing that this server needs.
 set -eu
 conf=/etc/zookeeper/conf
 
-# This script of theirs deletes /var/lib/zookeeper and its user on a purge, also under a running server.
-# dpkg has no way to hand a directory over, so the script has to go. Installing them again brings it back.
+# Their postrm script deletes /var/lib/zookeeper and its user on a purge, even while a server is running.
+# dpkg cannot transfer a directory between packages, so the script is moved. Reinstalling them restores it.
 purge=$(dpkg-query --control-path zookeeper postrm 2>/dev/null) || exit 0
 [ -f "$purge" ] || exit 0
 
-# It was a link of update-alternatives, which has forgotten by now where it led.
+# The directory was an update-alternatives link, whose target is no longer recorded.
 if [ ! -e $conf ] && [ ! -L $conf ]; then
     set -- /etc/zookeeper/*/zoo.cfg
     if [ $# -gt 1 ]; then
         mkdir -m 755 $conf
-        echo "oxkeeper: there are several configurations: $*"
-        echo "oxkeeper: copy the files of the one that was in use to $conf"
+        echo "oxkeeper: found several configurations: $*"
+        echo "oxkeeper: copy the files of the previously active configuration to $conf"
     elif [ -f "$1" ]; then
         cp -a "${1%zoo.cfg}." /etc/zookeeper/.conf.new
         mv /etc/zookeeper/.conf.new $conf
-        echo "oxkeeper: ${1%/zoo.cfg} is copied to $conf, which counts from now on"
+        echo "oxkeeper: copied ${1%/zoo.cfg} to $conf, which is now the active configuration"
     fi
 fi
 
@@ -28,13 +28,13 @@ if [ -f /etc/default/zookeeper ]; then
     cp -p /etc/default/zookeeper /etc/default/oxkeeper
 fi
 
-# This link was a file of their package.
+# This link belonged to Debian's package.
 if [ ! -e /var/lib/zookeeper/myid ]; then
     [ -d /var/lib/zookeeper ] || install -d -m 750 -o zookeeper -g zookeeper /var/lib/zookeeper
     ln -sfn $conf/myid /var/lib/zookeeper/myid
-    grep -qs '^[0-9]' $conf/myid || echo "oxkeeper: a member of an ensemble needs its number in $conf/myid"
+    grep -qs '^[0-9]' $conf/myid || echo "oxkeeper: for an ensemble member, write the server ID to $conf/myid"
 fi
 
 mkdir -p /var/backups
 mv "$purge" /var/backups/zookeeper.postrm
-echo "oxkeeper: $purge is moved to /var/backups, so that purging zookeeper leaves the data"
+echo "oxkeeper: moved $purge to /var/backups, so that purging the zookeeper package does not delete the data"

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Makes user, directories and a first configuration. Whatever is there stays as it is.
-# They are no files of the package: no upgrade asks about them, and no removal takes them.
+# Creates the user, the directories and the initial configuration, unless they exist.
+# The package does not own them, so upgrades never prompt about them and removal keeps them.
 set -eu
 umask 022
 
@@ -9,13 +9,13 @@ getent passwd zookeeper >/dev/null ||
     useradd --system --gid zookeeper --home-dir /var/lib/zookeeper --shell /bin/false zookeeper
 
 for folder in /var/lib/zookeeper /var/log/zookeeper; do
-    # An empty one of root's is a disk that was mounted for the purpose.
+    # An empty directory owned by root is assumed to be a dedicated mount point.
     if [ ! -d $folder ]; then
         install -d -m 750 -o zookeeper -g zookeeper $folder
     elif [ "$(stat -Lc %u $folder)" = 0 ]; then
         case $(ls -A $folder/) in
         "" | lost+found | myid | lost+found?myid) install -d -m 750 -o zookeeper -g zookeeper $folder ;;
-        *) echo "oxkeeper: $folder is root's; the service needs: chown -R zookeeper: $folder/" ;;
+        *) echo "oxkeeper: $folder is owned by root; before starting the service, run: chown -R zookeeper: $folder/" ;;
         esac
     fi
 done

@@ -4,7 +4,7 @@
 ZOO_LOG_DIR="${ZOO_LOG_DIR:-/var/log/zookeeper}"
 ZOOCFGDIR="${ZOOCFGDIR:-/etc/zookeeper/conf}"
 
-# Another folder means another server than the service.
+# These settings apply only to the service's configuration directory.
 if [ "$ZOOCFGDIR" -ef /etc/zookeeper/conf ]; then
   defaults=/etc/default/zookeeper
   [ -e "$defaults" ] || defaults=/etc/default/oxkeeper

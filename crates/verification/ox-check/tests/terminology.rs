@@ -1,4 +1,5 @@
-//! Rejects nonstandard terms in the Rust sources, the Markdown pages and the makefiles.
+//! Rejects nonstandard terms in the Rust sources, the manual, the makefiles and the shipped
+//! configuration files.
 
 #![expect(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -39,6 +40,28 @@ const ALLOWED_NAMES: &[&str] = &["PART=slips", "PART:slips"];
 /// Directories with build output, runtime data or files captured from other programs.
 const SKIPPED_DIRS: [&str; 5] = ["target", "data", "fixtures", "golden", "node_modules"];
 
+/// The checked files, by the end of their names.
+const CHECKED_SUFFIXES: &[&str] = &[
+    ".rs",
+    ".md",
+    ".mk",
+    "Makefile",
+    ".cfg",
+    ".service",
+    ".spec",
+    ".timer",
+    ".tpl",
+    ".yaml",
+    ".yml",
+    "Cargo.toml",
+    "Dockerfile",
+    "NOTES.txt",
+    "control",
+    "dashboard.json",
+    "environment",
+    "logrotate",
+];
+
 #[test]
 fn repository_uses_standard_terms() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3);
@@ -47,12 +70,12 @@ fn repository_uses_standard_terms() {
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
             let (path, name) = (entry.path(), entry.file_name().into_string().unwrap());
-            let is_text = [".rs", ".md", ".mk", "Makefile"].map(|end| name.ends_with(end));
+            let is_text = CHECKED_SUFFIXES.iter().any(|end| name.ends_with(end));
             if name.starts_with('.') || SKIPPED_DIRS.contains(&&*name) || path.ends_with(file!()) {
                 continue;
             } else if entry.file_type().unwrap().is_dir() {
                 pending.push(path);
-            } else if is_text.contains(&true) {
+            } else if is_text {
                 checked += 1;
                 let text = format!("{name} {}", fs::read_to_string(&path).unwrap());
                 let found = checker.find_rejected_terms(&text);
@@ -72,6 +95,7 @@ fn terms_are_found_in_identifiers_and_across_lines() {
         "fn in_folder()",
         "IsInForce",
         "/// in\n/// force",
+        "# in\n  # force",
     ] {
         assert_eq!(checker.find_rejected_terms(text).len(), 1, "{text}");
     }
@@ -89,7 +113,7 @@ impl TerminologyChecker {
     fn new() -> Self {
         let group = |(term, _): &(&str, &str)| {
             let term = term.replace('(', "(?:");
-            format!("({})", term.replace(' ', r"(?: |\n\s*(?://[/!]? )?)"))
+            format!("({})", term.replace(' ', r"(?: |\n\s*(?://[/!]? |# )?)"))
         };
         let groups = Vec::from_iter(REJECTED_TERMS.iter().map(group)).join("|");
         Self {

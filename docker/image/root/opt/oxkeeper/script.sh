@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs the script of ZooKeeper by whose name it is called. `docker exec` passes by the entry point,
-# so the configuration is looked for here.
+# Runs the ZooKeeper script that matches the invoked name. `docker exec` bypasses the entry point,
+# so this wrapper locates the configuration.
 dirs=(/opt/bitnami/zookeeper/conf)
 # A server gets this directory only from the entry point, because an earlier container may have left it.
 [[ ${1:-} = *start* ]] || dirs+=(/conf/confluent)

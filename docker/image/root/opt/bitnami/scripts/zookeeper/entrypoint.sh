@@ -1,5 +1,5 @@
 #!/bin/bash
-# The entry point of Bitnami's image. Here run.sh prepares all that it needs by itself.
+# The entry point of Bitnami's image. In this image, run.sh performs all setup.
 case "$*" in
     "" | "zkServer.sh start-foreground") set -- /run.sh ;;
 esac
