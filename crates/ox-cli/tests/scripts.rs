@@ -235,8 +235,8 @@ fn pid_file_of_another_program_is_stale() {
         place.assert_zk_server_output(
             &["stop"],
             0,
-            "Stopping zookeeper ... no zookeeper to stop ({root}/data/zookeeper_server.pid names no \
-             server of this data directory)",
+            "Stopping zookeeper ... no zookeeper to stop ({root}/data/zookeeper_server.pid does not \
+             refer to a running server for this data directory)",
         );
         assert!(!file.exists());
     }
@@ -432,7 +432,7 @@ fn broken_env_file_prevents_startup() {
     let output = bad.run("zkServer.sh", &["start"]);
     assert_eq!(output.status.code(), Some(2));
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert!(stderr.contains("java.env: correct it"), "{stderr}");
+    assert!(stderr.contains("java.env: fix the syntax"), "{stderr}");
     assert!(bad.run("zkServer.sh", &["stop"]).status.success());
 }
 
