@@ -1,6 +1,6 @@
 //! Tests operator errors with an ensemble's data directories. None may lose acknowledged writes,
-//! and the log must explain the fix. Each test is a row of the table in
-//! `docs/operating/recovery.md`.
+//! and the log must explain the fix. `docs/operating/operator-mistakes.md` describes these errors
+//! for operators.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! The procedures of `docs/operating/runbooks.md`, which cites their sources. Every member has a
-//! dataLogDir.
+//! The procedures of `docs/operating/runbooks.md`, which cites their sources, and the accidents of
+//! `docs/operating/operator-mistakes.md`. Every member has a dataLogDir.
 
 use std::fs;
 use std::net::TcpStream;
@@ -33,12 +33,18 @@ const fn new_procedure(
     RunbookProcedure {
         name,
         steps,
+        written: None,
         apache: expected_on_apache,
         oxkeeper: OxkeeperResult::Same,
     }
 }
 
 impl RunbookProcedure {
+    const fn after_writing(mut self, batches: &'static str) -> Self {
+        self.written = Some(batches);
+        self
+    }
+
     const fn expect_no_data_loss(mut self, expected_batches: &'static str) -> Self {
         self.oxkeeper = OxkeeperResult::Complete(expected_batches);
         self
@@ -74,7 +80,7 @@ pub(crate) const PROCEDURES: &[RunbookProcedure] = &[
     procedure!(keep_newest_files, "abc abc abc"),
     procedure!(inspect_live_copy, "a"),
     procedure!(fix_checksum, "a"),
-    procedure!(admin_server_restore, "a a a"),
+    procedure!(admin_server_restore, "a a a").after_writing("ab"),
     procedure!(trust_empty_snapshot, "a a a"),
     procedure!(add_empty_snapshot, "a a a"),
     procedure!(delete_epoch_files, "ab ab ab"),
@@ -82,32 +88,32 @@ pub(crate) const PROCEDURES: &[RunbookProcedure] = &[
     procedure!(replace_volumes, "abcd abcd abcd"),
     procedure!(replace_host, "ab ab ab"),
     procedure!(migrate_to_new_hosts, "ab ab ab"),
-    new_procedure("restore_standalone", |c| restore_each_member_from_own_backup(c, &STANDALONE_MEMBER), "a"),
-    new_procedure("restore_own_backups", |c| restore_each_member_from_own_backup(c, &VOTER_IDS), "a a a"),
-    procedure!(restore_one_backup, "a a a"),
+    new_procedure("restore_standalone", |c| restore_each_member_from_own_backup(c, &STANDALONE_MEMBER), "a").after_writing("ab"),
+    new_procedure("restore_own_backups", |c| restore_each_member_from_own_backup(c, &VOTER_IDS), "a a a").after_writing("ab"),
+    procedure!(restore_one_backup, "a a a").after_writing("ab"),
     procedure!(late_logs, "abc abc abc"),
     procedure!(copy_survivor, "a a a"),
     procedure!(copy_standalone_survivor, "ab ab ab"),
     procedure!(grow_standalone, "a a a"),
     procedure!(standalone_after_handover, "ab ab ab"),
     procedure!(good_member_first, "ab ab ab"),
-    procedure!(rejoin_after_standalone_reads, "aB ab ab").expect_no_data_loss("ab ab ab"),
+    procedure!(rejoin_after_standalone_reads, "aB ab ab").after_writing("ab").expect_no_data_loss("ab ab ab"),
     procedure!(restore_data_dir_keep_logs, "ab ab ab"),
     procedure!(two_members_lose_history, "a a a").expect_refusal("- - -", 1, "a"),
     new_procedure("log_disk_lost_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::stop), "ab ab"),
-    new_procedure("log_disk_lost_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::stop), "a a").expect_refusal("- -", 1, "a"),
+    new_procedure("log_disk_lost_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::stop), "a a").after_writing("ab").expect_refusal("- -", 1, "a"),
     new_procedure("log_disk_lost_in_crash_peer_current", |c| simulate_log_disk_loss(c, false, RunbookCluster::kill), "ab ab").expect_refusal("- -", 1, "ab"),
-    new_procedure("log_disk_lost_in_crash_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::kill), "a a").expect_refusal("- -", 1, "a"),
-    procedure!(restore_history_files, "a a a").expect_refusal("- - -", 1, "a"),
-    procedure!(restore_data_dir_only, "0 0 0").expect_refusal("- - -", 1, "0"),
-    new_procedure("reset_standalone", |c| reset_all_data(c, &STANDALONE_MEMBER), "0").expect_refusal("-", 1, "0"),
-    new_procedure("reset_ensemble", |c| reset_all_data(c, &VOTER_IDS), "0 0 0").expect_refusal("- - -", 1, "0"),
-    new_procedure("lose_logs_standalone", |c| simulate_txn_log_loss(c, &STANDALONE_MEMBER), "0").expect_refusal("-", 1, "0"),
-    new_procedure("lose_logs_ensemble", |c| simulate_txn_log_loss(c, &VOTER_IDS), "0 0 0").expect_refusal("- - -", 1, "0"),
-    new_procedure("chop_standalone", |c| chop_txn_logs(c, &STANDALONE_MEMBER), "a").expect_refusal("-", 1, "a"),
-    new_procedure("chop_ensemble", |c| chop_txn_logs(c, &VOTER_IDS), "a a a").expect_refusal("- - -", 1, "a"),
-    procedure!(rejoin_after_standalone_writes, "ac ac ac").expect_refusal("- ac ac", 1, "ab"),
-    procedure!(standalone_after_missed_election, "a a a").expect_refusal("- a a", 1, "ab"),
+    new_procedure("log_disk_lost_in_crash_peer_stale", |c| simulate_log_disk_loss(c, true, RunbookCluster::kill), "a a").after_writing("ab").expect_refusal("- -", 1, "a"),
+    procedure!(restore_history_files, "a a a").after_writing("ab").expect_refusal("- - -", 1, "a"),
+    procedure!(restore_data_dir_only, "0 0 0").after_writing("ab").expect_refusal("- - -", 1, "0"),
+    new_procedure("reset_standalone", |c| reset_all_data(c, &STANDALONE_MEMBER), "0").after_writing("a").expect_refusal("-", 1, "0"),
+    new_procedure("reset_ensemble", |c| reset_all_data(c, &VOTER_IDS), "0 0 0").after_writing("a").expect_refusal("- - -", 1, "0"),
+    new_procedure("lose_logs_standalone", |c| simulate_txn_log_loss(c, &STANDALONE_MEMBER), "0").after_writing("a").expect_refusal("-", 1, "0"),
+    new_procedure("lose_logs_ensemble", |c| simulate_txn_log_loss(c, &VOTER_IDS), "0 0 0").after_writing("a").expect_refusal("- - -", 1, "0"),
+    new_procedure("chop_standalone", |c| chop_txn_logs(c, &STANDALONE_MEMBER), "a").after_writing("ab").expect_refusal("-", 1, "a"),
+    new_procedure("chop_ensemble", |c| chop_txn_logs(c, &VOTER_IDS), "a a a").after_writing("ab").expect_refusal("- - -", 1, "a"),
+    procedure!(rejoin_after_standalone_writes, "ac ac ac").after_writing("abc").expect_refusal("- ac ac", 1, "ab"),
+    procedure!(standalone_after_missed_election, "a a a").after_writing("ab").expect_refusal("- a a", 1, "ab"),
 ];
 
 /// Starts a standalone server or an ensemble, and writes the first batch of znodes (`a`).

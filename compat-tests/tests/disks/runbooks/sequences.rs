@@ -65,7 +65,7 @@ struct MissingDataReport {
 }
 
 impl MissingDataReport {
-    /// Returns whether this is the expected failure in `docs/operating/runbooks.md`: member 3
+    /// Returns whether this is the expected failure in `compat-tests/README.md`: member 3
     /// refuses to serve, and the others lack exactly the writes that it accepted standalone.
     fn is_documented(&self, seed: u64) -> bool {
         seed == 181

@@ -15,15 +15,24 @@ use crate::runbooks::cluster::{REFUSAL_GRACE_PERIOD, RunbookCluster};
 use crate::runbooks::procedures::PROCEDURES;
 
 pub(crate) struct RunbookProcedure {
-    /// The name of the test, and of the row in `docs/operating/runbooks.md`.
+    /// The name of the test, which an HTML comment in the procedure's row of the manual repeats.
     pub(crate) name: &'static str,
     /// The function that writes test data and performs the operator procedure. It ends with the
     /// procedure's last server start.
     pub(crate) steps: fn(&mut RunbookCluster) -> Result<(), SkipReason>,
+    /// The batches that the procedure writes, unless Apache ZooKeeper serves them all afterwards.
+    pub(crate) written: Option<&'static str>,
     /// The data that Apache ZooKeeper's members serve after the procedure, as formatted by
     /// [`RunbookCluster::describe_served_data`].
     pub(crate) apache: &'static str,
     pub(crate) oxkeeper: OxkeeperResult,
+}
+
+impl RunbookProcedure {
+    fn written_batches(&self) -> &'static str {
+        let on_apache = self.apache.split(' ').next();
+        self.written.or(on_apache).unwrap_or_default()
+    }
 }
 
 /// The expected result of an operator procedure on Oxkeeper, relative to the result on Apache
@@ -78,6 +87,7 @@ fn check_procedure(procedure: &RunbookProcedure, kind: ServerKind) -> Result<(),
     let mut cluster = RunbookCluster::new(kind, MAX_MEMBERS, true);
     (procedure.steps)(&mut cluster)?;
     let everything = cluster.batch_letters(&cluster.acknowledged);
+    assert_eq!(everything, procedure.written_batches());
     let refusal = match (kind, &procedure.oxkeeper) {
         (ServerKind::Apache(_), _) | (_, OxkeeperResult::Same) => {
             assert_served_data(&mut cluster, procedure.apache, procedure.name);
@@ -180,25 +190,67 @@ fn check_accepts_writes(cluster: &mut RunbookCluster) -> Result<(), SkipReason> 
     Ok(())
 }
 
-/// Checks that `docs/operating/runbooks.md` has a row for each procedure, with the results that its
-/// tests assert.
+/// Checks that the manual has a row for each procedure, with the results that its tests assert.
 fn all_results_are_documented() -> Result<(), SkipReason> {
-    let page = fs::read_to_string(cache::repository_root().join("docs/operating/runbooks.md"));
-    let page = page.expect("read docs/operating/runbooks.md");
+    let pages = [
+        "docs/operating/runbooks.md",
+        "docs/operating/operator-mistakes.md",
+    ];
+    let read = |page| fs::read_to_string(cache::repository_root().join(page)).expect(page);
+    let text = pages.map(read).concat();
     for procedure in PROCEDURES {
-        let ours = match &procedure.oxkeeper {
-            OxkeeperResult::Same => "same".to_owned(),
-            OxkeeperResult::Complete(served) => format!("`{served}`"),
-            OxkeeperResult::Refuses(refusal) => format!(
-                "`{}`; after `recover`: `{}`",
-                refusal.served, refusal.recovered
-            ),
-        };
-        let row = format!("| `{}` | {ours} | `{}` |", procedure.apache, procedure.name);
-        assert!(
-            page.contains(&row),
-            "docs/operating/runbooks.md lacks {row}"
-        );
+        let written = procedure.written_batches();
+        let mut cells = vec![describe_members(procedure.apache, written)];
+        match &procedure.oxkeeper {
+            OxkeeperResult::Same => {}
+            OxkeeperResult::Complete(served) => cells.push(describe_members(served, written)),
+            OxkeeperResult::Refuses(refusal) => {
+                let recovered = describe_batches(refusal.recovered, written);
+                cells.push(describe_members(refusal.served, written));
+                cells.push(format!("The tree has {recovered}"));
+            }
+        }
+        let row = format!("<!-- {} --> | {} |", procedure.name, cells.join(" | "));
+        let is_documented = text.lines().any(|line| line.ends_with(&row));
+        assert!(is_documented, "no row of {pages:?} ends with {row}");
     }
     Ok(())
+}
+
+/// Returns the manual's sentence for a result of [`RunbookCluster::describe_served_data`].
+/// Different results of one procedure get different sentences.
+fn describe_members(served: &str, written: &str) -> String {
+    let data = |batches| describe_batches(batches, written);
+    match Vec::from_iter(served.split(' '))[..] {
+        ["-"] => "The server does not serve".to_owned(),
+        ["-", "-"] => "Neither running member serves".to_owned(),
+        ["-", "-", "-"] => "No member serves".to_owned(),
+        [only] => format!("The server has {}", data(only)),
+        [first, second] if first == second => format!("Both running members have {}", data(first)),
+        [first, second, third] if second == third => {
+            let others = data(second);
+            match first {
+                "-" => format!("That member does not serve, and the others have {others}"),
+                _ if first == second => format!("All members have {others}"),
+                _ => format!(
+                    "That member has {}, and the others have {others}",
+                    data(first)
+                ),
+            }
+        }
+        _ => panic!("the manual has no wording for {served:?}"),
+    }
+}
+
+/// Returns the manual's phrase for the part of the `written` batches that one member serves.
+fn describe_batches(served: &str, written: &str) -> &'static str {
+    match (served, written) {
+        _ if served == written => "every write",
+        ("0", _) => "lost the logged writes",
+        ("a", "ab") => "lost the later writes",
+        ("aB", "ab") => "lost some of the later writes",
+        ("ac", "abc") => "lost the standalone writes",
+        ("ab", "abc") => "lost the other members' later writes",
+        _ => panic!("the manual has no wording for {served:?} of {written:?}"),
+    }
 }

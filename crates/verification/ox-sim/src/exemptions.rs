@@ -1,7 +1,8 @@
 //! The cases in which the simulator waives one of its own checks. `ox-check` counts those of the
 //! history checks.
 //!
-//! Source: docs/internals/reliability.md, "Operator errors" and "Limits".
+//! Source: docs/internals/reliability.md, "Operator errors" and "Limits", and
+//! docs/operating/operator-mistakes.md.
 
 use std::collections::BTreeMap;
 
