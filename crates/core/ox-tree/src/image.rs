@@ -12,16 +12,10 @@
 //! ustring `/` as a terminator.
 
 mod loader;
-mod traversal;
 mod writer;
 
 pub use loader::{FeedResult, SnapshotDecodeError, SnapshotTreeLoader};
-pub(crate) use traversal::OpenTraversals;
 pub use writer::SnapshotTreeWriter;
-
-/// The ID that represents the open ACL in a snapshot. This ACL is not stored in the snapshot's ACL
-/// table.
-const SERIALIZED_OPEN_ACL_ID: i64 = -1;
 
 #[cfg(test)]
 mod tests;

@@ -10,9 +10,9 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use ox_proto::{Acl, SessionId, StatPersisted, Zxid, path};
 
+use self::traversal::OpenTraversals;
 use crate::acl_table::{AclTable, OPEN_ACL_NUMBER};
 use crate::blob::{Modification, ZnodeBlob};
-use crate::image::OpenTraversals;
 use crate::index::PathIndex;
 use crate::owner::{TreeOptions, is_ttl_owner};
 use crate::owner_index::{OwnerIndex, TtlNodeCounters};
@@ -23,6 +23,7 @@ use crate::znode::{Directory, DirectoryLink, Znode};
 mod compaction;
 pub(crate) mod deprecated;
 mod digests;
+pub(crate) mod encoding;
 mod ephemerals;
 mod history;
 mod listing;
@@ -32,6 +33,7 @@ mod node;
 mod prefetch;
 mod prepared;
 mod sizes;
+pub(crate) mod traversal;
 
 pub use compaction::Compaction;
 pub use history::TreeFingerprint;

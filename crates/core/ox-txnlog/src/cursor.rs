@@ -18,7 +18,7 @@ use crate::error::{IoContext, IoFailure};
 use crate::format::list_log_files;
 use crate::meta::read_terms;
 use crate::reader::LogReader;
-use crate::snapshot::list_snapshot_files;
+use crate::snapshot_file::list_snapshot_files;
 
 /// A cursor that reads records sequentially across transaction log files.
 pub struct LogCursor {

@@ -40,6 +40,7 @@ mod scan;
 mod segment;
 mod shell_quote;
 mod snapshot;
+mod snapshot_file;
 mod step;
 mod sync_marker;
 #[cfg(test)]

@@ -28,11 +28,11 @@ use ox_proto::Zxid;
 
 use crate::disk::{FileReader, OpenMode};
 use crate::error::{IoContext, IoFailure};
-use crate::format::{
-    SnapshotCompression, list_log_files, list_matching_files, parse_hex, parse_snapshot_name,
-};
+use crate::format::{SnapshotCompression, list_log_files, parse_hex};
+use crate::snapshot_file::list_matching_snapshots;
 use crate::{CallerError, DataDirs};
 
+pub use crate::snapshot_file::{SnapshotFile, list_snapshot_files};
 pub use convert::convert_snapshot;
 pub use frame::SnapshotFrame;
 pub(crate) use install::complete_install;
@@ -52,16 +52,6 @@ const SECTION_TRAILER_LENGTH: usize = 8 + SECTION_TERMINATOR.len();
 
 /// The maximum number of snapshots to try when looking for a valid one.
 const MAX_SNAPSHOT_CANDIDATES: usize = 100;
-
-/// A snapshot file and the properties encoded in its name.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SnapshotFile {
-    pub path: PathBuf,
-    /// The zxid of the last transaction that was applied when the snapshot started. A fuzzy
-    /// snapshot may also include some effects of later transactions.
-    pub zxid: Zxid,
-    pub compression: SnapshotCompression,
-}
 
 impl SnapshotFile {
     /// Creates a `SnapshotFile` from a path, without requiring a standard snapshot file name. The
@@ -234,11 +224,6 @@ fn list_snapshot_candidates(
     Ok((found, unreadable))
 }
 
-/// Lists all files that are named like snapshots, newest first.
-pub fn list_snapshot_files(dirs: &DataDirs) -> Result<Vec<SnapshotFile>, IoFailure> {
-    list_matching_snapshots(dirs, parse_snapshot_name)
-}
-
 /// Lists the snapshots that Apache ZooKeeper wrote but did not rename, newest first. Apache loads
 /// them like any other; Oxkeeper uses them only as a last resort.
 pub(crate) fn temporary_snapshots(dirs: &DataDirs) -> Result<Vec<SnapshotFile>, IoFailure> {
@@ -396,24 +381,6 @@ fn parse_temporary_name(name: &OsStr) -> Option<(Zxid, SnapshotCompression)> {
     let name = name.to_str()?.strip_suffix(".tmp")?;
     let zxid = parse_hex(name.strip_prefix("snapshot.")?)?;
     Some((zxid, SnapshotCompression::None))
-}
-
-fn list_matching_snapshots(
-    dirs: &DataDirs,
-    parse: impl Fn(&OsStr) -> Option<(Zxid, SnapshotCompression)>,
-) -> Result<Vec<SnapshotFile>, IoFailure> {
-    let dir = &dirs.snap;
-    let found = list_matching_files(&*dirs.disk, dir, parse).io_context("list", dir)?;
-    let mut files: Vec<_> = found
-        .into_iter()
-        .map(|(path, (zxid, compression))| SnapshotFile {
-            path,
-            zxid,
-            compression,
-        })
-        .collect();
-    files.sort_by(|a, b| (b.zxid, &a.path).cmp(&(a.zxid, &b.path)));
-    Ok(files)
 }
 
 /// Returns whether a snapshot file appears to be complete, using the same quick check for

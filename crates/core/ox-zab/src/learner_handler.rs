@@ -9,9 +9,10 @@ use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::{LinkId, packet_name};
+use crate::expiry::ExpiryNotice;
 use crate::handshake::leader_info;
 use crate::output::NetworkAction;
-use crate::overtaking::{ExpiryNotice, Overtaking};
+use crate::overtaking::Overtaking;
 use crate::resumption::EpochSummary;
 use crate::signal::cluster_id_announcement;
 

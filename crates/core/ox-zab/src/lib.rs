@@ -12,6 +12,7 @@ mod disconnect_reason;
 mod election;
 mod epochs;
 mod event;
+mod expiry;
 mod handshake;
 mod history;
 mod leader;
@@ -43,10 +44,11 @@ pub use epochs::PersistedEpochs;
 pub use event::{
     DiskCompletion, DiskRequest, LinkId, LogSearchResult, PeerInput, QuarantinePolicy,
 };
+pub use expiry::{ExpiryNotice, ReportCoverage};
 pub use history::{LogEntry, LogHistory};
-pub use leader::{ReportCoverage, TransferError, TransferTarget};
+pub use leader::{TransferError, TransferTarget};
 pub use output::{CoreAction, NetworkAction, PeerOutput, ServingRole};
-pub use overtaking::{ExpiryNotice, is_urgent_packet};
+pub use overtaking::is_urgent_packet;
 pub use peer::{InitialMembership, Peer};
 pub use quorum::{AckTracker, RequiredQuorums, contains_quorum};
 pub use recovery::{DataStateReport, StartupState};

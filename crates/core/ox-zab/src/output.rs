@@ -19,8 +19,7 @@ use ox_proto::{
 };
 
 use crate::event::{DiskRequest, LinkId};
-use crate::leader::ReportCoverage;
-use crate::overtaking::ExpiryNotice;
+use crate::expiry::{ExpiryNotice, ReportCoverage};
 use crate::report::PeerReport;
 
 /// An action that the Zab state machine asks its caller to perform. Every write moves several of

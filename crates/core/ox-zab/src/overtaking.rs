@@ -10,18 +10,16 @@
 //! confirming a dead session.
 
 use bytes::Bytes;
-use ox_proto::{PacketType, QuorumPacket, SessionId, Zxid};
+use ox_proto::{PacketType, QuorumPacket, Zxid};
 
 use crate::context::RoleContext;
 use crate::event::LinkId;
+use crate::expiry::EXPIRY_ZXID;
 use crate::output::NetworkAction;
 use crate::signal::{Signal, is_probe_session, leading_session};
 
 /// The zxid of the PING that turns overtaking off. The next one offers it or turns it on.
 const SWITCH_ZXID: i64 = (0x90_u64 << 56).cast_signed();
-
-/// The zxid of the PING that carries an [`ExpiryNotice`].
-const EXPIRY_ZXID: Zxid = Zxid((0x91_u64 << 56).cast_signed());
 
 /// Returns whether `packet` is a heartbeat, a session report, an expiry notice, a confirmation round,
 /// a probe, or a response to one. These may overtake all other packets, and are never overtaken.
@@ -38,38 +36,6 @@ pub fn is_urgent_packet(packet: &QuorumPacket) -> bool {
             session.is_some_and(is_probe_session)
         }
         _ => false,
-    }
-}
-
-/// Tells a learner, ahead of its backlog, that the leader is expiring a session.
-#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
-pub struct ExpiryNotice {
-    pub session: SessionId,
-    /// The transaction that closes the session.
-    pub zxid: Zxid,
-    /// Whether that transaction has committed. Otherwise a leader change can discard it.
-    pub is_committed: bool,
-}
-
-impl ExpiryNotice {
-    pub(crate) fn to_packet(self) -> QuorumPacket {
-        let mut data = [self.session.0, self.zxid.0].map(i64::to_be_bytes).concat();
-        data.push(self.is_committed.into());
-        QuorumPacket::with_data(PacketType::Ping, EXPIRY_ZXID, data)
-    }
-
-    pub(crate) fn from_ping(packet: &QuorumPacket) -> Option<Self> {
-        let data = packet
-            .data
-            .as_deref()
-            .filter(|_| packet.zxid == EXPIRY_ZXID)?;
-        let (session, rest) = data.split_first_chunk()?;
-        let (zxid, rest) = rest.split_first_chunk()?;
-        Some(Self {
-            session: SessionId(i64::from_be_bytes(*session)),
-            zxid: Zxid(i64::from_be_bytes(*zxid)),
-            is_committed: *rest.first()? == 1,
-        })
     }
 }
 
@@ -123,6 +89,8 @@ impl Overtaking {
 #[cfg(test)]
 mod tests {
     use ox_proto::ServerId;
+
+    use ox_proto::SessionId;
 
     use super::*;
     use crate::signal::{probe_request, revalidation_response};

@@ -11,6 +11,7 @@ use ox_zab_net::MemberChannel;
 use parking_lot::{Mutex, RwLock};
 
 use crate::audit::AdminAuditEntry;
+use crate::available_memory::AvailableMemory;
 use crate::clients::ClientRegistry;
 use crate::clients::client::ClientHandle;
 use crate::clock::ServerClock;
@@ -18,12 +19,12 @@ use crate::control::ControlEndpoint;
 use crate::diagnostics::RequestDiagnostics;
 use crate::events::EventRecord;
 use crate::handler::HandlerSlot;
-use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::resources::{DiskSpace, default_disk_threshold};
 use crate::security::SecurityContext;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
 use crate::throttle::ServerThrottles;
+use crate::tree_growth::GrowthTrigger;
 
 /// The state that is shared between the components of a server.
 ///

@@ -21,6 +21,7 @@
 
 mod address;
 mod audit;
+mod available_memory;
 mod builder;
 mod clickhouse;
 mod clients;
@@ -40,6 +41,7 @@ mod link_traffic;
 mod listen;
 mod memory;
 mod monitor_thread;
+mod multi_read_log;
 mod pipeline;
 mod quorum;
 mod reload;
@@ -55,8 +57,11 @@ mod status;
 mod storage;
 mod supervisor;
 mod throttle;
+mod tree_growth;
 
 pub use builder::{BuildError, ConfigBuilder};
+#[doc(hidden)]
+pub use clients::request_filter::ConnectionLoss;
 #[doc(hidden)]
 pub use dry_run::dry_run_startup;
 pub use error::{FatalError, PortError, ServeError, ServerStopped};

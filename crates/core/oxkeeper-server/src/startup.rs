@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::audit::{AuditLog, AuditWriter, ServerEvent};
+use crate::available_memory::AvailableMemory;
 use crate::clients::ClientRegistry;
 use crate::clients::ports::ClientPortKind;
 use crate::clock::ServerClock;
@@ -29,7 +30,6 @@ use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
 use crate::events::EventRecord;
 use crate::handler::HandlerSlot;
-use crate::memory::{AvailableMemory, GrowthTrigger};
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
 use crate::resource_monitor::start_monitors;
@@ -40,6 +40,7 @@ use crate::storage::log::{LogQueue, LogWriter};
 use crate::storage::{ServerStorage, foreign_server, purge, repair_request, snapshot};
 use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
 use crate::throttle::ServerThrottles;
+use crate::tree_growth::GrowthTrigger;
 use crate::{clickhouse, listen, settings};
 
 /// The capacity of the queue from the connections to the core. Each message holds the

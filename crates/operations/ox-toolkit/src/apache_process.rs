@@ -12,8 +12,7 @@ use ox_platform::JavaProcess;
 use ox_platform::java::{HBASE_MAIN_CLASS, is_server_class};
 use ox_proto::properties;
 
-use crate::directory_in_use::{LOCK_FILE_NAME, is_locked};
-use crate::logs::VERSION_DIR_NAME;
+use crate::layout::{LOCK_FILE_NAME, VERSION_DIR_NAME, is_locked};
 
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 

@@ -4,7 +4,7 @@
 //! write, which root and the same user can see. [`crate::apache_process`] also finds an idle
 //! Apache server.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -13,17 +13,7 @@ use ox_txnlog::{
 };
 
 use crate::apache_process::is_written_by_jvm;
-
-/// The lock file held by a running Oxkeeper server.
-pub const LOCK_FILE_NAME: &str = "oxkeeper.lock";
-
-/// Returns whether an Oxkeeper server holds the lock on a `version-2` directory.
-pub fn is_locked(dir: &Path) -> bool {
-    File::open(dir.join(LOCK_FILE_NAME)).is_ok_and(|file| {
-        // The lock is released immediately.
-        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
-    })
-}
+pub use crate::layout::{LOCK_FILE_NAME, is_locked};
 
 /// Returns whether a server may be writing to the directory, in which case the newest log may end
 /// in a partial record.
@@ -142,7 +132,7 @@ mod tests {
         fs::create_dir(&dir).unwrap();
         fs::write(dir.join("log.1"), "").unwrap();
         assert_eq!(running_server_pid(root.path()).unwrap(), None);
-        let log = File::open(dir.join("log.1")).unwrap();
+        let log = fs::File::open(dir.join("log.1")).unwrap();
         let mut server = Command::new("cat")
             .arg("-")
             .arg("/dev/stdin")

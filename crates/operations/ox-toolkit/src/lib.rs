@@ -22,6 +22,7 @@ pub mod filter;
 pub mod history;
 pub mod java;
 pub mod json;
+mod layout;
 pub mod logs;
 pub mod missing_logs;
 pub mod new_file;

@@ -14,9 +14,7 @@ use ox_txnlog::{Disk, EntryDefect, IoContext, IoFailure, LogFile, list_log_files
 use crate::directory_in_use::{is_append_in_progress, is_batch_in_progress};
 use crate::file_type::{FileKind, PathError};
 use crate::files::ArchiveAwareFs;
-
-/// The subdirectory of `dataDir` and `dataLogDir` in which a server stores its files.
-pub const VERSION_DIR_NAME: &str = "version-2";
+pub use crate::layout::VERSION_DIR_NAME;
 
 /// A cursor over one or more transaction logs.
 pub struct LogFilesCursor {

@@ -1,9 +1,7 @@
-//! The contract between a [`ConnectionFlow`] and the code that performs its I/O.
+//! The contract between a `ConnectionFlow` and the code that performs its I/O.
 
 use ox_proto::time::MonotonicMs;
 
-#[cfg(doc)]
-use super::flow::ConnectionFlow;
 use super::{ConnectionState, ReadBatch};
 use crate::output::PauseReason;
 use crate::protocol::request::ClientRequest;
@@ -77,16 +75,16 @@ pub trait ConnectionDriver {
     fn disconnect_silent_client(&mut self);
 }
 
-/// What a driver must do before it polls its [`ConnectionFlow`] again. If the connection begins to
+/// What a driver must do before it polls its `ConnectionFlow` again. If the connection begins to
 /// close during any wait, the driver abandons the action and the flow.
 ///
-/// During every wait, including one for room in the core, it follows [`ConnectionFlow::schedule_check`].
+/// During every wait, including one for room in the core, it follows `ConnectionFlow::schedule_check`.
 #[derive(Debug)]
 pub enum ConnectionAction {
-    /// Read and decode at most this many bytes, and call [`ConnectionFlow::on_received`].
+    /// Read and decode at most this many bytes, and call `ConnectionFlow::on_received`.
     Receive(usize),
     /// Call [`ConnectionState::serve_reads`] for the output queue, and then
-    /// [`ConnectionFlow::on_reads_served`].
+    /// `ConnectionFlow::on_reads_served`.
     ServeReads {
         /// The reads to serve.
         batch: ReadBatch,
@@ -97,12 +95,12 @@ pub enum ConnectionAction {
     /// Each step renews the session.
     ServeListing,
     /// The same for a [`LargeRead`](crate::LargeRead), during which the core must get no input. Only its
-    /// last step renews the session. Call [`ConnectionFlow::on_memory_exhausted`] if its response does not fit.
+    /// last step renews the session. Call `ConnectionFlow::on_memory_exhausted` if its response does not fit.
     ServeLargeRead,
     /// Pass these requests to the core.
     Submit(Vec<ClientRequest>),
     /// Refill the send buffer if it is empty, send what the socket accepts, and call
-    /// [`ConnectionFlow::on_sent`].
+    /// `ConnectionFlow::on_sent`.
     Send,
     /// Let other connections run. The turn that follows lasts until the next send or wait.
     AwaitTurn,
@@ -112,7 +110,7 @@ pub enum ConnectionAction {
     AwaitRateLimit,
     /// Wait for a wake-up, or until the socket accepts more of the output that is waiting for it.
     AwaitActivity {
-        /// Whether input also ends the wait. Report it with [`ConnectionFlow::on_readable`].
+        /// Whether input also ends the wait. Report it with `ConnectionFlow::on_readable`.
         for_input: bool,
         /// Whether available memory also ends the wait, which must then end periodically.
         for_memory: bool,

@@ -11,11 +11,11 @@ use hashbrown::HashMap;
 use ox_jute::{DecodeError, Decoder, Jute};
 use ox_proto::{Acl, SessionId, StatPersisted, path};
 
-use super::SERIALIZED_OPEN_ACL_ID;
 use crate::acl_table::OPEN_ACL_NUMBER;
 use crate::owner::TreeOptions;
 use crate::prefetch::PREFETCH_BATCH_SIZE;
 use crate::slab::ROOT_ID;
+use crate::tree::encoding::SERIALIZED_OPEN_ACL_ID;
 use crate::tree::{DataTree, NewNode};
 
 /// An error loading a serialized tree.

@@ -12,11 +12,10 @@ use std::sync::{Arc, Mutex};
 use ox_jute::Jute;
 use ox_proto::{SessionId, path};
 
-use super::SERIALIZED_OPEN_ACL_ID;
-use super::traversal::{Traversal, TraversalFrame, lock};
-use crate::acl_table::OPEN_ACL_NUMBER;
 use crate::slab::ROOT_ID;
 use crate::tree::DataTree;
+use crate::tree::encoding::{encode_count, write_node};
+use crate::tree::traversal::{Traversal, TraversalFrame, lock};
 
 /// The size limit of a snapshot chunk in bytes, which applies regardless of the number of znodes in
 /// it. The limit is needed because the tree stays locked while a chunk is serialized.
@@ -121,35 +120,4 @@ impl Traversal {
             });
         }
     }
-}
-
-pub(super) fn write_node(tree: &DataTree, id: u32, out: &mut Vec<u8>) {
-    let node = &tree.nodes[id];
-    if id == ROOT_ID {
-        encode_bytes(&[], out);
-    } else {
-        let (parent, name) = (tree.parent_path(id), node.blob.name());
-        encode_count(parent.len() + 1 + name.len(), out);
-        out.extend_from_slice(parent.as_bytes());
-        out.push(b'/');
-        out.extend_from_slice(name);
-    }
-    match node.blob.data() {
-        Some(data) => encode_bytes(data, out),
-        None => (-1_i32).encode(out),
-    }
-    match node.acl.acl_number() {
-        OPEN_ACL_NUMBER => SERIALIZED_OPEN_ACL_ID.encode(out),
-        number => i64::from(number).encode(out),
-    }
-    tree.stat_persisted(id).encode(out);
-}
-
-fn encode_bytes(bytes: &[u8], out: &mut Vec<u8>) {
-    encode_count(bytes.len(), out);
-    out.extend_from_slice(bytes);
-}
-
-fn encode_count(count: usize, out: &mut Vec<u8>) {
-    i32::try_from(count).expect("fits a jute int").encode(out);
 }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use ox_jute::{DecodeError, Decoder, Jute};
 use ox_proto::{PacketType, QuorumPacket, Zxid};
 
-use super::queue::QueueSizes;
+/// The size at which a batch is complete on real sockets.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
 
 pub(super) const FRAGMENT: PacketType = PacketType::Unknown(i32::from_be_bytes(*b"OXfr"));
 
@@ -35,7 +36,7 @@ impl Reassembly {
         let piece = fragment.data.as_deref().ok_or(DecodeError::Null)?;
         let length = self.0.len() + piece.len();
         // The last packet's data and its identities can each have the maximum length.
-        if max_length.saturating_mul(3) < length.saturating_sub(QueueSizes::DEFAULT.batch_bytes) {
+        if max_length.saturating_mul(3) < length.saturating_sub(BATCH_BYTES) {
             return Err(DecodeError::Length(length.try_into().unwrap_or(i32::MAX)));
         }
         self.0.extend_from_slice(piece);

@@ -14,7 +14,7 @@ use ox_jute::Jute;
 use ox_proto::QuorumPacket;
 use ox_proto::time::MonotonicMs;
 
-use super::fragment::write_fragment;
+use super::fragment::{BATCH_BYTES, write_fragment};
 
 /// The duration of a write that marks the link as slow.
 const SLOW_WRITE_MS: i64 = 50;
@@ -42,7 +42,7 @@ pub struct QueueSizes {
 impl QueueSizes {
     /// The sizes for real sockets.
     pub const DEFAULT: Self = Self {
-        batch_bytes: 256 << 10,
+        batch_bytes: BATCH_BYTES,
         fragment_bytes: 64 << 10,
         socket_bytes: 256 << 10,
     };

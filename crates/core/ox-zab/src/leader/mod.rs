@@ -45,7 +45,6 @@ use crate::quorum::{AckTracker, RequiredQuorums};
 use crate::recovery::Leadership;
 use crate::signal::{STALE_REQUEST_ZXID, Signal};
 
-pub use self::relayed_reports::ReportCoverage;
 pub(crate) use self::step_down::StepDownReason;
 pub use self::transfer::{TransferError, TransferTarget};
 

@@ -11,26 +11,11 @@ use ox_proto::time::MonotonicMs;
 use super::Leader;
 use crate::context::RoleContext;
 use crate::event::LinkId;
+use crate::expiry::ReportCoverage;
 use crate::learner_handler::HandlerState;
 use crate::output::CoreAction;
 use crate::quorum::AckTracker;
 use crate::signal::Signal;
-
-/// A period from which the leader has received every session report that a quorum relayed.
-#[derive(Clone, Copy, Debug, Hash, PartialEq, Eq)]
-pub struct ReportCoverage {
-    /// The start of the period, or `None` if no report of this epoch is missing.
-    pub since: Option<MonotonicMs>,
-    pub until: MonotonicMs,
-}
-
-impl ReportCoverage {
-    /// Returns whether the period is at least as long as a session's timeout.
-    pub fn spans(self, timeout_ms: i32) -> bool {
-        self.since
-            .is_none_or(|since| since + i64::from(timeout_ms) <= self.until)
-    }
-}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct RelayedReports {

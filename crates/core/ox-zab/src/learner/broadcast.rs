@@ -15,9 +15,10 @@ use super::{Beacons, Learner, LearnerPhase, PendingAction};
 use crate::context::RoleContext;
 use crate::disconnect_reason::DisconnectReason;
 use crate::event::packet_name;
+use crate::expiry::ExpiryNotice;
 use crate::observer_master::ObserverMaster;
 use crate::output::{CoreAction, ServingRole};
-use crate::overtaking::{ExpiryNotice, parse_switch, switch_link, switch_packet};
+use crate::overtaking::{parse_switch, switch_link, switch_packet};
 use crate::signal::{Signal, is_probe_from, leading_session};
 
 impl Learner {

@@ -9,9 +9,9 @@ use ox_proto::{EnsembleConfig, QuorumPacket, ReconfigError, ReconfigRequest, Ses
 
 use super::{Peer, RoleState};
 use crate::event::LinkId;
+use crate::expiry::ExpiryNotice;
 use crate::leader::{StepDownReason, TransferError, TransferTarget};
 use crate::output::{CoreAction, NetworkAction, PeerOutput};
-use crate::overtaking::ExpiryNotice;
 
 impl Peer {
     /// Records the configuration found in the loaded tree as pending, because it may not have been

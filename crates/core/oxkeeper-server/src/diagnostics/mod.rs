@@ -1,13 +1,12 @@
 //! Diagnostic state other than metrics.
 
-mod multi_read_log;
 pub(crate) mod slow_log;
 
 use std::sync::atomic::AtomicI64;
 
 use ox_config::four_letter_word::DEFAULT_TRACE_MASK;
+use ox_net::LogRateLimiter;
 
-use multi_read_log::MultiReadLog;
 use slow_log::SlowRequestLog;
 
 /// The logs of slow and rejected requests, and the trace mask.
@@ -28,4 +27,11 @@ impl Default for RequestDiagnostics {
             trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         }
     }
+}
+
+/// The log of rejected multiReads. Each limit has its own rate, so that one cannot hide the other.
+#[derive(Debug, Default)]
+pub(crate) struct MultiReadLog {
+    pub(crate) too_many_ops: LogRateLimiter,
+    pub(crate) too_large: LogRateLimiter,
 }

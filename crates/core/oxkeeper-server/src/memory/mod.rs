@@ -3,19 +3,18 @@
 //! Invariant: the monitor never changes the content of the database, and holds its lock only briefly.
 
 mod compactor;
-mod growth;
 mod guard;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use crate::context::ServerContext;
 use crate::monitor_thread::MonitorThread;
 use compactor::Compactor;
 pub use compactor::{Defragmenter, set_defragmenter};
-pub(crate) use growth::GrowthTrigger;
 use guard::MemoryGuard;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,30 +25,8 @@ const COMPACTION_SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval while more than half of the available memory is in use.
 const SHORT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The host's memory in bytes or the cgroup's limit, whichever was lower when they were last read.
-#[derive(Debug)]
-pub(crate) struct AvailableMemory(AtomicU64);
-
-impl AvailableMemory {
-    /// Takes the first sample. Blocks.
-    pub(crate) fn new() -> Self {
-        Self(ox_platform::current().memory_limit().into())
-    }
-
-    /// Takes a new sample and returns it. Blocks.
-    pub(crate) fn refresh(&self) -> u64 {
-        let bytes = ox_platform::current().memory_limit();
-        self.0.store(bytes, Relaxed);
-        bytes
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.0.load(Relaxed)
-    }
-}
-
 /// Starts to sample the memory of the process and react to it. The caller must wake the thread for the
-/// [`GrowthTrigger`].
+/// [`GrowthTrigger`](crate::tree_growth::GrowthTrigger).
 pub(crate) fn spawn_memory_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
     let mut monitor = MemoryMonitor::default();
     MonitorThread::spawn("Memory Monitor", context, move |context| {

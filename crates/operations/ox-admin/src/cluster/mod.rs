@@ -9,6 +9,7 @@ mod control;
 mod denials;
 mod digests;
 pub(crate) mod disclosure;
+mod event_collection;
 mod events;
 mod fsync;
 pub(crate) mod locks;

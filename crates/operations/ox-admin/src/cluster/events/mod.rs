@@ -9,15 +9,13 @@ mod tests;
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use ox_proto::SessionId;
 use ox_server::events::{Category, Event, EventKind, Reach};
-use ox_server::service::{MemberCallError, wall_ms};
+use ox_server::service::wall_ms;
 use serde::{Deserialize, Serialize};
 
-use super::member::{MemberRequest, UNSUPPORTED_REQUEST};
-use super::{ClusterService, MemberError, describe_missing};
+use super::{ClusterService, describe_missing};
 use elections::find_elections;
 use records::{Located, Records, all_events};
 
@@ -67,14 +65,17 @@ pub struct RecordSummary {
 }
 
 /// The time and the address of each session's latest connection.
-type ClientsBySession = BTreeMap<i64, (i64, SocketAddr)>;
+pub(super) type ClientsBySession = BTreeMap<i64, (i64, SocketAddr)>;
 
 impl ClusterService {
-    pub(crate) async fn collect_events(self: &Arc<Self>, query: EventQuery) -> Timeline {
-        let (mut timeline, asked_ms) = (Timeline::default(), wall_ms());
-        let mut results = self
-            .ask_all::<MemberRecord>(MemberRequest::Events(query))
-            .await;
+    /// Merges the members' responses to a query that was sent at `asked_ms`.
+    pub(super) fn merge_events(
+        &self,
+        query: EventQuery,
+        asked_ms: i64,
+        mut results: Vec<(Option<i64>, Result<MemberRecord, String>)>,
+    ) -> Timeline {
+        let mut timeline = Timeline::default();
         let (asked, since_ms) = (asked_ms..=wall_ms(), query.since_ms.unwrap_or(i64::MIN));
         for (member, result) in &mut results {
             match result {
@@ -84,9 +85,7 @@ impl ClusterService {
                     reach: record.reach,
                     omitted_until_ms: record.omitted_until_ms.filter(|until| since_ms <= *until),
                 }),
-                Err(error) => timeline
-                    .missing
-                    .push(describe_missing(*member, describe_failure(error))),
+                Err(error) => timeline.missing.push(describe_missing(*member, error)),
             }
         }
         let records: Vec<_> = results
@@ -138,24 +137,6 @@ impl ClusterService {
             };
             SessionDiagnosis { observations: vec![observation.to_owned()], ..SessionDiagnosis::default() }
         })
-    }
-
-    /// Returns the latest address of each session that is connected, or that a record covers.
-    pub(super) async fn collect_session_clients(self: &Arc<Self>) -> Vec<(i64, SocketAddr)> {
-        let results = self
-            .ask_all::<ClientsBySession>(MemberRequest::SessionClients)
-            .await;
-        let mut all: Vec<_> = results
-            .into_iter()
-            .filter_map(|(_, result)| result.ok())
-            .flatten()
-            .collect();
-        all.sort_by_key(|(_, (time_ms, _))| *time_ms);
-        let latest: BTreeMap<_, _> = all
-            .into_iter()
-            .map(|(session, (_, client))| (session, client))
-            .collect();
-        latest.into_iter().collect()
     }
 
     pub(super) fn own_session_clients(&self) -> ClientsBySession {
@@ -210,15 +191,4 @@ fn merge_session_ends(events: &[Located<'_>]) -> Vec<TimelineEntry> {
         event: found.event.clone(),
     })
     .collect()
-}
-
-fn describe_failure(error: &MemberError) -> String {
-    const NO_RECORD: &str = "keeps no event record (Apache ZooKeeper, or Oxkeeper 0.4 or earlier)";
-    match error {
-        MemberError::Call(MemberCallError::Unsupported) => NO_RECORD.to_owned(),
-        MemberError::Failed(reason) if reason.starts_with(UNSUPPORTED_REQUEST) => {
-            NO_RECORD.to_owned()
-        }
-        error => format!("did not answer: {error}"),
-    }
 }

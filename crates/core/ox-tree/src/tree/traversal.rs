@@ -12,29 +12,29 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use ox_proto::SessionId;
 
-use super::writer::write_node;
-use crate::tree::DataTree;
+use super::DataTree;
+use super::encoding::write_node;
 
 /// The state of a depth-first traversal.
-pub(super) struct Traversal {
+pub(crate) struct Traversal {
     /// The highest czxid when serialization started. Znodes with a higher czxid were created after
     /// that.
-    pub(super) newest_czxid: i64,
+    pub(crate) newest_czxid: i64,
     /// The stack, from the root to the current znode.
-    pub(super) stack: Vec<TraversalFrame>,
+    pub(crate) stack: Vec<TraversalFrame>,
 }
 
 /// An entry in the traversal stack: a znode whose children are being serialized.
-pub(super) struct TraversalFrame {
-    pub(super) id: u32,
+pub(crate) struct TraversalFrame {
+    pub(crate) id: u32,
     /// The znode's creation zxid, which distinguishes it from a later znode that reuses its ID.
-    pub(super) czxid: i64,
+    pub(crate) czxid: i64,
     /// The number of children that have not been serialized yet. These children are at the start of
     /// the znode's child list.
-    pub(super) left: usize,
+    pub(crate) left: usize,
     /// The serialized child that a closeSession has deleted, if any. Only the latest
     /// close determines the `pzxid`.
-    pub(super) saved_child: Vec<u8>,
+    pub(crate) saved_child: Vec<u8>,
 }
 
 /// The traversals of the images that are being written, and possibly of some that have ended.
@@ -43,7 +43,7 @@ pub(crate) struct OpenTraversals(Mutex<Vec<Weak<Mutex<Traversal>>>>);
 
 impl OpenTraversals {
     /// Starts a traversal, which ends when the result is dropped.
-    pub(super) fn open(&self, newest_czxid: i64) -> Arc<Mutex<Traversal>> {
+    pub(crate) fn open(&self, newest_czxid: i64) -> Arc<Mutex<Traversal>> {
         let traversal = Arc::new(Mutex::new(Traversal {
             newest_czxid,
             stack: Vec::new(),
@@ -83,6 +83,6 @@ impl Traversal {
 }
 
 /// Locks state that the tree's own lock already keeps free of contention.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,18 +2,11 @@
 
 use ox_config::keys;
 use ox_jute::{Decoder, Jute as _};
-use ox_net::LogRateLimiter;
 use ox_proto::{ErrorCode, ReplyHeader};
 
 use crate::clients::client::ClientHandle;
 use crate::context::ServerContext;
-
-/// The log of rejected multiReads. Each limit has its own rate, so that one cannot hide the other.
-#[derive(Debug, Default)]
-pub(crate) struct MultiReadLog {
-    too_many_ops: LogRateLimiter,
-    too_large: LogRateLimiter,
-}
+use crate::diagnostics::MultiReadLog;
 
 impl MultiReadLog {
     /// Records a rejection if `frame`, the response to a multiRead of `ops` operations, is one.
