@@ -14,6 +14,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::outcome::ClientOutcome;
 use super::schedule::Load;
+use super::writes::AcknowledgedWrites;
 
 /// The znode that the clients read and write.
 pub(super) const PATH: &str = "/degraded";
@@ -28,6 +29,7 @@ pub(super) struct Progress {
     /// The number of clients that have opened their first session.
     pub(super) started: AtomicUsize,
     pub(super) is_over: AtomicBool,
+    pub(super) writes: AcknowledgedWrites,
 }
 
 /// Ends the clients' threads, also after a panic.
@@ -183,6 +185,9 @@ impl ObservedClient<'_> {
                     } else if xid >= 0 {
                         self.record_stall(outcome, answered_at.elapsed());
                         *answered_at = heard_at;
+                        if opcode == op::SET_DATA {
+                            self.progress.writes.record(header.read_stat().version);
+                        }
                     }
                 }
                 received

@@ -10,6 +10,7 @@ mod outcome;
 mod real;
 mod run;
 mod schedule;
+mod writes;
 
 use compat_tests::faults::namespaces;
 use compat_tests::server::ServerKind;
@@ -37,14 +38,21 @@ pub(crate) fn tests() -> Vec<TestCase> {
     let mut tests = suite::with_setup(namespaces::reexec_in_namespaces, comparisons);
     tests.extend(test_cases![
         outcome::comparison_fires_beyond_the_noise_margin,
+        writes::only_a_lost_acknowledged_write_is_a_violation,
     ]);
     tests.extend(known::tests());
     tests.extend(real::checker_tests());
     tests
 }
 
+/// With `OX_SERVER`, only that server is measured, and nothing is compared.
 fn compare(name: &str, schedule: Schedule) -> Result<(), SkipReason> {
     let lab = Lab::create(schedule)?;
+    if std::env::var_os("OX_SERVER").is_some() {
+        let kind = ServerKind::under_test();
+        print_line(format!("| {schedule} | {kind} | {} |", lab.run(0, kind)?));
+        return Ok(());
+    }
     known::assert_no_new_difference(name, |repeat| {
         let run = |label: &str, kind| -> Result<Outcome, SkipReason> {
             let outcome = lab.run(repeat, kind)?;

@@ -13,7 +13,7 @@ use compat_tests::faults::tracer::require_strace;
 use compat_tests::hosts::PrivateHostsFile;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
-use compat_tests::wire::Client;
+use compat_tests::wire::{Client, JuteWriter, op};
 use rustix::process::Signal;
 
 use super::client::{EndOfRun, ObservedClient, PATH, Progress};
@@ -112,6 +112,9 @@ impl Lab {
         outcome.peak_mib = peaks.max().unwrap_or_default();
         outcome.snapshot_transfers = count_snapshot_transfers(&ensemble) - transfers;
         outcome.disk_growth_mib = ensemble.disk_usage().saturating_sub(bytes) >> 20;
+        if kind == ServerKind::Oxkeeper {
+            assert_no_write_is_lost(&ensemble, &progress);
+        }
         Ok(outcome)
     }
 
@@ -233,6 +236,17 @@ impl Lab {
                 self.add_names(names);
             }
         }
+    }
+}
+
+/// Checks a guarantee, so neither the noise margin nor a second run applies.
+fn assert_no_write_is_lost(ensemble: &Ensemble, progress: &Progress) {
+    for sid in ensemble.active_members() {
+        let mut client = Client::connect(ensemble.client_address(sid));
+        client.call_expecting_success(op::SYNC, &JuteWriter::new().write_string(PATH));
+        let (_, stat) = client.get(PATH).expect("the znode exists");
+        let lost = progress.writes.find_lost(stat.version);
+        assert_eq!(lost, None, "server {sid} lacks an acknowledged write");
     }
 }
 
