@@ -3,9 +3,9 @@
 ##@ Full-length compatibility suites
 
 .PHONY: dist-test-servers
-dist-test-servers: dist-binaries ## build the test server wheels, Maven artifacts and Go package in target/dist
+dist-test-servers: dist-binaries ## build the test server wheels, Java agent, Maven artifacts and Go package in target/dist
 	compat-tests/fetch.sh --basic gate/test-servers
-	for language in python java central go; do \
+	for language in python java agent central go; do \
 	    crates/test-servers/package.sh $$language "$(VERSION)" $(DIST_BUILD) $(DIST); \
 	done
 

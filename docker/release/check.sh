@@ -23,7 +23,7 @@ check_files() { # directory, architectures...
     local package_version=${version//-/.} arch pattern renamed missing=()
     # The version in a wheel's name is normalized, so only its platform is checked.
     local patterns=(
-        "oxkeeper-$version.tgz" "oxkeeper-crates-$version.tar"
+        "oxkeeper-$version.tgz" "oxkeeper-crates-$version.tar" "oxkeeper-agent-$version.jar"
         oxkeeper-{go,maven}"-$version.tar.gz" ${repository:+"oxkeeper-maven-central-$version.zip"}
     )
     for arch in "${@:2}"; do

@@ -23,7 +23,7 @@ echo pom >bundle/library.pom
 jar cMf dist/oxkeeper-maven-central-$version.zip -C bundle .
 touch dist/oxkeeper-$version{{,-minimal}-image-x86_64.tar,.tgz,-linux-x86_64.tar.gz} dist/oxkeeper-crates-$version.tar \
     dist/oxkeeper-{go,maven}-$version.tar.gz dist/oxkeeper-0.99.0rc1-py3-none-manylinux2014_x86_64.whl \
-    dist/oxkeeper_0.99.0.rc1-1_amd64.deb dist/oxkeeper-0.99.0.rc1-1.x86_64.rpm
+    dist/oxkeeper_0.99.0.rc1-1_amd64.deb dist/oxkeeper-0.99.0.rc1-1.x86_64.rpm dist/oxkeeper-agent-$version.jar
 assert_fails_with "missing from $work/dist: oxkeeper-$version-linux-x86_64.cdx.json" release release-attach
 touch dist/oxkeeper-$version-linux-x86_64.cdx.json
 assert_fails_with "oxkeeper-$version-image-aarch64.tar" release release-check-files DIST_ARCHES="x86_64 aarch64"
