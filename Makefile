@@ -55,9 +55,14 @@ fetch: ## download the dependencies of the full tier: Apache ZooKeeper, clients,
 # Skips jemalloc, which is slow to build.
 ALL := --locked --workspace --no-default-features
 
+# The tests that read the manual, apart from the suite test_servers. DOCS=no skips these and that suite.
+DOC_TESTS := manual:: documented reference_page ox-check::references ox-check::terminology in_the_threat_model \
+    packages::unpacked_tarball release::windows_checkout_is release::candidate
+SKIPPED_TESTS := $(if $(filter no,$(DOCS)),$(DOC_TESTS) test_servers::)
+
 # The test runner. Its schedule.txt assigns the tests to tiers.
 PROGRAMS := $(TARGET)/test-programs.json
-OX_TEST = $(TARGET)/debug/ox-test --programs $(PROGRAMS)
+OX_TEST = $(TARGET)/debug/ox-test --programs $(PROGRAMS) $(SKIPPED_TESTS:%=--skip %)
 RUN_TESTS = $(OX_TEST) $(OX_LANES:%=--test-threads %)
 # Runs full-length tests one at a time, and shows their output.
 RUN_SUITES = $(OX_TEST) --nocapture --timeout 28800 --test-threads $(or $(OX_LANES),1)
@@ -102,6 +107,10 @@ test-rest: ## run only what `make test-full` adds to `make test`
 	cargo clippy --locked -p ox-client -- -D warnings
 	OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) $(RUN_TESTS) --tier full
 
+.PHONY: test-docs
+test-docs: test-programs fetch ## check the manual's links, terms, generated pages and command blocks
+	$(RUN_TESTS) $(DOC_TESTS)
+
 .PHONY: test-only
 test-only: test-programs ## run the tests whose names contain a string, and show their output; ONLY=faults::power
 	$(RUN_TESTS) --nocapture $(or $(ONLY),$(error set ONLY to a part of a test name))
@@ -123,7 +132,7 @@ advisories: fetch ## check dependencies against the RustSec advisory database (n
 
 # Settings for the full-length compatibility tests.
 FULL := OX_KILL9_ROUNDS=200 OX_FAILOVERS=50 OX_MIXED=full OX_TLS=full OX_ROLLINGS=3 OX_STEPS_PER_RESTART=1 \
-    OX_RECONFIGS=20 OX_RESTORES=50 OX_MATRIX=full OX_PEERS=full OX_RUNBOOKS=full \
+    OX_RECONFIGS=20 OX_RESTORES=50 OX_MATRIX=$(or $(OX_MATRIX),full) OX_PEERS=full OX_RUNBOOKS=full \
     OX_FLOOD_SECONDS=60 OX_FLOOD_SESSIONS=3000
 # Suites whose full-length form needs downloads beyond `make fetch`.
 FETCHED_APART := collectors matrix peers
@@ -136,16 +145,15 @@ override PART := $(PART:slips=operator_errors)
 
 .PHONY: compat
 compat: test-programs $(if $(filter-out memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
-compat: ## run the full compatibility tests; PART=<suite> selects one suite
+compat: ## run the full compatibility tests; PART=<suite> selects one suite, and ONLY=<text> some of its tests
 	rm -rf $(RESULTS)$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
 	$(FULL) OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) \
-	    $(RUN_SUITES) $(if $(PART),--suite $(PART),--tier test,full)
+	    $(RUN_SUITES) $(if $(PART),--suite $(PART),--tier test,full) $(ONLY)
 
 .PHONY: compat-docs
 compat-docs: ## write the last results of the client and application suites to the manual
-	compat-tests/docs.sh $(RESULTS) docs/reference/compatibility.md
-	compat-tests/docs.sh $(RESULTS) docs/getting-started/applications.md
+	compat-tests/docs.sh $(RESULTS) docs/reference/test-results.md
 
 .PHONY: compat-sequences
 compat-sequences: SEEDS := 300
@@ -153,8 +161,8 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commits of 0.1, 0.2 and 0.3, from which a running ensemble can be upgraded, and to which it can be rolled back.
-RELEASES := 6a9a9e0 5027a2d 0f49a94c
+# The commits of 0.1 to 0.4, from which a running ensemble can be upgraded, and to which it can be rolled back.
+RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94
 # The packages and the chart are upgraded from this release.
 PREVIOUS := $(lastword $(RELEASES))
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
@@ -174,13 +182,17 @@ compat-upgrade: test-programs fetch $(RELEASED_BINS) ## test rolling upgrades fr
 	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \
 	done
 
+.PHONY: compat-upgrade-short
+compat-upgrade-short: ## test only the upgrade from the previous release
+	$(SUBMAKE) compat-upgrade RELEASES=$(PREVIOUS)
+
 .PHONY: compat-apps
 compat-apps: export OX_APPS := $(or $(APP),yes)
 compat-apps: export APACHE := $(or $(APACHE),3.9.5)
 compat-apps: test-programs ## run real applications on Oxkeeper and Apache ensembles (about an hour); APP=hbase selects one
 	compat-tests/fetch.sh apps
 	trap 'compat-tests/docs.sh $(RESULTS)' EXIT; \
-	    $(RUN_SUITES) --suite apps
+	    $(RUN_SUITES) --suite apps $(ONLY)
 
 .PHONY: compat-failover
 compat-failover: ROUNDS := 100

@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# docs.sh FOLDER FILE writes the rows that the suites `matrix`, `peers`, `apps` and `app-suites` have left in the
-# folder into the file, between the lines "<!-- begin <table> -->" and "<!-- end <table> -->", each with
-# the day of its run. A table without results stays as it is, and so does a client or application without one.
-# docs.sh FOLDER prints the applications that were run.
+# docs.sh DIRECTORY FILE copies the rows that the suites `matrix`, `peers`, `apps` and `app-suites` wrote to DIRECTORY
+# into FILE, between "<!-- begin <table> -->" and "<!-- end <table> -->". Each row gets the version of this checkout.
+# A table, client or application without new results is left unchanged.
+# docs.sh DIRECTORY prints the results of the applications.
 set -euo pipefail
 export LC_ALL=C
 results=$1
 file=${2:-}
+version=$("$(dirname "$0")/../docker/release/names.sh" version)
 
 heading() { # table
     local line apps="\`APP=\` | Version | Steps passed"
@@ -18,13 +19,13 @@ heading() { # table
     app-suites) line="\`APP=\` | Version | Passed | Failed | Skipped | Failed tests" ;;
     *) line="Client | Version | Source | Oxkeeper: passed/failed/skipped | Apache ${APACHE:-3.10.0} | Failed tests" ;;
     esac
-    echo "| $line | Date |" | sed -E 'p; s/[^|]+/ --- /g'
+    echo "| $line | Oxkeeper |" | sed -E 'p; s/[^|]+/ --- /g'
 }
 
 new_rows() { # table
     local row
     for row in "$results/$1"/*; do
-        sed "s/\$/ $(date -u -r "$row" +%F) |/" "$row"
+        sed "s/\$/ $version |/" "$row"
     done
 }
 
@@ -64,10 +65,10 @@ if [ -z "$file" ]; then
     exit
 fi
 
-[ -d "$results" ] || { echo "no results in $results: make compat, or make compat-apps"; exit 1; }
+[ -d "$results" ] || { echo "no results in $results: run 'make compat' or 'make compat-apps' first"; exit 1; }
 for name in matrix peers apps apps-follower apps-moved apps-kraft app-suites; do
     grep -qxF "<!-- begin $name -->" "$file" || continue
-    [ -d "$results/$name" ] || { echo "no results of $name: its table stays as it is"; continue; }
+    [ -d "$results/$name" ] || { echo "no results for $name: its table is unchanged"; continue; }
     TABLE=$(table $name) awk -v name=$name '
         $0 == "<!-- end " name " -->" { inside = 0 }
         !inside { print }

@@ -2,7 +2,7 @@
 # Creates a draft release on GitHub with the signed files of a directory: attach.sh <directory>.
 # The release notes are this version's section of the changelog.
 set -euo pipefail
-dist=$(realpath "${1:?name the directory of the release}")
+dist=$(realpath "${1:?usage: attach.sh <release directory>}")
 cd "$(dirname "$0")/../.."
 version=$(docker/release/names.sh version)
 

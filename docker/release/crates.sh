@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Packages every publishable crate, and archives the .crate files: crates.sh <output directory>
 set -euo pipefail
-mkdir -p "${1:?name the output directory}"
+mkdir -p "${1:?usage: crates.sh <output directory>}"
 out=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 work=$(mktemp -d)

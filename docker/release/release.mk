@@ -25,7 +25,7 @@ compat-release: test-programs dist-test-servers dist-crates dist-sbom ## test th
 	    $(RUN_SUITES) --suite packages $(or $(ONLY),release::)
 
 .PHONY: release-candidate
-release-candidate: ## run or resume every suite that a release depends on, and write the results to the manual; SUITES="sim fuzz"
+release-candidate: ## run or resume the checks that block a release, and write the results page; SUITES="sim fuzz", SUITES=all
 	@exec docker/release/candidate/main.py $(TARGET)/release-candidate $(SUITES)
 
 .PHONY: release-check-tag

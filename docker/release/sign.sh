@@ -7,7 +7,7 @@
 set -euo pipefail
 shopt -s nullglob
 here=$(cd "$(dirname "$0")" && pwd)
-cd "${1:?name the directory of the release}"
+cd "${1:?usage: sign.sh <release directory>}"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 

@@ -2,7 +2,7 @@
 # Copies the working tree into a directory from which crates can be packaged: stage.sh <directory>.
 # The copy records the commit time, because a packaged crate is built without the repository.
 set -euo pipefail
-mkdir -p "${1:?name the directory}"
+mkdir -p "${1:?usage: stage.sh <directory>}"
 stage=$(realpath "$1")
 cd "$(dirname "$0")/../.."
 

@@ -1,22 +1,35 @@
 #!/usr/bin/env bash
-# Runs the driver of `make release-candidate` on the manual's real pages, with stand-in suites.
+# Runs the driver of `make release-candidate` on the real results page, with stand-in suites.
 # shellcheck source=common.sh
 . "$(dirname "$0")/common.sh"
 
 suites=docker/release/candidate/suites.txt
-summary=docs/internals/reliability.md
-applications=docs/getting-started/applications.md
+page=docs/reference/test-results.md
 candidate() { python3 -B "$root/docker/release/candidate/main.py" ../state "$@"; }
+suites_run_by() { "$@" | sed -n 's/: running, .*//p' | xargs; }
 
 targets=$(make --quiet -C "$root" help)
-while read -r _ target _; do
+while read -r _ _ target _; do
     assert_contains "$targets" "make $target "
 done < <(grep '^[a-z]' "$root/$suites")
 
 git init --quiet --initial-branch=main checkout
-(cd "$root" && cp --parents $suites $summary $applications docs/reference/compatibility.md compat-tests/docs.sh "$work/checkout")
+(cd "$root" && cp --parents $suites $page Cargo.toml docker/release/names.sh compat-tests/docs.sh "$work/checkout")
 cd checkout
-printf '%s %s\n' {good,flaky,killed,absent,partial}{,} >$suites
+assert_fails_with "no suite named typo" candidate typo
+for line in 'good typo good' 'good code' 'good code "good'; do
+    echo "$line" >$suites
+    assert_fails_with "$suites:1: " candidate
+done
+cat >$suites <<'END'
+good     everything  good
+flaky    libraries   flaky FIRST={seed}
+killed   server      killed
+absent   examples    absent
+partial  code        partial
+[optional]
+long     code        long
+END
 cat >Makefile <<'END'
 .SILENT:
 .RECIPEPREFIX := >
@@ -25,10 +38,11 @@ good:
 > printf '[1/3] test long ... skipped: run make flaky\n2 passed, 0 failed, 1 skipped\n'
 > $(SIDE_EFFECT)
 flaky:
-> mkdir -p $(OX_RESULTS)/app-suites
-> [ $(FAILURES) = 1 ] || echo '| `hbase` | second attempt |' >$(OX_RESULTS)/app-suites/hbase
-> echo '| `kafka` | $(FAILURES) failures |' >$(OX_RESULTS)/app-suites/kafka
+> echo $(FIRST) >>../seeds
 > echo '7 passed, $(FAILURES) failed, 0 skipped'; exit $(FAILURES)
+long:
+> mkdir -p $(OX_RESULTS)/app-suites
+> echo '| `kafka` | $(FAILURES) failures |' >$(OX_RESULTS)/app-suites/kafka; exit $(FAILURES)
 killed:
 > [ -e ../killed ] || { touch ../killed; echo 'test early ... FAILED'; kill -KILL $$PPID; }
 absent:
@@ -45,21 +59,57 @@ export FAILURES=0
 assert_fails_with "2 passed, 1 failed, 2 skipped" candidate
 assert_equal "$(<../runs)" run
 
-echo "== a second attempt does not replace the first"
+echo "== the report shows every attempt, and the page only the last"
 output=$(candidate flaky)
 assert_equal "${output##*$'\n'}" "3 passed, 0 failed, 2 skipped"
-for text in '`make flaky` | 7 | 1 | 0 |' '| failed, then passed |' '| interrupted after a failure, then passed |' \
-    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu'; do
-    assert_contains "$(<$summary)" "$text"
+assert_contains "$output" $'flaky: failed, then passed\nkilled: interrupted after a failure, then passed'
+for text in "for Oxkeeper $version, on" "FIRST=$(tail -n 1 ../seeds)\` | passed | 7 | 0 | 0 |" \
+    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' 'not part of the run: `long`'; do
+    assert_contains "$(<$page)" "$text"
 done
-assert_contains "$(<$applications)" '| `kafka` | 1 failures |'
-assert_contains "$(<$applications)" '| `hbase` | second attempt |'
+
+echo "== a seed is replaced only after it has passed"
+candidate flaky >/dev/null
+assert_equal "$(uniq --count ../seeds | awk '{ print $1 }' | xargs)" "2 1"
+
+echo "== an optional suite runs and counts only on request"
+FAILURES=1 assert_fails_with "3 passed, 1 failed, 2 skipped" candidate all
+output=$(candidate)
+assert_contains "$output" "long (optional, not counted): failed"
+assert_equal "$(suites_run_by candidate long)" long
+assert_equal "$(suites_run_by candidate all)" ""
+assert_contains "$(<$page)" "| \`kafka\` | 0 failures | $version |"
+
+echo "== committing the results repeats only the suite that reads them, and leaves them unchanged"
+commit_all .
+assert_equal "$(suites_run_by candidate all)" good
+git diff --exit-code
+
+echo "== a commit repeats the suites that can read its files"
+while read -r file expected; do
+    install -D /dev/null "$file"
+    commit_all .
+    assert_equal "$(suites_run_by candidate)" "$expected"
+done <<'END'
+README.md good
+docs/operating/backup.md good
+docs/getting-started/testing.md good absent
+docker/chart/values.yaml good absent partial
+docs/reference/faults.md good killed absent partial
+docs/monitoring/alerts.yml good killed absent partial
+compat-tests/Cargo.toml good flaky killed absent partial
+crates/core/ox-config/src/keys/introduction.md good flaky killed absent partial
+END
+sed -i 's/{seed}/& SEEDS=2/' $suites
+commit_all .
+assert_equal "$(suites_run_by candidate)" "good flaky"
 
 echo "== an interrupted rerun is resumed, also after the fuzzer has saved an input"
 rm ../killed
 assert_fails_with "2 passed, 0 failed, 3 skipped" candidate killed
 install -D /dev/null crates/verification/ox-fuzz/regressions/finding
 assert_contains "$(candidate)" "killed: running"
+rm -r crates/verification
 
 echo "== a skip after a failed download is a failure"
 SIDE_EFFECT="echo fetch: qemu not available: timeout" assert_fails_with "3 passed, 1 failed, 1 skipped" candidate partial
@@ -73,14 +123,16 @@ SIDE_EFFECT="sleep 600 >../suite; true" python3 -B "$root/docker/release/candida
 } <../suite
 wait
 
-echo "== a client without a result keeps its dated row"
-clients=docs/reference/compatibility.md
-install -D /dev/stdin ../rows/peers/kazoo <<<'| kazoo | 99.0 | PyPI |'
-compat-tests/docs.sh ../rows $clients
-assert_equal "$(git diff --unified=0 $clients | grep -o '^[-+]| [^|]*|')" $'-| kazoo |\n+| kazoo |'
-
-echo "== results belong to one commit"
-assert_fails_with "no suite named typo" candidate typo
-SIDE_EFFECT="echo edit >>$summary" assert_fails_with "$summary differs from commit" candidate good
+echo "== a client without a result keeps its row"
 commit_all .
-assert_fails_with "1 passed, 0 failed, 4 skipped" candidate good
+install -D /dev/stdin ../rows/peers/kazoo <<<'| kazoo | 99.0 | PyPI |'
+compat-tests/docs.sh ../rows $page
+assert_equal "$(git diff --unified=0 $page | grep -o '^[-+]| [^|]*|')" $'-| kazoo |\n+| kazoo |'
+
+echo "== a suite has no result if its own inputs change while it runs"
+commit="echo edit >>README.md; git -c commit.gpgsign=false commit --quiet --all --message edit"
+SIDE_EFFECT=$commit assert_fails_with "changed the inputs of good" candidate good
+SIDE_EFFECT=$commit assert_fails_with "failed, then partly skipped" candidate partial
+SIDE_EFFECT="echo edit >>$page" assert_fails_with "$page has uncommitted changes" candidate good
+commit_all .
+assert_equal "$(suites_run_by candidate)" good

@@ -52,6 +52,11 @@ const QUICK_TESTS: &[ScriptTest] = &[
         "publishing.sh",
         &[Command("python3")],
     ),
+    (
+        "candidate_resumes_and_repeats_only_affected_suites",
+        "candidate.sh",
+        &[Command("python3")],
+    ),
 ];
 
 const SLOW_TESTS: &[ScriptTest] = &[
@@ -84,11 +89,6 @@ const SLOW_TESTS: &[ScriptTest] = &[
         "one_image_tag_covers_both_architectures",
         "image-index.sh",
         &[Root, Command("podman")],
-    ),
-    (
-        "candidate_resumes_and_keeps_first_attempts",
-        "candidate.sh",
-        &[Command("python3")],
     ),
     ("cargo_install_from_git_serves", "cargo-git.sh", &[]),
     ("packaged_crates_build_and_serve", "crates.sh", &[]),

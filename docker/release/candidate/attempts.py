@@ -8,13 +8,15 @@ from __future__ import annotations
 import json
 import os
 import re
+import secrets
 import signal
 import subprocess
 import time
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+
+import inputs
 
 TOTALS = re.compile(r"^(\d+) passed, (\d+) failed, (\d+) skipped\b", re.MULTILINE)
 SKIP = re.compile(r"^(?:\[\d+/\d+\] )?(?:test )?(.+?) \.\.\. skipped: (.*)", re.MULTILINE)
@@ -22,17 +24,29 @@ MISSING_DOWNLOAD = re.compile(r"^fetch: .* not available: ", re.MULTILINE)
 # These would shorten a suite, test another binary, or turn a skip into a failure.
 OVERRIDES = re.compile(
     r"OX_(?!CACHE$|LANES$).*|OXKEEPER_BIN|MAKE(FLAGS|LEVEL|OVERRIDES)|MFLAGS"
-    r"|APACHE|APP|BINARY|CI|MODE|ONLY|PART|SEED|SUITES"
+    r"|APACHE|APP|BINARY|CI|DOCS|MODE|ONLY|PART|SEED|SUITES"
 )
+
+
+def write_record(path: Path, values: list[object]) -> None:
+    """Writes a file that is complete or absent after a crash."""
+    with path.with_suffix(".tmp").open("w") as record:
+        json.dump(values, record)
+        record.flush()
+        os.fsync(record)
+    path.with_suffix(".tmp").rename(path)
 
 
 @dataclass
 class Attempt:
     directory: Path
+    commit: str
+    # The hash of the suite's inputs.
+    digest: str
+    seed: int
     verdict: str
-    # The duration and the date are None if the attempt was interrupted.
+    # None if the attempt was interrupted.
     seconds: float | None = None
-    date: str | None = None
     # The numbers of passed, failed and skipped tests, if the suite printed any.
     totals: list[int] = field(default_factory=list)
     # The names of what could not run, by reason.
@@ -42,29 +56,46 @@ class Attempt:
 @dataclass
 class Suite:
     name: str
+    # Whether a release depends on it.
+    is_required: bool
+    scope: str
     arguments: list[str]
     directory: Path
     # A test that asks for one of these make targets runs in another suite.
-    other_targets: set[str]
+    other_targets: set[str] = field(default_factory=set)
+
+    def digest(self) -> str:
+        return inputs.digest(self.scope, self.arguments)
+
+    def command(self, seed: int) -> list[str]:
+        return ["make", *(word.replace("{seed}", str(seed)) for word in self.arguments)]
 
     def attempts(self) -> list[Attempt]:
-        directories = sorted(self.directory.glob("[0-9]*"), key=lambda path: int(path.name))
-        return [self.read_attempt(directory) for directory in directories]
+        numbers = sorted(int(path.parent.name) for path in self.directory.glob("*/start.json"))
+        return [self.read_attempt(self.directory / str(number)) for number in numbers]
 
-    def finished(self) -> list[Attempt]:
-        return [attempt for attempt in self.attempts() if attempt.date]
+    def result(self) -> Attempt | None:
+        """Returns the last attempt on the current inputs, unless it was interrupted."""
+        digest = self.digest()
+        current = [attempt for attempt in self.attempts() if attempt.digest == digest]
+        return next((last for last in current[-1:] if last.seconds is not None), None)
 
-    def verdict(self) -> str | None:
-        """Returns the verdict of the last attempt, unless it was interrupted."""
-        return next((last.verdict for last in self.attempts()[-1:] if last.date), None)
+    def next_seed(self) -> int:
+        """Keeps a seed until it passes, so that a repeat cannot hide a failure."""
+        for last in self.attempts()[-1:]:
+            if last.verdict != "passed":
+                return last.seed
+        return 1 + secrets.randbelow(1 << 31)
 
     def read_attempt(self, directory: Path) -> Attempt:
+        commit, digest, seed = json.loads((directory / "start.json").read_text())
         log, record = directory / "log", directory / "exit.json"
         output = log.read_text(errors="replace") if log.exists() else ""
         if not record.exists():
             has_failed = re.search(r"\bFAILED\b|^  error ", output, re.MULTILINE)
-            return Attempt(directory, "interrupted" + (" after a failure" if has_failed else ""))
-        code, seconds, date = json.loads(record.read_text())
+            verdict = "interrupted" + (" after a failure" if has_failed else "")
+            return Attempt(directory, commit, digest, seed, verdict)
+        code, seconds = json.loads(record.read_text())
         totals = [sum(map(int, column)) for column in zip(*TOTALS.findall(output))]
         skips: dict[str, list[str]] = {}
         for name, reason in SKIP.findall(output):
@@ -79,20 +110,23 @@ class Suite:
             verdict = "failed"
         else:
             verdict = "partly skipped" if skips else "passed"
-        return Attempt(directory, verdict, seconds, date, totals, skips)
+        return Attempt(directory, commit, digest, seed, verdict, seconds, totals, skips)
 
-    def run(self, check_source: Callable[[], None]) -> None:
-        """Adds an attempt, which stays unfinished if `check_source` raises afterwards."""
-        numbers = (int(attempt.directory.name) for attempt in self.attempts())
+    def run(self) -> None:
+        """Adds an attempt, which stays unfinished if the suite's inputs change meanwhile."""
+        inputs.check_committed(self.scope)
+        digest, seed = self.digest(), self.next_seed()
+        numbers = (int(path.name) for path in self.directory.glob("[0-9]*"))
         directory = self.directory / str(max(numbers, default=0) + 1)
         directory.mkdir(parents=True)
+        write_record(directory / "start.json", [inputs.git("rev-parse", "HEAD")[:8], digest, seed])
         print(f"{self.name}: running, with output in {directory / 'log'}", flush=True)
         env = {name: value for name, value in os.environ.items() if not OVERRIDES.fullmatch(name)}
         env["OX_RESULTS"] = str(directory / "rows")
         start = time.monotonic()
         with (directory / "log").open("w") as log:
             make = subprocess.Popen(
-                ["make", *self.arguments],
+                self.command(seed),
                 env=env,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -109,10 +143,7 @@ class Suite:
             os.fsync(log)
         if make.returncode < 0:
             raise KeyboardInterrupt
-        check_source()
-        date = time.strftime("%Y-%m-%d", time.gmtime())
-        with (directory / "exit.tmp").open("w") as record:
-            json.dump([make.returncode, time.monotonic() - start, date], record)
-            record.flush()
-            os.fsync(record)
-        (directory / "exit.tmp").rename(directory / "exit.json")
+        inputs.check_committed(self.scope)
+        if self.digest() != digest:
+            raise inputs.CandidateError(f"a commit changed the inputs of {self.name} while it ran")
+        write_record(directory / "exit.json", [make.returncode, time.monotonic() - start])

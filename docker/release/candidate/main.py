@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Runs the suites that have not finished on the commit that is checked out in this directory."""
+"""Runs the suites that have no result for the files committed in this directory."""
 
 import argparse
 import fcntl
+import shlex
 import signal
 import subprocess
 import sys
@@ -11,82 +12,86 @@ from pathlib import Path
 
 import tables
 from attempts import Suite
-
-SUITES = Path("docker/release/candidate/suites.txt")
-# The fuzzer saves failing inputs here, which must not prevent resuming.
-FINDINGS = "/crates/verification/ox-fuzz/regressions/"
-
-
-class CandidateError(Exception):
-    """The run cannot start or continue."""
-
-
-def git(*arguments: str) -> str:
-    return subprocess.check_output(["git", *arguments], text=True)
-
-
-def check_source(commit: str) -> None:
-    """Raises unless the tracked files are those of the commit, apart from generated tables."""
-    if not git("rev-parse", "HEAD").startswith(commit):
-        raise CandidateError(f"HEAD is no longer {commit}")
-    for name in git("diff", "--name-only", commit).splitlines():
-        if Path(name) in (tables.SUMMARY_PAGE, *tables.ROW_PAGES):
-            old, new = git("show", f"{commit}:{name}"), Path(name).read_text()
-            if tables.without_tables(old) == tables.without_tables(new):
-                continue
-        raise CandidateError(f"{name} differs from commit {commit}: commit or restore it")
+from inputs import RESULTS_PAGE, SCOPES, SUITES, CandidateError, check_committed, check_tracked
 
 
 def read_suites(directory: Path) -> list[Suite]:
-    rows: dict[str, list[str]] = {}
+    suites: dict[str, Suite] = {}
+    is_required = True
     for number, line in enumerate(SUITES.read_text().splitlines(), 1):
-        if words := line.partition("#")[0].split():
-            if len(words) < 2 or words[0] in rows:
-                raise CandidateError(f"{SUITES}:{number}: expected a unique name and a make target")
-            rows[words[0]] = words[1:]
-    targets = {arguments[0] for arguments in rows.values()}
-    return [Suite(name, row, directory / name, targets - {row[0]}) for name, row in rows.items()]
+        try:
+            words = shlex.split(line, comments=True)
+        except ValueError as error:
+            raise CandidateError(f"{SUITES}:{number}: {error}") from None
+        if words in (["[required]"], ["[optional]"]):
+            is_required = words == ["[required]"]
+        elif len(words) >= 3 and words[0] not in suites and words[1] in SCOPES:
+            name, scope, *arguments = words
+            suites[name] = Suite(name, is_required, scope, arguments, directory / name)
+        elif words:
+            raise CandidateError(f"{SUITES}:{number}: expected a unique name, a scope and a target")
+    targets = {suite.arguments[0] for suite in suites.values()}
+    for suite in suites.values():
+        suite.other_targets = targets - {suite.arguments[0]}
+    return list(suites.values())
 
 
-def report(suites: list[Suite]) -> bool:
-    """Prints every attempt and the totals, and returns whether the run has succeeded."""
+def history(suite: Suite) -> str:
+    """Lists all attempts, with the commit of those whose inputs have changed since."""
+    digest, attempts = suite.digest(), suite.attempts()
+    verdicts = [
+        attempt.verdict + ("" if attempt.digest == digest else f" on {attempt.commit}")
+        for attempt in attempts
+    ]
+    if all(attempt.digest != digest for attempt in attempts):
+        verdicts.append("not run")
+    return ", then ".join(verdicts)
+
+
+def report(suites: list[Suite], names: list[str]) -> bool:
+    """Prints every attempt, and returns whether the required and the named suites succeeded."""
     counts: Counter[str] = Counter()
     print()
     for suite in suites:
-        print(f"{suite.name}: {tables.history(suite)}", *tables.skip_lines(suite), sep="\n")
-        counts[suite.verdict() or "unfinished"] += 1
+        if suite.is_required or suite.name in names or "all" in names:
+            result = suite.result()
+            skips = tables.skip_lines(suite, result) if result else []
+            print(f"{suite.name}: {history(suite)}", *skips, sep="\n")
+            counts[result.verdict if result else "unfinished"] += 1
+        elif suite.attempts():
+            print(f"{suite.name} (optional, not counted): {history(suite)}")
     passed, failed = counts["passed"], counts["failed"]
-    print(f"{passed} passed, {failed} failed, {len(suites) - passed - failed} skipped")
+    print(f"{passed} passed, {failed} failed, {sum(counts.values()) - passed - failed} skipped")
     return passed > 0 and not failed and not counts["unfinished"]
 
 
 def run(state: Path, names: list[str]) -> bool:
-    commit = git("rev-parse", "HEAD")[:12]
-    suites = read_suites(state / commit)
-    if unknown := set(names) - {suite.name for suite in suites}:
+    version = subprocess.check_output(["docker/release/names.sh", "version"], text=True).strip()
+    suites = read_suites(state / version)
+    if unknown := set(names) - {"all", *(suite.name for suite in suites)}:
         raise CandidateError(f"{SUITES} has no suite named {', '.join(sorted(unknown))}")
-    if untracked := git("ls-files", "--others", "--exclude-standard", "-x", FINDINGS).splitlines():
-        raise CandidateError(f"{untracked[0]} is not in commit {commit}: commit or remove it")
-    check_source(commit)
-    if tables.END not in tables.SUMMARY_PAGE.read_text().partition(tables.BEGIN)[2]:
-        raise CandidateError(f"{tables.SUMMARY_PAGE} lacks the lines\n{tables.BEGIN}{tables.END}")
+    check_tracked()
+    check_committed(SCOPES[-1])
+    if tables.END not in RESULTS_PAGE.read_text().partition(tables.BEGIN)[2]:
+        raise CandidateError(f"{RESULTS_PAGE} lacks the lines\n{tables.BEGIN}{tables.END}")
     try:
         for suite in suites:
-            if suite.name in names or not (names or suite.verdict()):
-                suite.run(lambda: check_source(commit))
-                print(f"{suite.name}: {tables.history(suite)}", flush=True)
+            is_due = "all" in names if names else suite.is_required
+            if suite.name in names or (is_due and not suite.result()):
+                suite.run()
+                print(f"{suite.name}: {history(suite)}", flush=True)
     except KeyboardInterrupt:
         print("interrupted: run the same command to resume")
-        report(suites)
+        report(suites, names)
         return False
-    tables.write(commit, suites)
-    return report(suites)
+    tables.write(version, suites)
+    return report(suites, names)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("state", type=Path, help="the directory that keeps the attempts")
-    parser.add_argument("suites", nargs="*", help="run only these, even if they have finished")
+    parser.add_argument("suites", nargs="*", help="run only these again; 'all' resumes every suite")
     arguments = parser.parse_args()
     for number in (signal.SIGTERM, signal.SIGHUP):
         if signal.getsignal(number) != signal.SIG_IGN:

@@ -16,15 +16,21 @@ use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use driver_steps::run_all_steps;
 
+/// `OX_MATRIX=full` runs every client on both servers. `OX_MATRIX=rest` runs the clients that the
+/// default form omits, without Apache ZooKeeper.
 pub(crate) fn tests() -> Vec<TestCase> {
-    let full = std::env::var("OX_MATRIX").is_ok_and(|form| form == "full");
+    let form = std::env::var("OX_MATRIX").unwrap_or_default();
+    let (full, rest) = (form == "full", form == "rest");
     let chosen = clients::all_clients()
         .into_iter()
-        .filter(|client| full || client.quick);
+        .filter(|client| full || client.quick != rest);
     let cases = chosen.map(|client| TestCase {
         name: client.test_name(),
         run: Box::new(move || run_case(&client, full)),
     });
+    if rest {
+        return cases.collect();
+    }
     let source_versions =
         test_cases![source_versions::trial_check_lists_the_changes_from_old_servers];
     cases.chain(source_versions).collect()

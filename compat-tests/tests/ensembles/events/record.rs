@@ -176,7 +176,8 @@ pub(super) fn apache_member_is_named_and_undisturbed() -> Result<(), SkipReason>
 
 pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
     let binary = std::env::var_os("OX_RELEASED_BIN");
-    let binary = binary.ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set".into()))?;
+    let binary = binary
+        .ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))?;
     let mut ensemble = build_mixed_ensemble();
     ensemble.update_setup(2, |setup| setup.with_binary(Path::new(&binary)));
     check_mixed_ensemble(ensemble, 2)
