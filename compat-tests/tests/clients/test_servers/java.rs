@@ -62,7 +62,7 @@ pub(crate) fn configure_java_command(project: &TestProject, java: &mut Command, 
 
 /// Reserves the ports for `ReservedCluster.java` until the result is dropped.
 #[must_use]
-fn reserve_cluster_ports(command: &mut Command) -> [ReservedPort; 9] {
+pub(crate) fn reserve_cluster_ports(command: &mut Command) -> [ReservedPort; 9] {
     let ports = std::array::from_fn(|_| ReservedPort::reserve());
     let numbers = ports.each_ref().map(|port| port.number().to_string());
     command.env("RESERVED_PORTS", numbers.join(" "));

@@ -4,7 +4,9 @@
 use compat_tests::suite::TestCase;
 use compat_tests::test_cases;
 
+mod agent;
 mod curator;
+mod fault_points;
 mod fixtures;
 mod go;
 mod java;
@@ -29,7 +31,13 @@ fn short_tests() -> Vec<TestCase> {
         fixtures::java_passes_checkstyle,
         fixtures::java_fixtures_work_with_3_6_and_3_10,
         fixtures::java_adapters_never_start_apache_silently,
+        agent::java_agent_is_self_contained,
+        agent::java_agent_reports_failed_starts,
         go::go_tests_run_with_the_archive,
+        fault_points::python_example_fails_as_documented_until_fixed,
+        fault_points::python_helper_finds_kazoos_deadlock,
+        fault_points::go_helper_finds_the_lock_deadlock,
+        fault_points::java_helper_finds_curators_double_increment,
     ]
 }
 
@@ -37,6 +45,7 @@ fn short_tests() -> Vec<TestCase> {
 fn long_tests() -> Vec<TestCase> {
     test_cases![
         python::pip_installs_a_checkout,
+        agent::maven_runs_the_readme_commands,
         java::maven_resolves_the_artifacts,
         fixtures::java_fixtures_work_with_3_7_to_3_9,
         supervisor::repeated_starts_all_serve,

@@ -59,14 +59,20 @@ impl TestProject {
         path
     }
 
-    /// Packages the library for a language as `make dist` does, and returns the path of the
-    /// package.
-    pub(crate) fn build_package(&self, language: &str) -> PathBuf {
+    /// Returns a command that runs `package.sh`.
+    pub(crate) fn package_command(&self) -> Command {
         let mut script = self.command(library_source_path("package.sh"));
         script.env(
             "OX_CACHE",
             std::path::absolute(cache::cache_dir()).expect("a path"),
         );
+        script
+    }
+
+    /// Packages the library for a language as `make dist` does, and returns the path of the
+    /// package.
+    pub(crate) fn build_package(&self, language: &str) -> PathBuf {
+        let mut script = self.package_command();
         assert_succeeds(script.args([language, PACKAGE_VERSION, "binaries", "dist"]));
         let [package] = list_dir(&self.path("dist"))
             .try_into()
@@ -96,6 +102,7 @@ impl TestProject {
         command.current_dir(&self.0).env("TMPDIR", self.temp_dir());
         // The libraries have to find the program as they do for users.
         command.env_remove("OXKEEPER_BIN");
+        command.env_remove("OXKEEPER_REPORT");
         command
     }
 

@@ -4,20 +4,27 @@ import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.File;
+import java.io.IOException;
 import java.io.OutputStream;
+import java.lang.management.ManagementFactory;
+import java.lang.management.ThreadInfo;
 import java.net.BindException;
 import java.net.InetSocketAddress;
 import java.nio.file.Files;
 import java.nio.file.Paths;
 import java.security.KeyStore;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.Callable;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 import java.util.regex.Pattern;
@@ -37,13 +44,16 @@ import org.apache.zookeeper.server.ServerCnxnFactory;
 import org.apache.zookeeper.server.ZKDatabase;
 import org.apache.zookeeper.server.ZooKeeperServer;
 import org.apache.zookeeper.server.auth.DigestAuthenticationProvider;
+import org.apache.zookeeper.server.command.FourLetterCommands;
 import org.apache.zookeeper.server.quorum.QuorumPeer;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
+import oxkeeper.test.TestServer;
 import oxkeeper.test.internal.JvmServers;
+import oxkeeper.test.internal.SpawnLock;
 
 /** Uses ZooKeeper's server classes as the applications' fixtures do, with oxkeeper-zookeeper-test. */
 class FixtureTest {
@@ -71,6 +81,7 @@ class FixtureTest {
         }
         factory.shutdown();
         System.setProperties(original);
+        FourLetterCommands.resetWhiteList();
         Configuration.setConfiguration(null);
     }
 
@@ -122,6 +133,13 @@ class FixtureTest {
     }
 
     @Test
+    void nullAddressSelectsAFreePort() throws Exception {
+        factory.shutdown();
+        factory = ServerCnxnFactory.createFactory(null, 0);
+        start();
+    }
+
+    @Test
     void treeChangedBeforeStartupIsServed() throws Exception {
         server.startdata();
         server.getZKDatabase().getDataTree().createNode("/seed", DATA, ZooDefs.Ids.OPEN_ACL_UNSAFE, 0, -1, 0, 0);
@@ -130,9 +148,53 @@ class FixtureTest {
     }
 
     @Test
-    void customDatabaseIsRefused() {
+    void databaseSubclassIsAccepted() throws Exception {
         server.setZKDatabase(new ZKDatabase(server.getTxnLogFactory()) {});
-        assertRefused("ZKDatabase subclass", () -> factory.startup(server));
+        start();
+    }
+
+    @Test
+    void cachedWhitelistAppliesAfterThePropertyIsCleared() throws Exception {
+        System.setProperty("zookeeper.4lw.commands.whitelist", "*");
+        assertTrue(FourLetterCommands.isEnabled("ruok"));
+        System.clearProperty("zookeeper.4lw.commands.whitelist");
+        factory.startup(server);
+        assertEquals("imok\n", send4LetterWord("127.0.0.1", factory.getLocalPort(), "ruok", false, 60_000));
+    }
+
+    @Test
+    void joinReturnsAfterAFailedStart() {
+        System.setProperty("zookeeper.authProvider.1", "example.CustomProvider");
+        String message = assertThrows(IOException.class, () -> factory.startup(server)).getMessage();
+        assertTrue(message.contains("zookeeper.authProvider.1"), message);
+        assertTimeoutPreemptively(Duration.ofSeconds(60), factory::join);
+    }
+
+    @Test
+    void bindingAndSpawningExcludeEachOther() throws Exception {
+        assertWaitsForSpawnLock("Supervisor.<init>", TestServer::new).close();
+        assertWaitsForSpawnLock("Factory.configure", () -> ServerCnxnFactory.createFactory(ANY_PORT, 0)).shutdown();
+        assertWaitsForSpawnLock("Factory.startup", () -> {
+            factory.startup(server);
+            return null;
+        });
+    }
+
+    private static <T> T assertWaitsForSpawnLock(String method, Callable<T> call) throws Exception {
+        FutureTask<T> task = new FutureTask<>(call);
+        Thread thread = new Thread(task);
+        synchronized (SpawnLock.MONITOR) {
+            thread.start();
+            ThreadInfo state;
+            do {
+                thread.join(10);
+                state = ManagementFactory.getThreadMXBean().getThreadInfo(thread.getId(), 1);
+                assertFalse(task.isDone(), method + " did not wait");
+            } while (!String.valueOf(state.getLockName()).startsWith("java.lang.Class@")
+                || state.getLockOwnerId() != Thread.currentThread().getId());
+            assertTrue(state.getStackTrace()[0].toString().contains(method), state.toString());
+        }
+        return task.get();
     }
 
     @Test

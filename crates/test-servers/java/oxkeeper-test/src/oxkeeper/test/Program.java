@@ -3,6 +3,7 @@ package oxkeeper.test;
 import java.io.File;
 import java.io.IOException;
 import java.io.InputStream;
+import java.net.URL;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.Paths;
@@ -27,7 +28,7 @@ final class Program {
     /** Returns whether a binary is configured, bundled for this platform, or installed. */
     static boolean isAvailable() {
         return !System.getenv().getOrDefault("OXKEEPER_BIN", "").isEmpty()
-            || Program.class.getResource(resourceName() + ".id") != null
+            || find(resourceName() + ".id") != null
             || isInPath();
     }
 
@@ -41,6 +42,12 @@ final class Program {
         return false;
     }
 
+    /** Also searches the agent's jar, which an isolated class loader cannot see. */
+    private static URL find(String resource) {
+        URL own = Program.class.getResource(resource);
+        return own != null ? own : ClassLoader.getSystemResource("oxkeeper/test/" + resource);
+    }
+
     private static String resourceName() {
         String machine = System.getProperty("os.arch").replace("amd64", "x86_64");
         return System.getProperty("os.name") + "-" + machine + "/oxkeeper";
@@ -48,20 +55,25 @@ final class Program {
 
     private static String carried() {
         if (!isAvailable()) {
+            if (find("Linux-x86_64/oxkeeper.id") == null && find("Linux-aarch64/oxkeeper.id") == null) {
+                throw new IllegalStateException("this jar contains no Oxkeeper binary; set OXKEEPER_BIN to one");
+            }
             throw new IllegalStateException(
                 "unsupported platform " + System.getProperty("os.name") + " (" + System.getProperty("os.arch") + "): "
                     + "this jar has no Oxkeeper binary for it. On Linux or macOS (untested), build one and set "
                     + "OXKEEPER_BIN; on Windows, run the tests in WSL");
         }
         String resource = resourceName();
-        InputStream description = Program.class.getResourceAsStream(resource + ".id");
+        URL description = find(resource + ".id");
         if (description == null) {
             return "oxkeeper";
         }
-        try (Scanner words = new Scanner(description, "UTF-8")) {
+        try (Scanner words = new Scanner(description.openStream(), "UTF-8")) {
             return unpacked(resource, words.next(), Long.parseLong(words.next())).toString();
         } catch (IOException error) {
-            throw new IllegalStateException("cannot unpack the server; name a folder in XDG_CACHE_HOME", error);
+            throw new IllegalStateException(
+                "cannot extract the Oxkeeper binary (" + error + "); set XDG_CACHE_HOME to a writable directory "
+                    + "that is not mounted noexec, or set OXKEEPER_BIN", error);
         }
     }
 
@@ -70,7 +82,7 @@ final class Program {
         try {
             Path program = cache().resolve("oxkeeper").resolve(checksum).resolve("oxkeeper");
             return Files.isExecutable(program) && Files.size(program) == size ? program : write(resource, program);
-        } catch (IOException noCache) {
+        } catch (IOException | SecurityException noCache) {
             // The user of a container often has no home.
             Path program = Files.createTempDirectory("oxkeeper-program-").resolve("oxkeeper");
             program.getParent().toFile().deleteOnExit();
@@ -83,7 +95,7 @@ final class Program {
         Path named = Paths.get(System.getenv().getOrDefault("XDG_CACHE_HOME", ""));
         Path cache = named.isAbsolute() ? named : Paths.get(System.getProperty("user.home"), ".cache");
         if (!cache.isAbsolute()) {
-            throw new IOException("this user has no home");
+            throw new IOException("the user has no home directory");
         }
         return cache;
     }
@@ -91,11 +103,11 @@ final class Program {
     /** It gets its name when it is whole, because several JVMs may begin at once. */
     private static Path write(String resource, Path program) throws IOException {
         Path part = Files.createTempFile(Files.createDirectories(program.getParent()), "oxkeeper", ".part");
-        try (InputStream bytes = Program.class.getResourceAsStream(resource)) {
+        try (InputStream bytes = find(resource).openStream()) {
             Files.copy(bytes, part, StandardCopyOption.REPLACE_EXISTING);
             Files.setPosixFilePermissions(part, PosixFilePermissions.fromString("rwxr-xr-x"));
             if (!Files.isExecutable(part)) {
-                throw new IOException("no program may run in " + program.getParent());
+                throw new IOException("cannot execute files in " + program.getParent());
             }
             return Files.move(part, program, StandardCopyOption.ATOMIC_MOVE);
         } finally {

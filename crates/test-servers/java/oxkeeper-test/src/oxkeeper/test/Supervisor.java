@@ -6,6 +6,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.util.Collections;
+import oxkeeper.test.internal.SpawnLock;
 
 /** The conversation with {@code oxkeeper test-server}, which owns servers, ports and folder. */
 final class Supervisor {
@@ -19,9 +20,11 @@ final class Supervisor {
         ProcessBuilder builder = new ProcessBuilder(program, "test-server", "--servers=" + size);
         Collections.addAll(builder.command(), settings);
         try {
-            process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            synchronized (SpawnLock.MONITOR) {
+                process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
+            }
         } catch (IOException error) {
-            throw new IllegalStateException(error.getMessage() + ": name the program oxkeeper in OXKEEPER_BIN", error);
+            throw new IllegalStateException(error.getMessage() + "; set OXKEEPER_BIN to an oxkeeper binary", error);
         }
         answers = new BufferedReader(new InputStreamReader(process.getInputStream(), UTF_8));
         try {
@@ -58,8 +61,8 @@ final class Supervisor {
     }
 
     private IllegalStateException gone(IOException cause) {
-        String silent = "no answer from `" + program + " test-server`: see standard error";
-        return new IllegalStateException(closed ? "these servers are closed" : silent, cause);
+        String silent = "no response from `" + program + " test-server`; see standard error";
+        return new IllegalStateException(closed ? "the test servers are closed" : silent, cause);
     }
 
     /** Waits also in a thread that is interrupted: the next server may want the same port. */

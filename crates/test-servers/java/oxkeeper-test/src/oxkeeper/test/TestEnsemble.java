@@ -3,13 +3,14 @@ package oxkeeper.test;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
+import java.util.Optional;
 
-/** Several servers that serve as one. */
+/** A test ensemble whose members can be stopped, killed and partitioned. */
 public final class TestEnsemble implements AutoCloseable {
     private final Supervisor supervisor;
     private final List<Server> servers = new ArrayList<>();
 
-    /** Starts {@code size} servers, and returns when all serve. */
+    /** Starts {@code size} servers, and waits until all of them accept clients. */
     public TestEnsemble(int size, String... settings) {
         supervisor = new Supervisor(size, settings);
         for (int id = 1; id <= size; id++) {
@@ -17,34 +18,34 @@ public final class TestEnsemble implements AutoCloseable {
         }
     }
 
-    /** The addresses of all servers. */
+    /** Returns the comma-separated client addresses of all members. */
     public String getConnectString() {
         return supervisor.connectString;
     }
 
-    /** The members, in the order of their ids. */
+    /** Returns the members, ordered by server ID. */
     public List<Server> getServers() {
         return Collections.unmodifiableList(servers);
     }
 
-    /** The server that leads. Throws if there is no quorum. */
+    /** Returns the leader. Throws if there is no quorum. */
     public Server leader() {
         return servers.get(Integer.parseInt(supervisor.ask("leader")) - 1);
     }
 
-    /** Cuts these servers off from the others, in place of an earlier partition. */
+    /** Isolates the given servers from the others, replacing any earlier partition. */
     public void partition(Server... side) {
         StringBuilder command = new StringBuilder("partition");
         for (Server server : side) {
             if (!servers.contains(server)) {
-                throw new IllegalArgumentException(server + " is none of this ensemble's servers");
+                throw new IllegalArgumentException(server + " matches none of this ensemble's members");
             }
             command.append(' ').append(server.getId());
         }
         supervisor.ask(command.toString());
     }
 
-    /** Ends the partition. */
+    /** Removes the partition. */
     public void heal() {
         supervisor.ask("heal");
     }
@@ -69,7 +70,22 @@ public final class TestEnsemble implements AutoCloseable {
         supervisor.ask("restore " + sessionId);
     }
 
-    /** Ends all servers, and removes their folder. */
+    /** Sets a fault at the session's {@code n}th request from now, on any member. */
+    public void failAt(long sessionId, int n, Fault fault) {
+        failAt(sessionId, n, fault, "");
+    }
+
+    /** Sets a fault at the session's {@code n}th request from now that has this path prefix, on any member. */
+    public void failAt(long sessionId, int n, Fault fault, String pathPrefix) {
+        servers.get(0).failAt(sessionId, n, fault, pathPrefix);
+    }
+
+    /** Returns the operation on which the session's fault fired, such as {@code delete /lock/x}, if it has. */
+    public Optional<String> fired(long sessionId) {
+        return servers.get(0).fired(sessionId);
+    }
+
+    /** Stops all servers, and deletes their temporary directory. */
     @Override
     public void close() {
         supervisor.close();

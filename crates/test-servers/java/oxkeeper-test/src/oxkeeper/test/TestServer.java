@@ -1,8 +1,8 @@
 package oxkeeper.test;
 
-/** A server alone. */
+/** A standalone test server. */
 public final class TestServer extends Server implements AutoCloseable {
-    /** Starts it, and returns when it serves. */
+    /** Starts a server with the given settings, and waits until it accepts clients. */
     public TestServer(String... settings) {
         super(new Supervisor(1, settings), 1);
     }
@@ -16,7 +16,7 @@ public final class TestServer extends Server implements AutoCloseable {
         return Program.isAvailable();
     }
 
-    /** Ends it, and removes its folder. */
+    /** Stops the server, and deletes its temporary directory. */
     @Override
     public void close() {
         supervisor.close();

@@ -8,15 +8,15 @@ import java.lang.annotation.Target;
 import org.junit.jupiter.api.extension.ExtendWith;
 
 /**
- * Lets JUnit 5 fill parameters of the types {@link TestServer} and {@link TestEnsemble} (of three). Each test
- * gets its own, which its {@code @BeforeEach} and {@code @AfterEach} methods see too. What a {@code @BeforeAll}
- * method or the constructor asks for is shared by those tests of the class that have the same settings.
+ * Injects {@link TestServer} and three-member {@link TestEnsemble} parameters into JUnit 5 tests. Each test gets its
+ * own instance, which it shares with its {@code @BeforeEach} and {@code @AfterEach} methods. An instance injected
+ * into a {@code @BeforeAll} method or the constructor is shared by the class's tests that have the same settings.
  */
 @Target({ElementType.TYPE, ElementType.METHOD})
 @Retention(RetentionPolicy.RUNTIME)
 @Inherited
 @ExtendWith(Parameters.class)
 public @interface WithZooKeeper {
-    /** Settings. Those of a method come after those of its class, and so count. */
+    /** Returns the server settings. A method's settings override those of its class. */
     String[] value() default {};
 }

@@ -1,8 +1,8 @@
 /**
- * ZooKeeper servers for tests: on free ports, in a temporary folder, and gone afterwards.
+ * Disposable ZooKeeper servers for tests. They use free ports and a temporary directory, which is deleted on close.
  *
- * <p>A setting is a line of zoo.cfg ({@code "tickTime=100"}) or a property ({@code "-Djute.maxbuffer=4096"}).
- * Every call returns when it has taken effect, including any election, for which only {@code pause} does not wait.
- * A call that fails throws an {@link java.lang.IllegalStateException}.
+ * <p>A setting is a zoo.cfg line ({@code "tickTime=100"}) or a system property ({@code "-Djute.maxbuffer=4096"}).
+ * Methods block until they have taken effect. Except for {@code pause}, that includes any leader election.
+ * They throw {@link java.lang.IllegalStateException} on failure.
  */
 package oxkeeper.test;

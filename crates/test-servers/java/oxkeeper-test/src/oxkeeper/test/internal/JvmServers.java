@@ -3,6 +3,7 @@ package oxkeeper.test.internal;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.BufferedReader;
+import java.io.FileOutputStream;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.OutputStream;
@@ -36,14 +37,16 @@ public final class JvmServers {
     public static Map<String, String> inheritedSettings() {
         Map<String, String> settings = new TreeMap<>();
         for (String name : System.getProperties().stringPropertyNames()) {
-            if (SERVER_PROPERTY.matcher(name).matches()) {
-                settings.put("-D" + name, System.getProperty(name));
+            // Another thread may have cleared the property.
+            String value = System.getProperty(name);
+            if (value != null && SERVER_PROPERTY.matcher(name).matches()) {
+                settings.put("-D" + name, value);
             }
         }
         return settings;
     }
 
-    /** Starts a server, and reports the first one of this JVM on standard error. */
+    /** Starts a server, records it in OXKEEPER_REPORT, and reports this JVM's first one on standard error. */
     public static TestServer start(Map<String, String> settings) throws IOException {
         List<String> arguments = new ArrayList<>();
         Properties secrets = new Properties();
@@ -56,11 +59,27 @@ public final class JvmServers {
             }
         });
         TestServer server = start(arguments, secrets);
+        appendToReport(server);
         if (!ANNOUNCED.getAndSet(true)) {
             System.err.println(
                 "oxkeeper: started Oxkeeper instead of Apache ZooKeeper on " + server.getConnectString());
         }
         return server;
+    }
+
+    /** Appends a line with a single write, because parallel forks share the file. Closes the server on failure. */
+    private static void appendToReport(TestServer server) throws IOException {
+        String report = System.getenv("OXKEEPER_REPORT");
+        if (report == null || report.isEmpty()) {
+            return;
+        }
+        try (OutputStream output = new FileOutputStream(report, true)) {
+            String line = "started Oxkeeper on " + server.getConnectString() + " in " + System.getProperty("user.dir");
+            output.write((line + "\n").getBytes(UTF_8));
+        } catch (IOException | SecurityException error) {
+            server.close();
+            throw new IOException("cannot write to OXKEEPER_REPORT: " + error.getMessage(), error);
+        }
     }
 
     /** Passes secrets in a file that only this user can read, because command lines are public. */

@@ -1,44 +1,36 @@
 package oxkeeper.test.hook;
 
-import java.io.DataInputStream;
-import java.io.File;
+import java.io.IOException;
 import java.lang.instrument.ClassFileTransformer;
 import java.lang.instrument.Instrumentation;
-import java.net.URL;
+import java.net.URISyntaxException;
 import java.security.ProtectionDomain;
-import java.util.HashMap;
-import java.util.Map;
-import java.util.jar.JarEntry;
-import java.util.jar.JarFile;
+import java.util.Arrays;
+import java.util.List;
 
-/** Loads this jar's replacements for ZooKeeper's classes, regardless of the class path order. */
+/**
+ * A Java agent that makes ZooKeeper's and Curator's test fixtures start Oxkeeper, regardless of the class path order.
+ * It has no effect until the JVM loads one of the replaced classes.
+ */
 public final class Agent implements ClassFileTransformer {
-    private static final String FACTORY = "org/apache/zookeeper/server/NIOServerCnxnFactory";
-    private static final String[] REPLACED = {
-        FACTORY,
+    private static final List<String> REPLACED = Arrays.asList(
+        "org/apache/curator/test/ZooKeeperServerEmbeddedAdapter",
+        "org/apache/zookeeper/server/NIOServerCnxnFactory",
         "org/apache/zookeeper/server/NettyServerCnxnFactory",
-        "org/apache/zookeeper/server/admin/AdminServerFactory",
-    };
+        "org/apache/zookeeper/server/admin/AdminServerFactory");
 
-    private final Map<String, byte[]> replacements = new HashMap<>();
+    private final Instrumentation instrumentation;
 
-    private Agent() {}
+    private Agent(Instrumentation instrumentation) {
+        this.instrumentation = instrumentation;
+    }
 
-    public static void premain(String options, Instrumentation instrumentation) throws Exception {
+    public static void premain(String options, Instrumentation instrumentation) {
         if (options != null && !options.isEmpty()) {
-            throw new IllegalArgumentException("oxkeeper: the agent takes no options, but got '" + options + "'");
+            // An exception here would abort the JVM.
+            System.err.println("oxkeeper: ignoring '" + options + "', because the agent takes no options");
         }
-        Agent agent = new Agent();
-        URL location = Agent.class.getProtectionDomain().getCodeSource().getLocation();
-        try (JarFile jar = new JarFile(new File(location.toURI()))) {
-            for (String name : REPLACED) {
-                JarEntry entry = jar.getJarEntry(name + ".class");
-                byte[] bytes = new byte[(int) entry.getSize()];
-                new DataInputStream(jar.getInputStream(entry)).readFully(bytes);
-                agent.replacements.put(name, bytes);
-            }
-        }
-        instrumentation.addTransformer(agent);
+        instrumentation.addTransformer(new Agent(instrumentation));
     }
 
     @Override
@@ -47,10 +39,28 @@ public final class Agent implements ClassFileTransformer {
             return null;
         }
         if (name.endsWith("/zookeeper/server/ServerCnxnFactory") && !name.startsWith("org/apache/zookeeper/")) {
-            System.err.println("oxkeeper: cannot replace the shaded server " + name + "; use the unshaded artifact");
-            // The JVM ignores a transformer's exceptions, but refuses a class with the wrong name.
-            return replacements.get(FACTORY);
+            return refuse("cannot replace the shaded server " + name + "; use the unshaded artifact");
         }
-        return replacements.get(name);
+        if (!REPLACED.contains(name)) {
+            return null;
+        }
+        try {
+            BundledClasses classes = new BundledClasses(instrumentation);
+            classes.define(loader, domain, helper -> isHelperOf(name, helper));
+            return classes.get(name);
+        } catch (IOException | URISyntaxException | ReflectiveOperationException | RuntimeException error) {
+            return refuse("cannot replace " + name + ": " + (error.getCause() == null ? error : error.getCause()));
+        }
+    }
+
+    private static boolean isHelperOf(String replaced, String name) {
+        String directory = replaced.substring(0, replaced.lastIndexOf('/'));
+        return name.startsWith("oxkeeper/") || name.startsWith(directory + "/Oxkeeper");
+    }
+
+    /** Returns an invalid class file. After an exception, the JVM would silently load Apache's class. */
+    private static byte[] refuse(String reason) {
+        System.err.println("oxkeeper: " + reason);
+        return new byte[1];
     }
 }

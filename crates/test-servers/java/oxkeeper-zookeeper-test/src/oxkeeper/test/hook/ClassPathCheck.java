@@ -8,17 +8,17 @@ public final class ClassPathCheck implements TestExecutionListener {
     public ClassPathCheck() {
         Class<?> factory;
         try {
-            load("ServerCnxn$DisconnectReason");
+            load("ServerCnxnFactory");
             factory = load("NIOServerCnxnFactory");
-        } catch (ClassNotFoundException error) {
-            throw failure("oxkeeper-zookeeper-test needs org.apache.zookeeper:zookeeper 3.6 or later");
+        } catch (ClassNotFoundException withoutZooKeeper) {
+            return;
         }
         if (!factory.getSuperclass().getSimpleName().equals("OxkeeperCnxnFactory")) {
             throw failure(
                 "the tests would run on Apache ZooKeeper, because "
                     + factory.getProtectionDomain().getCodeSource().getLocation()
                     + " precedes oxkeeper-zookeeper-test on the class path; "
-                    + "declare oxkeeper-zookeeper-test first, or pass its jar to -javaagent");
+                    + "pass its jar to -javaagent, or declare it first in this module's POM rather than in a parent");
         }
     }
 

@@ -9,8 +9,7 @@ public final class OxkeeperClassPathCheck implements TestExecutionListener {
 
     /** Performs the check, because JUnit only logs the exceptions of a listener's methods. */
     public OxkeeperClassPathCheck() {
-        if (LOADER.getResource("oxkeeper/test/hook/ClassPathCheck.class") != null) {
-            // oxkeeper-zookeeper-test replaces the server that Curator would fall back to.
+        if (!OxkeeperFallback.isPossible()) {
             return;
         }
         if (Arrays.stream(ZooKeeperMainFace.class.getMethods()).noneMatch(method -> method.getName().equals("start"))) {

@@ -1,6 +1,7 @@
 package org.apache.curator.test;
 
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.apache.zookeeper.server.NIOServerCnxnFactory;
 
 /** Reports that Curator will start Apache ZooKeeper. */
 final class OxkeeperFallback {
@@ -8,6 +9,11 @@ final class OxkeeperFallback {
     private static final AtomicBoolean WARNED = new AtomicBoolean();
 
     private OxkeeperFallback() {}
+
+    /** Returns false if the agent or oxkeeper-zookeeper-test has replaced Apache's server. */
+    static boolean isPossible() {
+        return !NIOServerCnxnFactory.class.getSuperclass().getSimpleName().equals("OxkeeperCnxnFactory");
+    }
 
     /** Prints a warning once, or throws if Oxkeeper is required. */
     static void report(String reason) {

@@ -4,6 +4,7 @@ import java.util.Map;
 import java.util.Properties;
 import java.util.concurrent.Callable;
 import oxkeeper.test.TestServer;
+import oxkeeper.test.internal.JaasFile;
 import oxkeeper.test.internal.JvmServers;
 
 /** Runs one of Curator's test servers as an Oxkeeper process. */
@@ -19,11 +20,19 @@ final class OxkeeperMain implements ZooKeeperMainFace {
         Map<String, String> settings = JvmServers.inheritedSettings();
         // Twenty ticks, as with Curator's own server: tests wait for sessions to expire.
         settings.put("maxSessionTimeout", "-1");
-        try {
+        try (JaasFile jaas = new JaasFile()) {
             configuration.call().forEach((key, value) -> settings.put(key.toString(), value.toString()));
             settings.put("admin.enableServer", "false");
+            if (!OxkeeperFallback.isPossible()) {
+                // Match the replaced connection factory, which would otherwise have started this server.
+                jaas.addTo(settings);
+                if (settings.keySet().stream().noneMatch(key -> key.startsWith("server."))) {
+                    settings.putIfAbsent("clientPortAddress", "0.0.0.0");
+                }
+            }
             server = JvmServers.start(settings);
         } catch (Exception error) {
+            System.err.println("oxkeeper: cannot start Curator's test server: " + error.getMessage());
             throw new FailedServerStartException(error);
         }
     }
@@ -38,7 +47,7 @@ final class OxkeeperMain implements ZooKeeperMainFace {
         close();
     }
 
-    /** The data stay: their folder is Curator's. */
+    /** Stops the server. Its data directory belongs to Curator, and is kept. */
     @Override
     public void close() {
         if (server != null) {

@@ -11,7 +11,7 @@ import oxkeeper.test.TestServer;
  * and must precede it on the classpath.
  */
 public class ZooKeeperServerEmbeddedAdapter implements ZooKeeperMainFace {
-    private static final boolean USES_OXKEEPER = TestServer.isAvailable();
+    private static final boolean USES_OXKEEPER = !OxkeeperFallback.isPossible() || TestServer.isAvailable();
 
     private volatile ZooKeeperMainFace server;
     private QuorumConfigBuilder instances;

@@ -7,9 +7,9 @@ import java.io.UncheckedIOException;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
-import java.util.Arrays;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
+import oxkeeper.test.internal.SpawnLock;
 
 /** A client port whose connections are served by an Oxkeeper process. */
 public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
@@ -20,14 +20,35 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
     private int connectionsPerHost;
     private int backlog;
 
+    public OxkeeperCnxnFactory() {
+        if (ServerCnxn.class.getResource("ServerCnxn$DisconnectReason.class") == null) {
+            String message = "oxkeeper: the fixture needs ZooKeeper 3.6 or later to start Oxkeeper, but uses "
+                + ServerCnxn.class.getProtectionDomain().getCodeSource().getLocation();
+            System.err.println(message);
+            throw OxkeeperFailedStart.report(new IllegalStateException(message));
+        }
+    }
+
     /** Reserves the port. Fixtures rely on a BindException from this method to try another one. */
     @Override
     public void configure(InetSocketAddress requested, int maxPerHost, int listenBacklog, boolean isSecure)
             throws IOException {
-        if (requested.isUnresolved()) {
-            throw new IOException("oxkeeper: cannot resolve " + requested);
+        if (OxkeeperFailedStart.isCalledFrom(".quorum.QuorumPeerMain")) {
+            // By the time of start(), Curator would already consider the member started.
+            throw OxkeeperFailedStart.report(unsupported("an in-JVM QuorumPeer"));
         }
-        reservation = new ServerSocket(requested.getPort(), 0, requested.getAddress());
+        // ZooKeeper parses clientPort=0 as a null address.
+        InetSocketAddress local = requested == null ? new InetSocketAddress(0) : requested;
+        try {
+            if (local.isUnresolved()) {
+                throw new IOException("oxkeeper: cannot resolve " + requested);
+            }
+            synchronized (SpawnLock.MONITOR) {
+                reservation = new ServerSocket(local.getPort(), 0, local.getAddress());
+            }
+        } catch (IOException error) {
+            throw OxkeeperFailedStart.reportToEmbedded(error);
+        }
         address = (InetSocketAddress) reservation.getLocalSocketAddress();
         connectionsPerHost = maxPerHost;
         backlog = listenBacklog;
@@ -39,15 +60,17 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
         if (address == null) {
             throw new IllegalStateException("oxkeeper: call ServerCnxnFactory.configure before startup");
         }
+        ServerCnxnFactory first = secure ? server.getServerCnxnFactory() : server.getSecureServerCnxnFactory();
         reservation.close();
         try (Socket bound = new Socket()) {
             // On Linux, a socket that does not listen keeps the port from being assigned, but lets the server bind it.
             if (System.getProperty("os.name").equals("Linux")) {
                 bound.setReuseAddress(true);
-                bound.bind(address);
+                synchronized (SpawnLock.MONITOR) {
+                    bound.bind(address);
+                }
             }
             OxkeeperForwarding.requireReplaceable(server);
-            ServerCnxnFactory first = secure ? server.getServerCnxnFactory() : server.getSecureServerCnxnFactory();
             if (startServer && !server.isRunning()) {
                 process = new OxkeeperProcess(server);
                 OxkeeperForwarding.saveLoadedTree(server);
@@ -59,14 +82,21 @@ public abstract class OxkeeperCnxnFactory extends ServerCnxnFactory {
             setZooKeeperServer(server);
             process.listen(this);
             OxkeeperForwarding.attach(server, process);
+        } catch (IOException | RuntimeException error) {
+            // ZooKeeperServerMain.close joins its first factory without shutting it down.
+            stopped.countDown();
+            if (first instanceof OxkeeperCnxnFactory) {
+                ((OxkeeperCnxnFactory) first).stopped.countDown();
+            }
+            OxkeeperFailedStart.report(error);
+            throw error;
         }
     }
 
     @Override
     public void start() {
         if (process == null) {
-            boolean isPeer = Arrays.stream(new Throwable().getStackTrace())
-                .anyMatch(frame -> frame.getClassName().endsWith(".quorum.QuorumPeer"));
+            boolean isPeer = OxkeeperFailedStart.isCalledFrom(".quorum.QuorumPeer");
             throw unsupported(isPeer ? "an in-JVM QuorumPeer" : "ServerCnxnFactory.start without startup");
         }
     }

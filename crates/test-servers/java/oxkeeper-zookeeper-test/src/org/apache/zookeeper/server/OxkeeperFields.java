@@ -6,7 +6,7 @@ import java.lang.reflect.Field;
 final class OxkeeperFields {
     private OxkeeperFields() {}
 
-    static <T> Object get(Class<T> type, T owner, String name) {
+    static Object get(Class<?> type, Object owner, String name) {
         try {
             return field(type, name).get(owner);
         } catch (ReflectiveOperationException error) {
@@ -14,7 +14,7 @@ final class OxkeeperFields {
         }
     }
 
-    static <T> void set(Class<T> type, T owner, String name, Object value) {
+    static void set(Class<?> type, Object owner, String name, Object value) {
         try {
             field(type, name).set(owner, value);
         } catch (ReflectiveOperationException error) {

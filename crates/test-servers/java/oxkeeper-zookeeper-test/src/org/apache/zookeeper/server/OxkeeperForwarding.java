@@ -21,7 +21,8 @@ final class OxkeeperForwarding {
     static void requireReplaceable(ZooKeeperServer server) {
         ZKDatabase database = server.getZKDatabase();
         if (database != null && database.getClass() != ZKDatabase.class && !(database instanceof OxkeeperDatabase)) {
-            throw unsupported("the ZKDatabase subclass " + database.getClass().getName());
+            System.err.println("oxkeeper: warning: client requests bypass the ZKDatabase subclass "
+                + database.getClass().getName() + ", because the server is a separate process");
         }
         for (Class<?> type = server.getClass(); type != ZooKeeperServer.class; type = type.getSuperclass()) {
             for (Method method : type.getDeclaredMethods()) {

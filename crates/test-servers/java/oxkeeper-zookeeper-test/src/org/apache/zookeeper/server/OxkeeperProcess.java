@@ -6,11 +6,15 @@ import java.io.File;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.util.Map;
+import java.util.Set;
+import java.util.StringJoiner;
 import java.util.TreeMap;
 import java.util.function.Consumer;
 import org.apache.zookeeper.KeeperException.NoNodeException;
+import org.apache.zookeeper.server.command.FourLetterCommands;
 import org.apache.zookeeper.server.persistence.FileTxnSnapLog;
 import oxkeeper.test.TestServer;
+import oxkeeper.test.internal.JaasFile;
 import oxkeeper.test.internal.JvmServers;
 
 /** The Oxkeeper process that runs in place of one ZooKeeperServer, with its settings and directories. */
@@ -38,9 +42,22 @@ final class OxkeeperProcess {
         settings.put("dataDir", directory(files, "snapDir"));
         settings.put("dataLogDir", directory(files, "dataDir"));
         settings.putAll(timeouts());
-        // This is ZooKeeper's default. A test server would allow every word, and fixtures listen on all interfaces.
-        settings.putIfAbsent("-Dzookeeper.4lw.commands.whitelist", "srvr");
+        // A test server would allow every word, and fixtures listen on all interfaces.
+        settings.putIfAbsent("-Dzookeeper.4lw.commands.whitelist", cachedWhitelist());
         superuser.addTo(settings);
+    }
+
+    /**
+     * Returns the default whitelist and the words that ZooKeeper has cached, after which Solr clears the property.
+     * Calling isEnabled instead would fill the cache, and hide later changes to the property.
+     */
+    private static String cachedWhitelist() {
+        StringJoiner words = new StringJoiner(",").add("srvr");
+        synchronized (FourLetterCommands.class) {
+            Set<?> cached = (Set<?>) OxkeeperFields.get(FourLetterCommands.class, null, "whiteListedCommands");
+            cached.stream().map(String::valueOf).filter(word -> word.length() == 4).forEach(words::add);
+        }
+        return words.toString();
     }
 
     private static String directory(FileTxnSnapLog files, String field) {
@@ -74,10 +91,10 @@ final class OxkeeperProcess {
         settings.put("maxClientCnxns", String.valueOf(Math.max(0, factory.getMaxClientCnxnsPerHost())));
         settings.put("clientPortListenBacklog", String.valueOf(factory.getSocketListenBacklog()));
         stop();
-        try (OxkeeperJaasFile jaas = new OxkeeperJaasFile()) {
+        try (JaasFile jaas = new JaasFile()) {
             jaas.addTo(settings);
             server = JvmServers.start(settings);
-        } catch (IllegalStateException error) {
+        } catch (IOException | IllegalStateException | SecurityException error) {
             String message = "oxkeeper: cannot start on " + factory.getLocalAddress() + ": " + error.getMessage();
             System.err.println(message);
             throw new IOException(message, error);

@@ -1,4 +1,4 @@
-package org.apache.zookeeper.server;
+package oxkeeper.test.internal;
 
 import static java.nio.charset.StandardCharsets.UTF_8;
 
@@ -10,12 +10,13 @@ import javax.security.auth.login.AppConfigurationEntry;
 import javax.security.auth.login.Configuration;
 
 /** A private copy of the JVM's JAAS server section, which tests may set in code or build from properties. */
-final class OxkeeperJaasFile implements AutoCloseable {
+public final class JaasFile implements AutoCloseable {
     private static final String SETTING = "-Djava.security.auth.login.config";
 
     private Path file;
 
-    void addTo(Map<String, String> settings) throws IOException {
+    /** Writes the file, and adds its path to the settings. */
+    public void addTo(Map<String, String> settings) throws IOException {
         String section = System.getProperty("zookeeper.sasl.serverconfig", "Server");
         AppConfigurationEntry[] modules;
         try {
