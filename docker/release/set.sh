@@ -19,7 +19,6 @@ case ${1:-} in
         sed -Ei "s/^version = .*/version = \"$version\"/; /^ox/s/version = \"=[^\"]*\"/version = \"=$version\"/" Cargo.toml \
             crates/core/ox-server/Cargo.toml
         sed -Ei "s/^(version|appVersion): .*/\1: $version/" docker/chart/Chart.yaml
-        sed -Ei "s/(oxkeeper-maven-)[0-9][^ ]*(\.tar\.gz)/\1$version\2/; s|<version>[^<]*</version>|<version>$version</version>|" README.md
         cargo update --quiet --workspace
         ;;
     repository)
