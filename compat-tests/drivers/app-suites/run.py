@@ -29,8 +29,11 @@ MIN_PACKETS = 3
 TIMEOUT_SECONDS = 1200
 # The classes in which the artifact is expected to refuse a call.
 REFUSED = {"TestLeaderElectorService": "an in-JVM QuorumPeer"}
+# YARN ignores java.io.tmpdir for this directory, so concurrent JVMs would share its files.
+YARN_STATE = "/tmp/hadoop-yarn-root"
 ISOLATE = [
-    *("unshare", "--map-root-user", "--net", "--uts", "--kill-child"),
+    *("unshare", "--map-root-user", "--net", "--uts", "--mount", "--kill-child"),
+    *("sh", "-c", 'mkdir -p "$0" && mount -t tmpfs tmpfs "$0" && exec "$@"', YARN_STATE),
     *("sh", "-c", 'ip link set lo up && hostname localhost && exec "$@"', "sh"),
 ]
 JAVA = [
