@@ -18,15 +18,22 @@ mod command;
 mod cut_off;
 mod ensemble;
 mod error;
+mod fault_point;
+mod fault_search;
 mod fault_service;
 pub(crate) mod member;
 mod network;
 mod port;
+mod request_faults;
 mod scratch_dir;
+mod search_commands;
 mod sessions;
 mod settings;
+mod trigger_file;
 
+use command::Command;
 use ensemble::TestEnsemble;
+use fault_search::FaultSearch;
 use settings::TestServerSettings;
 
 pub(crate) use settings::TestServerArgs;
@@ -81,12 +88,16 @@ async fn wait_for_parent_exit(parent: Option<Pid>) {
 
 async fn serve_commands(arguments: &TestServerArgs) -> io::Result<()> {
     let settings = TestServerSettings::new(arguments)?;
+    let mut search = FaultSearch::new(&arguments.search)?;
     let mut ensemble = TestEnsemble::start(&settings).await?;
     write_response(Ok(ensemble.connect_string()))?;
     let mut commands = command::read_from_stdin(settings.servers);
     while let Some(command) = commands.recv().await {
         write_response(match command {
-            Ok(command) => ensemble.execute_command(command).await,
+            Ok(Command::Control(command)) => ensemble.execute_command(command).await,
+            Ok(Command::Search(command)) => {
+                search_commands::execute(command, &mut search, &mut ensemble, &settings).await
+            }
             Err(error) => Err(error),
         })?;
     }

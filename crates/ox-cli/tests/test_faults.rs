@@ -10,6 +10,9 @@ use ox_proto::CreateMode;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
+mod at_request;
+mod search;
+
 struct Supervisor {
     process: Child,
     responses: Lines<BufReader<ChildStdout>>,

@@ -263,6 +263,16 @@ impl ConnectionState {
         self.waiting.iter_mut().skip(skip_count)
     }
 
+    /// Keeps the first `count` queued requests, and returns the oldest of the removed ones.
+    pub fn truncate_requests(&mut self, count: usize) -> Option<ClientRequest> {
+        self.waiting.drain(count.min(self.waiting.len())..).next()
+    }
+
+    /// Appends a request that [`Self::truncate_requests`] has removed.
+    pub fn push_request(&mut self, request: ClientRequest) {
+        self.waiting.push_back(request);
+    }
+
     /// Returns whether any requests are queued.
     pub fn has_queued_requests(&self) -> bool {
         !self.waiting.is_empty()

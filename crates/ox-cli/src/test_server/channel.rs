@@ -21,6 +21,8 @@ pub(super) enum MemberRequest {
     DisconnectAll,
     IsConnected(SessionId),
     HasSession(SessionId),
+    /// Returns the paths of a session's ephemerals, as text for a report.
+    ListEphemerals(SessionId),
     HasApplied(i64),
     IsLeader,
     /// Returns whether the server is a leader with which this learner is synchronized.
@@ -37,6 +39,7 @@ impl MemberRequest {
             Self::DisconnectAll => ("disconnect-all", 0),
             Self::IsConnected(session) => ("is-connected", session.0),
             Self::HasSession(session) => ("has-session", session.0),
+            Self::ListEphemerals(session) => ("list-ephemerals", session.0),
             Self::HasApplied(zxid) => ("has-applied", zxid),
             Self::IsLeader => ("is-leader", 0),
             Self::HasLearner(learner) => ("has-learner", learner.0),
@@ -53,6 +56,7 @@ impl MemberRequest {
             "disconnect-all" => Self::DisconnectAll,
             "is-connected" => Self::IsConnected(SessionId(number)),
             "has-session" => Self::HasSession(SessionId(number)),
+            "list-ephemerals" => Self::ListEphemerals(SessionId(number)),
             "has-applied" => Self::HasApplied(number),
             "is-leader" => Self::IsLeader,
             "has-learner" => Self::HasLearner(ServerId(number)),

@@ -11,13 +11,30 @@ use ox_toolkit::filter::parse_session_id;
 use tokio::sync::mpsc;
 
 use super::error::fail_with_message;
+use super::fault_point::FaultPoint;
+use super::fault_search::Outcome;
 
 pub(super) const COMMAND_SYNTAX_HELP: &str = "stop N, kill N, restart N, log N, partition N..., heal, leader, \
     pause N, resume N, disconnect-all N, expire SESSION, disconnect SESSION, cut-off SESSION, \
-    restore SESSION";
+    restore SESSION, fail-at SESSION REQUEST FAULT [PREFIX], fired SESSION, next-run, \
+    start-faults SESSION [PREFIX], stop-faults, end-run OUTCOME";
 
 /// The maximum length of a command line.
 const MAX_COMMAND_BYTES: usize = 256;
+
+pub(super) enum Command {
+    Control(ControlCommand),
+    Search(SearchCommand),
+}
+
+/// A command of a helper that tries every fault point of a scenario.
+pub(super) enum SearchCommand {
+    NextRun,
+    /// Names the session under test, and the path prefix of the requests that count.
+    StartFaults(SessionId, String),
+    StopFaults,
+    EndRun(Outcome),
+}
 
 /// A command that controls the test ensemble. Servers are numbered from 1, as in `myid`.
 pub(super) enum ControlCommand {
@@ -37,10 +54,14 @@ pub(super) enum ControlCommand {
     CutOff(SessionId),
     /// Ends a session's cut-off.
     Restore(SessionId),
+    /// Sets a fault at one of the session's requests with this path prefix.
+    FailAt(SessionId, FaultPoint, String),
+    /// Requests the operation on which the session's fault fired.
+    Fired(SessionId),
 }
 
 /// Reads commands from standard input. The channel closes at the end of input.
-pub(super) fn read_from_stdin(server_count: usize) -> mpsc::Receiver<io::Result<ControlCommand>> {
+pub(super) fn read_from_stdin(server_count: usize) -> mpsc::Receiver<io::Result<Command>> {
     let (sender, commands) = mpsc::channel(1);
     // The thread is detached, because a read from standard input cannot be cancelled.
     std::thread::spawn(move || -> io::Result<()> {
@@ -66,19 +87,52 @@ pub(super) fn read_from_stdin(server_count: usize) -> mpsc::Receiver<io::Result<
     commands
 }
 
-fn parse(line: &str, server_count: usize) -> io::Result<ControlCommand> {
-    let server = |word: &&str| match word.parse() {
-        Ok(id) if (1..=server_count).contains(&id) => Ok(id),
-        _ => fail_with_message(format!(
-            "unknown server {word:?}; expected 1 to {server_count}"
-        )),
-    };
-    let session = |word: &&str| match parse_session_id(word) {
+fn parse(line: &str, server_count: usize) -> io::Result<Command> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    Ok(Command::Search(match words[..] {
+        ["next-run"] => SearchCommand::NextRun,
+        ["start-faults", id, ..] => {
+            SearchCommand::StartFaults(parse_session(id)?, parse_prefix(line, 2)?)
+        }
+        ["stop-faults"] => SearchCommand::StopFaults,
+        ["end-run", "passed"] => SearchCommand::EndRun(Outcome::Passed),
+        ["end-run", "failed"] => SearchCommand::EndRun(Outcome::Failed),
+        ["end-run", "timed-out"] => SearchCommand::EndRun(Outcome::TimedOut),
+        ["end-run", ..] => return fail_with_message("end-run needs passed, failed or timed-out"),
+        _ => return parse_control(line, server_count).map(Command::Control),
+    }))
+}
+
+fn parse_session(word: &str) -> io::Result<SessionId> {
+    match parse_session_id(word) {
         Ok(SessionId::NONE) => fail_with_message(format!(
             "invalid session {word:?}; wait until the client has connected"
         )),
         Ok(session) => Ok(session),
         Err(expected) => fail_with_message(format!("invalid session {word:?}; {expected}")),
+    }
+}
+
+/// Returns the rest of the line after `word_count` words, because a path can contain spaces.
+fn parse_prefix(line: &str, word_count: usize) -> io::Result<String> {
+    let prefix = (0..word_count).fold(line.trim(), |rest, _| {
+        rest.trim_start_matches(|c: char| !c.is_whitespace())
+            .trim_start()
+    });
+    if !prefix.is_empty() && !prefix.starts_with('/') {
+        return fail_with_message(format!(
+            "invalid path prefix {prefix:?}; it must start with /"
+        ));
+    }
+    Ok(prefix.to_owned())
+}
+
+fn parse_control(line: &str, server_count: usize) -> io::Result<ControlCommand> {
+    let server = |word: &&str| match word.parse() {
+        Ok(id) if (1..=server_count).contains(&id) => Ok(id),
+        _ => fail_with_message(format!(
+            "unknown server {word:?}; expected 1 to {server_count}"
+        )),
     };
     match &line.split_whitespace().collect::<Vec<_>>()[..] {
         ["stop", id] => server(id).map(ControlCommand::Stop),
@@ -99,10 +153,16 @@ fn parse(line: &str, server_count: usize) -> io::Result<ControlCommand> {
         ["pause", id] => server(id).map(ControlCommand::Pause),
         ["resume", id] => server(id).map(ControlCommand::Resume),
         ["disconnect-all", id] => server(id).map(ControlCommand::DisconnectAll),
-        ["expire", id] => session(id).map(ControlCommand::Expire),
-        ["disconnect", id] => session(id).map(ControlCommand::Disconnect),
-        ["cut-off", id] => session(id).map(ControlCommand::CutOff),
-        ["restore", id] => session(id).map(ControlCommand::Restore),
+        ["expire", id] => parse_session(id).map(ControlCommand::Expire),
+        ["disconnect", id] => parse_session(id).map(ControlCommand::Disconnect),
+        ["cut-off", id] => parse_session(id).map(ControlCommand::CutOff),
+        ["restore", id] => parse_session(id).map(ControlCommand::Restore),
+        ["fail-at", id, request, fault, ..] => Ok(ControlCommand::FailAt(
+            parse_session(id)?,
+            FaultPoint::parse(request, fault)?,
+            parse_prefix(line, 4)?,
+        )),
+        ["fired", id] => parse_session(id).map(ControlCommand::Fired),
         _ => fail_with_message(format!(
             "unknown command {:?}; expected one of {COMMAND_SYNTAX_HELP}",
             line.trim()

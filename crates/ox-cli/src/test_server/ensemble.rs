@@ -14,6 +14,7 @@ use super::channel::MemberRequest;
 use super::command::ControlCommand;
 use super::cut_off::CutOffList;
 use super::error::fail_with_message;
+use super::fault_point::Fault;
 use super::member::{MemberProcess, MemberState, sleep_before_next_poll};
 use super::network::RelayNetwork;
 use super::port::reserve_port;
@@ -91,7 +92,7 @@ impl TestEnsemble {
             ControlCommand::Restart(id) => self.members[id - 1].start().await?,
             ControlCommand::Partition(side) => self.network.set_partition(side),
             ControlCommand::Log(id) => return Ok(self.members[id - 1].log_path()),
-            ControlCommand::Leader => return self.wait_for_leader().await,
+            ControlCommand::Leader => return Ok(self.wait_for_leader().await?.to_string()),
             ControlCommand::Pause(id) => self.members[id - 1].pause().await?,
             ControlCommand::Resume(id) => self.resume(id).await?,
             ControlCommand::DisconnectAll(id) => {
@@ -105,6 +106,17 @@ impl TestEnsemble {
             ControlCommand::Disconnect(session) => self.faults(session).disconnect().await?,
             ControlCommand::CutOff(session) => self.faults(session).cut_off().await?,
             ControlCommand::Restore(session) => self.faults(session).restore()?,
+            ControlCommand::FailAt(session, point, prefix) => {
+                self.faults(session)
+                    .set_trigger(Some(point), &prefix)
+                    .await?;
+            }
+            ControlCommand::Fired(session) => {
+                return Ok(self
+                    .wait_for_fault_effect(session)
+                    .await?
+                    .unwrap_or_default());
+            }
         }
         if changes_quorum {
             self.wait_until_settled().await?;
@@ -112,10 +124,35 @@ impl TestEnsemble {
         Ok(String::new())
     }
 
-    fn faults(&mut self, session: SessionId) -> SessionFaults<'_> {
+    /// Returns the operation on which the session's fault fired, once an expiry is complete.
+    pub(super) async fn wait_for_fault_effect(
+        &mut self,
+        session: SessionId,
+    ) -> io::Result<Option<String>> {
+        let trigger = self.faults(session).trigger()?;
+        let fault = trigger.point.map(|point| point.fault);
+        if trigger.fired.is_some() && fault == Some(Fault::Expire) {
+            let serving = self.wait_for_serving_members().await?;
+            self.faults(session).wait_until_expired(&serving).await?;
+        }
+        Ok(trigger.fired)
+    }
+
+    pub(super) async fn list_ephemerals(&mut self, session: SessionId) -> io::Result<String> {
+        let leader = self.wait_for_leader().await?;
+        let paths = self.members[leader - 1].call(MemberRequest::ListEphemerals(session));
+        Ok(paths.await?.as_str().unwrap_or_default().to_owned())
+    }
+
+    pub(super) fn kill_members(&mut self) {
+        self.members.iter_mut().for_each(MemberProcess::kill);
+    }
+
+    pub(super) fn faults(&mut self, session: SessionId) -> SessionFaults<'_> {
         SessionFaults {
             members: &mut self.members,
             cut_off: CutOffList::new(self.dir.path()),
+            scratch_dir: self.dir.path(),
             session,
         }
     }
@@ -148,9 +185,9 @@ impl TestEnsemble {
         Ok(states.into_iter().map(|(id, _)| id).collect())
     }
 
-    async fn wait_for_leader(&mut self) -> io::Result<String> {
+    async fn wait_for_leader(&mut self) -> io::Result<usize> {
         match find_leader(&self.wait_until_settled().await?) {
-            Some(id) => Ok(id.to_string()),
+            Some(id) => Ok(id),
             None => {
                 fail_with_message("there is no leader: too few servers are running and connected")
             }

@@ -3,6 +3,7 @@
 //! Invariant: only `oxkeeper test-member` runs this service, and it opens no port of its own.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,19 +16,20 @@ use serde_json::Value;
 
 use super::channel::{Channel, MemberRequest, MemberResponse};
 use super::cut_off::CutOffList;
+use super::request_faults::{RequestFaults, list_ephemerals};
 
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Adds fault injection to the services of `oxkeeper serve`.
 pub(super) struct FaultService {
     http: HttpServices,
-    cut_off: CutOffList,
+    scratch_dir: PathBuf,
 }
 
 impl FaultService {
-    pub(super) fn new(cut_off: CutOffList) -> Self {
+    pub(super) fn new(scratch_dir: PathBuf) -> Self {
         let http = HttpServices::default();
-        Self { http, cut_off }
+        Self { http, scratch_dir }
     }
 }
 
@@ -42,13 +44,15 @@ impl Service for FaultService {
 
     fn spawn(&mut self, server: ServiceContext) {
         self.http.spawn(server.clone());
-        let (clients, cut_off) = (&server.context.clients, self.cut_off.clone());
+        let (clients, cut_off) = (&server.context.clients, CutOffList::new(&self.scratch_dir));
         clients.set_cut_off_filter(move |session| cut_off.contains(session));
+        let faults = RequestFaults::install(&server, self.scratch_dir.clone());
         tokio::spawn(async move {
             let requests = serve_requests(&server);
             if let Some(Err(error)) = server.stop.run_until_cancelled(requests).await {
                 tracing::warn!(%error, "lost the channel to oxkeeper test-server");
             }
+            drop(faults);
         });
     }
 }
@@ -77,6 +81,7 @@ async fn execute(server: &ServiceContext, request: MemberRequest) -> MemberRespo
             Value::Bool(open.any(|client| client.session_id() == Some(session)))
         }
         MemberRequest::HasSession(session) => has_session(server, session).await.into(),
+        MemberRequest::ListEphemerals(session) => list_ephemerals(server, session).into(),
         MemberRequest::HasApplied(zxid) => Value::Bool(zxid <= last_zxid(server)),
         MemberRequest::IsLeader => {
             Value::Bool(server.context.status.lock().mode == Some(ServerMode::Leader))

@@ -18,7 +18,6 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::channel::{Channel, MemberRequest};
-use super::cut_off::CutOffList;
 use super::error::fail_with_message;
 use super::fault_service::FaultService;
 use crate::{four_letter_word, serve};
@@ -47,7 +46,7 @@ pub(crate) fn run(arguments: &TestMemberArgs) -> ExitCode {
     if std::os::unix::process::parent_id() != arguments.parent {
         return ExitCode::FAILURE;
     }
-    let service = FaultService::new(CutOffList::new(&arguments.scratch_dir));
+    let service = FaultService::new(arguments.scratch_dir.clone());
     serve::run_with_service(&arguments.serve, service)
 }
 

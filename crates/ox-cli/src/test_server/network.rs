@@ -87,7 +87,8 @@ impl TcpRelay {
     async fn spawn_listener(self) -> io::Result<SocketAddr> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
-        tokio::spawn(async move {
+        let mut side = self.side.clone();
+        let accept = async move {
             loop {
                 match listener.accept().await {
                     Ok((inbound, _)) => {
@@ -95,6 +96,13 @@ impl TcpRelay {
                     }
                     Err(_) => tokio::time::sleep(ACCEPT_RETRY_DELAY).await,
                 }
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = accept => {}
+                // This ends when the network is dropped.
+                _ = side.wait_for(|_| false) => {}
             }
         });
         Ok(address)

@@ -3,6 +3,7 @@
 //! Invariant: a fault that cannot take effect is an error, so that a test never passes without it.
 
 use std::io;
+use std::path::Path;
 use std::time::Instant;
 
 use ox_proto::SessionId;
@@ -10,11 +11,14 @@ use ox_proto::SessionId;
 use super::channel::MemberRequest;
 use super::cut_off::CutOffList;
 use super::error::fail_with_message;
+use super::fault_point::FaultPoint;
 use super::member::{MemberProcess, sleep_before_next_poll};
+use super::trigger_file::{Progress, Trigger, TriggerFile};
 
 pub(super) struct SessionFaults<'a> {
     pub(super) members: &'a mut [MemberProcess],
     pub(super) cut_off: CutOffList,
+    pub(super) scratch_dir: &'a Path,
     pub(super) session: SessionId,
 }
 
@@ -55,14 +59,51 @@ impl SessionFaults<'_> {
         self.cut_off.remove(self.session)
     }
 
+    /// Begins to count the session's requests, for a fault at `point`.
+    pub(super) async fn set_trigger(
+        &mut self,
+        point: Option<FaultPoint>,
+        path_prefix: &str,
+    ) -> io::Result<()> {
+        self.check_exists().await?;
+        TriggerFile::create(self.scratch_dir, self.session, point, path_prefix)
+    }
+
+    pub(super) fn stop_trigger(&self) -> io::Result<()> {
+        self.open_trigger()?.0.append(Progress::Stopped)
+    }
+
+    pub(super) fn trigger(&self) -> io::Result<Trigger> {
+        Ok(self.open_trigger()?.1)
+    }
+
+    fn open_trigger(&self) -> io::Result<(TriggerFile, Trigger)> {
+        match TriggerFile::open(self.scratch_dir, self.session)? {
+            Some(opened) => Ok(opened),
+            None => fail_with_message(format!("no fault was set for session {}", self.session)),
+        }
+    }
+
+    /// Waits until the members in `serving` have closed the session, and can tell its client so.
+    pub(super) async fn wait_until_expired(&mut self, serving: &[usize]) -> io::Result<()> {
+        self.check_can_expire(serving)?;
+        let (session, started) = (self.session, Instant::now());
+        for id in serving {
+            let member = &mut self.members[id - 1];
+            while member.call(MemberRequest::HasSession(session)).await? == true
+                || self.cut_off.contains(session)
+            {
+                let describe = || format!("server {id} has not closed session {session}");
+                sleep_before_next_poll(started, describe).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Closes the session, and waits until the members in `serving` have applied that.
     pub(super) async fn expire(&mut self, serving: &[usize]) -> io::Result<()> {
         let session = self.session;
-        if serving.is_empty() {
-            return fail_with_message(format!(
-                "cannot expire session {session}: no server is serving; resume, restart or heal first"
-            ));
-        }
+        self.check_can_expire(serving)?;
         // A client that reconnects at once would take its session back before it is closed.
         let was_cut_off = self.cut_off.contains(session);
         let closed = match self.refuse_connections().await {
@@ -101,6 +142,16 @@ impl SessionFaults<'_> {
         self.check_exists().await?;
         let failures = failures.join("; ");
         fail_with_message(format!("cannot expire session {session}: {failures}"))
+    }
+
+    fn check_can_expire(&self, serving: &[usize]) -> io::Result<()> {
+        let session = self.session;
+        if serving.is_empty() {
+            return fail_with_message(format!(
+                "cannot expire session {session}: no server is serving; resume, restart or heal first"
+            ));
+        }
+        Ok(())
     }
 
     async fn refuse_connections(&mut self) -> io::Result<()> {

@@ -14,12 +14,13 @@ use ox_proto::properties::{self, escape_value};
 
 use super::command::COMMAND_SYNTAX_HELP;
 use super::error::fail_with_message;
+use super::fault_search::SearchArgs;
 
 #[derive(clap::Args)]
 #[command(after_help = format!("Commands on standard input, one per line: {}.", COMMAND_SYNTAX_HELP))]
 pub(crate) struct TestServerArgs {
     /// The number of servers, from 1 to 9
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, overrides_with = "servers")]
     servers: usize,
     /// Set a Java system property, such as -Djute.maxbuffer=4194304
     #[arg(short = 'D', value_name = "NAME=VALUE")]
@@ -28,6 +29,8 @@ pub(crate) struct TestServerArgs {
     /// Arguments override them
     #[arg(long, value_name = "FILE")]
     settings_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) search: SearchArgs,
     /// A zoo.cfg setting, such as tickTime=100
     #[arg(value_name = "KEY=VALUE")]
     lines: Vec<String>,
@@ -123,6 +126,20 @@ impl TestServerSettings {
     pub(super) fn has_explicit_peers(&self) -> bool {
         let members = self.lines.keys().filter(|key| key.starts_with("server."));
         1 < members.count() || self.lines.contains_key("dynamicConfigFile")
+    }
+
+    /// Fails unless new servers with these settings have empty data and a free client port.
+    pub(super) fn check_disposable(&self) -> io::Result<()> {
+        let has_dir = ["dataDir", "dataLogDir"]
+            .iter()
+            .any(|key| self.lines.contains_key(*key));
+        if has_dir || self.client_port != 0 {
+            return fail_with_message(
+                "a scenario cannot set dataDir, dataLogDir or clientPort, because each run starts \
+                 new servers",
+            );
+        }
+        Ok(())
     }
 
     /// Creates a server's directory and configuration. `members` holds the values of its `server.N`

@@ -6,6 +6,7 @@ pub(crate) mod message;
 pub(crate) mod outbox;
 pub(crate) mod ports;
 pub(crate) mod read_gate;
+pub(crate) mod request_filter;
 pub(crate) mod resumes;
 pub(crate) mod table;
 mod touches;
@@ -20,6 +21,7 @@ use backlog::ClientMemoryBudget;
 use message::CoreMessage;
 use ports::ClientAddresses;
 use read_gate::ReadGate;
+use request_filter::RequestFilter;
 use resumes::ResumeQueue;
 use table::{ConnectionLimits, ConnectionTable};
 use touches::SessionTouches;
@@ -49,6 +51,7 @@ pub struct ClientRegistry {
     /// Such connections no longer count against the regular connection limits.
     pub(crate) lingering: Semaphore,
     cut_off_filter: OnceLock<Box<dyn Fn(SessionId) -> bool + Send + Sync>>,
+    pub(crate) request_filter: OnceLock<RequestFilter>,
 }
 
 impl ClientRegistry {
@@ -67,6 +70,7 @@ impl ClientRegistry {
             large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
             cut_off_filter: OnceLock::new(),
+            request_filter: OnceLock::new(),
         }
     }
 
@@ -75,6 +79,13 @@ impl ClientRegistry {
     #[doc(hidden)]
     pub fn set_cut_off_filter(&self, filter: impl Fn(SessionId) -> bool + Send + Sync + 'static) {
         self.cut_off_filter.get_or_init(|| Box::new(filter));
+    }
+
+    /// Lets `filter` close a connection at any request, for `oxkeeper test-server`. Only the first
+    /// call has an effect.
+    #[doc(hidden)]
+    pub fn set_request_filter(&self, filter: RequestFilter) {
+        self.request_filter.get_or_init(|| filter);
     }
 
     pub(crate) fn is_cut_off(&self, session: SessionId) -> bool {

@@ -82,6 +82,9 @@ impl ClientConnection {
                     for_input,
                     for_memory,
                 } => {
+                    if self.pending_loss.is_some() && self.advance_loss() {
+                        continue;
+                    }
                     client.set_read_paused(!for_input);
                     let is_writing = self.is_writing();
                     if is_writing && MAX_BYTES_PER_SEND < self.outgoing.len() {

@@ -15,6 +15,7 @@ mod driver;
 mod first_packet;
 mod four_letter_words;
 mod identities;
+mod injected_loss;
 mod large_read;
 pub(crate) mod listener;
 mod listing;
@@ -146,6 +147,8 @@ struct ClientConnection {
     due: i64,
     /// Samples this connection's requests to track the most frequently requested paths.
     sampler: RequestSampler,
+    /// Always `None`, except on a test server.
+    pending_loss: Option<Box<injected_loss::PendingLoss>>,
 }
 
 impl ClientConnection {
@@ -178,6 +181,7 @@ impl ClientConnection {
             sent: 0,
             check_timer: None,
             due: 0,
+            pending_loss: None,
         }
     }
 
@@ -362,6 +366,9 @@ impl ClientConnection {
         }
         self.reject_unauthorized_reconfigs(waiting);
         self.apply_rate_limits(waiting);
+        if self.context.clients.request_filter.get().is_some() {
+            self.filter_requests(waiting);
+        }
         Ok(())
     }
 
@@ -379,6 +386,9 @@ impl ClientConnection {
             // The wake-up for this output may have been consumed while the buffer was waiting.
             0 < self.client.queued_bytes()
         };
+        if self.loses_output() {
+            self.sent = self.outgoing.len();
+        }
         let start = self.sent;
         let end = self.outgoing.len().min(self.sent + MAX_BYTES_PER_SEND);
         while self.sent < end {

@@ -1,0 +1,229 @@
+//! Plans the runs that try every fault point of a scenario, and judges each. The libraries only run
+//! the scenario.
+//!
+//! Invariant: a search passes only if the scenario passed in every planned run, and each run's fault
+//! fired.
+
+use std::collections::VecDeque;
+use std::io;
+
+use ox_proto::SessionId;
+use ox_toolkit::text::format_count;
+
+use super::error::fail_with_message;
+use super::fault_point::{Fault, FaultPoint};
+use super::trigger_file::Trigger;
+
+/// The environment variable that selects a single run.
+const REPEAT_VARIABLE: &str = "OXKEEPER_FAULT_POINT";
+
+const MAX_SCENARIO_REQUESTS: usize = 100;
+const MAX_RUN_SECONDS: u32 = 86_400;
+
+// These are parsed later, so that an error is a response and reaches the test.
+#[derive(clap::Args)]
+#[group(skip)]
+pub(super) struct SearchArgs {
+    /// The faults that next-run tries at each request of a scenario
+    #[arg(
+        long,
+        value_name = "LIST",
+        default_value = "lose-request,lose-response,expire",
+        overrides_with = "faults"
+    )]
+    faults: String,
+    /// The time limit for one run of a scenario
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value = "60",
+        overrides_with = "run_timeout"
+    )]
+    run_timeout: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Passed,
+    Failed,
+    TimedOut,
+}
+
+/// One run of the scenario.
+pub(super) struct Run {
+    /// `None` in the first run, which counts the requests.
+    pub(super) point: Option<FaultPoint>,
+    /// The session under test, once the scenario has named it.
+    pub(super) session: Option<SessionId>,
+}
+
+/// What the servers know about the session at the end of a run.
+pub(super) struct Observation {
+    pub(super) trigger: Trigger,
+    pub(super) ephemerals: String,
+}
+
+pub(super) struct FaultSearch {
+    faults: Vec<Fault>,
+    pub(super) run_seconds: u32,
+    current: Option<Run>,
+    planned: VecDeque<FaultPoint>,
+    started: usize,
+    failed: usize,
+    skipped: usize,
+}
+
+impl FaultSearch {
+    pub(super) fn new(arguments: &SearchArgs) -> io::Result<Self> {
+        let names = arguments.faults.split(',').map(|name| name.trim().parse());
+        let chosen: Vec<Fault> = names.collect::<io::Result<_>>()?;
+        let Ok(run_seconds @ 1..=MAX_RUN_SECONDS) = arguments.run_timeout.parse() else {
+            return fail_with_message(format!(
+                "invalid --run-timeout {:?}; expected 1 to {MAX_RUN_SECONDS} seconds",
+                arguments.run_timeout
+            ));
+        };
+        let faults = Fault::ALL.into_iter();
+        Ok(Self {
+            faults: faults.filter(|fault| chosen.contains(fault)).collect(),
+            run_seconds,
+            current: None,
+            planned: VecDeque::new(),
+            started: 0,
+            failed: 0,
+            skipped: 0,
+        })
+    }
+
+    /// Begins the next run, and returns its number, from 1. After the last run, returns `None` if the
+    /// search has passed, and otherwise fails with the totals.
+    pub(super) fn begin_run(&mut self) -> io::Result<Option<usize>> {
+        if self.current.is_some() {
+            return fail_with_message("a run is in progress; send end-run first");
+        }
+        let point = match self.planned.pop_front() {
+            None if self.started == 0 => point_to_repeat()?,
+            // A variable that was left set must not make an incomplete search pass.
+            None if self.failed == 0
+                && let Some(point) = point_to_repeat()? =>
+            {
+                return fail_with_message(format!(
+                    "the run {point} passed, but no other was tried; unset {REPEAT_VARIABLE}"
+                ));
+            }
+            None if self.failed == 0 => return Ok(None),
+            None => return fail_with_message(self.totals()),
+            point => point,
+        };
+        self.current = Some(Run {
+            point,
+            session: None,
+        });
+        self.started += 1;
+        Ok(Some(self.started))
+    }
+
+    pub(super) fn current_run(&mut self) -> io::Result<&mut Run> {
+        match &mut self.current {
+            Some(run) => Ok(run),
+            None => fail_with_message("no run of a scenario is in progress"),
+        }
+    }
+
+    /// Ends the current run, and returns the description of its failure, if any.
+    pub(super) fn end_run(
+        &mut self,
+        outcome: Outcome,
+        seen: Option<Observation>,
+    ) -> Option<String> {
+        let result = match outcome {
+            Outcome::Passed => "finished".to_owned(),
+            Outcome::Failed => "failed".to_owned(),
+            Outcome::TimedOut => format!("timed out after {} s", self.run_seconds),
+        };
+        let failure = match (self.current.take()?.point, seen) {
+            (None, _) if outcome != Outcome::Passed => {
+                format!("The scenario {result} without any fault.")
+            }
+            (_, None) => format!(
+                "The scenario {result} without starting the faults. \
+                 Pass the client's session ID to start_faults, startFaults or StartFaults."
+            ),
+            (None, Some(seen)) => self.plan_runs(&seen.trigger).err()?,
+            (Some(_), Some(seen)) if outcome == Outcome::Passed && seen.trigger.fired.is_some() => {
+                return None;
+            }
+            (Some(point), Some(seen)) => describe_failure(&result, point, &seen),
+        };
+        self.failed += 1;
+        if outcome == Outcome::TimedOut {
+            // A library cannot stop the scenario's thread, which could disturb a later run.
+            self.skipped = std::mem::take(&mut self.planned).len();
+        }
+        Some(failure)
+    }
+
+    fn plan_runs(&mut self, counted: &Trigger) -> Result<(), String> {
+        match counted.requests {
+            0 => Err(
+                "The session sent no matching request, so no fault was tried. Check the \
+                 session ID, and that the path prefix includes any chroot or namespace."
+                    .to_owned(),
+            ),
+            count @ ..=MAX_SCENARIO_REQUESTS => {
+                for request in 1..=count {
+                    let at_request = |&fault| FaultPoint { request, fault };
+                    self.planned.extend(self.faults.iter().map(at_request));
+                }
+                Ok(())
+            }
+            count => Err(format!(
+                "The session sent {count} matching requests, and the limit is \
+                 {MAX_SCENARIO_REQUESTS}. Shorten the scenario, or pass a path prefix."
+            )),
+        }
+    }
+
+    fn totals(&self) -> String {
+        let runs = format_count(self.started, "run");
+        let totals = format!("{} of {runs} failed", self.failed);
+        match self.skipped {
+            0 => totals,
+            skipped => format!("{totals}; the timeout left {skipped} more untried"),
+        }
+    }
+}
+
+fn describe_failure(result: &str, point: FaultPoint, seen: &Observation) -> String {
+    let event = match &seen.trigger.fired {
+        Some(operation) => format!("The scenario {result} when {}.", point.describe(operation)),
+        None if point.request <= seen.trigger.requests => format!(
+            "The scenario {result}, and the fault at request {} never fired: the connection or the \
+             run ended while the request was in progress. Wait for its response.",
+            point.request
+        ),
+        None => format!(
+            "The scenario {result}, and the fault at request {} never fired: the session sent {}. \
+             Wait for all responses, and exclude background requests with a path prefix.",
+            point.request,
+            format_count(seen.trigger.requests, "matching request")
+        ),
+    };
+    let ephemerals = match seen.ephemerals.as_str() {
+        "" => "none",
+        paths => paths,
+    };
+    format!(
+        "{event}\tRemaining ephemerals of the session: {ephemerals}\
+         \tTo repeat only this run, set {REPEAT_VARIABLE}={point}"
+    )
+}
+
+fn point_to_repeat() -> io::Result<Option<FaultPoint>> {
+    let Some(text) = std::env::var_os(REPEAT_VARIABLE).filter(|text| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let point: FaultPoint = (text.to_string_lossy().trim().parse())
+        .or_else(|error| fail_with_message(format!("{REPEAT_VARIABLE}: {error}")))?;
+    Ok(Some(point))
+}
