@@ -65,3 +65,39 @@ func (e *Ensemble) Restore(sessionID int64) {
 	e.supervisor.t.Helper()
 	e.supervisor.ask("restore", sessionID)
 }
+
+// A Fault is what happens at a chosen request.
+type Fault string
+
+const (
+	// LoseRequest closes the connection before the request is applied.
+	LoseRequest Fault = "lose-request"
+	// LoseResponse applies the request, and closes the connection without a response.
+	LoseResponse Fault = "lose-response"
+	// Expire expires the session before the request is applied.
+	Expire Fault = "expire"
+)
+
+// FailAt sets a fault at the session's nth request from now whose path starts with pathPrefix.
+func (s *Server) FailAt(sessionID int64, n int, fault Fault, pathPrefix string) {
+	s.supervisor.t.Helper()
+	s.supervisor.ask("fail-at", sessionID, n, fault, pathPrefix)
+}
+
+// Fired returns the operation on which the session's fault fired, or "" if it has not.
+func (s *Server) Fired(sessionID int64) string {
+	s.supervisor.t.Helper()
+	return s.supervisor.ask("fired", sessionID)
+}
+
+// FailAt sets a fault at the session's nth request from now whose path starts with pathPrefix.
+func (e *Ensemble) FailAt(sessionID int64, n int, fault Fault, pathPrefix string) {
+	e.supervisor.t.Helper()
+	e.supervisor.ask("fail-at", sessionID, n, fault, pathPrefix)
+}
+
+// Fired returns the operation on which the session's fault fired, or "" if it has not.
+func (e *Ensemble) Fired(sessionID int64) string {
+	e.supervisor.t.Helper()
+	return e.supervisor.ask("fired", sessionID)
+}

@@ -2,6 +2,7 @@ package zktest
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -60,24 +61,40 @@ func startupAdvice() string {
 
 func (s *supervisor) ask(words ...any) string {
 	s.t.Helper()
+	text, err := s.request(words...)
+	s.check(err)
+	return text
+}
+
+func (s *supervisor) request(words ...any) (string, error) {
+	command := fmt.Sprintln(words...)
+	if strings.Count(command, "\n") > 1 {
+		return "", fmt.Errorf("an argument contains a line break: %q", command)
+	}
 	s.turn.Lock()
 	defer s.turn.Unlock()
-	// The missing answer tells.
-	_, _ = fmt.Fprintln(s.commands, words...)
-	return s.answer()
+	// A failed write is reported as a missing response.
+	_, _ = io.WriteString(s.commands, command)
+	return s.response()
 }
 
 func (s *supervisor) answer() string {
 	s.t.Helper()
+	text, err := s.response()
+	s.check(err)
+	return text
+}
+
+func (s *supervisor) response() (string, error) {
 	line, err := s.answers.ReadString('\n')
 	word, text, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 	if word == "error" {
-		s.t.Fatalf("zktest: %s", text)
+		return "", errors.New(text)
 	}
 	if err != nil || word != "ok" {
-		s.t.Fatalf("zktest: no answer from `%s test-server`: see standard error", s.program)
+		return "", fmt.Errorf("no answer from `%s test-server`: see standard error", s.program)
 	}
-	return text
+	return text, nil
 }
 
 func (s *supervisor) check(err error) {

@@ -1,9 +1,9 @@
-// Package zktest gives a test ZooKeeper servers of its own: on free ports, in a temporary folder,
-// and gone when the test ends. It runs the program that OXKEEPER_BIN names, or oxkeeper from PATH.
+// Package zktest runs ZooKeeper servers for a test, with free ports and a temporary directory, and
+// removes them when the test ends. It uses the binary in OXKEEPER_BIN, or oxkeeper from PATH.
 //
 // A setting is a line of zoo.cfg ("tickTime=100") or a property ("-Djute.maxbuffer=4096"). Every
-// call returns when its consequences are over, elections included. One that cannot be done fails
-// the test by Fatalf, so call from the goroutine of the test that has started the servers.
+// call except Pause blocks until any resulting election completes. A call that fails ends the test
+// with Fatalf, so make it from the goroutine of the test that started the servers.
 package zktest
 
 import (
@@ -13,18 +13,18 @@ import (
 	"testing"
 )
 
-// A Server runs alone, or is a member of an Ensemble.
+// A Server is a standalone server, or a member of an Ensemble.
 type Server struct {
-	ID   int    // As in myid, from 1.
-	Addr string // Where clients connect, as host:port.
+	ID   int    // The server ID, as in myid. The first is 1.
+	Addr string // The client address, as host:port.
 
 	supervisor *supervisor
 }
 
-// An Ensemble is several servers that serve as one.
+// An Ensemble is a group of replicated servers.
 type Ensemble struct {
 	Servers []*Server
-	Addrs   []string // Where clients connect.
+	Addrs   []string // The members' client addresses.
 
 	supervisor *supervisor
 }
@@ -46,19 +46,19 @@ func NewEnsemble(t testing.TB, size int, settings ...string) *Ensemble {
 	return e
 }
 
-// Stop ends the server by SIGTERM. It keeps its port and its data.
+// Stop stops the server with SIGTERM. It keeps its port and its data.
 func (s *Server) Stop() {
 	s.supervisor.t.Helper()
 	s.supervisor.ask("stop", s.ID)
 }
 
-// Kill ends the server by SIGKILL. It keeps its port and its data.
+// Kill kills the server with SIGKILL. It keeps its port and its data.
 func (s *Server) Kill() {
 	s.supervisor.t.Helper()
 	s.supervisor.ask("kill", s.ID)
 }
 
-// Restart starts the server again, after stopping it if it runs.
+// Restart starts the server again, stopping it first if it is running.
 func (s *Server) Restart() {
 	s.supervisor.t.Helper()
 	s.supervisor.ask("restart", s.ID)
@@ -72,7 +72,7 @@ func (s *Server) Log() string {
 	return string(log)
 }
 
-// Leader returns the server that leads. It fails the test if there is no quorum.
+// Leader returns the leader. It fails the test if there is no quorum.
 func (e *Ensemble) Leader() *Server {
 	e.supervisor.t.Helper()
 	id, err := strconv.Atoi(e.supervisor.ask("leader"))
@@ -80,13 +80,13 @@ func (e *Ensemble) Leader() *Server {
 	return e.Servers[id-1]
 }
 
-// Partition cuts these servers off from the others, in place of an earlier partition.
+// Partition isolates these servers from the others, replacing any earlier partition.
 func (e *Ensemble) Partition(side ...*Server) {
 	e.supervisor.t.Helper()
 	words := []any{"partition"}
 	for _, s := range side {
 		if s.supervisor != e.supervisor {
-			e.supervisor.t.Fatalf("zktest: %s is none of this ensemble's servers", s.Addr)
+			e.supervisor.t.Fatalf("zktest: %s is not a member of this ensemble", s.Addr)
 		}
 		words = append(words, s.ID)
 	}

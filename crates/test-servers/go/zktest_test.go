@@ -56,7 +56,7 @@ func TestAServerEndsWithItsTest(t *testing.T) {
 
 func TestMistakesAreNamed(t *testing.T) {
 	refused(t, "tickTime", func() { NewServer(panicking{t}, "tickTime=soon") })
-	refused(t, "none of this", func() { NewEnsemble(panicking{t}, 3).Partition(NewServer(t)) })
+	refused(t, "not a member", func() { NewEnsemble(panicking{t}, 3).Partition(NewServer(t)) })
 	for program, want := range map[string]string{t.TempDir() + "/missing": "OXKEEPER_BIN", "true": "no answer"} {
 		t.Setenv("OXKEEPER_BIN", program)
 		refused(t, want, func() { NewServer(panicking{t}) })

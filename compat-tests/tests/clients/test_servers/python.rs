@@ -28,7 +28,14 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             holders,
             candidate,
         ],
-        &["mypy", "--strict", runner, holders, candidate],
+        &[
+            "mypy",
+            "--strict",
+            "--exclude=test_fault_points",
+            runner,
+            holders,
+            candidate,
+        ],
         &[
             "ruff",
             "check",
@@ -86,7 +93,7 @@ pub(crate) fn pip_installs_a_checkout() -> Result<(), SkipReason> {
 
 /// Installs the package into a new virtual environment that reuses pip, pytest and kazoo from
 /// `tools`. Returns the path of its Python interpreter.
-fn install_in_venv(project: &TestProject, tools: &Path, package: &Path) -> PathBuf {
+pub(crate) fn install_in_venv(project: &TestProject, tools: &Path, package: &Path) -> PathBuf {
     let (lender, python) = (tools.join("bin/python"), project.path("venv/bin/python"));
     assert_succeeds(
         project

@@ -1,7 +1,7 @@
-"""ZooKeeper servers for tests: on free ports, in a temporary folder, and gone afterwards.
+"""ZooKeeper servers for tests, with free ports and a temporary data directory.
 
 A setting is a line of zoo.cfg ("tickTime=100") or a property ("-Djute.maxbuffer=4096"). Every call
-returns when its consequences are over, elections included, except that `pause` waits for none.
+except `pause` blocks until any resulting election completes.
 """
 
 from __future__ import annotations
@@ -9,10 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
+from typing import Literal
 
+from ._fault_search import FaultRun, try_every_fault
 from ._supervisor import Error, Supervisor
 
-__all__ = ["Ensemble", "Error", "Server", "ensemble", "server"]
+__all__ = ["Ensemble", "Error", "FaultRun", "Server", "ensemble", "server", "try_every_fault"]
 
 
 class _SessionFaults:
@@ -22,28 +24,37 @@ class _SessionFaults:
 
     def expire_session(self, session_id: int) -> None:
         """Expires a session, and waits until its ephemeral znodes are deleted."""
-        self._inject("expire", session_id)
+        self._supervisor.ask_for_session("expire", session_id)
 
     def disconnect(self, session_id: int) -> None:
         """Closes a session's connection. The client can reconnect."""
-        self._inject("disconnect", session_id)
+        self._supervisor.ask_for_session("disconnect", session_id)
 
     def cut_off(self, session_id: int) -> None:
         """Closes a session's connection, and makes all members refuse it until `restore`."""
-        self._inject("cut-off", session_id)
+        self._supervisor.ask_for_session("cut-off", session_id)
 
     def restore(self, session_id: int) -> None:
         """Lets a client reconnect after `cut_off`. Its session may have expired in the meantime."""
-        self._inject("restore", session_id)
+        self._supervisor.ask_for_session("restore", session_id)
 
-    def _inject(self, command: str, session_id: int) -> None:
-        if not isinstance(session_id, int):
-            raise Error(f"session_id must be an int, not {type(session_id).__name__}")
-        self._supervisor.ask(command, session_id)
+    def fail_at(
+        self,
+        session_id: int,
+        n: int,
+        fault: Literal["lose-request", "lose-response", "expire"],
+        path_prefix: str = "",
+    ) -> None:
+        """Sets a fault at the session's `n`th request from now that has this path prefix."""
+        self._supervisor.ask_for_session("fail-at", session_id, n, fault, path_prefix)
+
+    def fired(self, session_id: int) -> str | None:
+        """Returns the operation on which the session's fault fired, such as "delete /lock/x"."""
+        return self._supervisor.ask_for_session("fired", session_id) or None
 
 
 class Server(_SessionFaults):
-    """A server alone, or a member of an ensemble. `hosts` is its connect string."""
+    """A standalone server, or a member of an ensemble. `hosts` is its connect string."""
 
     def __init__(self, supervisor: Supervisor, id: int, hosts: str) -> None:
         self._supervisor = supervisor
@@ -55,15 +66,15 @@ class Server(_SessionFaults):
         return f"<server {self.id} at {self.hosts}>"
 
     def stop(self) -> None:
-        """Ends it by SIGTERM. It keeps its port and its data."""
+        """Stops the server with SIGTERM. It keeps its port and its data."""
         self._supervisor.ask("stop", self.id)
 
     def kill(self) -> None:
-        """Ends it by SIGKILL. It keeps its port and its data."""
+        """Kills the server with SIGKILL. It keeps its port and its data."""
         self._supervisor.ask("kill", self.id)
 
     def restart(self) -> None:
-        """Starts it again, after stopping it if it runs."""
+        """Starts the server, stopping it first if it is running."""
         self._supervisor.ask("restart", self.id)
 
     def pause(self) -> None:
@@ -79,12 +90,12 @@ class Server(_SessionFaults):
         self._supervisor.ask("disconnect-all", self.id)
 
     def log(self) -> str:
-        """What it has logged so far."""
+        """Returns the server's log."""
         return Path(self._supervisor.ask("log", self.id)).read_text("utf-8", "replace")
 
 
 class Ensemble(_SessionFaults):
-    """Several `servers` that serve as one. `hosts` is the connect string of them all."""
+    """An ensemble. `servers` are its members, and `hosts` is its connect string."""
 
     def __init__(self, supervisor: Supervisor, hosts: str) -> None:
         self._supervisor = supervisor
@@ -97,14 +108,14 @@ class Ensemble(_SessionFaults):
         return f"<ensemble at {self.hosts}>"
 
     def leader(self) -> Server:
-        """The server that leads. Raises `Error` if there is no quorum."""
+        """Returns the leader. Raises `Error` if there is no quorum."""
         return self.servers[int(self._supervisor.ask("leader")) - 1]
 
     def partition(self, *side: Server) -> None:
-        """Cuts these servers off from the others, in place of an earlier partition."""
+        """Partitions these servers from the others, replacing any earlier partition."""
         for member in side:
             if member not in self.servers:
-                raise Error(f"{member!r} is none of this ensemble's servers")
+                raise Error(f"{member!r} is not a member of this ensemble")
         self._supervisor.ask("partition", *(member.id for member in side))
 
     def heal(self) -> None:
@@ -114,13 +125,13 @@ class Ensemble(_SessionFaults):
 
 @contextmanager
 def server(*settings: str) -> Iterator[Server]:
-    """A server for the time of a `with` block."""
+    """Runs a standalone server for the duration of a `with` block."""
     with ensemble(*settings, size=1) as alone:
         yield alone.servers[0]
 
 
 @contextmanager
 def ensemble(*settings: str, size: int = 3) -> Iterator[Ensemble]:
-    """An ensemble for the time of a `with` block."""
+    """Runs an ensemble for the duration of a `with` block."""
     with closing(Supervisor(size, settings)) as supervisor:
         yield Ensemble(supervisor, supervisor.answer())

@@ -13,7 +13,7 @@ from importlib import metadata
 
 
 class Error(Exception):
-    """A server does not start, or cannot do what it is asked to."""
+    """A server failed to start, or a command failed."""
 
 
 class Supervisor:
@@ -35,13 +35,21 @@ class Supervisor:
         # More than one if a caller was interrupted while it waited, by a timeout for example.
         self._unanswered = 1
 
+    def ask_for_session(self, command: str, session_id: int, *words: object) -> str:
+        if not isinstance(session_id, int):
+            raise Error(f"session_id must be an int, not {type(session_id).__name__}")
+        return self.ask(command, session_id, *words)
+
     def ask(self, *words: object) -> str:
+        command = " ".join(map(str, words))
+        if "\n" in command:
+            raise Error(f"an argument contains a line break: {command!r}")
         with self._lock:
             if self._commands.closed:
                 raise Error("these servers are closed")
             # The missing answer tells.
             with suppress(BrokenPipeError):
-                self._commands.write(" ".join(map(str, words)).encode() + b"\n")
+                self._commands.write(command.encode() + b"\n")
             self._unanswered += 1
             return self.answer()
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import pytest
 
-from . import Ensemble, Server, ensemble, server
+from . import Ensemble, FaultRun, Server, ensemble, server, try_every_fault
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -29,9 +29,20 @@ def zookeeper_ensemble(request: pytest.FixtureRequest) -> Iterator[Ensemble]:
         yield started
 
 
+@pytest.fixture(name="try_every_fault")
+def try_every_fault_fixture(request: pytest.FixtureRequest) -> Callable[..., None]:
+    """Runs a scenario once for each of its requests and each fault: `try_every_fault(scenario)`."""
+
+    def run(scenario: Callable[[FaultRun], object], *settings: str) -> None:
+        __tracebackhide__ = True
+        try_every_fault(scenario, *_settings(request), *settings)
+
+    return run
+
+
 def _settings(request: pytest.FixtureRequest) -> Iterator[str]:
     """Those of the closest mark come last, and so count."""
     for mark in reversed(list(request.node.iter_markers("zookeeper"))):
         if mark.kwargs:
-            raise TypeError('settings are text: @pytest.mark.zookeeper("tickTime=100")')
+            raise TypeError('pass settings as strings: @pytest.mark.zookeeper("tickTime=100")')
         yield from mark.args

@@ -49,7 +49,7 @@ def test_a_partition_lasts_until_it_is_healed(zookeeper_ensemble: Ensemble) -> N
 
 
 def test_a_stranger_is_on_no_side(zookeeper: Server, zookeeper_ensemble: Ensemble) -> None:
-    with pytest.raises(oxkeeper.Error, match="none of this ensemble's"):
+    with pytest.raises(oxkeeper.Error, match="not a member"):
         zookeeper_ensemble.partition(zookeeper)
 
 

@@ -5,6 +5,7 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Paths;
+import java.util.Optional;
 
 /** A {@link TestServer}, or a member of a {@link TestEnsemble}. */
 public class Server {
@@ -16,32 +17,32 @@ public class Server {
         this.id = id;
     }
 
-    /** As in myid, from 1. */
+    /** Returns the server ID, as in myid. The first is 1. */
     public int getId() {
         return id;
     }
 
-    /** Where clients connect, as host:port. */
+    /** Returns the client address, as host:port. */
     public String getConnectString() {
         return supervisor.connectString.split(",")[id - 1];
     }
 
-    /** The port for clients. */
+    /** Returns the client port. */
     public int getPort() {
         return Integer.parseInt(getConnectString().split(":")[1]);
     }
 
-    /** Ends it by SIGTERM. It keeps its port and its data. */
+    /** Stops the server with SIGTERM. It keeps its port and its data. */
     public void stop() {
         supervisor.ask("stop " + id);
     }
 
-    /** Ends it by SIGKILL. It keeps its port and its data. */
+    /** Kills the server with SIGKILL. It keeps its port and its data. */
     public void kill() {
         supervisor.ask("kill " + id);
     }
 
-    /** Starts it again, after stopping it if it runs. */
+    /** Starts the server, stopping it first if it is running. */
     public void restart() {
         supervisor.ask("restart " + id);
     }
@@ -81,7 +82,23 @@ public class Server {
         supervisor.ask("restore " + sessionId);
     }
 
-    /** What it has logged so far. */
+    /** Sets a fault at the session's {@code n}th request from now, on any member. */
+    public void failAt(long sessionId, int n, Fault fault) {
+        failAt(sessionId, n, fault, "");
+    }
+
+    /** Sets a fault at the session's {@code n}th request from now that has this path prefix, on any member. */
+    public void failAt(long sessionId, int n, Fault fault, String pathPrefix) {
+        String point = n + " " + fault.commandWord();
+        supervisor.ask("fail-at " + sessionId + " " + point + " " + Fault.checkPrefix(pathPrefix));
+    }
+
+    /** Returns the operation on which the session's fault fired, such as {@code delete /lock/x}, if it has. */
+    public Optional<String> fired(long sessionId) {
+        return Optional.of(supervisor.ask("fired " + sessionId)).filter(operation -> !operation.isEmpty());
+    }
+
+    /** Returns the server's log. */
     public String log() {
         try {
             return new String(Files.readAllBytes(Paths.get(supervisor.ask("log " + id))), UTF_8);

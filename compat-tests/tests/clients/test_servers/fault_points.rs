@@ -1,0 +1,124 @@
+//! Tests the helpers that try every fault point, on real clients' recipes and on the examples in
+//! `docs/getting-started/test-faults.md`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use compat_tests::cache;
+use compat_tests::comparison::TestOutcome;
+use compat_tests::programs::{compile_java_sources, driver_source_path};
+use compat_tests::suite::SkipReason;
+
+use crate::test_servers::go::{go_project, run_go_shell};
+use crate::test_servers::java::{ClassPaths, count_tests, run_junit};
+use crate::test_servers::project::{
+    TestProject, library_source_path, run_and_capture_stdout, tools_dir,
+};
+use crate::test_servers::python::install_in_venv;
+
+const JAVA_IMPORTS: &str = "import static org.junit.jupiter.api.Assertions.*;
+    import org.apache.curator.*; import org.apache.curator.framework.*;
+    import org.apache.curator.framework.recipes.atomic.*; import org.apache.curator.retry.*;
+    import oxkeeper.test.Faults;";
+const GO_IMPORTS: &str =
+    r#"import ("testing"; "time"; "github.com/go-zookeeper/zk"; "oxkeeper/zktest")"#;
+
+fn examples<const N: usize>(language: &str) -> [String; N] {
+    let page = cache::repository_root().join("docs/getting-started/test-faults.md");
+    let page = fs::read_to_string(page).expect("read the page");
+    let heading = format!("{language}\n");
+    let blocks = page
+        .split("```")
+        .filter_map(|block| block.strip_prefix(&heading));
+    let blocks: Vec<_> = blocks.map(str::to_owned).collect();
+    blocks.try_into().expect("every example is tested")
+}
+
+fn pytest(project: &TestProject, python: &Path) -> Command {
+    let mut command = project.command(python);
+    command.args(["-B", "-m", "pytest", "-p", "no:cacheprovider"]);
+    command
+}
+
+fn copy_tests(project: &TestProject, dir: &str, name: &str) {
+    fs::copy(library_source_path(dir).join(name), project.path(name)).expect("copy the tests");
+}
+
+pub(crate) fn python_example_fails_as_documented_until_fixed() -> Result<(), SkipReason> {
+    let project = TestProject::new();
+    let python = install_in_venv(
+        &project,
+        &tools_dir("python")?,
+        &project.build_package("python"),
+    );
+    let ([counter, fix, expiry], [report]) = (examples("python"), examples("text"));
+    project.write("test_example.py", &counter);
+    let (_, point) = report.rsplit_once('=').expect("the report has a setting");
+    let single = report.replace("7 runs", "1 run");
+    for (point, expected) in [("", &report), (point.trim(), &single)] {
+        let output = pytest(&project, &python)
+            .env("OXKEEPER_FAULT_POINT", point)
+            .output();
+        let output = output.expect("run pytest");
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(!output.status.success(), "{text}");
+        assert!(expected.lines().all(|line| text.contains(line)), "{text}");
+    }
+    project.write("test_example.py", &[counter, fix, expiry].concat());
+    assert!(run_and_capture_stdout(&mut pytest(&project, &python)).contains("2 passed"));
+    project.assert_no_leftover_processes_or_dirs();
+    Ok(())
+}
+
+pub(crate) fn python_helper_finds_kazoos_deadlock() -> Result<(), SkipReason> {
+    let project = TestProject::new();
+    let python = install_in_venv(
+        &project,
+        &tools_dir("python")?,
+        &project.build_package("python"),
+    );
+    copy_tests(&project, "python/tests", "test_fault_points.py");
+    run_and_capture_stdout(&mut pytest(&project, &python));
+    project.assert_no_leftover_processes_or_dirs();
+    Ok(())
+}
+
+pub(crate) fn go_helper_finds_the_lock_deadlock() -> Result<(), SkipReason> {
+    let project = go_project()?;
+    copy_tests(&project, "go-tests", "fault_points_test.go");
+    assert_eq!(
+        run_go_shell(&project, r#""$(go env GOROOT)/bin/gofmt" -d ."#),
+        ""
+    );
+    let [example] = examples("go");
+    project.write(
+        "example_test.go",
+        &format!("package example\n{GO_IMPORTS}\n{example}"),
+    );
+    let output = run_go_shell(&project, "go vet && go test -vet=off -count=1 -v");
+    assert_eq!(output.matches("--- PASS").count(), 4, "{output}");
+    project.assert_no_leftover_processes_or_dirs();
+    Ok(())
+}
+
+pub(crate) fn java_helper_finds_curators_double_increment() -> Result<(), SkipReason> {
+    let project = TestProject::new();
+    let ClassPaths { ours, curator } = ClassPaths::unpack(&project)?;
+    // The example is meant to fail, so another test calls it.
+    let [example] = examples("java").map(|example| example.replace("@Test", ""));
+    let files = [
+        project.write(
+            "Manual.java",
+            &format!("{JAVA_IMPORTS} class Manual {{ {example} }}"),
+        ),
+        library_source_path("java/tests/FaultPointsTest.java"),
+        driver_source_path("stand-ins/curator/RunTests.java"),
+    ];
+    let class_path = compile_java_sources(&project.path(""), &format!("{ours}:{curator}"), &files)?;
+    let expected = vec![TestOutcome::Passed; count_tests("FaultPointsTest")];
+    let outcomes = run_junit(&project, &class_path);
+    assert!(outcomes.values().eq(&expected), "{outcomes:#?}");
+    project.assert_no_leftover_processes_or_dirs();
+    Ok(())
+}

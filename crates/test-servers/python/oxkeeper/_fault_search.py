@@ -1,0 +1,80 @@
+"""Runs a scenario for each fault point. `oxkeeper test-server` plans and judges the runs."""
+
+from __future__ import annotations
+
+import inspect
+import sys
+import threading
+import traceback
+from collections.abc import Callable
+from contextlib import closing
+
+from ._supervisor import Error, Supervisor
+
+
+class FaultRun:
+    """One run of a scenario, on new servers. `hosts` is their connect string."""
+
+    def __init__(self, supervisor: Supervisor, hosts: str) -> None:
+        self._supervisor = supervisor
+        self.hosts = hosts
+
+    def start_faults(self, session_id: int, path_prefix: str = "") -> None:
+        """Makes the session's requests fault points from now on, if they have this path prefix."""
+        self._supervisor.ask_for_session("start-faults", session_id, path_prefix)
+
+    def stop_faults(self) -> None:
+        """Exempts later requests, such as those of the assertions."""
+        self._supervisor.ask("stop-faults")
+
+
+def try_every_fault(scenario: Callable[[FaultRun], object], *settings: str) -> None:
+    """Runs a scenario without faults, and then once for each of its requests and each fault.
+
+    Raises `AssertionError` with a description of each run that failed.
+    """
+    __tracebackhide__ = True
+    failures: list[str] = []
+    errors: list[BaseException] = []
+    with closing(Supervisor(1, settings)) as supervisor:
+        supervisor.answer()
+        try:
+            while planned := supervisor.ask("next-run"):
+                seconds, hosts = planned.split()
+                outcome, error = _run(scenario, FaultRun(supervisor, hosts), int(seconds))
+                if failure := supervisor.ask("end-run", outcome):
+                    lines = failure.split("\t")
+                    if error is not None:
+                        errors.append(error)
+                        text = traceback.format_exception_only(type(error), error)[0]
+                        lines.insert(1, text.splitlines()[0])
+                    failures.append("\n  ".join(lines))
+        except Error as totals:
+            if not failures:
+                raise
+            cause = next(iter(errors), None)
+            raise AssertionError("\n".join([str(totals), *failures])) from cause
+
+
+def _run(
+    scenario: Callable[[FaultRun], object], run: FaultRun, seconds: int
+) -> tuple[str, BaseException | None]:
+    errors: list[BaseException] = []
+
+    def call() -> None:
+        __tracebackhide__ = True
+        try:
+            if inspect.iscoroutine(result := scenario(run)):
+                result.close()
+                raise TypeError("a scenario cannot be async; call asyncio.run inside it")
+        except BaseException as error:  # `pytest.fail` does not raise an `Exception`.
+            errors.append(error)
+
+    # A deadlocked scenario must not prevent the interpreter from exiting.
+    thread = threading.Thread(target=call, name="oxkeeper-scenario", daemon=True)
+    thread.start()
+    thread.join(seconds)
+    if thread.is_alive():
+        stack = traceback.format_stack(sys._current_frames().get(thread.ident or 0))
+        return "timed-out", TimeoutError("".join(["the scenario is blocked\n", *stack]))
+    return ("failed", errors[0]) if errors else ("passed", None)
