@@ -8,7 +8,13 @@ use super::site::{Site, assert_serves};
 pub(super) fn readme_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("README.md");
     page.omit("make run", "it builds the server");
-    page.omit("make dist-test-servers", "it builds the server");
+    page.omit(
+        "kill -STOP",
+        "the suite events pauses a client without fixed delays",
+    );
+    for fragment in ["package.sh jars", "mvn test"] {
+        page.omit(fragment, "the suite test_servers runs it");
+    }
 
     let site = Site::create(0, "")?;
     let host = &site.scratch;
