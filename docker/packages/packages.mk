@@ -59,10 +59,10 @@ compat-packages: test-programs dist-tarball dist-packages $(PREVIOUS_DIST) ## te
 	    OX_DIST=$(DIST) OX_PREVIOUS_DIST=$(PREVIOUS_DIST) OXKEEPER_BIN=$(DIST_BUILD)/$$(uname -m)/oxkeeper \
 	    $(RUN_SUITES) --suite packages $(ONLY)
 
-# Needs no further build. These binaries are not static, so they run only on the host's release of Debian.
+# Needs no further build, and therefore omits the tests that require a static binary.
 .PHONY: compat-packages-short
 compat-packages-short: quick $(TARGET)/oxkeeper-$(PREVIOUS) ## test the packages with the quick build, on Debian 12 only (needs root)
 	rm -rf $(TARGET)/dist-short
 	$(SUBMAKE) compat-packages DIST=$(TARGET)/dist-short/files DIST_BUILD=$(TARGET)/dist-short/build DIST_BINARY=$(QUICK) \
 	    PREVIOUS_DIST=$(TARGET)/dist-short-$(PREVIOUS) PREVIOUS_BINARY=$(TARGET)/oxkeeper-$(PREVIOUS) \
-	    ONLY="debian_12 previous_release debian_packages member_is_ready migration_rejects"
+	    ONLY="deb_lifecycle_on_debian_12 previous_release debian_packages member_is_ready migration_rejects"
