@@ -67,7 +67,8 @@ def _run(
             if inspect.iscoroutine(result := scenario(run)):
                 result.close()
                 raise TypeError("a scenario cannot be async; call asyncio.run inside it")
-        except BaseException as error:  # `pytest.fail` does not raise an `Exception`.
+        except BaseException as error:  # noqa: BLE001
+            # `pytest.fail` does not raise an `Exception`.
             errors.append(error)
 
     # A deadlocked scenario must not prevent the interpreter from exiting.
