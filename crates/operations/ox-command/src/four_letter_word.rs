@@ -137,6 +137,8 @@ pub async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     for address in ox_net::resolve_host(host, port, AddressFamilies::Both).await? {
         match with_timeout(TcpStream::connect(address)).await {
             Ok(stream) => return Ok(stream),
+            // A reset shows that a server is listening, which says more than another address's error.
+            Err(_) if last.kind() == io::ErrorKind::ConnectionReset => {}
             Err(error) => last = error,
         }
     }

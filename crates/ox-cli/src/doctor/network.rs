@@ -226,10 +226,14 @@ impl Network for TcpNetwork {
         if silent().contains(to) {
             return Err(ErrorKind::TimedOut.into());
         }
-        run(async { ox_net::connect(&to.to_string()).await.map(drop) }).inspect_err(|error| {
-            if error.kind() == ErrorKind::TimedOut {
-                silent().insert(to.clone());
+        run(async { connect(&to.host, to.port).await.map(drop) }).or_else(|error| {
+            match error.kind() {
+                // A server at its connection limit can reset the connection before `connect` returns.
+                ErrorKind::ConnectionReset => return Ok(()),
+                ErrorKind::TimedOut => _ = silent().insert(to.clone()),
+                _ => {}
             }
+            Err(error)
         })
     }
 

@@ -4,7 +4,9 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::faults::tracer::require_strace;
 use compat_tests::ports::ReservedPort;
+use compat_tests::server::oxkeeper_binary;
 use compat_tests::wire::{Client, JuteWriter, WAIT_TIMEOUT, connect_request, op};
 
 use super::Scenario;
@@ -15,6 +17,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("JUTE-3", "use_the_right_port", redirect_health_check),
     ("CLIENT-1", "restart_the_client", restart_client),
     ("CONN-1", "raise_the_limit", raise_connection_limit),
+    ("CONN-1", "close_connections", close_excess_connections),
     ("SESS-1", "raise_the_timeout", raise_session_timeout),
     ("WATCH-1", "watch_recursively", watch_recursively),
     ("SEQ-1", "recreate_the_znode", reset_sequence_counter),
@@ -115,6 +118,29 @@ fn raise_connection_limit(incident: &mut Incident) -> Outcome {
     clients.extend((0..20).map(|_| incident.connect()));
     clients.into_iter().for_each(Client::close);
     Ok(())
+}
+
+/// On a busy host, the server resets the doctor's connections before `connect` returns.
+fn close_excess_connections(incident: &mut Incident) -> Outcome {
+    require_strace()?;
+    incident.ensemble.set_config_on_all("maxClientCnxns", "10");
+    incident.start()?;
+    let addresses = [1, 2, 3].map(|sid| incident.ensemble.client_address(sid));
+    let connect = |address| Client::handshake(address, 0, &[0; 16], 120_000);
+    let clients = Vec::from_iter(addresses.repeat(20).into_iter().flat_map(connect));
+    let slow = "strace -f -o /dev/null -e trace=connect -e inject=connect:delay_exit=100000";
+    let report = incident.shell(&format!(
+        "{slow} '{}' doctor check zoo.cfg || true",
+        oxkeeper_binary().display()
+    ));
+    report.assert_contains("CONN-1 (problem)");
+    incident.diagnose("zoo.cfg");
+    clients.into_iter().for_each(Client::close);
+    // A restart clears the record of the refusals.
+    for sid in 1..=3 {
+        incident.ensemble.stop(sid);
+    }
+    incident.ensemble.start_all()
 }
 
 /// All clients pause together. Only the one with a longer timeout keeps its session.
