@@ -41,6 +41,8 @@ public final class AgentScenario {
         try (TestingServer server = new TestingServer(Integer.parseInt(PORTS[0]))) {
             // Like Apache's server, it listens on all addresses.
             assertOxkeeper("127.0.0.2", server.getPort());
+            String dump = send4LetterWord("127.0.0.2", server.getPort(), "dump", false, 60_000);
+            assertTrue(dump.contains("not in the whitelist"), dump);
         }
     }
 

@@ -9,6 +9,9 @@ import oxkeeper.test.internal.JvmServers;
 
 /** Runs one of Curator's test servers as an Oxkeeper process. */
 final class OxkeeperMain implements ZooKeeperMainFace {
+    /** The agent defines this class without a class file. As a dependency, it keeps a test server's defaults. */
+    private static final boolean IS_FROM_AGENT = OxkeeperMain.class.getResource("OxkeeperMain.class") == null;
+
     private volatile TestServer server;
 
     @Override
@@ -23,9 +26,12 @@ final class OxkeeperMain implements ZooKeeperMainFace {
         try (JaasFile jaas = new JaasFile()) {
             configuration.call().forEach((key, value) -> settings.put(key.toString(), value.toString()));
             settings.put("admin.enableServer", "false");
-            if (!OxkeeperFallback.isPossible()) {
+            if (IS_FROM_AGENT) {
                 // Match the replaced connection factory, which would otherwise have started this server.
                 jaas.addTo(settings);
+                if (!settings.containsKey("4lw.commands.whitelist")) {
+                    settings.putIfAbsent("-Dzookeeper.4lw.commands.whitelist", "srvr");
+                }
                 if (settings.keySet().stream().noneMatch(key -> key.startsWith("server."))) {
                     settings.putIfAbsent("clientPortAddress", "0.0.0.0");
                 }
