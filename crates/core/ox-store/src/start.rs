@@ -279,7 +279,7 @@ fn start_member(
         tracing::warn!(
             "no data found: starting as a new member with an empty tree. If the data directory \
              was lost, this server may elect a leader that lacks acknowledged writes; set \
-             zookeeper.db.autocreate=false to prevent that"
+             db.autocreate=false in zoo.cfg to prevent that"
         );
     }
     persist_startup_state(dirs, &facts, metadata)?;
