@@ -114,6 +114,9 @@ rm -r crates/verification
 echo "== a skip after a failed download is a failure"
 SIDE_EFFECT="echo fetch: qemu not available: timeout" assert_fails_with "3 passed, 1 failed, 1 skipped" candidate partial
 
+echo "== a required suite that reports a failed test has failed, whatever its exit code"
+SIDE_EFFECT="echo 1 passed, 1 failed, 0 skipped" assert_fails_with "2 passed, 2 failed, 1 skipped" candidate good
+
 echo "== a terminated run stops every process of its suite"
 mkfifo ../suite
 SIDE_EFFECT="sleep 600 >../suite; true" python3 -B "$root/docker/release/candidate/main.py" ../state good >/dev/null &

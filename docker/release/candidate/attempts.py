@@ -106,7 +106,8 @@ class Suite:
         elif totals[:2] == [0, 0]:
             # Most runners exit with an error if they had to skip every test.
             verdict = "skipped" if skips else "failed"
-        elif code:
+        elif code or (self.is_required and any(totals[1:2])):
+            # Only optional suites may count excused failures.
             verdict = "failed"
         else:
             verdict = "partly skipped" if skips else "passed"
