@@ -6,6 +6,8 @@ import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.net.ConnectException;
+import java.net.Socket;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
@@ -84,6 +86,8 @@ class LibraryTest {
     void curatorsServerIsOursAndKeepsItsData() throws Exception {
         try (TestingServer server = new TestingServer(0); CuratorFramework client = client(server.getConnectString())) {
             says(server.getPort(), "srvr", "-oxkeeper-");
+            // Every four-letter word is enabled, so the server must listen only on 127.0.0.1.
+            assertThrows(ConnectException.class, () -> new Socket("127.0.0.2", server.getPort()).close());
             client.create().forPath("/kept");
             server.restart();
             assertNotNull(client.checkExists().forPath("/kept"));
