@@ -175,10 +175,19 @@ fn measure_kind(
         call_each(run, clients, requests(Kind::remove), false)
     })?;
     call_each(run, clients, requests(Kind::add), is_missing)?;
+    // Shared watches fire one path at a time. Otherwise a client's events would take one socket
+    // write or several, depending on how the server's threads are scheduled.
+    let (writes, events) = if shape.is_shared {
+        (1, 1)
+    } else {
+        (paths.len(), shape.paths_per_client)
+    };
     run.measure(&format!("firing {name} watches"), |run| {
-        (run.client).pipeline(paths.iter().map(|path| kind.fire(path)))?;
-        let mut clients = clients.iter_mut();
-        clients.try_for_each(|client| client.receive_events(shape.paths_per_client))
+        paths.chunks(writes).try_for_each(|paths| {
+            (run.client).pipeline(paths.iter().map(|path| kind.fire(path)))?;
+            let mut clients = clients.iter_mut();
+            clients.try_for_each(|client| client.receive_events(events))
+        })
     })
 }
 
