@@ -65,6 +65,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         a_client_that_never_reads_its_events,
         hundreds_of_clients_that_never_read,
         hundreds_of_clients_that_write_and_never_read,
+        hundreds_of_clients_that_read_different_znodes,
         hundreds_of_partial_requests,
         large_write_among_partial_requests,
         a_burst_of_events_for_clients_that_read,
@@ -410,6 +411,31 @@ fn hundreds_of_clients_that_write_and_never_read() -> Result<(), SkipReason> {
         "hundreds that write and do not read",
         &requests.collect::<Vec<_>>(),
     )
+}
+
+/// A connection keeps no buffer for the responses that it has sent, whatever their size.
+fn hundreds_of_clients_that_read_different_znodes() -> Result<(), SkipReason> {
+    const CLIENTS: usize = 600;
+    let mut stressed = StressedServer::start(|setup| {
+        (setup.with_config("maxClientCnxns", "0")).with_config("forceSync", "no")
+    })?;
+    let mut clients: Vec<_> = (0..CLIENTS)
+        .map(|_| Client::connect(stressed.server.address()))
+        .collect();
+    let reads = || [200_000, 60_000].map(|size| (0..CLIENTS).map(move |n| (n, size)));
+    for (n, size) in reads().into_iter().flatten() {
+        clients[0].create(&format!("/{n}-{size}"), &vec![b'x'; size], 0);
+    }
+    stressed.wait_until_idle();
+    stressed.memory.stop_sampling();
+    stressed.memory = MemorySampler::start_sampling(&stressed.server);
+    for (n, size) in reads().into_iter().flatten() {
+        let (data, _) = clients[n].get(&format!("/{n}-{size}")).expect("a znode");
+        assert_eq!(data.map(|data| data.len()), Some(size));
+    }
+    // The clients are still connected.
+    stressed.assert_recovered("different znodes");
+    Ok(())
 }
 
 /// Memory stays bounded when hundreds of clients start large requests and never complete them.

@@ -46,6 +46,12 @@ pub const MAX_CONNECT_REQUEST_BYTES: usize = 64 << 10;
 /// more likely to be in the CPU cache.
 const SMALL_QUEUE_CAPACITY: usize = 4;
 
+/// The capacity above which an empty request queue is freed, because no budget counts it.
+const LARGE_QUEUE_CAPACITY: usize = FlowLimits::DEFAULT.input_bytes / size_of::<ClientRequest>();
+
+/// The room that is allocated in advance for each response of a batch. It fits a stat and a small value.
+const EXPECTED_RESPONSE_BYTES: usize = 256;
+
 /// The size of a packet's length prefix, xid and opcode.
 const PACKET_HEADER_BYTES: usize = 12;
 
@@ -282,11 +288,6 @@ impl ConnectionState {
     /// core. `requests_in_flight` is the total number of its requests in flight there.
     pub fn max_reads_in_flight(&self, requests_in_flight: usize) -> usize {
         self.reads_in_core.min(requests_in_flight)
-    }
-
-    /// Releases unused buffer capacity.
-    pub fn shrink_buffers(&mut self) {
-        self.waiting.shrink_to_fit();
     }
 
     /// Buffers bytes received before the session is established.
@@ -554,6 +555,7 @@ impl ConnectionState {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
         let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
+        out.reserve(enough.min(reads.count * EXPECTED_RESPONSE_BYTES));
         for served in 0..reads.count {
             if enough <= out.len() {
                 break;
@@ -588,7 +590,7 @@ impl ConnectionState {
                 break;
             }
         }
-        self.free_small_queue();
+        self.free_empty_queue();
         ReadStopReason::Done
     }
 
@@ -606,7 +608,7 @@ impl ConnectionState {
             return None;
         }
         let response = ListingResponse::begin(database, reader, request, out)?;
-        self.waiting.pop_front();
+        self.pop_request();
         Some(response)
     }
 
@@ -617,7 +619,9 @@ impl ConnectionState {
 
     /// Removes the oldest queued request, which the caller has served.
     pub fn pop_request(&mut self) -> Option<ClientRequest> {
-        self.waiting.pop_front()
+        let request = self.waiting.pop_front();
+        self.free_empty_queue();
+        request
     }
 
     /// Removes and returns the next requests to submit to the core. These are writes
@@ -656,7 +660,7 @@ impl ConnectionState {
             return Vec::new();
         }
         let capacity = self.waiting.capacity();
-        if count == self.waiting.len() && capacity <= SMALL_QUEUE_CAPACITY {
+        if count == self.waiting.len() && !self.keeps_empty_queue() {
             return std::mem::take(&mut self.waiting).into();
         }
         if count == self.waiting.len() && capacity <= 2 * count {
@@ -666,8 +670,12 @@ impl ConnectionState {
         self.waiting.drain(..count).collect()
     }
 
-    fn free_small_queue(&mut self) {
-        if self.waiting.is_empty() && self.waiting.capacity() <= SMALL_QUEUE_CAPACITY {
+    fn keeps_empty_queue(&self) -> bool {
+        (SMALL_QUEUE_CAPACITY + 1..=LARGE_QUEUE_CAPACITY).contains(&self.waiting.capacity())
+    }
+
+    fn free_empty_queue(&mut self) {
+        if self.waiting.is_empty() && !self.keeps_empty_queue() {
             self.waiting = VecDeque::new();
         }
     }

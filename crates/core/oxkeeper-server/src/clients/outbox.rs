@@ -19,9 +19,9 @@ const COPY_THRESHOLD_BYTES: usize = 16 << 10;
 /// buffer.
 const CHUNK_SIZE: usize = 256 << 10;
 
-/// The initial size of an output buffer, in bytes. A buffer that has not outgrown it is freed once
-/// it is sent. With many connections, a new buffer is more likely to be in the CPU cache.
-pub(crate) const SMALL_BUFFER_BYTES: usize = 512;
+/// The initial size of an output buffer, in bytes. Every buffer is freed once it is sent, because no
+/// budget counts an idle one, and a new buffer is more likely to be in the CPU cache.
+const SMALL_BUFFER_BYTES: usize = 512;
 
 /// The unsent output of one client.
 #[derive(Debug, Default)]

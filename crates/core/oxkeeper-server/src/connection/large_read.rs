@@ -133,7 +133,7 @@ impl ClientConnection {
         out.shrink_to_fit();
         if let Some(mut reservation) = reservation.filter(|_| READ_BUFFER_SIZE < out.len()) {
             reservation.resize_to(out.len());
-            self.memory.hold_large_response(reservation);
+            self.memory.large_response = Some(reservation);
         }
         self.outgoing = out;
         Ok(())

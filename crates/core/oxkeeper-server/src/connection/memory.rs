@@ -18,7 +18,7 @@ use tokio::time::sleep_until;
 use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
 use crate::clients::backlog::{ClientMemoryBudget, MemoryReservation, STALL_TIMEOUT};
 
-/// How often a waiting connection checks whether its client is stalled or its buffers can be freed.
+/// How often a waiting connection checks whether its client is stalled.
 const MEMORY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How much of a large multiRead must arrive per [`STALL_TIMEOUT`] while other clients wait for its
@@ -72,9 +72,6 @@ pub(super) struct MemoryUsage {
     /// The time at which the client last sent or received data, if the server is waiting for the
     /// client.
     pub(super) idle_since: Option<Instant>,
-    /// The time at which the connection last used its large buffers, which are retained briefly for
-    /// reuse.
-    large_buffers_used_at: Option<Instant>,
 }
 
 impl MemoryUsage {
@@ -87,24 +84,16 @@ impl MemoryUsage {
             upload: None,
             large_response: None,
             idle_since: None,
-            large_buffers_used_at: None,
         }
-    }
-
-    /// Keeps `reservation` until a periodic check finds that the response has been sent.
-    pub(super) fn hold_large_response(&mut self, reservation: MemoryReservation) {
-        self.large_response = Some(reservation);
-        self.large_buffers_used_at = Some(Instant::now());
     }
 
     fn large_response_bytes(&self) -> usize {
         (self.large_response.as_ref()).map_or(0, MemoryReservation::bytes)
     }
 
-    /// Returns whether the connection must periodically check for a stalled client and unused
-    /// buffers while it waits.
+    /// Returns whether the connection must periodically check for a stalled client while it waits.
     pub(super) fn needs_periodic_checks(&self) -> bool {
-        self.held.bytes() > 0 || self.large_read.is_some() || self.large_buffers_used_at.is_some()
+        self.held.bytes() > 0 || self.large_read.is_some()
     }
 }
 
@@ -118,9 +107,11 @@ impl ClientConnection {
         {
             self.memory.large_read = None;
         }
-        self.memory.may_be_stalled |= READ_BUFFER_SIZE < self.outgoing.len();
-        if READ_BUFFER_SIZE < requests + self.outgoing.len() {
-            self.memory.large_buffers_used_at = Some(Instant::now());
+        if self.memory.large_response.is_some()
+            && !self.is_writing()
+            && self.client.queued_bytes() < HIGH_WATER_MARK_BYTES
+        {
+            self.memory.large_response = None;
         }
         let unsent = if self.is_writing() {
             (self.outgoing.capacity() + self.client.unaccounted_bytes())
@@ -215,7 +206,7 @@ impl ClientConnection {
         }
     }
 
-    /// Checks for a stalled client and frees unused buffers. Then waits for at most
+    /// Checks for a stalled client. Then waits for at most
     /// [`MEMORY_CHECK_INTERVAL`] for socket activity, available memory or output from the core.
     /// Returns whether the socket is readable.
     pub(super) async fn wait_and_check_memory(
@@ -224,9 +215,7 @@ impl ClientConnection {
         is_reading: bool,
         awaits_memory: bool,
     ) -> Result<bool, CloseReason> {
-        self.release_sent_response();
         self.check_stalled(is_reading)?;
-        self.shrink_buffers();
         poll_fn(|cx| {
             self.poll_checks(cx, flow, is_reading);
             Poll::Ready(())
@@ -250,16 +239,6 @@ impl ClientConnection {
             () = sleep_until(deadline.into()) => {}
         }
         Ok(false)
-    }
-
-    fn release_sent_response(&mut self) {
-        if self.memory.large_response.is_some()
-            && !self.is_writing()
-            && self.client.queued_bytes() < HIGH_WATER_MARK_BYTES
-        {
-            (self.outgoing, self.sent) = (Vec::new(), 0);
-            self.memory.large_response = None;
-        }
     }
 
     /// Returns whether an admitted large multiRead is arriving too slowly to count as progress.
@@ -319,20 +298,6 @@ impl ClientConnection {
         Err(CloseReason::Client(
             "the client is stalled and holds memory that other clients need".into(),
         ))
-    }
-
-    /// Frees buffers that were retained for reuse.
-    fn shrink_buffers(&mut self) {
-        if let Some(at) = self.memory.large_buffers_used_at
-            && MEMORY_CHECK_INTERVAL <= at.elapsed()
-            && !self.is_writing()
-        {
-            self.memory.large_buffers_used_at = None;
-            self.outgoing = Vec::new();
-            self.sent = 0;
-            self.protocol.shrink_buffers();
-            self.client.shrink_buffers();
-        }
     }
 }
 

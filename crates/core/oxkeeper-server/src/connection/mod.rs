@@ -3,8 +3,8 @@
 //! It executes the received reads under one lock and sends their responses in one write. Writes,
 //! and reads that follow them, go to the core. Invariants: responses are sent in
 //! request order. Regardless of client behaviour, memory is bounded by the maximum packet size, by
-//! [`HIGH_WATER_MARK_BYTES`] and, across connections, by [`backlog`](crate::clients::backlog). Source:
-//! `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
+//! [`ox_replica::HIGH_WATER_MARK_BYTES`] and, across connections, by
+//! [`backlog`](crate::clients::backlog). Source: `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
 
 mod authentication;
 mod clickhouse;
@@ -39,8 +39,8 @@ use std::sync::Arc;
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ConnectRequest, SessionId};
 use ox_replica::{
-    AuthDecision, AuthSettings, ConnectionDriver as _, ConnectionState, FlowLimits,
-    HIGH_WATER_MARK_BYTES, PacketLimits, ProtocolError,
+    AuthDecision, AuthSettings, ConnectionDriver as _, ConnectionState, FlowLimits, PacketLimits,
+    ProtocolError,
 };
 use ox_tls::TLS_HANDSHAKE_RECORD_TYPE;
 use ox_tree::PrefetchRange;
@@ -51,7 +51,6 @@ use tokio::time::timeout;
 use crate::address::java_host_address;
 use crate::clients::client::ClientHandle;
 use crate::clients::message::CoreMessage;
-use crate::clients::outbox::SMALL_BUFFER_BYTES;
 use crate::clients::resumes::Ticket;
 use crate::context::ServerContext;
 use crate::pipeline::latency;
@@ -376,11 +375,7 @@ impl ClientConnection {
     /// is queued.
     fn send(&mut self) -> io::Result<(usize, bool)> {
         let has_more = if self.sent == self.outgoing.len() {
-            self.outgoing.clear();
-            if self.outgoing.capacity() > HIGH_WATER_MARK_BYTES {
-                self.outgoing = Vec::new();
-            }
-            self.sent = 0;
+            (self.outgoing, self.sent) = (Vec::new(), 0);
             self.client.take_queued_bytes(&mut self.outgoing)
         } else {
             // The wake-up for this output may have been consumed while the buffer was waiting.
@@ -389,6 +384,7 @@ impl ClientConnection {
         if self.loses_output() {
             self.sent = self.outgoing.len();
         }
+        self.memory.may_be_stalled |= READ_BUFFER_SIZE < self.outgoing.len();
         let start = self.sent;
         let end = self.outgoing.len().min(self.sent + MAX_BYTES_PER_SEND);
         while self.sent < end {
@@ -407,10 +403,7 @@ impl ClientConnection {
         }
         let count = self.sent - start;
         self.client.add_traffic(count);
-        let (length, capacity) = (self.outgoing.len(), self.outgoing.capacity());
-        // A response that was built and then rejected as too large leaves an almost empty buffer.
-        let is_oversized = length <= READ_BUFFER_SIZE && HIGH_WATER_MARK_BYTES < capacity;
-        if self.sent == length && (capacity <= SMALL_BUFFER_BYTES || is_oversized) {
+        if self.sent == self.outgoing.len() {
             (self.outgoing, self.sent) = (Vec::new(), 0);
         }
         self.socket.flush()?;

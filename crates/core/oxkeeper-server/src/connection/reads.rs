@@ -95,7 +95,7 @@ impl ClientConnection {
         let pause = self.lock_and_queue_responses(reads, context, reader);
         self.client.shrink_buffers();
         reservation.resize_to(self.client.queued_bytes());
-        self.memory.hold_large_response(reservation);
+        self.memory.large_response = Some(reservation);
         pause
     }
 
