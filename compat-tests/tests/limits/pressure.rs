@@ -66,6 +66,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         hundreds_of_clients_that_never_read,
         hundreds_of_clients_that_write_and_never_read,
         hundreds_of_clients_that_read_different_znodes,
+        hundreds_of_versions_with_two_stalled_clients_each,
+        stalled_herd_is_not_disconnected,
         hundreds_of_partial_requests,
         large_write_among_partial_requests,
         a_burst_of_events_for_clients_that_read,
@@ -393,9 +395,7 @@ fn a_client_that_never_reads_its_events() -> Result<(), SkipReason> {
 /// The combined memory usage of many clients that never read is bounded, and a client that does
 /// read still receives large responses.
 fn hundreds_of_clients_that_never_read() -> Result<(), SkipReason> {
-    let get = JuteWriter::new().write_string("/big").write_bool(false);
-    let requests = (0..20).flat_map(|xid| encode_request(xid, op::GET_DATA, &get));
-    run_many_clients("hundreds that do not read", &requests.collect::<Vec<_>>())
+    run_many_clients("hundreds that do not read", &reads_that_fill_the_socket())
 }
 
 /// Checks that memory usage stays bounded as in `hundreds_of_clients_that_never_read`, but with the reads
@@ -435,6 +435,55 @@ fn hundreds_of_clients_that_read_different_znodes() -> Result<(), SkipReason> {
     }
     // The clients are still connected.
     stressed.assert_recovered("different znodes");
+    Ok(())
+}
+
+/// Returns more reads of `/big` than a socket has room to answer.
+fn reads_that_fill_the_socket() -> Vec<u8> {
+    let get = JuteWriter::new().write_string("/big").write_bool(false);
+    let reads = (0..20).flat_map(|xid| encode_request(xid, op::GET_DATA, &get));
+    reads.collect()
+}
+
+/// A shared copy is freed only when all of its stalled holders have been disconnected.
+fn hundreds_of_versions_with_two_stalled_clients_each() -> Result<(), SkipReason> {
+    let mut stressed = StressedServer::start(|setup| {
+        (setup.with_config("maxClientCnxns", "0")).with_config("forceSync", "no")
+    })?;
+    stressed.growth = MAX_MEMORY_GROWTH_WITH_MANY_CLIENTS_BYTES;
+    let (mut client, mut stalled) = (Client::connect(stressed.server.address()), Vec::new());
+    for version in (0..=u8::MAX).chain(0..50) {
+        let data = vec![version; 1_000_000];
+        client.call_expecting_success(op::SET_DATA, &set_data_body("/big", &data, -1));
+        stalled.push(connect_stalled_clients(
+            &stressed,
+            2,
+            &reads_that_fill_the_socket(),
+        ));
+        assert!(client.get("/big").expect("a znode").0 == Some(data));
+    }
+    if should_check_memory_usage() {
+        assert!(stressed.server.read_log().contains("(output_limit)"));
+    }
+    drop(stalled);
+    stressed.assert_recovered("stalled holders of many versions");
+    Ok(())
+}
+
+/// Clients that pause while they read the same large znode need little memory, and lose nothing.
+fn stalled_herd_is_not_disconnected() -> Result<(), SkipReason> {
+    let stressed = StressedServer::start(|setup| setup.with_config("maxClientCnxns", "0"))?;
+    let mut clients = connect_stalled_clients(&stressed, 150, &reads_that_fill_the_socket());
+    stressed.wait_until_idle();
+    // Reading all responses would let the last sessions expire.
+    for client in clients.iter_mut().step_by(149) {
+        for _ in 0..20 {
+            let reply = client.receive_reply().expect("receive a reply");
+            assert_eq!(reply.body.len(), 4 + 1_000_000 + 68);
+        }
+    }
+    assert!(!stressed.server.read_log().contains("(output_limit)"));
+    stressed.assert_recovered("a stalled herd");
     Ok(())
 }
 

@@ -706,7 +706,7 @@ fn ignored_keys_are_reported_once() {
     assert_warnings(
         &minimal_fixture("maxResponseCacheSize=4\nnio.numWorkerThreads=4\n"),
         &[
-            "zoo.cfg:3: maxResponseCacheSize: no effect: Oxkeeper has no response cache",
+            "zoo.cfg:3: maxResponseCacheSize: no effect: Oxkeeper shares large responses without a setting",
             "zoo.cfg:4: nio.numWorkerThreads: no effect: Oxkeeper does not have this thread \
              pool",
         ],

@@ -21,7 +21,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ox_jute::{DecodeError, Decoder, FrameError, FrameSplitter, Jute, decode};
 use ox_proto::{
-    AuthPacket, ConnectRequest, ErrorCode, Id, OpCode, RequestHeader, SaslRequest, Xid,
+    AuthPacket, ConnectRequest, ErrorCode, Id, OpCode, ReadOperation, Request, RequestHeader,
+    SaslRequest, Xid,
 };
 use ox_state::Database;
 
@@ -32,8 +33,9 @@ use crate::protocol::clickhouse::ClickHouseExtensions;
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
 use crate::reads::context::{DatabaseAccess, ReadContext};
 use crate::reads::large_read::is_large_read;
-use crate::reads::listing::{ListingResponse, find_large_listing};
+use crate::reads::listing::ListingResponse;
 use crate::reads::serve::closes_connection;
+use crate::reads::sharing::{Sharing, SharingOutcome, Splice};
 
 /// The number of reads whose znodes are prefetched together. A batch may be interrupted many times,
 /// so prefetching all of it would take quadratic time.
@@ -131,6 +133,10 @@ pub struct ReadBatch {
     /// Whether any request in the batch adds or removes watches, which requires exclusive database
     /// access.
     pub change_watches: bool,
+    /// Whether a large response must wait for [`ReadStopReason::NeedsTurn`] to be handled.
+    needs_turn: bool,
+    /// Whether even a shared copy needs memory, which the transport uses to encrypt or compress it.
+    needs_transport_memory: bool,
 }
 
 /// The reason why [`ConnectionState::serve_reads`] stopped serving reads.
@@ -140,6 +146,8 @@ pub enum ReadStopReason {
     Done,
     /// The next response would exceed [`ReadContext::max_response_size`].
     TooLong,
+    /// The next response is large. Repeat the read in a turn for a large transfer.
+    NeedsTurn,
     /// The connection must close after the last response.
     Close,
     /// The member is between two leaders or is restoring a snapshot. Try again after the next
@@ -533,6 +541,8 @@ impl ConnectionState {
         (0 < count).then(|| ReadBatch {
             count,
             change_watches: reads().any(|request| request.work.changes_watches()),
+            needs_turn: false,
+            needs_transport_memory: false,
         })
     }
 
@@ -540,12 +550,15 @@ impl ConnectionState {
     /// reaches [`FlowLimits::output_bytes`], or when the `should_continue` callback returns false. The
     /// callback receives each request and its response. Because the caller holds the database lock,
     /// a later response never reflects an older state than an earlier one.
+    ///
+    /// Large values and child lists are appended to `splices` instead of `out`, and the callback does not
+    /// see them.
     pub fn serve_reads(
         &mut self,
         reads: ReadBatch,
         mut database: DatabaseAccess<'_>,
         reader: ReadContext<'_>,
-        out: &mut Vec<u8>,
+        (out, splices): (&mut Vec<u8>, &mut Vec<Splice>),
         should_continue: &mut dyn FnMut(&ClientRequest, &[u8]) -> bool,
     ) -> ReadStopReason {
         if database.as_shared().blocks_reads() {
@@ -556,8 +569,10 @@ impl ConnectionState {
         }
         let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
         out.reserve(enough.min(reads.count * EXPECTED_RESPONSE_BYTES));
+        let mut sharing = self.sharing(reads, reader.max_response_size);
+        let mut shared_bytes = 0;
         for served in 0..reads.count {
-            if enough <= out.len() {
+            if enough <= out.len() + shared_bytes {
                 break;
             }
             let left = reads.count - served;
@@ -567,18 +582,23 @@ impl ConnectionState {
             let Some(request) = self.waiting.front() else {
                 break;
             };
-            if find_large_listing(database.as_shared(), reader, request).is_some() {
-                return ReadStopReason::LargeListing;
-            }
             if is_large_read(database.as_shared(), reader.session, request) {
-                return ReadStopReason::LargeRead;
+                return unless_spliced(ReadStopReason::LargeRead, splices);
             }
             let start = out.len();
-            database.write_response(reader, request, out);
+            database.write_response(reader, request, &mut sharing, out);
             if reader.max_response_size < out.len() - start {
                 out.truncate(start);
                 out.shrink_to_fit();
-                return ReadStopReason::TooLong;
+                return unless_spliced(ReadStopReason::TooLong, splices);
+            }
+            if sharing.outcome.is_some()
+                && let Some(outcome) = sharing.outcome.take()
+            {
+                match complete_large_response(outcome, start, out, splices) {
+                    Ok(bytes) => shared_bytes += bytes,
+                    Err(reason) => return unless_spliced(reason, splices),
+                }
             }
             let should_continue = should_continue(request, &out[start..]);
             let is_last = closes_connection(request);
@@ -594,8 +614,33 @@ impl ConnectionState {
         ReadStopReason::Done
     }
 
+    #[inline]
+    fn sharing(&self, reads: ReadBatch, max_response_size: usize) -> Sharing {
+        let limit_if = |applies, limit| if applies { limit } else { usize::MAX };
+        Sharing {
+            max_new_bytes: max_response_size,
+            max_joined_bytes: limit_if(reads.needs_transport_memory, max_response_size),
+            max_bytes_without_turn: limit_if(
+                reads.needs_turn,
+                self.flow_limits.small_response_bytes,
+            ),
+            outcome: None,
+        }
+    }
+
+    /// Returns whether the oldest queued request may be answered from a shared copy.
+    fn has_shareable_read(&self) -> bool {
+        use ReadOperation::{GetChildren, GetChildren2, GetData};
+        matches!(
+            self.waiting.front().map(|request| &request.work),
+            Some(RequestPayload::Request(Request::Read(
+                GetData(_) | GetChildren(_) | GetChildren2(_)
+            )))
+        )
+    }
+
     /// Begins the read at which [`Self::serve_reads`] has stopped with
-    /// [`ReadStopReason::LargeListing`], and appends the start of its response to `out`. Returns
+    /// [`ReadStopReason::LargeListing`], and appends its frame to `out`. Returns
     /// `None` if the database has changed so that `serve_reads` must be called again.
     pub fn begin_listing(
         &mut self,
@@ -681,16 +726,55 @@ impl ConnectionState {
     }
 }
 
+/// Postpones `reason` until the spliced responses have been sent, because they occupy the send buffer.
+fn unless_spliced(reason: ReadStopReason, splices: &[Splice]) -> ReadStopReason {
+    if splices.is_empty() {
+        reason
+    } else {
+        ReadStopReason::Done
+    }
+}
+
+/// Completes or discards the frame at `start`. Returns the number of its shared bytes.
+#[inline(never)]
+fn complete_large_response(
+    outcome: SharingOutcome,
+    start: usize,
+    out: &mut Vec<u8>,
+    splices: &mut Vec<Splice>,
+) -> Result<usize, ReadStopReason> {
+    let reason = match outcome {
+        // The watch has been refused, and the response has no body.
+        SharingOutcome::Spliced(splice) if out.len() < splice.offset => return Ok(0),
+        SharingOutcome::Spliced(splice) => {
+            let bytes = splice.copy.bytes().len();
+            splice.extend_frame(out, start);
+            splices.push(splice);
+            return Ok(bytes);
+        }
+        SharingOutcome::NoRoom => ReadStopReason::TooLong,
+        SharingOutcome::NoTurn => ReadStopReason::NeedsTurn,
+        SharingOutcome::LargeListing => ReadStopReason::LargeListing,
+    };
+    out.truncate(start);
+    Err(reason)
+}
+
 impl DatabaseAccess<'_> {
     fn write_response(
         &mut self,
         reader: ReadContext<'_>,
         request: &ClientRequest,
+        sharing: &mut Sharing,
         out: &mut Vec<u8>,
     ) {
         match self {
-            Self::Shared(database) => reader.write_response(database, request, out),
-            Self::Exclusive(database) => reader.respond_and_watch(database, request, out),
+            Self::Shared(database) => {
+                reader.write_response_with(database, request, Some(sharing), out)
+            }
+            Self::Exclusive(database) => {
+                reader.respond_and_watch_with(database, request, Some(sharing), out)
+            }
         }
     }
 

@@ -40,13 +40,15 @@ pub use output::{CoreOutput, PauseReason};
 pub use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, LocalSessions};
 pub use ox_state::{
     Database, DatabaseState, DigestLog, Limit, LimitRejections, MemoryCeiling, MultiReadLimits,
-    NamespaceCounts, NamespaceTraffic, ResourceLimits, StepLimits,
+    NamespaceCounts, NamespaceTraffic, ResourceLimits, SharedCopy, StepLimits,
 };
 pub use protocol::clickhouse::{ClickHouseExtensions, ClickHouseRead, RefusalLimiter};
+pub use protocol::reply::frame_body_len;
 pub use protocol::request::{ClientRequest, RequestPayload, RequestRejection, ResponseInfo};
 pub use reads::context::{DatabaseAccess, ReadContext};
 pub use reads::large_read::{LargeRead, LargeReadProgress};
 pub use reads::listing::{ListingProgress, ListingResponse};
+pub use reads::sharing::Splice;
 pub use sessions::lease::SessionLease;
 pub use settings::{CoreSettings, ReaperSettings};
 pub use workload::Workload;

@@ -9,6 +9,7 @@ use ox_proto::{Acl, Id, SessionId, Zxid, path};
 use ox_session::{ClientId, WatchManager};
 use ox_tree::DataTree;
 
+use crate::copies::SharedCopies;
 use crate::digest_log::DigestLog;
 use crate::limits::{LimitRejections, MemoryCeiling, ResourceLimits};
 use crate::state::DatabaseState;
@@ -37,6 +38,8 @@ pub struct Database {
     pub sessions: BTreeMap<SessionId, i32>,
     /// The watches registered by the clients connected to this server.
     pub watches: WatchManager,
+    /// The copies of the tree's large values and child lists that responses share.
+    pub copies: SharedCopies,
     /// A history of recently sampled tree digests.
     pub digests: DigestLog,
     /// The number of times the state has been replaced. Code that reads the tree in chunks must
@@ -65,6 +68,7 @@ impl Database {
             tree: state.tree,
             sessions: state.sessions,
             watches: WatchManager::new(hash_seed),
+            copies: SharedCopies::default(),
             digests: state.digests,
             generation: 0,
             availability: Availability::Available,
@@ -175,6 +179,8 @@ impl Database {
         self.tree = state.tree;
         self.sessions = state.sessions;
         self.digests = state.digests;
+        // A version identifies contents only within one tree.
+        self.copies = SharedCopies::default();
         self.generation += 1;
         self.memory_ceiling = None;
         self.availability = Availability::Available;

@@ -3,6 +3,7 @@
 //! [`Database`] is what a running server serves. [`DatabaseState`] is the part of it that is loaded from
 //! disk or received from a leader. This crate does no I/O.
 
+mod copies;
 mod database;
 mod digest_log;
 mod limits;
@@ -10,6 +11,7 @@ mod state;
 mod steps;
 mod traffic;
 
+pub use copies::{SharedCopies, SharedCopy};
 pub use database::Database;
 pub use digest_log::DigestLog;
 pub use limits::{Limit, LimitRejections, MemoryCeiling, MultiReadLimits, ResourceLimits};

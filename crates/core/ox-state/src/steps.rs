@@ -6,6 +6,8 @@
 pub struct StepLimits {
     /// The number of children above which a listing is built in steps.
     pub listing_children: usize,
+    /// The size from which concurrent readers share one copy of a value or a child list.
+    pub shared_bytes: usize,
     /// The cost above which any other read is large. The unit is one child's name, and the default
     /// takes up to about 2 ms.
     pub read_cost: usize,
@@ -25,6 +27,7 @@ impl Default for StepLimits {
     fn default() -> Self {
         Self {
             listing_children: 16 << 10,
+            shared_bytes: 16 << 10,
             read_cost: 32 << 10,
             read_znodes: 256,
             read_bytes: 64 << 10,

@@ -37,6 +37,8 @@ pub use quota::{
     QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack, SubtreeQuota, accepts_quota_data,
 };
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
+#[doc(hidden)]
+pub use tree::ContentVersion;
 #[expect(deprecated, reason = "embedding programs may still use this")]
 pub use tree::deprecated::EphemeralGroup;
 pub use tree::{

@@ -34,6 +34,7 @@ mod prefetch;
 mod prepared;
 mod sizes;
 pub(crate) mod traversal;
+mod version;
 
 pub use compaction::Compaction;
 pub use history::TreeFingerprint;
@@ -43,6 +44,7 @@ pub use node::NodeRef;
 pub use prepared::{NodeHandle, PathHash, PreparedChange};
 pub use sizes::SubtreeSize;
 use sizes::allocation_size;
+pub use version::ContentVersion;
 
 /// The root's contribution to the approximate data size. Apache ZooKeeper stores the root under
 /// both the empty path and `/`, and counts one byte for the path `/`.

@@ -8,6 +8,7 @@ pub enum CodePath {
     SocketFull,
     InFlightLimit,
     Turn,
+    TransferTurn,
     Withheld,
     Predecessor,
     Move,
@@ -16,6 +17,7 @@ pub enum CodePath {
     Blocked,
     RateLimit,
     Memory,
+    SharedCopy,
     ListingStep,
     ListingOverlap,
     LargeReadStep,
@@ -31,11 +33,12 @@ pub enum CodePath {
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 25] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
         Self::Turn,
+        Self::TransferTurn,
         Self::Withheld,
         Self::Predecessor,
         Self::Move,
@@ -44,6 +47,7 @@ impl CodePath {
         Self::Blocked,
         Self::RateLimit,
         Self::Memory,
+        Self::SharedCopy,
         Self::ListingStep,
         Self::ListingOverlap,
         Self::LargeReadStep,
@@ -67,6 +71,7 @@ impl CodePath {
             Self::SocketFull => "socket buffer full",
             Self::InFlightLimit => "request limit reached",
             Self::Turn => "turn awaited",
+            Self::TransferTurn => "transfer turn awaited",
             Self::Withheld => "output withheld",
             Self::Predecessor => "earlier connection awaited",
             Self::Move => "ping answered during a move",
@@ -75,6 +80,7 @@ impl CodePath {
             Self::Blocked => "reads blocked",
             Self::RateLimit => "rate limit awaited",
             Self::Memory => "memory awaited",
+            Self::SharedCopy => "response shares an earlier copy",
             Self::ListingStep => "listing interrupted",
             Self::ListingOverlap => "write during a listing",
             Self::LargeReadStep => "large read interrupted",

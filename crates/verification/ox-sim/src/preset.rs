@@ -17,6 +17,7 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
 /// The step sizes with that setting.
 pub(crate) const LOW_STEP_LIMITS: StepLimits = StepLimits {
     listing_children: 1,
+    shared_bytes: 2,
     read_cost: 12,
     read_znodes: 2,
     read_bytes: 4,

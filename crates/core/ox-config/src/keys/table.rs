@@ -708,9 +708,9 @@ key_table! {
         _ = key("intBufferStartingSizeBytes", Property, Int, Unset, Ignored,
             "the initial buffer size is not configurable");
         _ = key("maxResponseCacheSize", Property, Int, Unset, Ignored,
-            "Oxkeeper has no response cache");
+            "Oxkeeper shares large responses without a setting");
         _ = key("maxGetChildrenResponseCacheSize", Property, Int, Unset, Ignored,
-            "Oxkeeper has no response cache");
+            "Oxkeeper shares large responses without a setting");
         _ = key("watchManagerName", Property, Text, Unset, Ignored,
             "the watch manager is not configurable");
         _ = key("watcherCleanThreshold", Property, Int, Unset, Ignored,

@@ -56,6 +56,9 @@ pub trait ConnectionDriver {
     /// Returns whether the transport needs a reservation to decode more input.
     fn has_large_block(&self) -> bool;
 
+    /// Returns whether the transport encrypts or encodes output, and so buffers a part of a shared copy.
+    fn transforms_output(&self) -> bool;
+
     /// Returns whether there is memory for a large response.
     fn has_response_memory(&self) -> bool;
 
@@ -84,7 +87,7 @@ pub enum ConnectionAction {
     /// Read and decode at most this many bytes, and call `ConnectionFlow::on_received`.
     Receive(usize),
     /// Call [`ConnectionState::serve_reads`] for the output queue, and then
-    /// `ConnectionFlow::on_reads_served`.
+    /// `ConnectionFlow::on_reads_served`. The send buffer is empty, and may take output that has splices.
     ServeReads {
         /// The reads to serve.
         batch: ReadBatch,
@@ -104,6 +107,9 @@ pub enum ConnectionAction {
     Send,
     /// Let other connections run. The turn that follows lasts until the next send or wait.
     AwaitTurn,
+    /// The same for a large transfer, in a queue of its own, so that a herd of readers delays no backlog
+    /// of small requests.
+    AwaitTransferTurn,
     /// Wait until output is no longer withheld. This consumes wake-ups.
     AwaitConfirmation,
     /// Wait until the rate limit's delay ends, or a wake-up has come and output is not withheld.

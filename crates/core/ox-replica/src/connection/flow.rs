@@ -5,6 +5,7 @@
 //!
 //! - No request runs while the core pauses the connection, except the pings of a moving session.
 //! - A client that does not consume its output gets no more reads served.
+//! - A large transfer continues only in a turn, so a herd of readers does not delay small requests.
 //! - A round sends nothing while the lease withholds output.
 //! - The connection waits only if something will wake it for each request and byte that it holds.
 
@@ -58,6 +59,10 @@ pub struct ConnectionFlow {
     awaits_database: bool,
     /// Whether a large response or a partly received request is waiting for memory.
     awaits_memory: bool,
+    /// Whether the next read has a large response, and must wait for a transfer turn.
+    awaits_transfer: bool,
+    /// Whether the connection has had a transfer turn since its last send.
+    has_transfer_turn: bool,
     /// Whether the last send left output in the queue.
     has_more_output: bool,
     /// Whether the last receive may have left input behind.
@@ -78,6 +83,8 @@ impl ConnectionFlow {
             has_responded: false,
             awaits_database: false,
             awaits_memory: false,
+            awaits_transfer: false,
+            has_transfer_turn: false,
             has_more_output: false,
             has_more_input: false,
         }
@@ -105,6 +112,10 @@ impl ConnectionFlow {
                     // This wait may consume the database's wake-up.
                     self.awaits_database = false;
                     (Phase::Send, Some(ConnectionAction::AwaitConfirmation))
+                }
+                Phase::Confirm if !self.has_transfer_turn && has_large_transfer(driver) => {
+                    self.activity.on_wait();
+                    (Phase::Confirm, Some(self.await_transfer_turn()))
                 }
                 Phase::Confirm | Phase::Send => (Phase::Submit, Some(ConnectionAction::Send)),
                 Phase::Submit if self.paused_room.is_some() => {
@@ -141,7 +152,7 @@ impl ConnectionFlow {
         } else {
             None
         };
-        let Some(batch) = batch else {
+        let Some(mut batch) = batch else {
             return SKIP;
         };
         let limits = driver.protocol().flow_limits;
@@ -149,9 +160,13 @@ impl ConnectionFlow {
             return SKIP;
         }
         let has_memory = driver.has_response_memory();
-        if self.awaits_memory && !has_memory {
+        // A read that waits for memory needs none once another reader has made a copy.
+        if self.awaits_memory && !has_memory && !driver.protocol().has_shareable_read() {
             return SKIP;
         }
+        // The memory may be gone by the end of a wait for a turn.
+        batch.needs_turn = !self.has_transfer_turn && !self.awaits_memory;
+        batch.needs_transport_memory = !has_memory && driver.transforms_output();
         let size_limit = (!has_memory).then_some(limits.small_response_bytes);
         let queued = driver.protocol().queued_request_count();
         (
@@ -212,7 +227,11 @@ impl ConnectionFlow {
         let can_serve =
             has_requests && in_flight == 0 && !self.awaits_database && !self.awaits_memory;
         if (self.has_more_output || can_serve) && !driver.is_writing() {
-            return ConnectionAction::AwaitTurn;
+            return if self.awaits_transfer {
+                self.await_transfer_turn()
+            } else {
+                ConnectionAction::AwaitTurn
+            };
         }
         let wants_input = !has_requests
             && in_flight < limits.requests_in_flight
@@ -226,6 +245,11 @@ impl ConnectionFlow {
         }
     }
 
+    fn await_transfer_turn(&mut self) -> ConnectionAction {
+        self.has_transfer_turn = true;
+        ConnectionAction::AwaitTransferTurn
+    }
+
     /// Reports the result of [`ConnectionAction::ServeReads`].
     ///
     /// # Panics
@@ -237,8 +261,14 @@ impl ConnectionFlow {
         };
         self.phase = Phase::Confirm;
         self.awaits_memory = false;
+        self.awaits_transfer = reason == ReadStopReason::NeedsTurn;
+        // A read in steps gives up its turn.
+        self.has_transfer_turn &= !matches!(
+            reason,
+            ReadStopReason::LargeListing | ReadStopReason::LargeRead
+        );
         match reason {
-            ReadStopReason::Done => {}
+            ReadStopReason::Done | ReadStopReason::NeedsTurn => {}
             ReadStopReason::Close => driver.begin_closing(),
             ReadStopReason::Blocked => self.awaits_database = true,
             ReadStopReason::LargeListing if has_memory => self.phase = Phase::Listing,
@@ -247,10 +277,11 @@ impl ConnectionFlow {
                 self.awaits_memory = true;
             }
         }
-        if !self.awaits_database && !self.awaits_memory {
+        let has_served = driver.protocol().queued_request_count() < queued;
+        if !self.awaits_database && !self.awaits_memory && (has_served || !self.awaits_transfer) {
             self.activity.on_response_queued();
         }
-        if driver.protocol().queued_request_count() < queued {
+        if has_served {
             self.activity.on_request(driver);
         }
     }
@@ -282,6 +313,7 @@ impl ConnectionFlow {
     #[inline]
     pub fn on_sent(&mut self, driver: &mut impl ConnectionDriver, count: usize, has_more: bool) {
         self.has_more_output = has_more;
+        self.has_transfer_turn = false;
         if count == 0 {
             return;
         }
@@ -327,6 +359,11 @@ impl ConnectionFlow {
 
 /// The next phase, and the action that precedes it.
 type Transition = (Phase, Option<ConnectionAction>);
+
+#[inline]
+fn has_large_transfer(driver: &mut impl ConnectionDriver) -> bool {
+    driver.protocol().flow_limits.small_response_bytes < driver.buffered_bytes()
+}
 
 #[inline]
 fn receive(limit: usize) -> Transition {

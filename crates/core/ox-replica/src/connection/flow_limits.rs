@@ -27,7 +27,8 @@ pub struct FlowLimits {
     pub free_input_bytes: usize,
     /// The number of bytes that may be received in a turn, or while the connection is paused.
     pub input_bytes: usize,
-    /// The size up to which a response is built although the memory for clients is exhausted.
+    /// The size up to which a response is built although the memory for clients is exhausted, and is sent
+    /// without waiting for a turn.
     pub small_response_bytes: usize,
 }
 

@@ -35,6 +35,8 @@ impl ConnectionState {
         (0 < count).then_some(ReadBatch {
             count,
             change_watches: false,
+            needs_turn: false,
+            needs_transport_memory: false,
         })
     }
 }

@@ -7,7 +7,7 @@ use ox_proto::{
 };
 use ox_tree::TxnOutcome;
 
-const HEADER_LENGTH: usize = 16;
+pub(crate) const HEADER_LENGTH: usize = 16;
 
 /// The maximum size of a response. It leaves room for the headers within a frame's signed length.
 pub(crate) const MAX_FRAME_BODY_BYTES: usize = 0x7fff_ff00;
@@ -28,6 +28,15 @@ pub(crate) fn write_response_frame(
         out[header.end - 4..header.end].copy_from_slice(&error.code().to_be_bytes());
     }
     end_frame(out, start);
+}
+
+/// Returns the size of a read's output without its first length prefix. That prefix includes a
+/// [`Splice`](crate::Splice), but covers only the first event before the response to a setWatches.
+#[inline]
+pub fn frame_body_len(frame: &[u8]) -> usize {
+    (frame.split_first_chunk()).map_or(0, |(&length, rest)| {
+        rest.len().max(u32::from_be_bytes(length) as usize)
+    })
 }
 
 /// Appends a response without a body.

@@ -2,19 +2,23 @@
 //!
 //! Invariant: the read takes effect when it begins. Its ACL check, zxid, stat, watch and child names
 //! all refer to that moment, so the driver must send the response before any output that is queued
-//! for the client later.
+//! for the client later. The names are shared as the version of that moment, so a later request gets
+//! them only if they are still current.
 
-use ox_jute::{Jute as _, end_frame, start_frame};
-use ox_proto::{Acl, OpCode, ReadOperation, ReadRequest, ReplyHeader, Request, Stat};
+use std::sync::Arc;
+
+use ox_jute::{Jute as _, start_frame};
+use ox_proto::{Acl, OpCode, ReadOperation, ReadRequest, ReplyHeader, Request};
 use ox_session::WatchKind;
-use ox_state::Database;
-use ox_tree::{ChildListing, NodeRef};
+use ox_state::{Database, SharedCopy};
+use ox_tree::{ChildListing, ContentVersion, NodeRef};
 
 use crate::limits::try_add_watch;
 use crate::protocol::reply;
 use crate::protocol::request::{ClientRequest, RequestPayload};
 use crate::reads::context::ReadContext;
 use crate::reads::encoding::write_length;
+use crate::reads::sharing::{Splice, is_shareable};
 
 /// The most bytes per child that are allocated in advance.
 const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
@@ -26,11 +30,20 @@ pub struct ListingResponse {
     pub request: ClientRequest,
     /// The offset of the response in the output buffer.
     pub frame_start: usize,
+    /// The names, once they are complete. A response with an error has none.
+    pub splice: Option<Splice>,
     generation: u64,
-    /// The names that remain to be written, or `None` if the response is complete.
-    names: Option<ChildListing>,
-    /// The stat that follows the names, for getChildren2.
-    stat: Option<Stat>,
+    names: Option<PartialNames>,
+}
+
+#[derive(Debug)]
+struct PartialNames {
+    encoded: Vec<u8>,
+    remaining: ChildListing,
+    /// The position of the names in the output buffer.
+    offset: usize,
+    /// The version of the names, if they may be shared.
+    version: Option<ContentVersion>,
 }
 
 /// The result of [`ListingResponse::step`].
@@ -45,7 +58,7 @@ pub enum ListingProgress {
 }
 
 /// Returns the request's arguments and its znode, if it is a permitted listing of many children.
-pub(crate) fn find_large_listing<'a, 'r>(
+fn find_large_listing<'a, 'r>(
     database: &'a Database,
     reader: ReadContext<'_>,
     request: &'r ClientRequest,
@@ -63,8 +76,8 @@ pub(crate) fn find_large_listing<'a, 'r>(
 }
 
 impl ListingResponse {
-    /// Sets the request's watch and appends the start of its response to `out`. Returns `None` unless
-    /// the request is a large listing.
+    /// Sets the request's watch and appends its response to `out`, without the names. Returns `None`
+    /// unless the request is a large listing.
     pub(crate) fn begin(
         database: &mut Database,
         reader: ReadContext<'_>,
@@ -74,13 +87,14 @@ impl ListingResponse {
         let (read, node) = find_large_listing(database, reader, request)?;
         let (count, stat) = (node.child_count(), node.stat());
         let (xid, zxid) = (request.xid, database.tree.last_zxid());
-        let has_stat = request.op == OpCode::GetChildren2;
+        let version = is_shareable(&read.path).then(|| node.children_version());
+        let name_bytes = node.descendant_name_bytes();
         let mut response = Self {
             request: request.clone(),
             frame_start: out.len(),
             generation: database.generation,
             names: None,
-            stat: has_stat.then_some(stat),
+            splice: None,
         };
         let owner = (reader.client, reader.session);
         if read.watch
@@ -89,43 +103,68 @@ impl ListingResponse {
             reply::write_empty_response(out, xid, zxid, error);
             return Some(response);
         }
-        // Growing the buffer later would copy megabytes under the database lock.
-        let data_bytes =
-            usize::try_from(database.tree.compute_subtree_usage(&read.path).bytes).unwrap_or(0);
-        let name_bytes = database.tree.subtree_size_at(&read.path)?.bytes - data_bytes;
-        out.reserve(
-            (4 * count + name_bytes).min(MAX_RESERVED_BYTES_PER_CHILD * count)
-                + database.steps.read_bytes,
-        );
         start_frame(out);
         ReplyHeader { xid, zxid, err: 0 }.encode(out);
         write_length(count, out);
-        response.names = database.tree.begin_listing(&read.path);
+        let offset = out.len();
+        if request.op == OpCode::GetChildren2 {
+            stat.encode(out);
+        }
+        // Growing the buffer later would copy megabytes under the database lock.
+        let capacity = (4 * count + name_bytes).min(MAX_RESERVED_BYTES_PER_CHILD * count);
+        response.names = Some(PartialNames {
+            encoded: Vec::with_capacity(capacity),
+            remaining: database.tree.begin_listing(&read.path)?,
+            offset,
+            version,
+        });
         Some(response)
     }
 
-    /// Appends the next part of the response to the buffer in which it began.
-    pub fn step(&mut self, database: &Database, out: &mut Vec<u8>) -> ListingProgress {
+    /// Returns the memory that is allocated for the incomplete names.
+    pub fn allocated_bytes(&self) -> usize {
+        (self.names.as_ref()).map_or(0, |names| names.encoded.capacity())
+    }
+
+    /// Collects the next names. The last step completes the frame, which must still end `out`.
+    pub fn step(&mut self, database: &Database, out: &mut [u8]) -> ListingProgress {
         if database.generation != self.generation {
             return ListingProgress::Replaced;
         }
         let Some(names) = &mut self.names else {
             return ListingProgress::Complete;
         };
-        let step_end = out.len() + database.steps.read_bytes;
-        let has_more = database.tree.read_listing(names, |name| {
-            write_length(name.len(), out);
-            out.extend_from_slice(name);
-            out.len() < step_end
-        });
-        if has_more {
+        let Some(copy) = names.step(database) else {
             return ListingProgress::More;
-        }
-        if let Some(stat) = &self.stat {
-            stat.encode(out);
-        }
-        end_frame(out, self.frame_start);
+        };
+        let offset = names.offset;
+        let splice = self.splice.insert(Splice { offset, copy });
+        splice.extend_frame(out, self.frame_start);
         self.names = None;
         ListingProgress::Complete
+    }
+}
+
+impl PartialNames {
+    /// Returns the names once this reader, or another that began at the same version, has them all.
+    fn step(&mut self, database: &Database) -> Option<Arc<SharedCopy>> {
+        if let Some(copy) = (self.version).and_then(|version| database.copies.find(version)) {
+            return Some(copy);
+        }
+        let encoded = &mut self.encoded;
+        let step_end = encoded.len() + database.steps.read_bytes;
+        let has_more = database.tree.read_listing(&mut self.remaining, |name| {
+            write_length(name.len(), encoded);
+            encoded.extend_from_slice(name);
+            encoded.len() < step_end
+        });
+        if has_more {
+            return None;
+        }
+        let encoded = std::mem::take(encoded);
+        Some(match self.version {
+            Some(version) => database.copies.insert(version, encoded),
+            None => SharedCopy::new(encoded),
+        })
     }
 }

@@ -23,6 +23,7 @@ use crate::protocol::request::{ClientRequest, RequestPayload};
 use crate::reads::context::{ReadContext, StepBudget};
 use crate::reads::encoding::{write_buffer, write_children};
 use crate::reads::multi_read::MultiReadCursor;
+use crate::reads::sharing::Sharing;
 
 /// The result of a read request, together with the watch to register for it.
 struct ReadResult {
@@ -40,6 +41,27 @@ impl ReadContext<'_> {
     /// Appends the response to a request that neither writes nor [changes
     /// watches](RequestPayload::changes_watches).
     pub fn write_response(self, database: &Database, request: &ClientRequest, out: &mut Vec<u8>) {
+        self.write_response_with(database, request, None, out);
+    }
+
+    /// Appends the response to any request other than a write, and updates its watches.
+    pub fn respond_and_watch(
+        self,
+        database: &mut Database,
+        request: &ClientRequest,
+        out: &mut Vec<u8>,
+    ) {
+        self.respond_and_watch_with(database, request, None, out);
+    }
+
+    /// Like [`Self::write_response`], but leaves large values and child lists to `sharing`.
+    pub(crate) fn write_response_with(
+        self,
+        database: &Database,
+        request: &ClientRequest,
+        sharing: Option<&mut Sharing>,
+        out: &mut Vec<u8>,
+    ) {
         debug_assert!(
             !request.work.changes_watches(),
             "{} needs exclusive access to the database",
@@ -57,7 +79,7 @@ impl ReadContext<'_> {
             }
             RequestPayload::Request(Request::Read(read)) => {
                 reply::write_response_frame(out, xid, zxid, |out| {
-                    execute_read(database, self, &request.ids, read, out).error
+                    execute_read(database, self, &request.ids, read, sharing, out).error
                 })
             }
             RequestPayload::ClickHouseRead(read) => {
@@ -79,11 +101,12 @@ impl ReadContext<'_> {
         }
     }
 
-    /// Appends the response to any request other than a write, and updates its watches.
-    pub fn respond_and_watch(
+    /// Like [`Self::respond_and_watch`], but leaves large values and child lists to `sharing`.
+    pub(crate) fn respond_and_watch_with(
         self,
         database: &mut Database,
         request: &ClientRequest,
+        sharing: Option<&mut Sharing>,
         out: &mut Vec<u8>,
     ) {
         let zxid = database.tree.last_zxid();
@@ -98,7 +121,7 @@ impl ReadContext<'_> {
                 let start = out.len();
                 reply::write_response_frame(out, xid, zxid, |out| {
                     let (body, owner) = (out.len(), (self.client, self.session));
-                    let answer = execute_read(database, self, &request.ids, read, out);
+                    let answer = execute_read(database, self, &request.ids, read, sharing, out);
                     if let Some(kind) = answer.watch
                         && out.len() - start <= self.max_response_size
                         && let Err(error) = try_add_watch(database, owner, path, kind)
@@ -131,7 +154,7 @@ impl ReadContext<'_> {
             RequestPayload::Request(_)
             | RequestPayload::Undecodable(_)
             | RequestPayload::Refused(_) => {
-                self.write_response(database, request, out);
+                self.write_response_with(database, request, sharing, out);
             }
         }
     }
@@ -142,7 +165,7 @@ impl ClientRequest {
     #[inline]
     pub fn record_traffic(&self, frame: &[u8], traffic: &mut NamespaceTraffic) {
         if let RequestPayload::Request(Request::Read(read)) = &self.work
-            && let Some(([.., 0, 0, 0, 0], body)) = frame.split_first_chunk::<20>()
+            && let Some(([.., 0, 0, 0, 0], _)) = frame.split_first_chunk::<20>()
         {
             let path = match read {
                 ReadOperation::Exists(read)
@@ -152,7 +175,7 @@ impl ClientRequest {
                 ReadOperation::GetAcl(read) => &read.path,
                 _ => return,
             };
-            traffic.record_read(path, body.len());
+            traffic.record_read(path, reply::frame_body_len(frame) - reply::HEADER_LENGTH);
         } else if let RequestPayload::ClickHouseRead(read) = &self.work
             && let Some(([.., 0, 0, 0, 0], body)) = frame.split_first_chunk::<20>()
             && let Some(path) = read.path()
@@ -214,6 +237,7 @@ fn execute_read(
     read_context: ReadContext<'_>,
     ids: &[Id],
     request: &ReadOperation,
+    sharing: Option<&mut Sharing>,
     out: &mut Vec<u8>,
 ) -> ReadResult {
     let permitted = |acl: &Arc<[Acl]>| read_context.auth.has_permission(acl, Acl::READ, ids);
@@ -221,22 +245,21 @@ fn execute_read(
         ReadOperation::Exists(read) => execute_exists(database, read_context.auth, ids, read, out),
         ReadOperation::GetData(read) => {
             with_readable_node(database, permitted, &read.path, |node| {
-                write_data(node, out);
+                let is_served = write_data(database, (&read.path, node), sharing, out);
                 node.stat().encode(out);
-                Some(WatchKind::Data)
+                is_served.then_some(WatchKind::Data)
             })
         }
         ReadOperation::GetChildren(read) => {
             with_readable_node(database, permitted, &read.path, |node| {
-                write_children(node, out);
-                Some(WatchKind::Child)
+                write_names(database, (&read.path, node), sharing, out).then_some(WatchKind::Child)
             })
         }
         ReadOperation::GetChildren2(read) => {
             with_readable_node(database, permitted, &read.path, |node| {
-                write_children(node, out);
+                let is_served = write_names(database, (&read.path, node), sharing, out);
                 node.stat().encode(out);
-                Some(WatchKind::Child)
+                is_served.then_some(WatchKind::Child)
             })
         }
         ReadOperation::GetAllChildrenNumber(read) => {
@@ -427,10 +450,34 @@ fn watch_lookup_error_code(found: Option<bool>) -> ErrorCode {
     }
 }
 
-/// Writes a znode's data directly from the tree to the response. This is the only time that a read
-/// copies the data.
-fn write_data(node: &NodeRef<'_>, out: &mut Vec<u8>) {
-    write_buffer(node.data(), out);
+/// Writes a znode's data to the response. Returns false if `sharing` defers the read.
+#[inline]
+fn write_data(
+    database: &Database,
+    (path, node): (&str, &NodeRef<'_>),
+    sharing: Option<&mut Sharing>,
+    out: &mut Vec<u8>,
+) -> bool {
+    let Some(sharing) = sharing else {
+        write_buffer(node.data(), out);
+        return true;
+    };
+    sharing.write_data(database, (path, node), out)
+}
+
+/// Like [`write_data`], for the names of the children.
+#[inline]
+fn write_names(
+    database: &Database,
+    (path, node): (&str, &NodeRef<'_>),
+    sharing: Option<&mut Sharing>,
+    out: &mut Vec<u8>,
+) -> bool {
+    let Some(sharing) = sharing else {
+        write_children(node, out);
+        return true;
+    };
+    sharing.write_children(database, (path, node), out)
 }
 
 /// Returns whether a getEphemerals prefix matches every path. A prefix counts as blank according to

@@ -252,6 +252,10 @@ impl ConnectionDriver for TestDriver {
         false
     }
 
+    fn transforms_output(&self) -> bool {
+        false
+    }
+
     fn has_response_memory(&self) -> bool {
         false
     }

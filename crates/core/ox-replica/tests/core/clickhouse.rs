@@ -149,7 +149,15 @@ impl Harness {
         } else {
             DatabaseAccess::Shared(&self.server.database)
         };
-        let reason = (self.connection).serve_reads(reads, database, reader, out, &mut |_, _| true);
+        let mut splices = Vec::new();
+        let reason = (self.connection).serve_reads(
+            reads,
+            database,
+            reader,
+            (out, &mut splices),
+            &mut |_, _| true,
+        );
+        ox_replica::Splice::insert_all(&splices, out);
         if reason == ReadStopReason::LargeRead {
             let (progress, _) = self.serve_large_read(out, |_, _| {});
             if progress == LargeReadProgress::Complete {

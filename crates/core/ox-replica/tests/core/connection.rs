@@ -107,7 +107,7 @@ fn serve_reads(
                 reads,
                 DatabaseAccess::Shared(&database),
                 reader,
-                &mut out,
+                (&mut out, &mut Vec::new()),
                 &mut |request, _| {
                     answered.push(request.xid.0);
                     true

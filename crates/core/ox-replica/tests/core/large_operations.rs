@@ -7,7 +7,7 @@ use ox_proto::{
 };
 use ox_replica::{
     AuthDecision, AuthSettings, ConnectionState, CoreSettings, Database, DatabaseAccess,
-    ListingProgress, PacketLimits, ReadContext, ReadStopReason,
+    ListingProgress, PacketLimits, ReadContext, ReadStopReason, Splice,
 };
 use ox_session::{ClientId, WatchKind};
 use ox_tree::image::{SnapshotTreeLoader, SnapshotTreeWriter};
@@ -39,8 +39,7 @@ fn ephemeral_setup() -> [Request; 6] {
     ]
 }
 
-/// Returns a connection that has received one read request.
-fn connection_with_read(op: OpCode, path: &str, watch: bool) -> ConnectionState {
+pub(crate) fn encode_read(op: OpCode, path: &str, watch: bool) -> Vec<u8> {
     let mut packet = Vec::new();
     let start = start_frame(&mut packet);
     let (xid, r#type) = (Xid(1), op.code());
@@ -48,6 +47,12 @@ fn connection_with_read(op: OpCode, path: &str, watch: bool) -> ConnectionState 
     let path = path.to_owned();
     ReadRequest { path, watch }.encode(&mut packet);
     end_frame(&mut packet, start);
+    packet
+}
+
+/// Returns a connection that has received one read request.
+pub(crate) fn connection_with_read(op: OpCode, path: &str, watch: bool) -> ConnectionState {
+    let packet = encode_read(op, path, watch);
     let limits = PacketLimits {
         packet: 1024,
         record: 1024,
@@ -59,7 +64,7 @@ fn connection_with_read(op: OpCode, path: &str, watch: bool) -> ConnectionState 
     connection
 }
 
-fn read_context(client: ClientId, auth: &AuthSettings) -> ReadContext<'_> {
+pub(crate) fn read_context(client: ClientId, auth: &AuthSettings) -> ReadContext<'_> {
     ReadContext {
         client,
         session: ox_proto::SessionId(1),
@@ -82,7 +87,16 @@ pub(crate) fn read(
         DatabaseAccess::Shared(database),
         read_context(client, &auth),
     );
-    match connection.serve_reads(reads, access, reader, &mut out, &mut |_, _| true) {
+    let mut splices = Vec::new();
+    let reason = connection.serve_reads(
+        reads,
+        access,
+        reader,
+        (&mut out, &mut splices),
+        &mut |_, _| true,
+    );
+    Splice::insert_all(&splices, &mut out);
+    match reason {
         ReadStopReason::Done => Ok(out),
         reason => Err(reason),
     }
@@ -354,18 +368,20 @@ fn large_listing_equals_the_response_at_its_start() {
                 .watches
                 .contains(READER, "/a", WatcherType::Children)
         );
-        let (mut steps, capacity) = (1, out.capacity());
+        let (mut steps, capacity) = (1, listing.allocated_bytes());
         while listing.step(&server.database, &mut out) == ListingProgress::More {
             steps += 1;
+            assert_eq!(listing.allocated_bytes(), capacity);
             let path = format!("/a/{:05}", deleted.next().expect("a child"));
             server.send_and_flush(
                 1,
                 &[delete_request(&path), create_sequential_request("/a/n")],
             );
         }
+        Splice::insert_all(listing.splice.as_slice(), &mut out);
         assert!(out == expected);
-        assert!(capacity < out.len() + (66 << 10), "data is not reserved");
-        assert_eq!((steps, out.capacity()), (3, capacity));
+        assert!(capacity < out.len(), "data is not reserved");
+        assert_eq!(steps, 3);
     }
 }
 

@@ -24,4 +24,5 @@ mod scenarios;
 mod server;
 mod session_lifetimes;
 mod session_order;
+mod sharing;
 mod snapshot_restore;

@@ -5,7 +5,8 @@
 //! that its socket has not accepted and the responses expected from the core.
 //! Invariants:
 //!
-//! - At [`MEMORY_LIMIT_BYTES`], no large response is produced.
+//! - At [`MEMORY_LIMIT_BYTES`], no large response is produced, unless it shares an existing copy and
+//!   needs no buffer for TLS or compression.
 //! - At half the limit, no large request is started, and a client gets another large response only
 //!   if it has sent data since the last one. This reserves the other half for active clients.
 //! - Once a client has had to wait, all clients that have been stalled for [`STALL_TIMEOUT`] are
@@ -86,6 +87,23 @@ impl ClientMemoryBudget {
         })
     }
 
+    /// Counts `bytes` as used, whether or not there is room, until [`Self::subtract`].
+    pub(crate) fn add(&self, bytes: usize) {
+        self.held.fetch_add(bytes, Ordering::SeqCst);
+    }
+
+    /// Releases `bytes`, and wakes the connections for which that makes room.
+    pub(crate) fn subtract(&self, bytes: usize) {
+        let before = self.held.fetch_sub(bytes, Ordering::SeqCst);
+        let falls_below = |mark| mark <= before && before - bytes < mark;
+        if falls_below(self.limit / 4) {
+            self.under_pressure.store(false, Ordering::SeqCst);
+        }
+        if falls_below(self.limit / 2) || falls_below(self.limit) {
+            self.room.notify_waiters();
+        }
+    }
+
     /// Returns the number of bytes of memory that client connections are using.
     pub(crate) fn used_bytes(&self) -> usize {
         self.held.load(Ordering::SeqCst)
@@ -160,26 +178,11 @@ impl MemoryReservation {
 
     /// Resizes the reservation.
     pub(crate) fn resize_to(&mut self, bytes: usize) {
-        let ClientMemoryBudget {
-            held,
-            limit,
-            under_pressure,
-            ..
-        } = &*self.backlog;
         let before = std::mem::replace(&mut self.bytes, bytes);
         if before < bytes {
-            held.fetch_add(bytes - before, Ordering::SeqCst);
+            self.backlog.add(bytes - before);
         } else if bytes < before {
-            let less = before - bytes;
-            let all = held.fetch_sub(less, Ordering::SeqCst);
-            let left = all - less;
-            let falls_below = |mark| mark <= all && left < mark;
-            if falls_below(limit / 4) {
-                under_pressure.store(false, Ordering::SeqCst);
-            }
-            if falls_below(limit / 2) || falls_below(*limit) {
-                self.backlog.room.notify_waiters();
-            }
+            self.backlog.subtract(before - bytes);
         }
     }
 }

@@ -269,10 +269,15 @@ impl ClientHandle {
         &self,
         write_frames: impl FnOnce(&mut Vec<u8>, &mut ConnectionStats),
     ) {
+        self.with_open_outbox(|outbox, stats| write_frames(outbox.tail_mut(), stats));
+    }
+
+    /// Calls `f` with the output queue and the statistics, unless the connection is closing.
+    pub(crate) fn with_open_outbox(&self, f: impl FnOnce(&mut Outbox, &mut ConnectionStats)) {
         let mut queue = self.queue.lock();
         if !self.is_closing() {
             let SendQueue { outbox, stats } = &mut *queue;
-            write_frames(outbox.tail_mut(), stats);
+            f(outbox, stats);
         }
     }
 
@@ -303,6 +308,11 @@ impl ClientHandle {
     /// Moves the oldest queued bytes to the empty buffer `out`. Returns whether more remain.
     pub(crate) fn take_queued_bytes(&self, out: &mut Vec<u8>) -> bool {
         self.queue.lock().outbox.take_oldest_bytes(out)
+    }
+
+    /// Removes all queued bytes.
+    pub(crate) fn take_all_queued_bytes(&self) -> Vec<u8> {
+        self.queue.lock().outbox.take_all()
     }
 
     /// Returns the number of queued output bytes that are not yet included in the total memory

@@ -39,6 +39,8 @@ pub struct ClientRegistry {
     pub(crate) touches: SessionTouches,
     pub(crate) resumes: ResumeQueue<CoreMessage>,
     pub(crate) turns: TurnQueue,
+    /// The turns for sending large responses, behind which small requests must not wait.
+    pub(crate) transfer_turns: TurnQueue,
     /// The turns for removing closed connections' watches, which must not wait behind requests.
     pub(crate) removal_turns: TurnQueue,
     pub(crate) read_gate: ReadGate,
@@ -64,6 +66,7 @@ impl ClientRegistry {
             touches: SessionTouches::default(),
             resumes: ResumeQueue::new(),
             turns: TurnQueue::new(),
+            transfer_turns: TurnQueue::new(),
             removal_turns: TurnQueue::new(),
             read_gate: ReadGate::new(),
             backlog: Arc::new(ClientMemoryBudget::new(max_frame)),

@@ -1,8 +1,8 @@
 //! The output queue of a client, holding responses and watch events.
 //!
 //! One transaction can trigger a hundred thousand events for thousands of clients, so clients with
-//! a backlog share one copy of identical events. Responses are never shared. Invariant: bytes are
-//! sent in FIFO order.
+//! a backlog share one copy of identical events. Responses that share a copy move to the send buffer
+//! at once. Invariant: bytes are sent in FIFO order.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -133,6 +133,22 @@ impl Outbox {
             self.before = VecDeque::new();
         }
         self.len() > 0
+    }
+
+    /// Removes all queued bytes.
+    pub(crate) fn take_all(&mut self) -> Vec<u8> {
+        let Self {
+            own,
+            before,
+            before_length,
+        } = std::mem::take(self);
+        if before.is_empty() {
+            return own;
+        }
+        let mut all = Vec::with_capacity(before_length + own.len());
+        before.iter().for_each(|chunk| all.extend_from_slice(chunk));
+        all.extend_from_slice(&own);
+        all
     }
 
     /// Frees unused capacity.

@@ -29,6 +29,11 @@ impl TurnQueue {
         tokio::task::yield_now().await;
         turn.expect("the semaphore is never closed")
     }
+
+    #[cfg(test)]
+    pub(crate) fn take_all_turns(&self) -> Vec<SemaphorePermit<'_>> {
+        std::iter::from_fn(|| self.0.try_acquire().ok()).collect()
+    }
 }
 
 #[cfg(test)]

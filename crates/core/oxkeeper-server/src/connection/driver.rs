@@ -11,7 +11,7 @@ use ox_replica::{
     SessionLease,
 };
 
-use super::{ClientConnection, CloseReason, MAX_BYTES_PER_SEND};
+use super::{ClientConnection, CloseReason};
 use crate::clients::client::CloseCause;
 
 impl ClientConnection {
@@ -62,6 +62,12 @@ impl ClientConnection {
                         .await,
                     );
                 }
+                ConnectionAction::AwaitTransferTurn => {
+                    drop(turn.take());
+                    self.update_memory_usage();
+                    let wait = context.clients.transfer_turns.wait_for_turn();
+                    turn = Some(Box::pin(self.wait_with_checks(&mut flow, wait)).await);
+                }
                 ConnectionAction::AwaitConfirmation => {
                     drop(turn.take());
                     self.update_memory_usage();
@@ -87,9 +93,6 @@ impl ClientConnection {
                     }
                     client.set_read_paused(!for_input);
                     let is_writing = self.is_writing();
-                    if is_writing && MAX_BYTES_PER_SEND < self.outgoing.len() {
-                        tokio::task::yield_now().await;
-                    }
                     let is_readable =
                         if is_writing || for_memory || self.memory.needs_periodic_checks() {
                             Box::pin(self.wait_and_check_memory(&mut flow, for_input, for_memory))
@@ -168,15 +171,19 @@ impl ConnectionDriver for ClientConnection {
     }
 
     fn buffered_bytes(&self) -> usize {
-        self.outgoing.len() - self.sent
+        self.outgoing.unsent_bytes()
     }
 
     fn is_writing(&self) -> bool {
-        self.sent < self.outgoing.len() || self.socket.has_unsent_data()
+        0 < self.outgoing.unsent_bytes() || self.socket.has_unsent_data()
     }
 
     fn has_large_block(&self) -> bool {
         self.socket.large_block_bytes() > 0
+    }
+
+    fn transforms_output(&self) -> bool {
+        0 < self.socket.max_buffered_output()
     }
 
     fn has_response_memory(&self) -> bool {

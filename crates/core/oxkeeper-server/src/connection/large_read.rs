@@ -135,7 +135,7 @@ impl ClientConnection {
             reservation.resize_to(out.len());
             self.memory.large_response = Some(reservation);
         }
-        self.outgoing = out;
+        self.outgoing = out.into();
         Ok(())
     }
 }

@@ -37,7 +37,10 @@ impl ClientConnection {
         let Some(mut listing) = self.begin_listing(&mut out) else {
             return Ok(());
         };
-        let _reserved = MemoryReservation::new(&context.clients.backlog, out.capacity());
+        let _reserved = MemoryReservation::new(
+            &context.clients.backlog,
+            out.capacity() + listing.allocated_bytes(),
+        );
         let on_cancel = DiscardOnCancel(&self.client);
         loop {
             let paused = Instant::now();
@@ -65,12 +68,11 @@ impl ClientConnection {
             recorder.record(&listing.request, &out[listing.frame_start..], stats);
             recorder.finish(stats);
         });
-        out.shrink_to_fit();
-        self.outgoing = out;
+        self.set_spliced_output(out, listing.splice);
         Ok(())
     }
 
-    /// Moves the queued output to `out`, and appends the start of the response.
+    /// Moves the queued output to `out`, and appends the response without its names.
     fn begin_listing(&mut self, out: &mut Vec<u8>) -> Option<ListingResponse> {
         let context = Arc::clone(&self.context);
         let reader = ReadContext {
@@ -90,12 +92,8 @@ impl ClientConnection {
     /// Moves the queued output to `out`. The send buffer keeps a copy, in case the connection closes
     /// before the response that follows is complete.
     pub(super) fn take_earlier_output(&mut self, out: &mut Vec<u8>) {
-        let mut has_more = true;
-        while has_more {
-            let mut piece = Vec::new();
-            has_more = self.client.take_queued_bytes(&mut piece);
-            out.append(&mut piece);
-        }
-        (self.outgoing, self.sent) = (out.clone(), 0);
+        assert_eq!(self.outgoing.unsent_bytes(), 0, "the send buffer is in use");
+        *out = self.client.take_all_queued_bytes();
+        self.outgoing = out.clone().into();
     }
 }

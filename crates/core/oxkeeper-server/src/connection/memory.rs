@@ -3,7 +3,8 @@
 //!
 //! Invariant: usage above [`READ_BUFFER_SIZE`] is counted in the [`backlog`](crate::clients::backlog)
 //! before the connection waits; large multiReads and ClickHouse's large requests and responses have a
-//! budget of their own. A client is disconnected for its memory usage only if a budget is full and it has
+//! budget of their own. A shared copy counts once, but every connection that has yet to send it holds
+//! memory. A client is disconnected for its memory usage only if a budget is full and it has
 //! been stalled for [`STALL_TIMEOUT`].
 
 use std::future::poll_fn;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use ox_replica::{ConnectionDriver as _, ConnectionFlow, HIGH_WATER_MARK_BYTES};
+use ox_replica::{ConnectionDriver as _, ConnectionFlow, HIGH_WATER_MARK_BYTES, Splice};
 use tokio::time::sleep_until;
 
 use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
@@ -67,6 +68,8 @@ pub(super) struct MemoryUsage {
     /// The reservation for a multiRead above `jute.maxbuffer`, until it has been served.
     large_read: Option<MemoryReservation>,
     upload: Option<Box<UploadProgress>>,
+    /// The bytes reserved for encrypting or compressing shared copies, until they have been sent.
+    reserved_for_transport: usize,
     /// The reservation for a large response to a multiRead or to ClickHouse, until it has been sent.
     pub(super) large_response: Option<MemoryReservation>,
     /// The time at which the client last sent or received data, if the server is waiting for the
@@ -82,6 +85,7 @@ impl MemoryUsage {
             reserved_for_request: 0,
             large_read: None,
             upload: None,
+            reserved_for_transport: 0,
             large_response: None,
             idle_since: None,
         }
@@ -98,6 +102,22 @@ impl MemoryUsage {
 }
 
 impl ClientConnection {
+    /// Fills the send buffer with `bytes` and the copies that belong between them. The transport's
+    /// buffers are counted now, because a response that has begun does not wait for memory.
+    pub(super) fn set_spliced_output(
+        &mut self,
+        bytes: Vec<u8>,
+        splices: impl IntoIterator<Item = Splice>,
+    ) {
+        self.outgoing = bytes.into();
+        for splice in splices {
+            (self.outgoing).push_copy(splice, &self.context.clients.backlog);
+        }
+        self.memory.reserved_for_transport =
+            (self.socket.max_buffered_output()).min(self.outgoing.len());
+        self.update_memory_usage();
+    }
+
     /// Updates this connection's share of the total memory usage of all clients.
     pub(super) fn update_memory_usage(&mut self) {
         let requests = self.protocol.queued_request_bytes();
@@ -114,18 +134,19 @@ impl ClientConnection {
             self.memory.large_response = None;
         }
         let unsent = if self.is_writing() {
-            (self.outgoing.capacity() + self.client.unaccounted_bytes())
+            (self.outgoing.own_capacity() + self.client.unaccounted_bytes())
                 .saturating_sub(self.memory.large_response_bytes())
         } else {
+            self.memory.reserved_for_transport = 0;
             0
         };
+        let transport = self.memory.reserved_for_transport;
         let bytes =
             requests + unsent + self.memory.reserved_for_request + self.expected_response_bytes();
         let held = &mut self.memory.held;
-        match bytes {
-            ..=READ_BUFFER_SIZE if held.bytes() == 0 => {}
-            ..=READ_BUFFER_SIZE => held.resize_to(0),
-            _ => held.resize_to(bytes),
+        let counted = transport + if READ_BUFFER_SIZE < bytes { bytes } else { 0 };
+        if counted != held.bytes() {
+            held.resize_to(counted);
         }
     }
 
@@ -260,7 +281,8 @@ impl ClientConnection {
     fn check_stalled(&mut self, is_reading: bool) -> Result<(), CloseReason> {
         let large_read = (self.memory.large_read.as_ref()).map_or(0, MemoryReservation::bytes);
         let large = large_read + self.memory.large_response_bytes();
-        let held = self.memory.held.bytes() + large;
+        let backlog = self.memory.held.bytes() + self.outgoing.shared_bytes();
+        let held = backlog + large;
         let writing = self.is_writing();
         let is_waited_for =
             writing || is_reading && self.memory.reserved_for_request + large_read > 0;
@@ -271,15 +293,14 @@ impl ClientConnection {
         let since = *self.memory.idle_since.get_or_insert_with(Instant::now);
         let is_stalled = self.is_upload_stalled(is_reading) || STALL_TIMEOUT <= since.elapsed();
         let clients = &self.context.clients;
-        let blocks_others = self.memory.held.bytes() > 0 && clients.backlog.is_under_pressure()
+        let blocks_others = backlog > 0 && clients.backlog.is_under_pressure()
             || large > 0 && clients.large_reads.is_under_pressure();
         if !is_stalled || !blocks_others {
             return Ok(());
         }
         if writing {
-            match self.socket.force_send(&self.outgoing[self.sent..]) {
-                Ok(count) => {
-                    self.sent += count;
+            match (self.outgoing).send_with(usize::MAX, |parts| self.socket.force_send(parts)) {
+                Ok(_) => {
                     self.memory.idle_since = None;
                     return Ok(());
                 }

@@ -22,6 +22,7 @@ mod listing;
 mod memory;
 mod reads;
 pub(crate) mod reconfig_access;
+mod send_buffer;
 mod shutdown;
 mod socket;
 mod stream;
@@ -56,6 +57,7 @@ use crate::context::ServerContext;
 use crate::pipeline::latency;
 use authentication::Authenticator;
 use memory::MemoryUsage;
+use send_buffer::SendBuffer;
 use shutdown::ShutdownSignal;
 use stream::ClientStream;
 use tls::AcceptedConnection;
@@ -136,9 +138,7 @@ struct ClientConnection {
     resume_ticket: Option<Ticket>,
     protocol: ConnectionState,
     authenticator: Authenticator,
-    /// The send buffer, and the number of its bytes already sent.
-    outgoing: Vec<u8>,
-    sent: usize,
+    outgoing: SendBuffer,
     memory: MemoryUsage,
     check_timer: waits::CheckTimer,
     /// The earliest time at which the rate limits allow the received requests to run, in
@@ -176,8 +176,7 @@ impl ClientConnection {
             core,
             has_used_main_queue: false,
             resume_ticket: None,
-            outgoing: Vec::new(),
-            sent: 0,
+            outgoing: SendBuffer::default(),
             check_timer: None,
             due: 0,
             pending_loss: None,
@@ -374,25 +373,30 @@ impl ClientConnection {
     /// Sends as much queued output as the socket accepts. Returns the number of bytes, and whether more
     /// is queued.
     fn send(&mut self) -> io::Result<(usize, bool)> {
-        let has_more = if self.sent == self.outgoing.len() {
-            (self.outgoing, self.sent) = (Vec::new(), 0);
-            self.client.take_queued_bytes(&mut self.outgoing)
+        let has_more = if self.outgoing.unsent_bytes() == 0 {
+            let mut bytes = Vec::new();
+            let has_more = self.client.take_queued_bytes(&mut bytes);
+            if !bytes.is_empty() {
+                self.outgoing = bytes.into();
+            }
+            has_more
         } else {
             // The wake-up for this output may have been consumed while the buffer was waiting.
             0 < self.client.queued_bytes()
         };
         if self.loses_output() {
-            self.sent = self.outgoing.len();
+            self.outgoing = SendBuffer::default();
         }
-        self.memory.may_be_stalled |= READ_BUFFER_SIZE < self.outgoing.len();
-        let start = self.sent;
-        let end = self.outgoing.len().min(self.sent + MAX_BYTES_PER_SEND);
-        while self.sent < end {
-            match self.socket.send(&self.outgoing[self.sent..end]) {
-                Ok(count) => {
-                    self.sent += count;
+        let length = self.outgoing.len();
+        self.memory.may_be_stalled |= READ_BUFFER_SIZE < length;
+        let limit = self.outgoing.unsent_bytes().min(MAX_BYTES_PER_SEND);
+        let mut count = 0;
+        while count < limit {
+            match (self.outgoing).send_with(limit - count, |parts| self.socket.send(parts)) {
+                Ok(sent) => {
+                    count += sent;
                     self.memory.idle_since = None;
-                    if MAX_BYTES_PER_SEND < self.outgoing.len() {
+                    if MAX_BYTES_PER_SEND < length {
                         // A client need not ping while it receives a response.
                         self.context.touch_session(&self.client);
                     }
@@ -401,11 +405,7 @@ impl ClientConnection {
                 Err(error) => return Err(error),
             }
         }
-        let count = self.sent - start;
         self.client.add_traffic(count);
-        if self.sent == self.outgoing.len() {
-            (self.outgoing, self.sent) = (Vec::new(), 0);
-        }
         self.socket.flush()?;
         latency::on_response_sent(&self.client, &self.context.metrics, self.context.clock);
         Ok((count, has_more))

@@ -99,7 +99,8 @@ impl ClientConnection {
         pause
     }
 
-    /// Queues the responses and updates the metrics.
+    /// Queues the responses and updates the metrics. If they share a copy, all queued output moves to the
+    /// send buffer.
     fn queue_responses(
         &mut self,
         reads: ox_replica::ReadBatch,
@@ -113,8 +114,9 @@ impl ClientConnection {
             sampler,
             ..
         } = self;
-        let mut pause = ReadStopReason::Done;
-        client.write_to_send_queue(|out, stats| {
+        let (mut pause, mut splices, mut spliced) = (ReadStopReason::Done, Vec::new(), None);
+        client.with_open_outbox(|outbox, stats| {
+            let out = (outbox.tail_mut(), &mut splices);
             let mut recorder = ReadRecorder::new(context, client, sampler);
             let deadline = recorder.now + MAX_READ_BATCH_DURATION_MICROS;
             pause =
@@ -125,7 +127,16 @@ impl ClientConnection {
                     !looks || context.clock.elapsed_micros() <= deadline
                 });
             recorder.finish(stats);
+            if !splices.is_empty() {
+                let earlier_bytes = outbox.len() - outbox.tail_mut().len();
+                (splices.iter_mut()).for_each(|splice| splice.offset += earlier_bytes);
+                spliced = Some(outbox.take_all());
+            }
         });
+        if let Some(bytes) = spliced {
+            assert_eq!(self.outgoing.unsent_bytes(), 0, "the send buffer is in use");
+            self.set_spliced_output(bytes, splices);
+        }
         pause
     }
 }
@@ -158,7 +169,7 @@ impl<'a> ReadRecorder<'a> {
         }
     }
 
-    /// Records one read. `frame` is its encoded response.
+    /// Records one read. `frame` is its encoded response, without any shared copy.
     #[inline]
     pub(super) fn record(
         &mut self,

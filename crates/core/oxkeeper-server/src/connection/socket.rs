@@ -75,19 +75,19 @@ impl ClientSocket {
     }
 
     /// Writes as many bytes as possible. Returns `WouldBlock` if the send buffer is full.
-    pub(crate) fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(tcp) => send_available(tcp, bytes),
-            Self::Tls(socket) => socket.send(bytes),
+            Self::Plain(tcp) => SocketWriter(tcp).write_vectored(parts),
+            Self::Tls(socket) => socket.send(parts),
         }
     }
 
     /// Attempts a write even if the socket is not reported as writable, because the kernel reports
     /// writability only when much of the send buffer is free. Returns `WouldBlock` if nothing was
     /// sent.
-    pub(crate) fn force_send(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub(crate) fn force_send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
-            Self::Plain(tcp) => DirectWriter(tcp).write(bytes),
+            Self::Plain(tcp) => Ok(rustix::io::writev(tcp, parts)?),
             // The TLS layer accepts more data only after its buffered records are sent.
             Self::Tls(socket) => {
                 let left = socket.tls.write_tls(&mut DirectWriter(&socket.tcp));
@@ -107,6 +107,14 @@ impl ClientSocket {
         match self {
             Self::Plain(tcp) => tcp,
             Self::Tls(socket) => &socket.tcp,
+        }
+    }
+
+    /// Returns how much output this socket can buffer outside the kernel.
+    pub(crate) fn max_buffered_output(&self) -> usize {
+        match self {
+            Self::Plain(_) => 0,
+            Self::Tls(_) => MAX_UNSENT_BYTES,
         }
     }
 
@@ -277,8 +285,8 @@ impl TlsSocket {
         Ok(count)
     }
 
-    fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = self.tls.writer().write(bytes)?;
+    fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        let taken = self.tls.writer().write_vectored(parts)?;
         self.flush()?;
         match taken {
             0 => Err(ErrorKind::WouldBlock.into()),
@@ -337,6 +345,7 @@ impl io::Write for SocketWriter<'_> {
         send_available(self.0, bytes)
     }
 
+    #[inline]
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         match parts {
             // Unlike `writev`, `send` bypasses the kernel's file layer.

@@ -3,7 +3,7 @@
 //! The methods mirror those of [`ClientSocket`], and always carry standard frames. Invariant: the
 //! codec buffers the output of at most one call to [`ClientStream::send`].
 
-use std::io::{self, ErrorKind};
+use std::io::{self, ErrorKind, IoSlice};
 use std::os::fd::AsFd as _;
 use std::task::{Context, Poll};
 
@@ -109,24 +109,31 @@ impl ClientStream {
         }
     }
 
-    pub(super) fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(codec) = &mut self.codec else {
-            return self.socket.send(bytes);
+            return self.socket.send(parts);
         };
         send_output(codec, &mut self.socket)?;
-        let chunk = &bytes[..bytes.len().min(ENCODE_CHUNK_BYTES)];
-        codec.write_responses(chunk);
-        Ok(chunk.len())
+        let mut encoded = 0;
+        for part in parts {
+            let chunk = &part[..part.len().min(ENCODE_CHUNK_BYTES - encoded)];
+            codec.write_responses(chunk);
+            encoded += chunk.len();
+        }
+        Ok(encoded)
     }
 
-    pub(super) fn force_send(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn force_send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(codec) = &mut self.codec else {
-            return self.socket.force_send(bytes);
+            return self.socket.force_send(parts);
         };
         // Fill the socket's buffer. With one chunk per call, its free space would pass for progress
         // for minutes.
         let (mut encoded, mut has_sent) = (0, false);
-        let mut chunks = bytes.chunks(ENCODE_CHUNK_BYTES).take(MAX_FORCED_CHUNKS);
+        let chunks = parts
+            .iter()
+            .flat_map(|part| part.chunks(ENCODE_CHUNK_BYTES));
+        let mut chunks = chunks.take(MAX_FORCED_CHUNKS);
         loop {
             if codec.output().is_empty()
                 && let Some(chunk) = chunks.next()
@@ -135,7 +142,7 @@ impl ClientStream {
                 encoded += chunk.len();
                 continue;
             }
-            match self.socket.force_send(codec.output()) {
+            match self.socket.force_send(&[IoSlice::new(codec.output())]) {
                 Ok(0) => return Ok(encoded),
                 Ok(count) => codec.consume_output(count),
                 Err(error)
@@ -167,6 +174,10 @@ impl ClientStream {
         enable_reset_on_close(self.socket.tcp());
     }
 
+    pub(super) fn max_buffered_output(&self) -> usize {
+        self.socket.max_buffered_output() + self.codec.as_ref().map_or(0, |_| ENCODE_CHUNK_BYTES)
+    }
+
     pub(super) fn has_unsent_data(&self) -> bool {
         let codec = self.codec.as_ref();
         self.socket.has_unsent_data() || codec.is_some_and(|codec| !codec.output().is_empty())
@@ -192,7 +203,7 @@ impl ClientStream {
 /// Sends all of the codec's output. Returns `WouldBlock` if some remains.
 fn send_output(codec: &mut Codec, socket: &mut ClientSocket) -> io::Result<()> {
     while !codec.output().is_empty() {
-        let count = socket.send(codec.output())?;
+        let count = socket.send(&[IoSlice::new(codec.output())])?;
         codec.consume_output(count);
     }
     Ok(())

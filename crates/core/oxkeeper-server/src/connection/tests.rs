@@ -6,3 +6,4 @@ mod closing;
 mod fixture;
 mod handshake;
 mod renewal;
+mod sharing;

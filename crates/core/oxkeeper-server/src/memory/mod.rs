@@ -58,6 +58,7 @@ impl MemoryMonitor {
         let (database, metrics) = (&context.storage.database, &context.extension_metrics);
         let (generation, tree, previous) = {
             let database = database.read();
+            database.copies.release_idle();
             let tree = database.tree.memory_bytes();
             (database.generation, tree, database.memory_ceiling)
         };

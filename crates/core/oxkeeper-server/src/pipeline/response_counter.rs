@@ -47,7 +47,7 @@ impl<'a> ResponseCounter<'a> {
         self.responses
     }
 
-    /// Adds a response to the statistics. `frame` is the complete encoded response.
+    /// Adds a response to the statistics. `frame` is the encoded response, without any shared copy.
     #[inline]
     pub(crate) fn record_response(
         &mut self,
@@ -69,7 +69,7 @@ impl<'a> ResponseCounter<'a> {
         }
         self.run.responses += 1;
         self.responses += 1;
-        let last = frame.len().saturating_sub(4);
+        let last = ox_replica::frame_body_len(frame);
         self.bytes += last;
         let (smallest, largest) = match &self.sizes {
             Some(sizes) => (sizes.smallest.min(last), sizes.largest.max(last)),

@@ -220,8 +220,8 @@ impl StandaloneServer {
                     DatabaseAccess::Shared(&self.database)
                 };
                 let responses = &mut self.responses;
-                let mut out = Vec::new();
-                let pause = connection.serve_reads(reads, access, reader, &mut out, &mut |_, _| {
+                let out = (&mut Vec::new(), &mut Vec::new());
+                let pause = connection.serve_reads(reads, access, reader, out, &mut |_, _| {
                     *responses += 1;
                     true
                 });

@@ -106,7 +106,7 @@ fn queue(h: &mut Harness, is_clickhouse: bool, packet: &Packet) {
     let reads = h.connection.next_read_batch(0).expect("a read");
     let (access, out) = (
         DatabaseAccess::Exclusive(&mut h.server.database),
-        &mut Vec::new(),
+        (&mut Vec::new(), &mut Vec::new()),
     );
     let reason = (h.connection).serve_reads(reads, access, reader, out, &mut |_, _| true);
     assert_eq!(reason, ReadStopReason::LargeRead, "opcode {}", packet.0);

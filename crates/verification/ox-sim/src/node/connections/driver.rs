@@ -196,8 +196,13 @@ impl FlowDriver {
                 }
                 None
             }
-            ConnectionAction::AwaitTurn => {
-                cx.count(CodePath::Turn);
+            ConnectionAction::AwaitTurn | ConnectionAction::AwaitTransferTurn => {
+                let is_transfer = matches!(action, ConnectionAction::AwaitTransferTurn);
+                cx.count(if is_transfer {
+                    CodePath::TransferTurn
+                } else {
+                    CodePath::Turn
+                });
                 let time = cx.env.sample_resume_time();
                 Some(Wait::Turn(cx.set_timer(state, time)))
             }
@@ -292,10 +297,14 @@ impl FlowDriver {
             DatabaseAccess::Shared(cx.database)
         };
         let queued = state.protocol.queued_request_count();
-        let reason =
-            state
-                .protocol
-                .serve_reads(batch, access, reader, &mut state.queue, &mut |_, _| true);
+        let mut splices = Vec::new();
+        let out = (&mut state.queue, &mut splices);
+        let reason = (state.protocol).serve_reads(batch, access, reader, out, &mut |_, _| true);
+        if !splices.is_empty() {
+            cx.insert_copies(&splices, &mut state.queue);
+            state.socket.unsent.append(&mut state.queue);
+            state.splices = splices;
+        }
         self.has_queued_response |= reason != ReadStopReason::Blocked;
         if reason == ReadStopReason::Blocked {
             cx.count(CodePath::Blocked);

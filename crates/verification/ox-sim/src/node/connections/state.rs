@@ -2,7 +2,7 @@
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::{ConnectionDriver, ConnectionState, PauseReason, SessionLease};
+use ox_replica::{ConnectionDriver, ConnectionState, PauseReason, SessionLease, Splice};
 use ox_session::ClientId;
 
 use super::socket::SimSocket;
@@ -24,6 +24,8 @@ pub(super) struct SharedState {
     pub(super) in_core: usize,
     /// The output that has not reached the socket's buffer.
     pub(super) queue: Vec<u8>,
+    /// The copies in the latest responses that had any. Other readers can join them.
+    pub(super) splices: Vec<Splice>,
     pub(super) is_woken: bool,
     pub(super) is_closing: bool,
     /// Whether withheld output is dropped when the connection closes.
@@ -56,6 +58,7 @@ impl SharedState {
             timeout_ms: 0,
             in_core: 0,
             queue: Vec::new(),
+            splices: Vec::new(),
             is_woken: false,
             is_closing: false,
             is_aborted: false,
@@ -134,6 +137,11 @@ impl ConnectionDriver for SharedState {
     /// Simulated clients do not compress their requests.
     fn has_large_block(&self) -> bool {
         false
+    }
+
+    /// Every other connection stands for one with TLS.
+    fn transforms_output(&self) -> bool {
+        self.client.0.is_multiple_of(2)
     }
 
     fn has_response_memory(&self) -> bool {

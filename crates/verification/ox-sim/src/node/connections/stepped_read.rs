@@ -100,6 +100,8 @@ impl SteppedRead {
                             if *began_at != cx.database.tree.last_zxid() {
                                 cx.count(CodePath::ListingOverlap);
                             }
+                            state.splices = listing.splice.take().into_iter().collect();
+                            cx.insert_copies(&state.splices, &mut self.response);
                             break;
                         }
                     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ox_replica::{
-    AuthSettings, ConnectionDriver as _, CoreInput, Database, FlowLimits, LINGER_TIMEOUT,
+    AuthSettings, ConnectionDriver as _, CoreInput, Database, FlowLimits, LINGER_TIMEOUT, Splice,
     leased_linger,
 };
 
@@ -34,6 +34,16 @@ pub(super) struct TaskContext<'a> {
 impl TaskContext<'_> {
     pub(super) fn count(&mut self, path: CodePath) {
         self.env.count_path(self.process.node_index, path);
+    }
+
+    /// Inserts the shared copies into `out`, and counts those that an earlier response has used.
+    pub(super) fn insert_copies(&mut self, splices: &[Splice], out: &mut Vec<u8>) {
+        Splice::insert_all(splices, out);
+        for splice in splices {
+            if !splice.copy.add_holder() {
+                self.count(CodePath::SharedCopy);
+            }
+        }
     }
 
     /// Returns the virtual time after `duration`.
