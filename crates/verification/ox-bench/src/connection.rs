@@ -4,24 +4,29 @@
 //! cannot score by failing requests. The socket is blocking, and is read only when it is ready.
 
 use std::collections::VecDeque;
-use std::io::{self, Read as _, Write as _};
-use std::mem;
+use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ox_jute::{Decoder, FrameSplitter, Jute, end_frame, start_frame};
+use ox_jute::{Decoder, Jute, end_frame, start_frame};
 use ox_proto::{
     ConnectRequest, ConnectResponse, ErrorCode, MultiHeader, OpCode, ReplyHeader, RequestHeader,
     SessionId, Xid, Zxid,
 };
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, recv};
 use rustls::ClientConfig;
 
+use crate::frames::FrameReader;
 use crate::tls::TlsCodec;
 
 /// How long a server may leave the load generator waiting.
 pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-const MAX_RESPONSE_BYTES: usize = 64 << 20;
+/// The size from which discarding a frame's body in the kernel is worth another system call.
+const LARGE_FRAME_BYTES: usize = 16 << 10;
+/// The size of a read that is expected to return the start of a large frame.
+const SHORT_READ_BYTES: usize = 1024;
 const WATCH_EVENT_XID: Xid = Xid(-1);
 
 /// The credentials that resume a session on a new connection.
@@ -58,6 +63,21 @@ enum State {
     Closing,
 }
 
+/// The buffers that all connections of a thread read into.
+pub(crate) struct ReadBuffers {
+    received: Vec<u8>,
+    plaintext: Vec<u8>,
+}
+
+impl ReadBuffers {
+    pub(crate) fn new() -> Self {
+        Self {
+            received: vec![0; 256 << 10],
+            plaintext: Vec::new(),
+        }
+    }
+}
+
 /// A session that sends no pings, and relies on a long session timeout instead.
 pub(crate) struct Connection {
     pub(crate) stream: TcpStream,
@@ -66,7 +86,9 @@ pub(crate) struct Connection {
     pub(crate) session: Session,
     /// Whether reads may fail with NoNode.
     pub(crate) allows_missing_znodes: bool,
-    input: Vec<u8>,
+    frames: FrameReader,
+    /// Whether the last response was large, which predicts the size of the next one.
+    expects_large_frame: bool,
     output: Vec<u8>,
     /// The header and start time of each request in flight, oldest first.
     in_flight: VecDeque<(RequestHeader, Instant)>,
@@ -103,7 +125,8 @@ impl Connection {
             state: State::Connecting,
             session,
             allows_missing_znodes: false,
-            input: Vec::new(),
+            frames: FrameReader::new(),
+            expects_large_frame: false,
             output,
             in_flight: VecDeque::new(),
             last_xid: 0,
@@ -149,39 +172,65 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads once, passes each message to `on_message`, and sends the requests that it queues.
-    /// Returns `false` if the connection is closed.
+    /// Reads once, or to the end of a large frame if it has arrived. Passes each message to
+    /// `on_message`, and sends the requests that it queues. Returns `false` if the connection is
+    /// closed.
     pub(crate) fn on_readable(
         &mut self,
-        buffer: &mut [u8],
+        buffers: &mut ReadBuffers,
         mut on_message: impl FnMut(&mut Self, Message, Instant),
     ) -> io::Result<bool> {
-        let received = match self.stream.read(buffer) {
-            Ok(0) | Err(_) if self.state == State::Closing => {
-                on_message(self, Message::Closed, Instant::now());
-                return Ok(false);
+        loop {
+            let mut input = match self.read(&mut buffers.received) {
+                Err(Errno::AGAIN) => break,
+                Ok(0) | Err(_) if self.state == State::Closing => {
+                    on_message(self, Message::Closed, Instant::now());
+                    return Ok(false);
+                }
+                Ok(0) => return Err(io::Error::other("the server closed the connection")),
+                count => &buffers.received[..count?],
+            };
+            if self.state == State::Closing {
+                return Ok(true);
             }
-            Ok(0) => return Err(io::Error::other("the server closed the connection")),
-            count => &buffer[..count?],
-        };
-        if self.state == State::Closing {
-            return Ok(true);
+            if let Some(tls) = &mut self.tls {
+                buffers.plaintext.clear();
+                tls.decrypt(input, &mut buffers.plaintext)?;
+                input = &buffers.plaintext;
+            }
+            let now = Instant::now();
+            while let Some(frame) = self.frames.next_frame(&mut input)? {
+                let message = self.on_frame(frame.payload(), now)?;
+                if let Message::Response(_) = message {
+                    self.expects_large_frame = frame.length >= LARGE_FRAME_BYTES;
+                }
+                on_message(self, message, now);
+            }
+            if !self.can_discard_input() {
+                break;
+            }
         }
-        let mut input = mem::take(&mut self.input);
-        match &mut self.tls {
-            Some(tls) => tls.decrypt(received, &mut input)?,
-            None => input.extend_from_slice(received),
-        }
-        let now = Instant::now();
-        let mut frames = FrameSplitter::new(&input, MAX_RESPONSE_BYTES);
-        while let Some(frame) = frames.next_frame().map_err(io::Error::other)? {
-            let message = self.on_frame(frame, now)?;
-            on_message(self, message, now);
-        }
-        input.drain(..input.len() - frames.remaining().len());
-        self.input = input;
         self.flush()?;
         Ok(true)
+    }
+
+    fn can_discard_input(&self) -> bool {
+        self.tls.is_none() && self.frames.ignored_bytes() >= LARGE_FRAME_BYTES
+    }
+
+    /// Reads without blocking. The body of a large frame is counted, but not copied to `buffer`.
+    fn read(&self, buffer: &mut [u8]) -> Result<usize, Errno> {
+        let (limit, flags) = if self.can_discard_input() {
+            (self.frames.ignored_bytes(), RecvFlags::TRUNC)
+        } else if self.tls.is_none() && self.expects_large_frame && self.frames.ignored_bytes() == 0
+        {
+            (SHORT_READ_BYTES, RecvFlags::empty())
+        } else {
+            (buffer.len(), RecvFlags::empty())
+        };
+        let limit = limit.min(buffer.len());
+        let flags = flags | RecvFlags::DONTWAIT;
+        recv(&self.stream, &mut buffer[..limit], flags).map(|(_, count)| count)
     }
 
     fn on_frame(&mut self, frame: &[u8], now: Instant) -> io::Result<Message> {

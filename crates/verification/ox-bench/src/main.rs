@@ -15,6 +15,7 @@ mod curator;
 mod delay;
 mod files;
 mod floor;
+mod frames;
 mod handoffs;
 mod idle;
 mod idle_cpu;

@@ -17,7 +17,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use rustls::ClientConfig;
 
-use crate::connection::{Connection, Message, RESPONSE_TIMEOUT, Session, write_request};
+use crate::connection::{
+    Connection, Message, RESPONSE_TIMEOUT, ReadBuffers, Session, write_request,
+};
 use crate::{Error, interrupt};
 
 /// The number of handshakes in flight while a pool opens.
@@ -38,7 +40,7 @@ pub(crate) struct ConnectionPool {
     slots: Vec<Option<Connection>>,
     /// The indices of the readable connections.
     ready: Vec<usize>,
-    buffer: Vec<u8>,
+    buffers: ReadBuffers,
 }
 
 impl ConnectionPool {
@@ -50,7 +52,7 @@ impl ConnectionPool {
             epoll: epoll.map_err(Error::io("creating an epoll instance"))?,
             slots: (0..count).map(|_| None).collect(),
             ready: Vec::new(),
-            buffer: vec![0; 256 << 10],
+            buffers: ReadBuffers::new(),
         };
         let (mut started, mut connected) = (0, 0);
         while connected < count {
@@ -176,7 +178,7 @@ impl ConnectionPool {
                 continue;
             };
             let is_open = connection
-                .on_readable(&mut self.buffer, |connection, message, now| {
+                .on_readable(&mut self.buffers, |connection, message, now| {
                     on_message(index, connection, message, now);
                 })
                 .map_err(Error::io("receiving a response"))?;
