@@ -9,7 +9,7 @@ use crate::results::{self, RowResults, ServerResults};
 use crate::sample::Metric;
 use crate::server::ServerImplementation;
 use crate::workload::Row;
-use crate::{BenchmarkPlan, Error};
+use crate::{BenchmarkPlan, Error, readers};
 
 /// The ratio of operations per CPU second below which Oxkeeper counts as slower in a round.
 const SLOWER_RATIO: f64 = 0.97;
@@ -29,7 +29,7 @@ pub(crate) fn run(
     plan: &BenchmarkPlan,
     report: &mut BenchmarkReport,
 ) -> Result<Vec<RowResults>, Error> {
-    results::print_values_header(title);
+    results::print_values_header(title, rows[0]);
     let (mut measured, mut notes) = (Vec::new(), Vec::new());
     let same_pool = |a: &Row, b: &Row| a.concurrency.connections == b.concurrency.connections;
     for rows in rows.chunk_by(same_pool) {
@@ -38,6 +38,7 @@ pub(crate) fn run(
     results::print_ratios(title, &measured);
     notes.iter().for_each(print_line);
     for results in &measured {
+        readers::check_budgets(results, report);
         check_for_regression(results, contenders, plan, report)?;
     }
     Ok(measured)

@@ -54,6 +54,10 @@ pub(crate) enum Message {
     WatchEvent,
     /// The server closed the connection after [`Connection::close_session`].
     Closed,
+    /// The server dropped the connection of a pool that allows disconnects.
+    Disconnected {
+        unanswered: usize,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -86,6 +90,8 @@ pub(crate) struct Connection {
     pub(crate) session: Session,
     /// Whether reads may fail with NoNode.
     pub(crate) allows_missing_znodes: bool,
+    /// The zxid in the last response.
+    pub(crate) last_zxid: Zxid,
     frames: FrameReader,
     /// Whether the last response was large, which predicts the size of the next one.
     expects_large_frame: bool,
@@ -125,6 +131,7 @@ impl Connection {
             state: State::Connecting,
             session,
             allows_missing_znodes: false,
+            last_zxid: Zxid::ZERO,
             frames: FrameReader::new(),
             expects_large_frame: false,
             output,
@@ -162,6 +169,10 @@ impl Connection {
         });
     }
 
+    pub(crate) fn requests_in_flight(&self) -> usize {
+        self.in_flight.len()
+    }
+
     /// Sends the queued requests.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
         if let Some(tls) = &mut self.tls {
@@ -187,7 +198,10 @@ impl Connection {
                     on_message(self, Message::Closed, Instant::now());
                     return Ok(false);
                 }
-                Ok(0) => return Err(io::Error::other("the server closed the connection")),
+                Ok(0) => {
+                    let reason = "the server closed the connection";
+                    return Err(io::Error::new(io::ErrorKind::ConnectionAborted, reason));
+                }
                 count => &buffers.received[..count?],
             };
             if self.state == State::Closing {
@@ -271,6 +285,7 @@ impl Connection {
         {
             return Err(io::Error::other("a multi request failed"));
         }
+        self.last_zxid = reply.zxid;
         Ok(Message::Response(now.saturating_duration_since(started)))
     }
 }

@@ -1,5 +1,6 @@
 //! A running cluster with its clients, on which rows are measured.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -7,6 +8,7 @@ use crate::cluster::{Cluster, Topology};
 use crate::curator::CuratorLocks;
 use crate::load::{self, LoadResult};
 use crate::pool::ConnectionPool;
+use crate::readers::{Readers, Scenario};
 use crate::sample::{BenchmarkSample, Metric};
 use crate::server::{ServerImplementation, ServerSpec};
 use crate::usage::UsageMeter;
@@ -23,8 +25,12 @@ pub(crate) struct Contender {
     // Declared before the cluster, so that the clients stop first.
     curator: Option<CuratorLocks>,
     pool: Option<ConnectionPool>,
+    readers: Option<Readers>,
     pub(crate) cluster: Cluster,
+    topology: Topology,
     znodes: WorkloadZnodes,
+    /// The paths of the readers' targets that have been created.
+    targets: HashSet<String>,
     has_warmed_up: bool,
 }
 
@@ -35,8 +41,11 @@ impl Contender {
             spec: spec.clone(),
             curator: None,
             pool: None,
+            readers: None,
             znodes: WorkloadZnodes::create_initial_znodes(&cluster.endpoints)?,
             cluster,
+            topology,
+            targets: HashSet::new(),
             has_warmed_up: false,
         })
     }
@@ -59,12 +68,16 @@ impl Contender {
     /// Closes the sessions that earlier rounds left open.
     pub(crate) fn close_clients(&mut self) -> Result<(), Error> {
         self.curator = None;
+        self.readers.take().map_or(Ok(()), Readers::close)?;
         self.pool.take().map_or(Ok(()), ConnectionPool::close)
     }
 
     /// Runs `row` without measuring it. A JVM runs until its results stop improving; returns
     /// `false` if they were still improving at the time limit.
     pub(crate) fn warm_up(&mut self, plan: &BenchmarkPlan, row: Row) -> Result<bool, Error> {
+        if let Some(scenario) = row.workload.scenario() {
+            return self.prepare_for_readers(plan, row, scenario).map(|()| true);
+        }
         let is_jvm = self.spec.implementation == ServerImplementation::Apache;
         if is_jvm && !std::mem::replace(&mut self.has_warmed_up, true) {
             self.warm_up_new_jvm(plan)?;
@@ -90,6 +103,46 @@ impl Contender {
             best = f64::max(best, rate);
         }
         Ok(without_gain > 0)
+    }
+
+    /// Warms up a new JVM for a timed scenario. Any other scenario gets new servers, because memory
+    /// that is retained from an earlier row would hide growth.
+    fn prepare_for_readers(
+        &mut self,
+        plan: &BenchmarkPlan,
+        row: Row,
+        scenario: Scenario,
+    ) -> Result<(), Error> {
+        let is_jvm = self.spec.implementation == ServerImplementation::Apache;
+        if self.has_warmed_up && !scenario.is_timed() {
+            *self = Self::start(&self.spec, self.topology, &plan.data_dir)?;
+        } else if !self.has_warmed_up && scenario.is_timed() && is_jvm {
+            self.run_round(plan, row, plan.warm_up * 2)?;
+        }
+        self.has_warmed_up = true;
+        self.readers(plan, row, scenario).map(drop)
+    }
+
+    /// Returns the readers of `row` and their cluster, and opens them if necessary.
+    fn readers(
+        &mut self,
+        plan: &BenchmarkPlan,
+        row: Row,
+        scenario: Scenario,
+    ) -> Result<(&mut Readers, &Cluster), Error> {
+        if let Some(previous) = self.readers.take_if(|readers| readers.row != row) {
+            previous.close()?;
+        }
+        if let Some(target) = scenario.target()
+            && self.targets.insert(target.path())
+        {
+            target.create(&self.cluster.endpoints, row.concurrency.connections)?;
+        }
+        let readers = match &mut self.readers {
+            Some(readers) => readers,
+            empty => empty.insert(Readers::open(&self.cluster, plan, row, scenario)?),
+        };
+        Ok((readers, &self.cluster))
     }
 
     /// Saturates new JVMs, because a light load would take minutes to compile the request path.
@@ -120,7 +173,12 @@ impl Contender {
     ) -> Result<BenchmarkSample, Error> {
         let mut duration = plan.measure;
         // These rows complete few requests per connection, or few overall.
-        if !(9..10_000).contains(&row.concurrency.connections) {
+        let many = if row.workload.scenario().is_some() {
+            1000
+        } else {
+            10_000
+        };
+        if !(9..many).contains(&row.concurrency.connections) {
             duration *= 2;
         }
         // The floor server has no snapshots or garbage collection to average out.
@@ -136,11 +194,16 @@ impl Contender {
         row: Row,
         duration: Duration,
     ) -> Result<BenchmarkSample, Error> {
-        self.run_pattern(plan, row, duration)
-            .map_err(|source| Error::Row {
-                row: format!("{} on {}", row.name(), self.spec.name),
-                source: source.into(),
-            })
+        let sample = match row.workload.scenario() {
+            Some(scenario) => self
+                .readers(plan, row, scenario)
+                .and_then(|(readers, cluster)| readers.run_round(cluster, duration)),
+            None => self.run_pattern(plan, row, duration),
+        };
+        sample.map_err(|source| Error::Row {
+            row: format!("{} on {}", row.name(), self.spec.name),
+            source: source.into(),
+        })
     }
 
     fn run_pattern(
@@ -209,7 +272,7 @@ impl Contender {
 }
 
 /// Runs `load` and measures what `cluster` uses for it.
-fn sample(
+pub(crate) fn sample(
     cluster: &Cluster,
     load: impl FnOnce() -> Result<LoadResult, Error>,
 ) -> Result<BenchmarkSample, Error> {
@@ -221,7 +284,7 @@ fn sample(
 
 /// Waits until `cluster` is idle, so that a snapshot or a garbage collection counts against its own
 /// round and does not slow down the next server.
-fn wait_for_background_work(cluster: &Cluster) -> Result<(), Error> {
+pub(crate) fn wait_for_background_work(cluster: &Cluster) -> Result<(), Error> {
     const INTERVAL: Duration = Duration::from_millis(20);
     const TIME_LIMIT: Duration = Duration::from_secs(1);
     let started = Instant::now();

@@ -81,7 +81,7 @@ pub(crate) fn check(
             }
             let calls = has_perf.then(|| system_calls_per_write(contender, plan, *row));
             let counts = [
-                Some(Metric::ContextSwitches.median_value(&server.samples)),
+                Some(Metric::ContextSwitches.summary(&server.samples)),
                 calls.transpose()?,
             ];
             let mut cells = vec![server.name.clone()];

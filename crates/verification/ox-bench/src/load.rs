@@ -82,6 +82,9 @@ pub(crate) fn run_closed_loop(
 ) -> Result<LoadResult, Error> {
     let (mut result, mut in_flight) = (LoadResult::start(), 0);
     for index in 0..pool.len() {
+        if !pool.is_connected(index) {
+            continue;
+        }
         pool.send(index, |connection| {
             let now = Instant::now();
             for _ in 0..outstanding {
@@ -90,14 +93,16 @@ pub(crate) fn run_closed_loop(
         })?;
     }
     while in_flight > 0 {
-        pool.receive(|index, connection, message, now| {
-            if let Message::Response(latency) = message {
+        pool.receive(|index, connection, message, now| match message {
+            Message::Response(latency) => {
                 result.record(latency);
                 let has_time = now - result.started < duration;
                 if !(has_time && connection.queue(now, |out| write_request(index, out))) {
                     in_flight -= 1;
                 }
             }
+            Message::Disconnected { unanswered } => in_flight -= unanswered,
+            _ => {}
         })?;
     }
     Ok(result.finish())
@@ -175,7 +180,58 @@ pub(crate) fn wait_for_catch_up(endpoints: &Endpoints) -> Result<(), Error> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::{TcpListener, TcpStream};
+    use std::thread;
+
     use super::*;
+
+    /// Accepts a session, and answers its first request with a large frame, or with half of it.
+    fn serve(mut stream: TcpStream, is_complete: bool) {
+        let mut exchange = |length: u32, first_fields: [i32; 2], sent: usize| {
+            let mut prefix = [0; 4];
+            stream.read_exact(&mut prefix)?;
+            stream.read_exact(&mut vec![0; u32::from_be_bytes(prefix) as usize])?;
+            let mut frame = length.to_be_bytes().to_vec();
+            frame.extend(first_fields.map(i32::to_be_bytes).concat());
+            frame.resize(4 + sent, 0);
+            // In a connect response, this is the length of the password.
+            frame[23] = 16;
+            stream.write_all(&frame)
+        };
+        exchange(37, [0, 1000], 37).unwrap();
+        exchange(600_000, [1, 0], if is_complete { 600_000 } else { 300_000 }).unwrap();
+        if is_complete {
+            // Stays connected until the client resets the connection.
+            stream.read_exact(&mut [0]).unwrap_err();
+        }
+    }
+
+    /// Returns the responses and the disconnects of two clients, of which one is disconnected.
+    fn read_with_one_disconnect(allows_disconnects: bool) -> Result<(u64, usize), Error> {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoints = Endpoints {
+            addresses: vec![listener.local_addr().unwrap()],
+            tls: None,
+        };
+        thread::spawn(move || {
+            for is_complete in [true, false] {
+                let (stream, _) = listener.accept().unwrap();
+                thread::spawn(move || serve(stream, is_complete));
+            }
+        });
+        let mut pool = ConnectionPool::open(&endpoints, 2).unwrap();
+        pool.allows_disconnects = allows_disconnects;
+        let get = RequestTemplate::read(OpCode::GetData, "/", 0);
+        let result = run_closed_loop(&mut pool, 1, Duration::ZERO, |_, out| get.write(|| 0, out))?;
+        Ok((result.operations(), pool.disconnects()))
+    }
+
+    #[test]
+    fn truncated_response_counts_as_a_disconnect_only_if_allowed() {
+        assert_eq!(read_with_one_disconnect(true).unwrap(), (1, 1));
+        assert!(read_with_one_disconnect(false).is_err());
+    }
 
     #[test]
     fn histogram_resolves_millisecond_latencies() {

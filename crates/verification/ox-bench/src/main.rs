@@ -27,6 +27,7 @@ mod machine;
 mod perf;
 mod plot;
 mod pool;
+mod readers;
 mod report;
 mod results;
 mod runner;
@@ -91,8 +92,8 @@ struct Arguments {
     /// Run one short round with less data, as a smoke test.
     #[arg(long)]
     quick: bool,
-    /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files`, `serial` and `volumes` run
-    /// only if listed here.
+    /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files`, `serial`, `volumes` and
+    /// `caches` run only if listed here.
     #[arg(long, value_delimiter = ',')]
     only: Vec<Benchmark>,
     /// Run only these workloads, with full rounds on all servers.

@@ -41,6 +41,8 @@ pub(crate) struct ConnectionPool {
     /// The indices of the readable connections.
     ready: Vec<usize>,
     buffers: ReadBuffers,
+    /// Whether a dropped connection results in [`Message::Disconnected`] instead of an error.
+    pub(crate) allows_disconnects: bool,
 }
 
 impl ConnectionPool {
@@ -53,6 +55,7 @@ impl ConnectionPool {
             slots: (0..count).map(|_| None).collect(),
             ready: Vec::new(),
             buffers: ReadBuffers::new(),
+            allows_disconnects: false,
         };
         let (mut started, mut connected) = (0, 0);
         while connected < count {
@@ -67,6 +70,15 @@ impl ConnectionPool {
 
     pub(crate) fn len(&self) -> usize {
         self.slots.len()
+    }
+
+    pub(crate) fn is_connected(&self, index: usize) -> bool {
+        self.slots[index].is_some()
+    }
+
+    /// Returns the number of disconnected slots.
+    pub(crate) fn disconnects(&self) -> usize {
+        self.slots.iter().filter(|slot| slot.is_none()).count()
     }
 
     /// Returns connection `index`, which must not be disconnected.
@@ -130,9 +142,13 @@ impl ConnectionPool {
     /// Closes all sessions.
     pub(crate) fn close(mut self) -> Result<(), Error> {
         for index in 0..self.len() {
-            self.send(index, Connection::close_session)?;
+            if self.is_connected(index) {
+                self.send(index, Connection::close_session)?;
+            }
         }
-        self.wait_for(self.len(), |message| message == Message::Closed)
+        self.wait_for(self.len() - self.disconnects(), |message| {
+            message == Message::Closed
+        })
     }
 
     /// Receives until `count` messages have matched.
@@ -177,11 +193,18 @@ impl ConnectionPool {
             let Some(connection) = &mut self.slots[index] else {
                 continue;
             };
-            let is_open = connection
-                .on_readable(&mut self.buffers, |connection, message, now| {
-                    on_message(index, connection, message, now);
-                })
-                .map_err(Error::io("receiving a response"))?;
+            let result = connection.on_readable(&mut self.buffers, |connection, message, now| {
+                on_message(index, connection, message, now);
+            });
+            let is_open = match result {
+                Err(error) if self.allows_disconnects && is_disconnect(&error) => {
+                    let unanswered = connection.requests_in_flight();
+                    let message = Message::Disconnected { unanswered };
+                    on_message(index, connection, message, Instant::now());
+                    false
+                }
+                result => result.map_err(Error::io("receiving a response"))?,
+            };
             if !is_open {
                 self.slots[index] = None;
             }
@@ -209,4 +232,12 @@ impl ConnectionPool {
         })?;
         Ok(())
     }
+}
+
+fn is_disconnect(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset};
+    matches!(
+        error.kind(),
+        BrokenPipe | ConnectionAborted | ConnectionReset
+    )
 }

@@ -30,8 +30,8 @@ impl RowResults {
             .iter()
             .filter(|server| !server.samples.is_empty())
         {
-            let cells =
-                Metric::ALL.map(|metric| metric.format(metric.median_value(&server.samples)));
+            let columns = Metric::columns(self.row).into_iter();
+            let cells = columns.map(|metric| metric.format(metric.summary(&server.samples)));
             print_table_row(&self.row.name(), once(server.name.clone()).chain(cells));
         }
     }
@@ -61,10 +61,8 @@ impl RowResults {
         let ours = &self.servers[0].samples;
         let ratios = groups.into_iter().filter_map(|(name, group)| {
             let ratio = |metric: Metric| Some(metric.ratio(ours, best(metric, &group)?));
-            Some((
-                name,
-                Metric::ALL.into_iter().map(ratio).collect::<Option<_>>()?,
-            ))
+            let columns = Metric::ratio_columns(self.row).into_iter();
+            Some((name, columns.map(ratio).collect::<Option<_>>()?))
         });
         ratios.collect()
     }
@@ -85,25 +83,31 @@ impl RowResults {
 /// Returns the samples with the best median. Choosing in each round would select for noise.
 fn best<'a>(metric: Metric, servers: &[&'a ServerResults]) -> Option<&'a [BenchmarkSample]> {
     let sign = if metric.is_higher_better() { 1.0 } else { -1.0 };
-    let score = |samples| sign * metric.median_value(samples);
+    let score = |samples| sign * metric.summary(samples);
     let samples = servers.iter().map(|server| &server.samples[..]);
     samples.max_by(|a, b| score(a).total_cmp(&score(b)))
 }
 
-pub(crate) fn print_values_header(title: &str) {
-    print_table_header(
-        title,
-        "Workload",
-        once("Server").chain(Metric::ALL.map(Metric::name)),
-    );
+/// Prints the header for rows with the same columns as `row`.
+pub(crate) fn print_values_header(title: &str, row: Row) {
+    let columns = Metric::columns(row).into_iter().map(Metric::name);
+    print_table_header(title, "Workload", once("Server").chain(columns));
 }
 
 pub(crate) fn print_ratios(title: &str, rows: &[RowResults]) {
     if rows.iter().all(|results| results.ratios().is_empty()) {
         return;
     }
-    let columns = Metric::ALL.map(|metric| [metric.name().trim_end_matches(", µs"), "Range"]);
-    let columns = once("Ratio to").chain(columns.into_iter().flatten());
+    let columns = Metric::ratio_columns(rows[0].row)
+        .into_iter()
+        .flat_map(|metric| {
+            let name = metric.name();
+            [
+                name.split_once(", ").map_or(name, |(name, _unit)| name),
+                "Range",
+            ]
+        });
+    let columns = once("Ratio to").chain(columns);
     print_table_header(&format!("{title}: ratios"), "Workload", columns);
     for results in rows {
         for (name, ratios) in results.ratios() {

@@ -39,6 +39,16 @@ pub(crate) enum Benchmark {
     Latency,
     /// Three voters and ten observers.
     Observers,
+    /// Repeated reads of one large value or child list.
+    LargeReads,
+    /// Many clients read a large znode after each change, also in a rolling deployment.
+    Herd,
+    /// Herds over TLS.
+    HerdTls,
+    /// Herds on three servers.
+    HerdEnsemble,
+    /// 200 clients load and watch a tree as Curator's caches do.
+    Caches,
     /// Memory per idle connection.
     Idle,
     /// CPU time and context switches without requests.
@@ -70,6 +80,10 @@ impl Benchmark {
         Self::Applications,
         Self::Standalone,
         Self::Tls,
+        Self::LargeReads,
+        Self::Herd,
+        Self::HerdTls,
+        Self::HerdEnsemble,
         Self::Idle,
         Self::IdleCpu,
         Self::Stalls,
@@ -140,6 +154,11 @@ impl Runner {
             Benchmark::Ensemble => vec![sections::ensemble(!self.plan.workloads.is_empty())],
             Benchmark::Latency => sections::latency(),
             Benchmark::Observers => vec![sections::observers()],
+            Benchmark::LargeReads => vec![sections::large_reads(&self.plan)],
+            Benchmark::Herd => vec![sections::herd(&self.plan, Topology::Standalone)],
+            Benchmark::HerdTls => vec![sections::herd(&self.plan, Topology::StandaloneTls)],
+            Benchmark::HerdEnsemble => vec![sections::herd(&self.plan, Topology::Ensemble)],
+            Benchmark::Caches => vec![sections::caches(&self.plan)],
             Benchmark::Light => {
                 self.run_light(Topology::Standalone)?;
                 return self.run_light(Topology::Ensemble);
@@ -240,17 +259,24 @@ impl Runner {
             row.is_published |= self.plan.workloads.contains(&row.workload);
         }
         let (plan, topology) = (&self.plan, table.topology);
-        let reused = self.running.take().filter(|(old, _)| *old == topology);
+        // Memory is measured on servers that no other table uses.
+        let measures_memory = table.rows[0].workload.scenario().is_some();
+        let reused = (self.running.take()).filter(|(old, _)| *old == topology && !measures_memory);
+        let specs = self.specs.iter().filter(|spec| topology.includes(spec));
+        let start = |spec: &ServerSpec| Contender::start(spec, topology, &plan.data_dir);
         let mut contenders = match reused {
             Some((_, contenders)) => contenders,
-            None => (self.specs.iter())
-                .filter(|spec| topology.includes(spec))
-                .map(|spec| Contender::start(spec, topology, &plan.data_dir))
+            None if measures_memory => specs
+                .filter(|spec| spec.implementation != ServerImplementation::Floor)
+                .map(|spec| start(&spec.with_growing_heap()))
                 .collect::<Result<_, _>>()?,
+            None => specs.map(start).collect::<Result<_, _>>()?,
         };
         let (title, report) = (&table.title, &mut self.report);
         let measured = compare::run(title, &table.rows, &mut contenders, plan, report)?;
-        self.running = Some((topology, contenders));
+        if !measures_memory {
+            self.running = Some((topology, contenders));
+        }
         let bars = Vec::from_iter(measured.iter().filter_map(RowResults::chart_bar));
         if bars.is_empty() {
             return Ok(measured);

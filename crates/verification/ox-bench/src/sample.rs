@@ -1,8 +1,10 @@
 //! The measurements from one round.
 
 use crate::load::LoadResult;
+use crate::readers::Observation;
 use crate::report::{format_number, format_ratio, median};
 use crate::usage::Usage;
+use crate::workload::Row;
 
 /// The measurements for one server in one round.
 #[derive(Clone, Copy, Debug)]
@@ -21,8 +23,26 @@ impl BenchmarkSample {
             Metric::P99 => result.quantile(0.99),
             Metric::P999 => result.quantile(0.999),
             Metric::ContextSwitches => usage.context_switches as f64 / operations,
+            Metric::LastClient => result.elapsed.as_secs_f64(),
+            Metric::SlowestRead
+            | Metric::PeakMemory
+            | Metric::MemoryGrowth
+            | Metric::Disconnects => f64::NAN,
         });
         Self { operations, values }
+    }
+
+    pub(crate) fn with_observation(mut self, observation: Observation) -> Self {
+        const MIB: f64 = 1024.0 * 1024.0;
+        for (metric, value) in [
+            (Metric::SlowestRead, observation.slowest_read_us / 1000.0),
+            (Metric::PeakMemory, observation.peak_bytes as f64 / MIB),
+            (Metric::MemoryGrowth, observation.growth_bytes as f64 / MIB),
+            (Metric::Disconnects, observation.disconnects as f64),
+        ] {
+            self.values[metric as usize] = value;
+        }
+        self
     }
 }
 
@@ -43,17 +63,66 @@ pub(crate) enum Metric {
     P99,
     P999,
     ContextSwitches,
+    /// The time until the last client is served.
+    LastClient,
+    /// The highest latency of an unrelated client.
+    SlowestRead,
+    PeakMemory,
+    MemoryGrowth,
+    Disconnects,
 }
 
 impl Metric {
-    pub(crate) const ALL: [Self; 6] = [
+    const ALL: [Self; 11] = [
         Self::PerCpuSecond,
         Self::Throughput,
         Self::P50,
         Self::P99,
         Self::P999,
         Self::ContextSwitches,
+        Self::LastClient,
+        Self::SlowestRead,
+        Self::PeakMemory,
+        Self::MemoryGrowth,
+        Self::Disconnects,
     ];
+
+    /// Returns the columns of `row`.
+    pub(crate) fn columns(row: Row) -> Vec<Self> {
+        use Metric::*;
+        let Some(scenario) = row.workload.scenario() else {
+            return vec![PerCpuSecond, Throughput, P50, P99, P999, ContextSwitches];
+        };
+        let speed = if scenario.is_timed() {
+            Throughput
+        } else {
+            LastClient
+        };
+        vec![
+            PerCpuSecond,
+            speed,
+            P99,
+            SlowestRead,
+            PeakMemory,
+            MemoryGrowth,
+            Disconnects,
+        ]
+    }
+
+    /// Returns the columns of `row` for which a ratio is meaningful.
+    pub(crate) fn ratio_columns(row: Row) -> Vec<Self> {
+        let mut columns = Self::columns(row);
+        columns.retain(|metric| !metric.is_cumulative());
+        columns
+    }
+
+    /// Returns whether a sample covers all rounds so far, and the warm-up.
+    fn is_cumulative(self) -> bool {
+        matches!(
+            self,
+            Self::PeakMemory | Self::MemoryGrowth | Self::Disconnects
+        )
+    }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -63,6 +132,11 @@ impl Metric {
             Self::P99 => "p99, µs",
             Self::P999 => "p99.9, µs",
             Self::ContextSwitches => "Switches per operation",
+            Self::LastClient => "Last client served, s",
+            Self::SlowestRead => "Slowest small read, ms",
+            Self::PeakMemory => "Peak memory, MiB",
+            Self::MemoryGrowth => "Growth, MiB",
+            Self::Disconnects => "Disconnects",
         }
     }
 
@@ -72,7 +146,7 @@ impl Metric {
 
     pub(crate) fn format(self, value: f64) -> String {
         match self {
-            Self::ContextSwitches => format_ratio(value),
+            Self::ContextSwitches | Self::LastClient | Self::SlowestRead => format_ratio(value),
             _ => format_number(value),
         }
     }
@@ -81,8 +155,14 @@ impl Metric {
         sample.values[self as usize]
     }
 
-    pub(crate) fn median_value(self, samples: &[BenchmarkSample]) -> f64 {
-        median(samples.iter().map(|sample| self.value(sample)).collect())
+    /// Returns the median of the rounds, or the final value of a cumulative metric.
+    pub(crate) fn summary(self, samples: &[BenchmarkSample]) -> f64 {
+        let values = samples.iter().map(|sample| self.value(sample));
+        if self.is_cumulative() {
+            values.fold(0.0, f64::max)
+        } else {
+            median(values.collect())
+        }
     }
 
     /// Returns the per-round ratios between two servers' values of this metric.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::BenchmarkPlan;
 use crate::cluster::Topology;
 use crate::load::Concurrency;
 use crate::workload::Row;
@@ -155,4 +156,60 @@ pub(crate) fn observers() -> Table {
         unpipelined_rows(&[1000], &[]),
     );
     table(title, "observers", Topology::Observers, rows)
+}
+
+/// Returns a row for each workload and number of clients, with fewer clients in a quick run.
+fn reader_rows(plan: &BenchmarkPlan, rows: &[(Workload, u64)]) -> Vec<Row> {
+    let rows = rows.iter().map(|&(workload, clients)| {
+        let clients = usize::try_from(plan.scale_down(clients)).expect("the count is small");
+        Row::unpipelined(workload, clients.max(1))
+    });
+    rows.collect()
+}
+
+/// Returns the large reads. They share their servers, so those that take the most memory run last.
+pub(crate) fn large_reads(plan: &BenchmarkPlan) -> Table {
+    let rows = [
+        (Names100, 100),
+        (Names1000, 100),
+        (Get600k, 1),
+        (Names20000, 100),
+        (LongNames, 100),
+        (Get100k, 1000),
+        (Get600k, 1000),
+        (LongNames, 1000),
+        (LongNamesNoStat, 1000),
+    ];
+    table(
+        "Large reads",
+        "large-reads",
+        Topology::Standalone,
+        reader_rows(plan, &rows),
+    )
+}
+
+pub(crate) fn herd(plan: &BenchmarkPlan, topology: Topology) -> Table {
+    let mut rows = reader_rows(plan, &[(Herd600k, 2000), (HerdNames, 2000)]);
+    match topology {
+        Topology::Standalone => {
+            let memory_checks = reader_rows(plan, &[(Herd100k, 10_000), (HerdDistinct, 2000)]);
+            rows.extend(memory_checks.into_iter().map(|row| Row {
+                is_published: false,
+                ..row
+            }));
+            rows.extend(reader_rows(plan, &[(Deployment, 1000)]));
+            table("Herds", "herd", topology, rows)
+        }
+        Topology::StandaloneTls => table("Herds, TLS", "herd-tls", topology, rows),
+        _ => table("Herds, three servers", "herd-three-servers", topology, rows),
+    }
+}
+
+pub(crate) fn caches(plan: &BenchmarkPlan) -> Table {
+    let mut rows = reader_rows(plan, &[(CuratorCache, 200), (TreeCache, 200)]);
+    for row in &mut rows {
+        // Curator has no such limit, but the load generator must not block on a full socket.
+        row.concurrency.outstanding = 1000;
+    }
+    table("Caches", "caches", Topology::Standalone, rows)
 }

@@ -19,6 +19,8 @@ use crate::{Error, interrupt};
 const JVM_HEAP_FLAGS: [&str; 3] = ["-Xms2g", "-Xmx2g", "-XX:+AlwaysPreTouch"];
 /// The heap of an ensemble member, of which nine run at once.
 const JVM_MEMBER_HEAP_FLAGS: [&str; 2] = ["-Xms1g", "-Xmx1g"];
+/// The limit of a heap that starts small, for workloads that measure memory.
+const JVM_GROWING_HEAP_FLAG: &str = "-Xmx4g";
 /// G1 with a short pause goal.
 const JVM_GC_FLAGS: [&str; 2] = ["-XX:+UseG1GC", "-XX:MaxGCPauseMillis=50"];
 
@@ -144,10 +146,11 @@ impl ServerSpec {
         }
     }
 
-    /// Returns a copy of this spec in which a JVM has the heap of an ensemble member.
+    /// Returns a copy of this spec in which a JVM with the default heap has that of an ensemble
+    /// member.
     pub(crate) fn with_member_heap(&self) -> Self {
         let mut spec = self.clone();
-        if self.implementation == ServerImplementation::Apache {
+        if self.command.iter().any(|word| word == JVM_HEAP_FLAGS[0]) {
             // The JVM uses the last value of a flag.
             spec.command
                 .extend(JVM_MEMBER_HEAP_FLAGS.map(str::to_owned));
@@ -158,12 +161,20 @@ impl ServerSpec {
     /// Returns a copy of this spec in which a JVM has a fixed heap of the given size. The heap is not
     /// faulted in at startup, because that would count as startup time.
     pub(crate) fn with_heap(&self, gibibytes: u64) -> Self {
+        self.with_heap_flags(["-Xms", "-Xmx"].map(|flag| format!("{flag}{gibibytes}g")))
+    }
+
+    /// Returns a copy of this spec in which a JVM's resident size depends on its load.
+    pub(crate) fn with_growing_heap(&self) -> Self {
+        self.with_heap_flags([JVM_GROWING_HEAP_FLAG.to_owned()])
+    }
+
+    fn with_heap_flags(&self, flags: impl IntoIterator<Item = String>) -> Self {
         let mut spec = self.clone();
         if self.implementation == ServerImplementation::Apache {
             spec.command
                 .retain(|word| !JVM_HEAP_FLAGS.contains(&&word[..]));
-            spec.command
-                .extend(["-Xms", "-Xmx"].map(|flag| format!("{flag}{gibibytes}g")));
+            spec.command.extend(flags);
         }
         spec
     }
@@ -364,6 +375,12 @@ impl ServerProcess {
     pub(crate) fn memory_bytes(&self, field: &str) -> Result<u64, Error> {
         memory_status_bytes(self.pid(), field)
             .ok_or_else(|| Error::Other(format!("no {field} in /proc/<pid>/status")))
+    }
+
+    /// Resets `VmHWM` to the current resident size.
+    pub(crate) fn reset_peak_memory(&self) -> Result<(), Error> {
+        let path = format!("/proc/{}/clear_refs", self.pid());
+        fs::write(&path, "5").map_err(Error::io(format!("writing {path}")))
     }
 
     /// Runs a full garbage collection in a JVM, and returns the heap that remains in use, in bytes.

@@ -67,7 +67,7 @@ fn reconnect_repeatedly(
                 connected.push(index);
             }
             Message::Closed => closed.push(index),
-            Message::Response(_) | Message::WatchEvent => {}
+            _ => {}
         })?;
         for index in closed.drain(..) {
             pool.connect(index, Session::NEW)?;
@@ -134,7 +134,7 @@ pub(crate) fn run_reconnect_storm(pool: &mut ConnectionPool) -> Result<LoadResul
                 result.record(latency);
                 restored += 1;
             }
-            Message::WatchEvent | Message::Closed => {}
+            _ => {}
         })?;
     }
     Ok(result.finish())

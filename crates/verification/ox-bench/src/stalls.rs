@@ -293,7 +293,7 @@ fn fire_watches(endpoints: &Endpoints) -> Result<Stall, Error> {
     let mut watchers = ConnectionPool::open(endpoints, WATCHING_SESSIONS)?;
     let prefix = WATCHED_ZNODES.child_path_prefix();
     let znodes = usize::try_from(WATCHED_ZNODES.znodes).expect("the count is small");
-    let exists = RequestTemplate::exists_with_watch(&prefix, PATH_DIGITS);
+    let exists = RequestTemplate::read_with_watch(OpCode::Exists, &prefix, PATH_DIGITS, true);
     let mut unwatched = vec![0..WATCHED_ZNODES.znodes; WATCHING_SESSIONS];
     load::run_closed_loop(&mut watchers, znodes, Duration::MAX, |index, out| {
         if let Some(number) = unwatched[index].next() {

@@ -19,13 +19,12 @@ pub(crate) struct RequestTemplate {
 impl RequestTemplate {
     /// Builds a template for a read request whose path is `prefix` followed by a number.
     pub(crate) fn read(op: OpCode, prefix: &str, width: usize) -> Self {
-        Self::new(op, width).append_path_record(prefix, |path| ReadRequest { path, watch: false })
+        Self::read_with_watch(op, prefix, width, false)
     }
 
-    /// Builds an exists request that sets a watch.
-    pub(crate) fn exists_with_watch(prefix: &str, width: usize) -> Self {
-        Self::new(OpCode::Exists, width)
-            .append_path_record(prefix, |path| ReadRequest { path, watch: true })
+    /// Like [`Self::read`], but the request sets a watch if `watch` is `true`.
+    pub(crate) fn read_with_watch(op: OpCode, prefix: &str, width: usize, watch: bool) -> Self {
+        Self::new(op, width).append_path_record(prefix, |path| ReadRequest { path, watch })
     }
 
     /// Builds a template for an unconditional setData request with `length` bytes of data.

@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use ox_proto::OpCode;
+
 use crate::cluster::format_server_lines;
 use crate::pool::ConnectionPool;
 use crate::report::{
@@ -85,7 +87,7 @@ fn measure_sessions_and_watches(server: &ServerProcess, watches: u64) -> Result<
 
     let mut client = ConnectionPool::open(&endpoints, 1)?;
     let before = server.memory_bytes("RssAnon")?;
-    let watch = RequestTemplate::exists_with_watch("/0/n", PATH_DIGITS);
+    let watch = RequestTemplate::read_with_watch(OpCode::Exists, "/0/n", PATH_DIGITS, true);
     load::send_numbered_requests(&mut client, &watch, watches)?;
     print_memory_growth(server, "watch", before, watches).map(drop)
 }

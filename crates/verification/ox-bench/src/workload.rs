@@ -4,6 +4,7 @@ use ox_proto::OpCode;
 
 use crate::load::{self, Concurrency};
 use crate::pool::{ConnectionPool, Endpoints};
+use crate::readers::{CacheRecipe, Scenario, Target};
 use crate::report::format_number;
 use crate::template::{RequestTemplate, XorshiftRng};
 use crate::{Error, clickhouse};
@@ -100,6 +101,30 @@ pub(crate) enum Workload {
     Storm,
     /// Resumes sessions on new TLS connections.
     Handshakes,
+    /// Repeats getChildren2 on 100 names of 20 bytes.
+    Names100,
+    Names1000,
+    Names20000,
+    /// Repeats getChildren2 on 1,000 names of 600 bytes.
+    LongNames,
+    /// The same with getChildren, whose responses Apache ZooKeeper does not cache.
+    LongNamesNoStat,
+    /// Repeats getData on one value of 100 kB.
+    Get100k,
+    Get600k,
+    /// All clients read a value of 100 kB again after it changes.
+    Herd100k,
+    Herd600k,
+    /// The same with getChildren2 on 1,000 names of 600 bytes.
+    HerdNames,
+    /// All clients read at once, each a different value of 600 kB.
+    HerdDistinct,
+    /// Providers register again while five times as many clients watch their list.
+    Deployment,
+    /// Clients load 10,000 znodes under one recursive watch.
+    CuratorCache,
+    /// Clients load 10,000 znodes, and set two watches on each.
+    TreeCache,
 }
 
 /// The client behavior that generates the load for a workload.
@@ -145,7 +170,43 @@ impl Workload {
             Self::Locks => "Curator lock",
             Self::Storm => "reconnect storm",
             Self::Handshakes => "handshake",
+            Self::Names100 => "getChildren2 of 100 short names",
+            Self::Names1000 => "getChildren2 of 1,000 short names",
+            Self::Names20000 => "getChildren2 of 20,000 short names",
+            Self::LongNames => "getChildren2 of 1,000 long names",
+            Self::LongNamesNoStat => "getChildren of 1,000 long names",
+            Self::Get100k => "get of 100 kB",
+            Self::Get600k => "get of 600 kB",
+            Self::Herd100k => "herd on 100 kB",
+            Self::Herd600k => "herd on 600 kB",
+            Self::HerdNames => "herd on 1,000 long names",
+            Self::HerdDistinct => "herd on distinct 600 kB values",
+            Self::Deployment => "rolling deployment",
+            Self::CuratorCache => "CuratorCache",
+            Self::TreeCache => "TreeCache",
         }
+    }
+
+    /// Returns the scenario of a workload that [`crate::readers`] runs, in place of a load pattern.
+    pub(crate) fn scenario(self) -> Option<Scenario> {
+        let long_names = |op| Target::long_names(op, 1000);
+        Some(match self {
+            Self::Names100 => Scenario::Repeat(Target::short_names(100)),
+            Self::Names1000 => Scenario::Repeat(Target::short_names(1000)),
+            Self::Names20000 => Scenario::Repeat(Target::short_names(20_000)),
+            Self::LongNames => Scenario::Repeat(long_names(OpCode::GetChildren2)),
+            Self::LongNamesNoStat => Scenario::Repeat(long_names(OpCode::GetChildren)),
+            Self::Get100k => Scenario::Repeat(Target::MEDIUM_VALUE),
+            Self::Get600k => Scenario::Repeat(Target::LARGE_VALUE),
+            Self::Herd100k => Scenario::Herd(Target::MEDIUM_VALUE),
+            Self::Herd600k => Scenario::Herd(Target::LARGE_VALUE),
+            Self::HerdNames => Scenario::Herd(long_names(OpCode::GetChildren2)),
+            Self::HerdDistinct => Scenario::OwnValues,
+            Self::Deployment => Scenario::Deployment,
+            Self::CuratorCache => Scenario::Cache(CacheRecipe::CuratorCache),
+            Self::TreeCache => Scenario::Cache(CacheRecipe::TreeCache),
+            _ => return None,
+        })
     }
 
     pub(crate) fn load_pattern(self) -> LoadPattern {
@@ -187,7 +248,7 @@ impl Workload {
 }
 
 /// A workload at a given concurrency: one row of a results table.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Row {
     pub(crate) workload: Workload,
     pub(crate) concurrency: Concurrency,
@@ -319,12 +380,7 @@ impl WorkloadZnodes {
                     .collect();
                 return Box::new(move |index, out| replicas[index].write_request(out));
             }
-            Workload::Sessions
-            | Workload::FanOut
-            | Workload::WideFanOut
-            | Workload::Locks
-            | Workload::Storm
-            | Workload::Handshakes => unreachable!("{workload:?} is not a request workload"),
+            _ => unreachable!("{workload:?} is not a request workload"),
         };
         random_requests(vec![(template, 1)], znodes.znodes)
     }
