@@ -79,7 +79,7 @@ struct Arguments {
     /// Directory for server data; must not be on a tmpfs.
     #[arg(long, default_value = "target/bench")]
     data: PathBuf,
-    /// Number of measurement rounds per server [default: 5 with Apache, otherwise 3].
+    /// Number of measurement rounds per server [default: 1 with --quick, 5 with Apache, otherwise 3].
     #[arg(long)]
     rounds: Option<usize>,
     /// Duration of each workload per round, in seconds.
@@ -89,7 +89,7 @@ struct Arguments {
     /// eight in an ensemble.
     #[arg(long, default_value = "5", value_parser = parse_seconds)]
     warm_up: Duration,
-    /// Run one short round with less data, as a smoke test.
+    /// Run short rounds with less data, as a smoke test.
     #[arg(long)]
     quick: bool,
     /// Run only these benchmarks. `large`, `scale`, `tenfold`, `files`, `serial`, `volumes` and
@@ -121,6 +121,8 @@ enum Reference {
     Apache,
     /// Apache ZooKeeper with its default and two tuned configurations.
     Tuned,
+    /// Like `tuned`, without the Netty configuration.
+    Inline,
     /// A mock server that does only I/O.
     Floor,
 }
@@ -229,7 +231,13 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
     let has_apache = specs
         .iter()
         .any(|spec| spec.implementation == ServerImplementation::Apache);
-    let default_rounds = if has_apache { 5 } else { 3 };
+    let default_rounds = if arguments.quick {
+        1
+    } else if has_apache {
+        5
+    } else {
+        3
+    };
     let mut plan = BenchmarkPlan {
         workloads: arguments.workload,
         connections: arguments.connections,
@@ -241,7 +249,6 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
         curator_jars: arguments.curator_jars,
     };
     if plan.is_quick {
-        plan.rounds = 1;
         plan.measure = plan.measure.min(Duration::from_millis(300));
         plan.warm_up = plan.warm_up.min(Duration::from_millis(500));
     }
@@ -251,20 +258,24 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
 /// Returns the selected comparison servers that are available on this machine.
 fn available_references(arguments: &Arguments, report: &mut BenchmarkReport) -> Vec<ServerSpec> {
     let is_selected = |reference| match &arguments.against[..] {
-        [] if arguments.quick && reference == Reference::Tuned => false,
+        [] if arguments.quick && matches!(reference, Reference::Tuned | Reference::Inline) => false,
         [] => arguments.baseline.is_empty(),
         named => named.contains(&reference),
     };
     let mut specs = Vec::new();
-    if is_selected(Reference::Apache) || is_selected(Reference::Tuned) {
+    let tunings: &[_] = if is_selected(Reference::Tuned) {
+        &[ApacheTuning::Netty, ApacheTuning::Inline]
+    } else if is_selected(Reference::Inline) {
+        &[ApacheTuning::Inline]
+    } else {
+        &[]
+    };
+    if is_selected(Reference::Apache) || !tunings.is_empty() {
         match ServerSpec::for_apache_zookeeper(&arguments.jars) {
-            Ok(apache) if is_selected(Reference::Tuned) => {
-                let tuned = [ApacheTuning::Netty, ApacheTuning::Inline]
-                    .map(|tuning| apache.with_tuning(tuning));
-                specs.push(apache);
-                specs.extend(tuned);
+            Ok(apache) => {
+                specs.push(apache.clone());
+                specs.extend(tunings.iter().map(|&tuning| apache.with_tuning(tuning)));
             }
-            Ok(apache) => specs.push(apache),
             Err(reason) => report.record_skipped("the comparison with Apache", reason),
         }
     }
