@@ -161,22 +161,29 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commits of 0.1 to 0.4, from which a running ensemble can be upgraded, and to which it can be rolled back.
-RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94
+# The commits of 0.1 to 0.5, from which a running ensemble can be upgraded, and to which it can be rolled back.
+LATEST_RELEASE := 7230e353
+RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94 $(LATEST_RELEASE)
 # The packages and the chart are upgraded from this release.
 PREVIOUS := $(lastword $(RELEASES))
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
 
-$(sort $(RELEASED_BINS) $(TARGET)/oxkeeper-$(PREVIOUS)): $(TARGET)/oxkeeper-%:
+$(sort $(RELEASED_BINS) $(TARGET)/oxkeeper-$(PREVIOUS) $(TARGET)/oxkeeper-$(LATEST_RELEASE)): $(TARGET)/oxkeeper-%:
 	mkdir -p $@-source
 	git archive $* | tar -x -C $@-source
 	cd $@-source && cargo build --locked --no-default-features -p oxkeeper --target-dir target
 	cp $@-source/target/debug/oxkeeper $@
 	rm -rf $@-source
 
+.PHONY: compat-commands
+compat-commands: test-programs $(TARGET)/oxkeeper-$(LATEST_RELEASE) ## compare every subcommand and script with the previous release; ONLY=healthy
+	OX_RELEASED_BIN=$(TARGET)/oxkeeper-$(LATEST_RELEASE) OX_RELEASED_COMMIT=$(LATEST_RELEASE) \
+	    $(RUN_TESTS) previous_release::$(ONLY:%=compared_%)
+
 .PHONY: compat-upgrade
 compat-upgrade: OX_LANES ?= $(or $(OX_CLUSTERS),4)
-compat-upgrade: test-programs fetch $(RELEASED_BINS) ## test rolling upgrades from earlier releases under load, and rollbacks; RELEASES=<commits>
+compat-upgrade: $(if $(filter $(LATEST_RELEASE),$(RELEASES)),compat-commands)
+compat-upgrade: test-programs fetch $(RELEASED_BINS) ## run compat-commands, and test rolling upgrades from earlier releases under load, and rollbacks; RELEASES=<commits>
 	for binary in $(RELEASED_BINS); do \
 	    echo "upgrading from $$binary"; \
 	    OX_RELEASED_BIN=$$binary $(RUN_SUITES) runbooks::upgrade:: catch_up::released events::released; \

@@ -92,6 +92,7 @@ mod packages;
 mod peers;
 #[path = "limits/pressure.rs"]
 mod pressure;
+mod previous_release;
 #[path = "security/providers.rs"]
 mod providers;
 #[path = "ensembles/reconfig/mod.rs"]
@@ -182,6 +183,7 @@ fn main() -> ExitCode {
         ("packages", packages::tests()),
         ("peers", peers::tests()),
         ("pressure", pressure::tests()),
+        ("previous_release", previous_release::tests()),
         ("providers", providers::tests()),
         ("reconfig", reconfig::tests()),
         ("records", records::tests()),

@@ -2,6 +2,7 @@
 
 use std::net::TcpStream;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 
 use compat_tests::ensemble::{Ensemble, wait_for};
@@ -178,9 +179,14 @@ pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReaso
     let binary = std::env::var_os("OX_RELEASED_BIN");
     let binary = binary
         .ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))?;
+    // Members keep an event record since 0.5.
+    let help = Command::new(&binary)
+        .args(["help", "cluster", "events"])
+        .output();
+    let has_record = help.expect("run the release").status.success();
     let mut ensemble = build_mixed_ensemble();
     ensemble.update_setup(2, |setup| setup.with_binary(Path::new(&binary)));
-    check_mixed_ensemble(ensemble, 2)
+    check_mixed_ensemble(ensemble, if has_record { 1 } else { 2 })
 }
 
 fn build_mixed_ensemble() -> Ensemble {
