@@ -13,7 +13,9 @@ use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use compat_tests::apache::ApacheVersion;
-use compat_tests::programs::{compile_java_sources, driver_source_path, java_command};
+use compat_tests::programs::{
+    assert_succeeds, compile_java_sources, driver_source_path, expect_success, java_command,
+};
 use compat_tests::server::oxkeeper_binary;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -26,6 +28,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         snapshot_dump_matches_apache,
         snapshot_json_matches_apache,
         snapshot_comparison_matches_apache,
+        empty_purge_is_explained_only_on_a_terminal,
     ]
 }
 
@@ -330,4 +333,22 @@ fn snapshot_comparison_matches_apache() -> Result<(), SkipReason> {
         });
         lines.collect::<Vec<_>>().join("\n")
     })
+}
+
+fn empty_purge_is_explained_only_on_a_terminal() -> Result<(), SkipReason> {
+    cache::require_command("script")?;
+    let data = tempfile::tempdir().expect("create a temporary directory");
+    fs::create_dir(data.path().join("version-2")).expect("create the directory");
+    assert_eq!(
+        expect_success(&["purge", &data.path().to_string_lossy(), "-n", "3"]),
+        ""
+    );
+    let mut terminal = Command::new("script");
+    terminal.args(["-qec", "\"$OXKEEPER\" purge . -n 3", "/dev/null"]);
+    terminal
+        .env("OXKEEPER", oxkeeper_binary())
+        .env("SHELL", "/bin/sh");
+    let text = assert_succeeds(terminal.current_dir(data.path()));
+    assert!(text.contains("Nothing to purge"), "{text}");
+    Ok(())
 }

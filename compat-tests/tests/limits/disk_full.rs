@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use compat_tests::faults::disk::Tmpfs;
 use compat_tests::load::WriteLoad;
-use compat_tests::programs::{expect_success, run_oxkeeper};
+use compat_tests::programs::expect_success;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -114,11 +114,7 @@ fn full_volume_with_nothing_to_purge_is_freed_by_a_restore() -> Result<(), SkipR
 
     let [data, backup] =
         [disk.path(), &home.path().join("backup.tar")].map(|path| path.display().to_string());
-    let purge = run_oxkeeper(&["purge", &data, "-n", "3"]);
-    assert!(
-        purge.status.success() && purge.stderr.starts_with(b"Nothing to purge"),
-        "{purge:?}"
-    );
+    assert_eq!(expect_success(&["purge", &data, "-n", "3"]), "");
     expect_success(&["backup", &data, &backup]);
     expect_success(&["backup", "verify", &backup]);
     std::fs::remove_dir_all(disk.path().join("version-2")).expect("remove the directory");

@@ -1,6 +1,6 @@
 //! `oxkeeper purge`, which replaces `PurgeTxnLog` in `zkCleanup.sh`.
 
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -66,7 +66,8 @@ fn purge_old_files(arguments: &PurgeArgs) -> Result<Vec<PathBuf>, CallerError> {
         dirs => dirs?,
     };
     let deleted = ox_txnlog::purge_old_files(&dirs, arguments.count)?;
-    if deleted.is_empty() {
+    // Any output makes cron send mail.
+    if deleted.is_empty() && std::io::stderr().is_terminal() {
         eprintln!(
             "Nothing to purge: the newest {} valid snapshots are kept with the logs that they need, \
              and the number of snapshot files is {}. If the disk is full, run: oxkeeper doctor explain DISK-1",
