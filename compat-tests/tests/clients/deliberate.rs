@@ -60,8 +60,8 @@ fn four_letter_words_are_not_logged() -> Result<(), SkipReason> {
             .four_letter_word("ruok")
             .expect("send the four-letter word");
         assert_eq!(response, "imok");
-        let log = server.read_log();
-        assert!(log.contains("INFO") && !log.contains("ruok"), "{log}");
+        let log = server.wait_for_log("INFO");
+        assert!(!log.contains("ruok"), "{log}");
         Ok(())
     })
 }

@@ -162,8 +162,7 @@ fn run_server(
             logging::log_warnings(&config.warnings);
             config.repair_from_peers = repair_from_peers;
             if let Err((code, text)) = check_preconditions(&config, env_files) {
-                tracing::error!("{text}");
-                eprintln!("{text}");
+                logging::report_startup_errors(&[text]);
                 return log_exit_code(code);
             }
             if let [path] = &sources.arguments[..] {
@@ -213,10 +212,6 @@ fn check_preconditions(config: &Config, env_files: &EnvFiles) -> Result<(), (u8,
 
 fn report_config_errors(errors: &ConfigErrors, argument_count: usize) -> u8 {
     logging::log_warnings(&errors.warnings);
-    for problem in &errors.problems {
-        tracing::error!("{problem}");
-        eprintln!("{problem}");
-    }
     let code = errors.exit_code();
     let summary = match code {
         2 if argument_count > 1 => "Invalid arguments",
@@ -228,8 +223,9 @@ fn report_config_errors(errors: &ConfigErrors, argument_count: usize) -> u8 {
         // Only the command line is invalid.
         _ => String::new(),
     };
-    tracing::error!("{summary}, exiting abnormally{fault_suffix}");
-    eprintln!("{summary}, exiting abnormally{fault_suffix}");
+    let mut lines: Vec<_> = errors.problems.iter().map(ToString::to_string).collect();
+    lines.push(format!("{summary}, exiting abnormally{fault_suffix}"));
+    logging::report_startup_errors(&lines);
     if argument_count > 1 {
         eprintln!("Usage: oxkeeper serve configfile | port datadir [ticktime] [maxcnxns]");
     }
@@ -257,8 +253,7 @@ fn report_serve_error(error: &ServeError) -> u8 {
         }
     };
     text.push_str(&format_fault_id_suffix(fault_id(error)));
-    tracing::error!("{text}");
-    eprintln!("{text}");
+    logging::report_startup_errors(&[text]);
     error.exit_code()
 }
 

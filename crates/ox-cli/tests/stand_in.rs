@@ -249,7 +249,7 @@ fn server_and_doctor_report_what_an_upgrade_has_removed() {
     assert!(doctor().contains(warning));
     drop(server);
     let server = start();
-    assert!(server.read_log().contains(warning));
+    server.wait_for_log(warning);
     fs::remove_dir_all(place.path("home")).unwrap();
     assert!(doctor().contains("no longer leads to Oxkeeper"));
 }

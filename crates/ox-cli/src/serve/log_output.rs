@@ -1,33 +1,16 @@
 //! Writes log lines on a separate thread, so that a blocked output does not stop the server.
 //!
-//! While the output is fast, a caller waits for its line, so the line is written before the effects
-//! of its event are visible, and survives SIGKILL. Invariants: the time that callers wait is
-//! bounded per line and in total; lines keep their order; a line that is not written is counted.
+//! Invariants: logging never waits for the output; lines keep their order; a line that is not written
+//! is counted. The process must flush each output before it exits.
 
-use std::cell::Cell;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ox_server::DROPPED_LOG_LINES;
 
 /// The size of the buffer at which further lines are dropped.
 const MAX_BUFFERED_BYTES: usize = 2 << 20;
-
-/// How long a caller waits for its line. After a timeout, no caller waits until the output has
-/// caught up.
-const MAX_WAIT: Duration = Duration::from_millis(250);
-
-/// The total time that callers may wait in a burst.
-const MAX_WAIT_BUDGET: Duration = Duration::from_secs(1);
-
-/// The budget grows by the elapsed time divided by this, which bounds the cost of a slow output.
-const BUDGET_REFILL_DIVISOR: u32 = 20;
-
-thread_local! {
-    /// Whether this thread writes an output, in which case it must not wait for one.
-    static IS_WRITER: Cell<bool> = const { Cell::new(false) };
-}
 
 /// The buffer of one destination of the log.
 pub(super) struct LogOutput {
@@ -43,27 +26,12 @@ struct OutputState {
     finished: u64,
     /// The number of dropped lines that have not been reported yet.
     dropped: u64,
-    is_blocked: bool,
-    wait_budget: Duration,
-    refilled_at: Instant,
 }
 
 impl OutputState {
     fn record_dropped(&mut self, lines: u64) {
         self.dropped += lines;
         DROPPED_LOG_LINES.add(lines);
-    }
-
-    /// Returns how long a caller may wait at `now`.
-    fn allowed_wait(&mut self, now: Instant) -> Duration {
-        let refill = now.saturating_duration_since(self.refilled_at) / BUDGET_REFILL_DIVISOR;
-        self.wait_budget = (self.wait_budget + refill).min(MAX_WAIT_BUDGET);
-        self.refilled_at = now;
-        if self.is_blocked {
-            Duration::ZERO
-        } else {
-            self.wait_budget.min(MAX_WAIT)
-        }
     }
 }
 
@@ -80,9 +48,6 @@ impl LogOutput {
                 accepted: 0,
                 finished: 0,
                 dropped: 0,
-                is_blocked: false,
-                wait_budget: MAX_WAIT_BUDGET,
-                refilled_at: Instant::now(),
             }),
             filled: Condvar::new(),
             drained: Condvar::new(),
@@ -102,19 +67,6 @@ impl LogOutput {
         state.buffer.extend_from_slice(line);
         state.accepted += 1;
         self.filled.notify_one();
-        let (number, started) = (state.accepted, Instant::now());
-        let limit = state.allowed_wait(started);
-        if limit.is_zero() || IS_WRITER.get() {
-            return;
-        }
-        let waited = self
-            .drained
-            .wait_timeout_while(state, limit, |it| it.finished < number);
-        let (mut state, outcome) = waited.unwrap_or_else(PoisonError::into_inner);
-        state.is_blocked |= outcome.timed_out();
-        state.wait_budget = state
-            .wait_budget
-            .saturating_sub(started.elapsed().min(limit));
     }
 
     /// Waits until all queued lines are written, or until `deadline`.
@@ -128,7 +80,6 @@ impl LogOutput {
     }
 
     fn run_writer(&self, name: &str, mut write: impl FnMut(&[u8]) -> io::Result<()>) {
-        IS_WRITER.set(true);
         let mut last_error = None;
         loop {
             let filled = self
@@ -159,9 +110,7 @@ impl LogOutput {
                 }
                 Ok(()) => drop(state),
             }
-            let mut state = self.lock();
-            state.finished = last;
-            state.is_blocked &= last < state.accepted;
+            self.lock().finished = last;
             self.drained.notify_all();
         }
     }
@@ -174,6 +123,7 @@ impl LogOutput {
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;
+    use std::time::Duration;
 
     use super::*;
 
@@ -190,7 +140,6 @@ mod tests {
         let output = output.unwrap();
         output.push(b"first\n");
         assert_eq!(written.recv().unwrap(), b"first\n");
-        assert_eq!(output.lock().allowed_wait(Instant::now()), Duration::ZERO);
         let kept = vec![b'a'; MAX_BUFFERED_BYTES];
         for line in [&kept[..], b"lost\n", b"lost\n"] {
             output.push(line);
@@ -200,17 +149,6 @@ mod tests {
         drop(unblock);
         output.flush(Instant::now() + Duration::from_secs(120));
         assert!(written.try_recv().unwrap() == kept);
-        let state = output.lock();
-        assert_eq!((state.dropped, state.is_blocked), (0, false));
-    }
-
-    #[test]
-    fn exhausted_wait_budget_refills_slowly() {
-        let output = LogOutput::start("test".to_owned(), |_| Ok(())).unwrap();
-        let mut state = output.lock();
-        state.wait_budget = Duration::ZERO;
-        let start = state.refilled_at;
-        let waits = [0, 1, 100].map(|it| state.allowed_wait(start + Duration::from_secs(it)));
-        assert_eq!(waits, [Duration::ZERO, Duration::from_millis(50), MAX_WAIT]);
+        assert_eq!(output.lock().dropped, 0);
     }
 }

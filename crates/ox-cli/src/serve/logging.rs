@@ -167,6 +167,18 @@ impl Write for AllOutputs {
     }
 }
 
+/// Logs the errors that prevent startup, and prints them to standard error.
+pub(super) fn report_startup_errors(errors: &[String]) {
+    for error in errors {
+        tracing::error!("{error}");
+    }
+    // Both streams often share a file, in which the lines would otherwise be interleaved.
+    flush();
+    for error in errors {
+        eprintln!("{error}");
+    }
+}
+
 pub(super) fn log_warnings(warnings: &[ConfigWarning]) {
     for warning in warnings {
         if warning.severe {
