@@ -318,7 +318,7 @@ bench-latency: BINARY ?= $(RELEASE)
 bench-latency: $(if $(BINARY),,build) test-programs fetch ## check the latency budgets under floods and abusive clients; BINARY=<file>
 	OX_LATENCY_BUDGETS=yes OXKEEPER_BIN=$(abspath $(BINARY)) OX_BUDGET_BIN=$(abspath $(BINARY)) $(RUN_SUITES) \
 	    flood:: pressure:: console::slow_and_oversized tls::stalled_handshakes differential::sessions_expire \
-	    clients::idle_session
+	    clients::idle_session metrics::paused_log_reader
 
 .PHONY: bench-quick
 bench-quick: ## run one short round of the main benchmarks with the quick build (about 3 minutes)

@@ -1,20 +1,21 @@
 //! The formats and outputs of the server log.
 
 use std::fs::{self, File};
-use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::{EnsembleBuilder, wait_for};
 use compat_tests::http::loopback_address;
 use compat_tests::pki::{StoreFormat, create_openssl_authority};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
-use compat_tests::suite::SkipReason;
-use compat_tests::wire::Client;
+use compat_tests::suite::{SkipReason, check_latency};
+use compat_tests::wire::{Client, WAIT_TIMEOUT};
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 use rustix::net::sockopt::set_socket_linger;
 use rustix::process::Signal;
@@ -77,6 +78,57 @@ pub(crate) fn rolling_file_replaces_stdout_after_startup() -> Result<(), SkipRea
     Ok(())
 }
 
+pub(crate) fn log_file_replaces_only_a_redirected_stdout() -> Result<(), SkipReason> {
+    const TO_FILE: &str = "exec \"$@\"";
+    const TO_PIPE: &str = "mkfifo pipe; cat pipe & exec \"$@\" > pipe";
+    for (appenders, script, is_on_stdout) in [
+        ("", TO_FILE, false),
+        ("INFO", TO_FILE, false),
+        ("INFO,CONSOLE", TO_FILE, true),
+        ("", TO_PIPE, true),
+    ] {
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+            .with_config("logFile", "own.log")
+            .with_env_var("ZOO_LOG4J_PROP", appenders);
+        let server = setup.clone().with_wrapper(&["sh", "-c", script, "sh"]);
+        server.start()?.terminate();
+        let has_last_line = |name| {
+            let log = fs::read_to_string(home.path().join(name));
+            log.is_ok_and(|log| log.contains("Exiting JVM with code 0"))
+        };
+        assert!(has_last_line("own.log"));
+        if is_on_stdout {
+            wait_for("the last line", || {
+                has_last_line("server.log").then_some(())
+            });
+        } else {
+            assert!(!has_last_line("server.log"), "{appenders}");
+        }
+
+        let failed = setup.with_config("dataDir", "zoo.cfg/data").try_start()?;
+        let log = failed.expect_err("the start fails").log;
+        assert!(log.contains("Exiting JVM with code 3"), "{log}");
+    }
+    Ok(())
+}
+
+pub(crate) fn fatal_error_reaches_the_log_file_and_stdout() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup =
+        ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_config("logFile", "own.log");
+    let server = setup.start_and_snapshot()?;
+    // The first write creates the transaction log, which this directory prevents.
+    fs::create_dir(setup.snapshot_dir().join("log.1")).expect("create the directory");
+    Client::handshake(server.address(), 0, &[0; 16], 4000).expect_err("the write fails");
+    let (status, stdout) = server.wait_for_exit(WAIT_TIMEOUT);
+    assert_eq!(status.and_then(|status| status.code()), Some(1), "{stdout}");
+    assert!(stdout.contains("Exiting with code 1 error="), "{stdout}");
+    let log = fs::read_to_string(home.path().join("own.log")).expect("read the file");
+    assert!(log.contains("Severe unrecoverable error"), "{log}");
+    Ok(())
+}
+
 pub(crate) fn log_file_that_is_stdout_has_no_duplicates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
@@ -95,15 +147,8 @@ pub(crate) fn log_file_that_is_stdout_has_no_duplicates() -> Result<(), SkipReas
 pub(crate) fn blocked_stdout_does_not_stop_the_server() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let path = home.path().join("pipe");
-    mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("create the pipe");
-    let mut filler = File::options()
-        .read(true)
-        .write(true)
-        .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
-        .open(&path)
-        .expect("open the pipe");
-    let full = std::iter::repeat_with(|| filler.write(b"\n")).find_map(Result::err);
-    assert_eq!(full.map(|error| error.kind()), Some(ErrorKind::WouldBlock));
+    let mut filler = create_pipe(&path);
+    fill_pipe(&mut filler);
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_config("logLevel", "debug")
         .with_wrapper(&["sh", "-c", "exec \"$@\" > pipe", "sh"])
@@ -126,6 +171,50 @@ pub(crate) fn blocked_stdout_does_not_stop_the_server() -> Result<(), SkipReason
     server.send_signal(Signal::TERM);
     wait_for_line("Exiting JVM with code 0");
     Ok(())
+}
+
+pub(crate) fn paused_log_reader_does_not_delay_clients() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut pipe = create_pipe(&home.path().join("pipe"));
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("forceSync", "no")
+        .with_wrapper(&["sh", "-c", "exec \"$@\" > pipe", "sh"])
+        .start()?;
+    let mut client = Client::connect(server.address());
+    fill_pipe(&mut pipe);
+    let started = Instant::now();
+    Client::connect(server.address()).close();
+    client.create("/a", b"", 0);
+    check_latency(
+        "a session and a write",
+        started.elapsed(),
+        Duration::from_millis(100),
+    );
+
+    let mut log = Vec::new();
+    wait_for("the queued line", || {
+        pipe.read_to_end(&mut log).expect_err("the pipe stays open");
+        String::from_utf8_lossy(&log)
+            .contains("session closed by its client")
+            .then_some(())
+    });
+    Ok(())
+}
+
+/// Creates a named pipe, and opens both ends without blocking.
+fn create_pipe(path: &Path) -> File {
+    mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR).expect("create the pipe");
+    File::options()
+        .read(true)
+        .write(true)
+        .custom_flags(OFlags::NONBLOCK.bits().cast_signed())
+        .open(path)
+        .expect("open the pipe")
+}
+
+fn fill_pipe(pipe: &mut File) {
+    let full = std::iter::repeat_with(|| pipe.write(b"\n")).find_map(Result::err);
+    assert_eq!(full.map(|error| error.kind()), Some(ErrorKind::WouldBlock));
 }
 
 pub(crate) fn proxy_protocol_header_is_named() -> Result<(), SkipReason> {

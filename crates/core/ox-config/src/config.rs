@@ -185,6 +185,13 @@ impl Config {
         root_logger.is_some_and(|root_logger| logging::is_file_only(root_logger))
     }
 
+    /// Returns whether a console appender was set explicitly. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn has_console_appender(&self) -> bool {
+        let root_logger = self.redacted.properties.get(&keys::ROOT_LOGGER.to_string());
+        root_logger.is_some_and(|root_logger| logging::has_console_appender(root_logger))
+    }
+
     /// Returns the settings that have no field of their own.
     pub fn extensions(&self) -> &Extensions {
         &self.redacted.extensions

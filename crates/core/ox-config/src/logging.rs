@@ -106,8 +106,12 @@ impl LoggingSettings {
 
 /// Returns whether the root logger has the ROLLINGFILE appender, but no console appender.
 pub(crate) fn is_file_only(root_logger: &str) -> bool {
-    let has = |kind| appenders(root_logger).any(|(_, found)| found == Some(kind));
-    has(Appender::RollingFile) && !has(Appender::Console)
+    appenders(root_logger).any(|(_, kind)| kind == Some(Appender::RollingFile))
+        && !has_console_appender(root_logger)
+}
+
+pub(crate) fn has_console_appender(root_logger: &str) -> bool {
+    appenders(root_logger).any(|(_, kind)| kind == Some(Appender::Console))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,15 +1,15 @@
 //! Sets up the server log: its level, its format and its outputs.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use ox_config::{ConfigWarning, LogLevel, LoggingSettings};
+use ox_config::{Config, ConfigWarning, LogLevel, LoggingSettings};
 use ox_server::RollingFile;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -108,8 +108,30 @@ pub(super) fn mute_standard_output(file: &Path) {
     }
 }
 
+/// Resumes logging to standard output.
+pub(super) fn unmute_standard_output() {
+    if let Some(outputs) = OUTPUTS.get() {
+        outputs.is_stdout_muted.store(false, Ordering::Relaxed);
+    }
+}
+
+/// Returns the log file if it replaces standard output once the server has started.
+pub(super) fn exclusive_log_file(config: &Config) -> Option<PathBuf> {
+    // Nothing rotates a file that a launcher has redirected standard output to.
+    let is_redirected = stdout_metadata().is_ok_and(|stdout| stdout.is_file());
+    if config.logs_only_to_file() || (is_redirected && !config.has_console_appender()) {
+        config.logging.file.clone()
+    } else {
+        None
+    }
+}
+
+fn stdout_metadata() -> io::Result<Metadata> {
+    File::from(io::stdout().as_fd().try_clone_to_owned()?).metadata()
+}
+
 fn is_standard_output(path: &Path) -> io::Result<bool> {
-    let stdout = File::from(io::stdout().as_fd().try_clone_to_owned()?).metadata()?;
+    let stdout = stdout_metadata()?;
     let file = fs::metadata(path)?;
     Ok((file.dev(), file.ino()) == (stdout.dev(), stdout.ino()))
 }

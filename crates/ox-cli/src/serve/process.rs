@@ -64,11 +64,7 @@ impl Process {
             quit,
             hangup,
         } = self;
-        let only_log = config
-            .logging
-            .file
-            .clone()
-            .filter(|_| config.logs_only_to_file());
+        let only_log = logging::exclusive_log_file(&config);
         // SIGTERM and SIGINT terminate the process while it loads.
         let loaded = LoadedServer::load(config)?;
         let mut terminate = listen(&runtime, SignalKind::terminate())?;
@@ -124,7 +120,9 @@ async fn dump_threads_on(mut quit: Signal, server: Arc<Server>) {
 /// Exits without joining any thread, because a failing disk may block one indefinitely.
 fn exit_on_fatal_error(error: &FatalError) -> ! {
     let code = error.exit_code();
-    tracing::error!("Exiting with code {code}");
+    // A launcher refers to standard output if the server fails right after it has started.
+    logging::unmute_standard_output();
+    tracing::error!(%error, "Exiting with code {code}");
     logging::flush();
     std::process::exit(code.into())
 }

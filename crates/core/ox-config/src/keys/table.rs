@@ -619,8 +619,8 @@ key_table! {
         LOG_FORMAT = key("logFormat", Property, Text, Value("text"), Supported,
             "Oxkeeper extension. `text` or [`json`](../operating/logging.md#json)");
         LOG_FILE = key("logFile", Property, Path, Unset, Supported,
-            "Oxkeeper extension. Also write the log to this rotating file, relative to \
-             `zookeeper.log.dir`");
+            "Oxkeeper extension. Write the log to this [rotating file](../operating/logging.md#log-files), \
+             relative to `zookeeper.log.dir`");
         ROOT_LOGGER = key("zookeeper.root.logger", Flag, Text, Value("INFO,CONSOLE"), Supported,
             "Log level and appenders. `ROLLINGFILE` enables the log file, which replaces standard \
              output unless `CONSOLE` is listed too. Also set by `ZOO_LOG4J_PROP`");
