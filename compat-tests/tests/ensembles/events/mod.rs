@@ -14,6 +14,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         record::log_names_clients_but_no_probes_or_secrets,
         record::record_is_filtered_and_ignores_the_log_level,
         record::short_sessions_do_not_evict_an_election,
+        record::status_ends_with_the_health,
+        record::history_limits_its_wait_for_addresses,
         record::apache_member_is_named_and_undisturbed,
         record::released_member_is_named_and_undisturbed,
         load_and_locks::top_counts_short_sessions_and_bytes,

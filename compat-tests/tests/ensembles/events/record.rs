@@ -6,6 +6,7 @@ use std::process::Command;
 use std::thread;
 
 use compat_tests::ensemble::{Ensemble, wait_for};
+use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::{Client, Connection, WAIT_TIMEOUT, connect_request, session_password};
@@ -168,6 +169,45 @@ pub(super) fn short_sessions_do_not_evict_an_election() -> Result<(), SkipReason
         (counts.sum::<usize>() + log.matches("session established").count() == sessions)
             .then_some(())
     });
+    Ok(())
+}
+
+pub(super) fn status_ends_with_the_health() -> Result<(), SkipReason> {
+    let plan = plan(&[ServerKind::Oxkeeper]).with_config("standaloneEnabled", "false");
+    let ensemble = plan.start()?;
+    let run = wait_for_run(&["status", &config_path(ensemble.home_dir(1))], 0, |_| true);
+    let labels = run.stdout.lines().rev().map(|line| line.split(':').next());
+    assert_eq!(
+        Vec::from_iter(labels.flatten().take(2)),
+        ["Health", "Last election"]
+    );
+    Ok(())
+}
+
+pub(super) fn history_limits_its_wait_for_addresses() -> Result<(), SkipReason> {
+    let mut ensemble = plan(&[ServerKind::Oxkeeper; 3]).start()?;
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
+    connect(ensemble.client_address(leader)).create("/a", b"", 0);
+    for sid in [leader, follower] {
+        let config = config_path(ensemble.home_dir(sid));
+        wait_for("the write in the log", || {
+            let output = run_oxkeeper(&["history", &config, "/a", "--json"]);
+            String::from_utf8_lossy(&output.stdout)
+                .contains("create")
+                .then_some(())
+        });
+    }
+    ensemble.pause(follower);
+    let history = |sid| {
+        let output = run_oxkeeper(&["history", &config_path(ensemble.home_dir(sid)), "/a"]);
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    let text = history(follower);
+    assert!(text.contains("no response within 4 s"), "{text}");
+    // The limit leaves a member time to give up on a hung peer.
+    let text = history(leader);
+    assert!(text.contains("from 127.0.0.1"), "{text}");
     Ok(())
 }
 

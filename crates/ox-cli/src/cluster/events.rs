@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::time::Duration;
 
 use ox_admin::cluster::{Command, EventQuery, RecordSummary, Response, SessionDiagnosis, Timeline};
 use ox_proto::SessionId;
@@ -11,7 +12,11 @@ use ox_toolkit::time::format_local_time;
 use ox_txnlog::CallerError;
 
 use super::tables::{format_table, optional};
-use super::target::{Target, TargetArgs};
+use super::target::{Target, TargetArgs, timed_out};
+
+/// The time limit for a query whose result is optional. It exceeds the 3 s for which a member waits
+/// for the others, so that one hung peer does not cost the whole result.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the latest client of each session that is connected, or that a member's record covers.
 pub(crate) fn fetch_session_clients(
@@ -51,9 +56,19 @@ fn query_member<T: Response>(zoo_cfg: &Path, command: &Command) -> Result<T, Cal
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    let result = runtime.block_on(async {
+    let query = async {
         target.reject_apache().await?;
         query_record(&target, command).await
+    };
+    let result = runtime.block_on(async {
+        let result = tokio::time::timeout(LOOKUP_TIMEOUT, query).await;
+        result.unwrap_or_else(|_| {
+            Err(format!(
+                "{}: {}",
+                target.endpoint,
+                timed_out(LOOKUP_TIMEOUT)
+            ))
+        })
     });
     // Do not wait for pending DNS lookups.
     runtime.shutdown_background();

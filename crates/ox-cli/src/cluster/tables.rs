@@ -53,8 +53,7 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
         "FSYNC", "CERT", "DIGEST",
     ];
     let mut text = format_table(heads, status.members.iter().map(row));
-    let summary = escape_for_display(&status.summary);
-    text += &format!("\nHealth: {}. {summary}.\n", status.health);
+    text.push('\n');
     if let Some(election) = &status.last_election {
         let (time, age) = (
             format_local_time(election.time_ms),
@@ -69,6 +68,9 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
         }
         text += ".\n";
     }
+    // Scripts read the health of a healthy ensemble from the last line.
+    let summary = escape_for_display(&status.summary);
+    text += &format!("Health: {}. {summary}.\n", status.health);
     for member in &status.members {
         let name = member
             .id

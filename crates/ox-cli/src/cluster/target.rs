@@ -280,7 +280,7 @@ fn read_token(data_dir: &Path) -> (Option<AdminToken>, String) {
     (token.ok(), advice)
 }
 
-fn timed_out(time_limit: Duration) -> io::Error {
+pub(super) fn timed_out(time_limit: Duration) -> io::Error {
     let text = format!("no response within {} s", time_limit.as_secs());
     io::Error::new(ErrorKind::TimedOut, text)
 }
