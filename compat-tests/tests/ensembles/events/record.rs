@@ -10,6 +10,7 @@ use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::{Client, Connection, WAIT_TIMEOUT, connect_request, session_password};
+use rustix::process::Signal;
 use serde_json::json;
 
 use crate::console::cluster_commands::{
@@ -129,7 +130,7 @@ pub(super) fn short_sessions_do_not_evict_an_election() -> Result<(), SkipReason
     let plan = plan
         .with_config("forceSync", "no")
         .with_config("maxClientCnxns", "0");
-    let ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
+    let mut ensemble = plan.with_config("4lw.commands.whitelist", "srvr").start()?;
     let (address, config) = (
         ensemble.client_address(1),
         config_path(ensemble.home_dir(1)),
@@ -160,15 +161,16 @@ pub(super) fn short_sessions_do_not_evict_an_election() -> Result<(), SkipReason
     assert_eq!(anonymous["time_ms"], election["time_ms"]);
     assert!(anonymous["causes"] == json!([]) && anonymous["explanation"].is_null());
 
-    wait_for("every start to be logged or counted", || {
-        let log = ensemble.read_log(1);
-        let counts = log
-            .split(" starts=")
-            .skip(1)
-            .filter_map(|rest| rest.split(' ').next()?.parse::<usize>().ok());
-        (counts.sum::<usize>() + log.matches("session established").count() == sessions)
-            .then_some(())
-    });
+    // A shutdown logs the pending summary.
+    ensemble.server(1).send_signal(Signal::TERM);
+    let (_, log) = ensemble.wait_for_exit(1);
+    let counts = log
+        .split(" starts=")
+        .skip(1)
+        .filter_map(|rest| rest.split(' ').next()?.parse::<usize>().ok());
+    let logged = log.matches("session established").count();
+    assert_eq!(counts.sum::<usize>() + logged, sessions);
+    assert!(logged < 100, "{logged} starts were logged");
     Ok(())
 }
 

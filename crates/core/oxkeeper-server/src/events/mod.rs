@@ -78,7 +78,7 @@ impl EventRecord {
     }
 
     pub(crate) fn on_shutdown(&self) {
-        self.limiter.lock().end_window();
+        self.limiter.lock().log_summary();
     }
 
     /// Returns the matching events, oldest first.
