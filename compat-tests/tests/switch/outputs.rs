@@ -184,6 +184,18 @@ pub(super) fn root_check_uses_the_permissions_of_the_server() -> Result<(), Skip
         ["auditLogFile=DIR/data/zookeeper_audit.log"]
     );
     run_tool(dir, CHECK, 0);
+
+    // Only root can read this draft, but the files that it names are still checked as the server.
+    let private = dir.join("private");
+    fs::create_dir(&private).expect("create the directory");
+    fs::set_permissions(&private, Permissions::from_mode(0o700)).expect("change the mode");
+    let draft = fs::read_to_string(dir.join("zoo.cfg")).expect("read the file");
+    write_file(private.join("zoo.cfg"), &draft);
+    assert!(run_tool(&private, CHECK, 0).contains("Data: "));
+    let audit_log = format!("auditLogFile={}/audit.log", private.display());
+    write_file(private.join("zoo.cfg"), &format!("{draft}\n{audit_log}\n"));
+    assert!(run_tool(&private, CHECK, 3).contains("/audit.log: Permission denied"));
+
     fs::set_permissions(dir.join("zoo.cfg"), Permissions::from_mode(0o600))
         .expect("change the mode");
     assert!(run_tool(dir, CHECK, 3).contains("Permission denied"));

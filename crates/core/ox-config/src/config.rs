@@ -124,13 +124,15 @@ impl Config {
         sources: &ConfigSources,
         env_files: &EnvFiles,
     ) -> Result<Self, ConfigErrors> {
-        Self::load_and_check(sources, env_files, |_| {})
+        Self::load_and_check(sources, env_files, None, |_| {})
     }
 
-    /// Like [`Self::load_with_env_files`]. `check` can report further errors and warnings.
+    /// Like [`Self::load_with_env_files`]. `text` replaces the contents of the configuration file,
+    /// and `check` can report further errors and warnings.
     pub(crate) fn load_and_check(
         sources: &ConfigSources,
         env_files: &EnvFiles,
+        text: Option<&crate::text::TextFile>,
         check: impl FnOnce(&mut ConfigReader),
     ) -> Result<Self, ConfigErrors> {
         let (flags, warnings) = sources.all_flags();
@@ -141,7 +143,10 @@ impl Config {
                 (reader, BaseSettings::without_file())
             }
             [path] => {
-                let mut reader = file::load(Path::new(path), flags);
+                let mut reader = match text {
+                    Some(text) => file::load_text(Path::new(path), text, flags),
+                    None => file::load(Path::new(path), flags),
+                };
                 env_files.report(&mut reader);
                 let base = BaseSettings::from_file(&mut reader);
                 (reader, base)

@@ -21,6 +21,18 @@ pub(crate) fn load(path: &Path, flags: BTreeMap<String, RawSetting>) -> ConfigRe
     reader
 }
 
+/// Like [`load`], for a file that has already been read.
+pub(crate) fn load_text(
+    path: &Path,
+    text: &text::TextFile,
+    flags: BTreeMap<String, RawSetting>,
+) -> ConfigReader {
+    let mut reader = ConfigReader::new(SettingOrigin::File(path.to_owned()), flags);
+    let settings = parse(&mut reader, path, text);
+    reader.set_file(settings);
+    reader
+}
+
 /// Reads the configuration file at `path`. `key` and `origin` identify the setting that refers to
 /// the file.
 ///

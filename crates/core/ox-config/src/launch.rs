@@ -18,6 +18,7 @@ use crate::java_env::EnvironmentVariables;
 use crate::problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
 use crate::reader::ConfigReader;
 use crate::sources::ConfigSources;
+use crate::text::{self, TextFile};
 use crate::{keys, launcher_variables};
 
 /// The prefixes of the properties that configure features of the JVM itself.
@@ -42,6 +43,8 @@ pub struct Launch {
     main_class: Option<String>,
     launcher_properties: Vec<SystemProperty>,
     error: Option<OptionError>,
+    /// The contents of the configuration file, if it was read in advance.
+    config_text: Option<TextFile>,
 }
 
 impl Launch {
@@ -66,6 +69,7 @@ impl Launch {
             main_class: None,
             launcher_properties: launcher_variables::read(&variables),
             error,
+            config_text: None,
         }
     }
 
@@ -78,6 +82,7 @@ impl Launch {
             main_class: command.main_class,
             launcher_properties: launcher_variables::read(&EnvironmentVariables::default()),
             error: None,
+            config_text: None,
         }
     }
 
@@ -108,12 +113,21 @@ impl Launch {
         warning.text.starts_with(flags::IGNORED_OPTIONS)
     }
 
+    /// Reads the configuration file now, so that [`Self::load`] does not need access to it. If that
+    /// fails, `load` tries again and reports the error.
+    pub fn preload_config_file(&mut self) {
+        if let [path] = &self.sources.arguments[..] {
+            self.config_text = text::read(Path::new(path)).ok();
+        }
+    }
+
     /// Reads and validates the configuration.
     ///
     /// # Errors
     /// Returns every invalid setting with its location.
     pub fn load(&self) -> Result<Config, ConfigErrors> {
-        let config = Config::load_and_check(&self.sources, &self.env_files, |reader| {
+        let text = self.config_text.as_ref();
+        let config = Config::load_and_check(&self.sources, &self.env_files, text, |reader| {
             reader.problems.extend(self.problem());
             reader.warnings.extend(self.describe_ignored_options());
             launcher_variables::check(reader, &self.launcher_properties, self.main_class.is_none());

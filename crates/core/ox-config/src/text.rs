@@ -4,6 +4,7 @@
 //! Invariant: a byte-order mark is stripped, and a UTF-16 file is an error instead of being parsed
 //! as garbage.
 
+use std::fmt;
 use std::io::{self, Read};
 use std::path::Path;
 
@@ -13,11 +14,19 @@ use ox_proto::properties;
 const MAX_FILE_SIZE: u64 = 16 << 20;
 
 /// The contents of a text file.
+#[derive(Clone)]
 pub(crate) struct TextFile {
     /// The bytes after any byte-order mark, in an ASCII-compatible encoding.
     pub(crate) bytes: Vec<u8>,
     /// Whether the file started with a byte-order mark.
     pub(crate) had_bom: bool,
+}
+
+impl fmt::Debug for TextFile {
+    /// Omits the contents, which may include passwords.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("TextFile").finish_non_exhaustive()
+    }
 }
 
 /// Reads a file, rejecting it if it is too large or encoded as UTF-16.

@@ -79,11 +79,15 @@ pub fn find_config_file(process: &JavaProcess) -> Option<PathBuf> {
     }
 }
 
+/// Returns whether a server was started with the file `config`.
+pub fn was_started_with(process: &JavaProcess, config: &Path) -> bool {
+    find_config_file(process).and_then(|own| file_id(&own)) == file_id(config)
+}
+
 /// Returns whether a server was started with the file `config`, which has not changed since.
 pub fn is_running_with(process: &JavaProcess, config: &Path) -> bool {
-    let own = find_config_file(process).and_then(|own| file_id(&own));
     let modified = config.metadata().and_then(|it| it.modified()).ok();
-    own == file_id(config) && modified.is_some() && modified <= process.started
+    was_started_with(process, config) && modified.is_some() && modified <= process.started
 }
 
 /// Returns whether `version_dirs` contain the logs of the Apache server whose `dataDir` is among

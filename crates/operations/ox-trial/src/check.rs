@@ -29,7 +29,7 @@ use ox_doctor::Severity;
 use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{OPTION_VARIABLES, is_option_file};
-use ox_toolkit::apache_process::{find_apache_process, is_running_with};
+use ox_toolkit::apache_process::{find_apache_process, is_running_with, was_started_with};
 use ox_toolkit::file_type::reject_data_file;
 use ox_txnlog::CallerError;
 
@@ -126,6 +126,15 @@ pub(super) fn check_member(
         properties::check(process, jvm.properties(), &path, &mut launch, &mut report);
         launch.env_files.unresolved.clear();
     }
+    // The server never opens a draft, so its user needs no access to it.
+    let is_draft = match (&process, &canary) {
+        (Some(process), _) => !was_started_with(process, &path),
+        (None, Some(canary)) => !canary.was_started_with(&path),
+        (None, None) => false,
+    };
+    if is_draft {
+        launch.preload_config_file();
+    }
     report.pid = process.as_ref().map(|process| process.pid);
     report.files = [path]
         .into_iter()
@@ -144,7 +153,7 @@ pub(super) fn check_member(
             check_certificates(&config, &mut report);
             let server = source::check(&config, process.as_ref(), canary.is_some(), &mut report);
             host::check_ports(&config, server.as_ref(), &mut report);
-            host::check_permissions(&config, &mut report);
+            host::check_permissions(&config, is_draft, &mut report);
             quorum_tls::check(&config, server.is_some(), &mut report)?;
             compare_outputs(&config, process.as_ref(), &jvm, agent.as_ref(), &mut report);
             let progress = server.and_then(|server| server.progress);

@@ -113,7 +113,7 @@ impl Canary {
             })
     }
 
-    fn was_started_with(&self, config: &Path) -> bool {
+    pub(super) fn was_started_with(&self, config: &Path) -> bool {
         let resolve = |word| self.working_dir().join(word).canonicalize().ok();
         let mut files = self.arguments.iter().filter_map(resolve);
         config

@@ -175,13 +175,13 @@ fn probe_port(config: &Config, host: Option<&str>, port: u16) -> io::Result<()> 
     results.min_by_key(rank).unwrap_or(Ok(()))
 }
 
-pub(super) fn check_permissions(config: &Config, report: &mut Report) {
-    // With reconfigEnabled, the server starts by writing zoo.cfg.bak.
+pub(super) fn check_permissions(config: &Config, is_draft: bool, report: &mut Report) {
+    // With reconfigEnabled, the server starts by writing zoo.cfg.bak, but not next to a draft.
     let reconfig = config
         .ensemble
         .iter()
         .flat_map(|ensemble| &ensemble.reconfig);
-    let reconfig = reconfig.filter(|reconfig| reconfig.in_static_file);
+    let reconfig = reconfig.filter(|reconfig| reconfig.in_static_file && !is_draft);
     let config_dir =
         reconfig.filter_map(|reconfig| reconfig.files.path.parent().map(Path::to_owned));
     let data = [&config.data_dir, &config.data_log_dir].map(|dir| dir.join(VERSION_DIR_NAME));
