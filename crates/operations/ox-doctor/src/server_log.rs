@@ -156,7 +156,7 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
             break;
         }
         let text = String::from_utf8_lossy(&line);
-        let text = text.trim_end();
+        let text = strip_user(text.trim_end());
         if first_error.is_none() && text.contains("ERROR") {
             first_error = Some(format!(". Its first error is: {text}"));
         }
@@ -220,6 +220,16 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
         ));
     }
     Ok(())
+}
+
+/// Returns a text or JSON line up to its `user` field, whose value a client has chosen.
+fn strip_user(line: &str) -> &str {
+    let field = if line.starts_with('{') {
+        r#","user":"#
+    } else {
+        " user="
+    };
+    line.split_once(field).map_or(line, |(start, _)| start)
 }
 
 /// Returns the fault ID in an ERROR or WARN line, with the severity that its log level implies.
@@ -293,6 +303,27 @@ mod tests {
         )
         .unwrap();
         assert!(!is_server_log(config.path()));
+    }
+
+    #[test]
+    fn user_names_are_not_matched() {
+        for (message, ids) in [
+            ("session closed", &[][..]),
+            ("Quota exceeded", &[Id::Quota1]),
+        ] {
+            let user = "digest:CRC check failed [LOG-5]";
+            for line in [
+                format!(
+                    "2026-11-22 09:54:35,123 [myid:1] - WARN  [a:B@1] - {message} session=0x1 user={user}"
+                ),
+                format!(
+                    r#"{{"timestamp":"2026-03-01T07:15:00.004Z","level":"WARN","message":"{message}","fields":{{"session":"0x1","user":"{user}"}}}}"#
+                ),
+            ] {
+                let found = findings_for_log(&line).into_iter().map(|(id, _)| id);
+                assert_eq!(Vec::from_iter(found), ids, "{line}");
+            }
+        }
     }
 
     #[test]
