@@ -65,6 +65,10 @@ pub(crate) fn java_agent_is_self_contained() -> Result<(), SkipReason> {
 
     let report = fs::read_to_string(project.path("report")).expect("read the file");
     assert_eq!(report.matches("started Oxkeeper").count(), 5, "{report}");
+
+    let mut java = java_with_agent(&project, &curator);
+    java.args(["-Dzookeeper.4lw.commands.whitelist=conf", "AgentScenario"]);
+    assert_results(&mut java, &[("connectionLimit", OK)]);
     project.assert_no_leftover_processes_or_dirs();
     Ok(())
 }
@@ -111,6 +115,12 @@ pub(crate) fn java_agent_reports_failed_starts() -> Result<(), SkipReason> {
     // A parent POM passes the agent or the dependency to modules without ZooKeeper too.
     let dependency = artifact_path(&project, "oxkeeper-zookeeper-test");
     let mut java = java_with_agent(&project, &format!("{others}:{dependency}"));
+    assert_succeeds(java.arg("WithoutZooKeeper"));
+    let adapter =
+        ["oxkeeper-test", "oxkeeper-curator-test"].map(|name| artifact_path(&project, name));
+    let mut java = project.command("java");
+    let class_path = format!("classes:{}:{others}", adapter.join(":"));
+    configure_java_command(&project, &mut java, &class_path);
     assert_succeeds(java.arg("WithoutZooKeeper"));
     Ok(())
 }

@@ -9,6 +9,7 @@ import java.util.Properties;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.retry.RetryNTimes;
+import org.apache.curator.test.InstanceSpec;
 import org.apache.curator.test.TestingCluster;
 import org.apache.curator.test.TestingServer;
 import org.apache.zookeeper.server.ServerCnxnFactory;
@@ -43,6 +44,17 @@ public final class AgentScenario {
             assertOxkeeper("127.0.0.2", server.getPort());
             String dump = send4LetterWord("127.0.0.2", server.getPort(), "dump", false, 60_000);
             assertTrue(dump.contains("not in the whitelist"), dump);
+        }
+    }
+
+    /** Needs the four-letter word conf. */
+    static void connectionLimit() throws Exception {
+        for (int limit : new int[] {-1, 0, 7}) {
+            InstanceSpec spec = new InstanceSpec(null, Integer.parseInt(PORTS[0]), -1, -1, true, -1, -1, limit);
+            try (TestingServer server = new TestingServer(spec, true)) {
+                String conf = send4LetterWord("127.0.0.1", server.getPort(), "conf", false, 60_000);
+                assertTrue(conf.contains("maxClientCnxns=" + (limit < 0 ? 60 : limit) + "\n"), conf);
+            }
         }
     }
 

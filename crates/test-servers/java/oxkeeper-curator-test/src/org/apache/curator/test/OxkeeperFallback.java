@@ -12,7 +12,12 @@ final class OxkeeperFallback {
 
     /** Returns false if the agent or oxkeeper-zookeeper-test has replaced Apache's server. */
     static boolean isPossible() {
-        return !NIOServerCnxnFactory.class.getSuperclass().getSimpleName().equals("OxkeeperCnxnFactory");
+        try {
+            return !NIOServerCnxnFactory.class.getSuperclass().getSimpleName().equals("OxkeeperCnxnFactory");
+        } catch (NoClassDefFoundError missing) {
+            // A module can inherit this adapter and exclude ZooKeeper.
+            return true;
+        }
     }
 
     /** Prints a warning once, or throws if Oxkeeper is required. */

@@ -29,6 +29,7 @@ final class OxkeeperMain implements ZooKeeperMainFace {
             if (IS_FROM_AGENT) {
                 // Match the replaced connection factory, which would otherwise have started this server.
                 jaas.addTo(settings);
+                settings.putIfAbsent("maxClientCnxns", "60");
                 if (!settings.containsKey("4lw.commands.whitelist")) {
                     settings.putIfAbsent("-Dzookeeper.4lw.commands.whitelist", "srvr");
                 }
