@@ -11,7 +11,7 @@ runs:
       with:
         node-version: 22
     # `make fetch` installs actionlint, cargo-deny and helm with it.
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@v3
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
