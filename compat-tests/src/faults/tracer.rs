@@ -66,7 +66,10 @@ impl FaultInjection {
             .map_or(String::new(), |when| format!(":when={when}"));
         let mut args: Vec<String> = ["-yy", "-q", "-o"].map(str::to_owned).into();
         args.push(trace_path.display().to_string());
-        args.extend(["-e".to_owned(), format!("trace={TRACED_CALLS},sendto")]);
+        args.extend([
+            "-e".to_owned(),
+            format!("trace={TRACED_CALLS},sendto,{call}"),
+        ]);
         args.extend(["-e".to_owned(), format!("inject={call}:{what}{when}")]);
         if let Some(name) = self.file {
             args.extend(["-P".to_owned(), data_dir.join(name).display().to_string()]);

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase};
@@ -20,6 +21,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         "oxkeeper_follower" => check_catch_up(with_follower(OXKEEPER)),
         "apache_follower" => check_catch_up(with_follower(ServerKind::reference())),
         released_follower,
+        slow_log_search_ends_with_a_snapshot,
         "oxkeeper_behind_an_observer_master" => check_observer(OXKEEPER),
         "apache_behind_an_observer_master" => check_observer(ServerKind::reference()),
     ]
@@ -81,6 +83,41 @@ fn check_catch_up(mut ensemble: Ensemble) -> Result<(), SkipReason> {
         );
         ensemble.assert_members_consistent();
     }
+    Ok(())
+}
+
+fn slow_log_search_ends_with_a_snapshot() -> Result<(), SkipReason> {
+    require_strace()?;
+    let mut ensemble = with_follower(OXKEEPER);
+    ensemble.start_all()?;
+    Client::connect(ensemble.client_address(1)).create("/a", &vec![1; 500_000], 0);
+    ensemble.wait_for_same_zxid();
+    ensemble.stop(LEARNER);
+    let leader = ensemble.wait_for_leader();
+    write_many(&ensemble, 1);
+    let hung_reads = FaultInjection {
+        call: "pread64".to_owned(),
+        fault: SyscallFault::Delay(1_000_000_000),
+        when: None,
+        file: None,
+    };
+    let tracer = AttachedTracer::attach_to_process(
+        ensemble.server(leader),
+        &hung_reads,
+        &ensemble.data_dir(leader),
+        &ensemble.scratch_path("trace"),
+    );
+    ensemble.start_all()?;
+    assert_eq!(
+        sync_methods_since_startup(&ensemble, LEARNER),
+        [SyncMethod::Snap]
+    );
+    ensemble.wait_for_log(
+        leader,
+        "needs a snapshot: the search of the transaction log timed out",
+    );
+    drop(tracer);
+    ensemble.assert_members_consistent();
     Ok(())
 }
 

@@ -5,7 +5,7 @@
 use std::io;
 
 use ox_proto::{PacketType, QuorumPacket, Zxid};
-use ox_txnlog::{DataDirs, LogCursor};
+use ox_txnlog::{DataDirs, LogCursor, LogPosition};
 
 /// The number of bytes read at a time.
 const CHUNK_SIZE: usize = 256 << 10;
@@ -14,6 +14,7 @@ const CHUNK_SIZE: usize = 256 << 10;
 pub struct LogRangeReader {
     dirs: DataDirs,
     max_record: usize,
+    start: LogPosition,
     after: Zxid,
     to: Zxid,
     /// The position in the log, or `None` until the first chunk is read.
@@ -21,12 +22,20 @@ pub struct LogRangeReader {
 }
 
 impl LogRangeReader {
-    /// Creates a reader for the records with zxids greater than `after` and at most `to`. A record
-    /// longer than `max_record` bytes is treated as corrupt.
-    pub fn new(dirs: &DataDirs, max_record: usize, after: Zxid, to: Zxid) -> Self {
+    /// Creates a reader for the records with zxids greater than `after` and at most `to`. `start` is
+    /// where [`search_log`](crate::search_log) found `after`. A record longer than `max_record`
+    /// bytes is treated as corrupt.
+    pub fn new(
+        dirs: &DataDirs,
+        max_record: usize,
+        start: LogPosition,
+        after: Zxid,
+        to: Zxid,
+    ) -> Self {
         Self {
             dirs: dirs.clone(),
             max_record,
+            start,
             after,
             to,
             cursor: None,
@@ -38,19 +47,20 @@ impl LogRangeReader {
         let cursor = match &mut self.cursor {
             Some(cursor) => cursor,
             None => {
-                let opened = LogCursor::open_for_learner(&self.dirs, self.after, self.max_record);
-                let cursor = opened
+                let opened = LogCursor::reopen_for_learner(&self.dirs, self.start, self.max_record);
+                let mut cursor = opened
                     .map_err(io::Error::other)?
                     .ok_or_else(records_missing_error)?;
+                let first = cursor.next_record().map_err(io::Error::other)?;
+                if first.is_none_or(|(zxid, _)| zxid != self.after) {
+                    return Err(records_missing_error());
+                }
                 self.cursor.insert(cursor)
             }
         };
         while out.len() < CHUNK_SIZE {
             let record = cursor.next_record().map_err(io::Error::other)?;
             let (zxid, payload) = record.ok_or_else(records_missing_error)?;
-            if zxid <= self.after {
-                continue;
-            }
             if zxid <= self.to {
                 QuorumPacket::write(PacketType::Proposal, zxid, Some(payload), out);
                 QuorumPacket::write(PacketType::Commit, zxid, None, out);

@@ -2,115 +2,132 @@
 //!
 //! Source: `ZKDatabase.getProposalsFromTxnLog`; quorum.md 6.4.
 
+use std::time::Duration;
+
 use ox_proto::Zxid;
-use ox_txnlog::{DataDirs, IoFailure, LogCursor};
+use ox_txnlog::{DataDirs, IoFailure, LogCursor, LogPosition};
 use ox_zab::LogSearchResult;
 
+use crate::learner_memory::{LEARNER_BUDGET_BYTES, learner_bytes};
 use crate::settings::StoreSettings;
 
-/// The memory that a learner needs for each record of a DIFF besides its payload, until NEWLEADER.
-const LEARNER_BYTES_PER_RECORD: u64 = 512;
+/// A learner closes its client connections if its leader is silent for 4 s during the
+/// synchronization (`MAX_STEP_MS` in ox-replica). This leaves a second for a remote link.
+const MAX_SEARCH_TIME: Duration = Duration::from_secs(3);
 
-/// A DIFF may take this much of a learner's memory, or the size of the tree if that is more.
-const MIN_LEARNER_BUDGET_BYTES: u64 = 64 << 20;
+/// Where the log continues a learner's history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogMatch {
+    pub result: LogSearchResult,
+    /// The position of the last record whose zxid is at most the learner's.
+    pub start: LogPosition,
+}
 
-/// Searches the log for `zxid` and all later records up to `end_zxid`. They are unusable if
-/// they are too large in relation to `snapshot_bytes`, the size of a snapshot of the current tree.
+/// Why a learner gets a snapshot instead of records from the log.
+#[derive(Debug, thiserror::Error)]
+pub enum SnapshotReason {
+    #[error("snapshotSizeFactor is negative")]
+    Disabled,
+    #[error("the transaction log does not contain all missed transactions")]
+    Missing,
+    #[error("the missed transactions are larger than snapshotSizeFactor times the tree")]
+    SizeFactor,
+    #[error(
+        "the missed transactions would take more than {} MiB of the learner's memory",
+        LEARNER_BUDGET_BYTES >> 20
+    )]
+    LearnerMemory,
+    #[error("the search of the transaction log timed out")]
+    TimedOut,
+    #[error("cannot read the transaction log: {0}")]
+    Io(#[from] IoFailure),
+}
+
+/// Returns how long a search may take. The learner's `init_limit` must also cover the snapshot that
+/// follows a timeout.
+pub fn search_time_limit(init_limit: Duration) -> Duration {
+    MAX_SEARCH_TIME.min(init_limit / 4)
+}
+
+/// Searches the log for `zxid` and all later records up to `end_zxid`, where the in-memory history
+/// starts. `snapshot_bytes` is the size of a snapshot of the current tree.
+///
+/// # Errors
+/// Returns why the learner needs a snapshot. That is [`SnapshotReason::TimedOut`] once
+/// `is_cancelled`, which is called for each record, returns true.
 pub fn search_log(
     dirs: &DataDirs,
     settings: &StoreSettings,
     zxid: Zxid,
     end_zxid: Zxid,
     snapshot_bytes: u64,
-) -> LogSearchResult {
-    let found =
-        find_log_range(dirs, settings, zxid, end_zxid, snapshot_bytes).inspect_err(|error| {
-            tracing::warn!(
-                "cannot read the transaction log to synchronize a learner; sending a snapshot \
-         instead: {error}"
-            );
+    is_cancelled: &dyn Fn() -> bool,
+) -> Result<LogMatch, SnapshotReason> {
+    let factor = settings
+        .member
+        .and_then(|member| member.snapshot_size_factor);
+    let factor = factor.ok_or(SnapshotReason::Disabled)?;
+    let cursor = LogCursor::open_for_learner(dirs, zxid, settings.max_record, is_cancelled)?;
+    let Some(mut cursor) = cursor else {
+        return Err(if is_cancelled() {
+            SnapshotReason::TimedOut
+        } else {
+            SnapshotReason::Missing
         });
-    found.ok().flatten().unwrap_or(LogSearchResult::Unusable)
-}
-
-fn find_log_range(
-    dirs: &DataDirs,
-    settings: &StoreSettings,
-    zxid: Zxid,
-    end_zxid: Zxid,
-    snapshot_bytes: u64,
-) -> Result<Option<LogSearchResult>, IoFailure> {
-    let member = settings.member.as_ref();
-    let Some(factor) = member.and_then(|member| member.snapshot_size_factor) else {
-        return Ok(None);
     };
-    let Some(mut cursor) = LogCursor::open_for_learner(dirs, zxid, settings.max_record)? else {
-        return Ok(None);
-    };
-    let Some((before, _)) = cursor.next_record()? else {
-        return Ok(None);
-    };
-    // The records to send start here, and must reach the in-memory history.
-    let (mut first, mut records, mut log_bytes) = (None, 0, 0);
+    let start = cursor.position();
+    let (before, _) = cursor.next_record()?.ok_or(SnapshotReason::Missing)?;
+    let mut budget = DiffBudget::new(snapshot_bytes, factor);
+    let mut first = None;
+    let mut last = before;
+    // The in-memory history is part of the same DIFF, so the search continues to the end of the log.
     while let Some((next, payload)) = cursor.next_record()? {
-        let after = *first.get_or_insert(next);
-        records += 1;
-        log_bytes += payload.len() as u64;
-        if !is_cheaper_than_snapshot(records, log_bytes, snapshot_bytes, factor) {
-            break;
+        if is_cancelled() {
+            return Err(SnapshotReason::TimedOut);
         }
-        if end_zxid <= next {
-            return Ok(Some(if before == zxid {
-                LogSearchResult::Found
-            } else {
-                LogSearchResult::Between { before, after }
-            }));
+        if let Some(budget) = &mut budget {
+            budget.charge(payload, last < end_zxid)?;
         }
+        first.get_or_insert(next);
+        last = next;
     }
-    Ok(None)
+    let result = match first {
+        Some(_) if last < end_zxid => return Err(SnapshotReason::Missing),
+        Some(_) if before == zxid => LogSearchResult::Found,
+        Some(after) => LogSearchResult::Between { before, after },
+        None => return Err(SnapshotReason::Missing),
+    };
+    Ok(LogMatch { result, start })
 }
 
-/// As in Apache ZooKeeper, a factor of 0 allows any amount of log.
-#[expect(
-    clippy::cast_precision_loss,
-    reason = "sizes are compared approximately"
-)]
-fn is_cheaper_than_snapshot(
-    records: u64,
-    log_bytes: u64,
-    snapshot_bytes: u64,
-    size_factor: f64,
-) -> bool {
-    let memory = log_bytes + records * LEARNER_BYTES_PER_RECORD;
-    let fits = memory <= snapshot_bytes.max(MIN_LEARNER_BUDGET_BYTES);
-    size_factor == 0.0 || fits && log_bytes as f64 <= snapshot_bytes as f64 * size_factor
+/// What remains of the limits on a DIFF.
+struct DiffBudget {
+    disk_bytes: usize,
+    learner_bytes: usize,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn log_is_used_up_to_a_fraction_of_the_snapshot_size() {
-        assert!(is_cheaper_than_snapshot(1, 33, 100, 0.33));
-        assert!(!is_cheaper_than_snapshot(1, 34, 100, 0.33));
-        assert!(is_cheaper_than_snapshot(1, 1 << 40, 100, 0.0));
+impl DiffBudget {
+    /// Returns `None` for a factor of 0, which allows any amount of log, as in Apache ZooKeeper.
+    #[expect(
+        clippy::cast_precision_loss,
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        reason = "sizes are compared approximately, and the factor is not negative"
+    )]
+    fn new(snapshot_bytes: u64, size_factor: f64) -> Option<Self> {
+        (size_factor != 0.0).then_some(Self {
+            disk_bytes: (snapshot_bytes as f64 * size_factor) as usize,
+            learner_bytes: LEARNER_BUDGET_BYTES,
+        })
     }
 
-    #[test]
-    fn many_small_records_must_fit_in_the_memory_of_the_learner() {
-        assert!(is_cheaper_than_snapshot(100_000, 6_000_000, 40 << 20, 0.33));
-        assert!(!is_cheaper_than_snapshot(
-            200_000,
-            12_000_000,
-            40 << 20,
-            0.33
-        ));
-        assert!(is_cheaper_than_snapshot(
-            200_000,
-            12_000_000,
-            400 << 20,
-            0.33
-        ));
+    fn charge(&mut self, payload: &[u8], is_sent_from_disk: bool) -> Result<(), SnapshotReason> {
+        if is_sent_from_disk {
+            let left = self.disk_bytes.checked_sub(payload.len());
+            self.disk_bytes = left.ok_or(SnapshotReason::SizeFactor)?;
+        }
+        let left = self.learner_bytes.checked_sub(learner_bytes(payload));
+        self.learner_bytes = left.ok_or(SnapshotReason::LearnerMemory)?;
+        Ok(())
     }
 }

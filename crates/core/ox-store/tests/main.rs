@@ -4,6 +4,7 @@
 
 mod recovery;
 mod replacement;
+mod search;
 mod starting;
 mod support;
 mod unwritable_configs;

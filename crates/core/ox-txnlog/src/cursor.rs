@@ -20,6 +20,14 @@ use crate::meta::read_terms;
 use crate::reader::LogReader;
 use crate::snapshot_file::list_snapshot_files;
 
+/// The location of a record, from which a cursor can be reopened without searching the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The zxid in the name of the log file.
+    log: Zxid,
+    offset: u64,
+}
+
 /// A cursor that reads records sequentially across transaction log files.
 pub struct LogCursor {
     disk: Arc<dyn Disk>,
@@ -54,34 +62,11 @@ impl LogCursor {
         start_zxid: Zxid,
         max_record_len: usize,
     ) -> Result<Option<Self>, IoFailure> {
-        let mut logs = list_log_files(&*dirs.disk, &dirs.log).io_context("list", &dirs.log)?;
-        logs.retain(|&(_, zxid)| zxid <= start_zxid);
-        for (path, log) in logs.into_iter().rev() {
-            let Some(mut reader) = open_log(&*dirs.disk, path, max_record_len)? else {
-                continue;
-            };
-            if let Some(offset) = find_record_offset(&mut reader, start_zxid)? {
-                reader.seek_to(offset)?;
-                return Ok(Some(Self {
-                    disk: Arc::clone(&dirs.disk),
-                    dir: dirs.log.clone(),
-                    max_record: max_record_len,
-                    reader,
-                    log,
-                    finished: false,
-                    last: None,
-                    at_end: false,
-                    torn: false,
-                    ended: false,
-                    is_last_from_oxkeeper: false,
-                    known_zxids: None,
-                }));
-            }
-        }
-        Ok(None)
+        Self::search(dirs, start_zxid, max_record_len, &|| false)
     }
 
     /// Like [`Self::open`], but the cursor also stops at an epoch boundary that may hide a gap.
+    /// Calls `is_cancelled` before it reads each record, and returns `None` once that is true.
     ///
     /// Apache ZooKeeper keeps its logs when it receives a snapshot, so any boundary next to one of its
     /// records may. Oxkeeper does not, but a snapshot or a term can show that a log was removed.
@@ -89,14 +74,86 @@ impl LogCursor {
         dirs: &DataDirs,
         start_zxid: Zxid,
         max_record_len: usize,
+        is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Option<Self>, IoFailure> {
-        let Some(mut cursor) = Self::open(dirs, start_zxid, max_record_len)? else {
+        let cursor = Self::search(dirs, start_zxid, max_record_len, is_cancelled)?;
+        cursor.map(|cursor| cursor.for_learner(dirs)).transpose()
+    }
+
+    /// Like [`Self::open_for_learner`], but starts at the [position](Self::position) of an earlier
+    /// cursor. Returns `None` if that log has been purged.
+    pub fn reopen_for_learner(
+        dirs: &DataDirs,
+        position: LogPosition,
+        max_record_len: usize,
+    ) -> Result<Option<Self>, IoFailure> {
+        let logs = list_log_files(&*dirs.disk, &dirs.log).io_context("list", &dirs.log)?;
+        let Some((path, _)) = logs.into_iter().find(|&(_, log)| log == position.log) else {
             return Ok(None);
         };
+        let Some(reader) = open_log(&*dirs.disk, path, max_record_len)? else {
+            return Ok(None);
+        };
+        let cursor = Self::at(dirs, reader, position, max_record_len)?;
+        cursor.for_learner(dirs).map(Some)
+    }
+
+    fn search(
+        dirs: &DataDirs,
+        start_zxid: Zxid,
+        max_record_len: usize,
+        is_cancelled: &dyn Fn() -> bool,
+    ) -> Result<Option<Self>, IoFailure> {
+        let mut logs = list_log_files(&*dirs.disk, &dirs.log).io_context("list", &dirs.log)?;
+        logs.retain(|&(_, zxid)| zxid <= start_zxid);
+        for (path, log) in logs.into_iter().rev().take_while(|_| !is_cancelled()) {
+            let Some(mut reader) = open_log(&*dirs.disk, path, max_record_len)? else {
+                continue;
+            };
+            if let Some(offset) = find_record_offset(&mut reader, start_zxid, is_cancelled)? {
+                let position = LogPosition { log, offset };
+                return Self::at(dirs, reader, position, max_record_len).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    fn at(
+        dirs: &DataDirs,
+        mut reader: LogReader,
+        position: LogPosition,
+        max_record_len: usize,
+    ) -> Result<Self, IoFailure> {
+        reader.seek_to(position.offset)?;
+        Ok(Self {
+            disk: Arc::clone(&dirs.disk),
+            dir: dirs.log.clone(),
+            max_record: max_record_len,
+            reader,
+            log: position.log,
+            finished: false,
+            last: None,
+            at_end: false,
+            torn: false,
+            ended: false,
+            is_last_from_oxkeeper: false,
+            known_zxids: None,
+        })
+    }
+
+    fn for_learner(mut self, dirs: &DataDirs) -> Result<Self, IoFailure> {
         let snapshots = list_snapshot_files(dirs)?.into_iter().map(|file| file.zxid);
         let known = snapshots.chain(read_terms(dirs).into_iter().map(|[_, last]| last));
-        cursor.known_zxids = Some(known.filter(|zxid| zxid.counter() > 0).collect());
-        Ok(Some(cursor))
+        self.known_zxids = Some(known.filter(|zxid| zxid.counter() > 0).collect());
+        Ok(self)
+    }
+
+    /// Returns the position of the next record.
+    pub fn position(&self) -> LogPosition {
+        LogPosition {
+            log: self.log,
+            offset: self.reader.offset,
+        }
     }
 
     /// Returns the next record's zxid and raw payload. Returns `None` at the current end of the
@@ -192,9 +249,13 @@ fn open_log(
 
 /// Returns the file offset of the last record whose zxid is at most `start_zxid`. If that zxid is
 /// repeated, returns the offset of its first occurrence.
-fn find_record_offset(reader: &mut LogReader, start_zxid: Zxid) -> Result<Option<u64>, IoFailure> {
+fn find_record_offset(
+    reader: &mut LogReader,
+    start_zxid: Zxid,
+    is_cancelled: &dyn Fn() -> bool,
+) -> Result<Option<u64>, IoFailure> {
     let mut found: Option<(Zxid, u64)> = None;
-    loop {
+    while !is_cancelled() {
         let offset = reader.offset;
         match reader.next()? {
             Ok(zxid) if zxid <= start_zxid => {
@@ -205,6 +266,7 @@ fn find_record_offset(reader: &mut LogReader, start_zxid: Zxid) -> Result<Option
             Ok(_) | Err(_) => return Ok(found.map(|(_, offset)| offset)),
         }
     }
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ mod zero_fill;
 pub use config_files::{
     ConfigFiles, StoredConfig, append_base, read_config_bytes, replace_file_durably,
 };
-pub use cursor::LogCursor;
+pub use cursor::{LogCursor, LogPosition};
 pub use dirs::{DataDirs, DirError, RESTORE_MARKER_FILE};
 pub use disk::{Disk, DiskFile, FileReader, OpenMode, Window};
 pub use epoch::{EpochError, EpochFiles, EpochKind, StoredEpochs};

@@ -207,7 +207,7 @@ fn write_two_epochs(database_ids: [i64; 2]) -> TestDir {
 }
 
 fn count_records_for_learner(test_dir: &TestDir) -> usize {
-    let cursor = LogCursor::open_for_learner(&test_dir.dirs, Zxid::new(1, 1), 1000);
+    let cursor = LogCursor::open_for_learner(&test_dir.dirs, Zxid::new(1, 1), 1000, &|| false);
     read_remaining(&mut cursor.unwrap().unwrap()).len()
 }
 

@@ -5,6 +5,7 @@
 //! `QuorumPeer.java`; quorum.md 2, 4 and 7.
 
 mod address_file;
+mod log_search;
 mod log_source;
 pub(crate) mod replaced_tree;
 mod snapshot;
@@ -19,7 +20,7 @@ use ox_proto::{
     Endpoint, EnsembleConfig, EnsembleMember, Notification, PacketType, PeerAddress, ServerId, Zxid,
 };
 use ox_replica::{CoreInput, SyncSnapshotEncoder};
-use ox_store::{LogRangeReader, search_log};
+use ox_store::{LogMatch, LogRangeReader, search_log, search_time_limit};
 use ox_tls::QuorumTls;
 use ox_zab::{LinkId, LogSearchResult, NetworkAction, is_urgent_packet};
 use ox_zab_net::{
@@ -38,6 +39,7 @@ use crate::security::member_hosts;
 use crate::settings;
 use crate::storage::ServerStorage;
 use address_file::AddressFileWriter;
+use log_search::LogSearch;
 use log_source::LogSource;
 use snapshot::{SnapshotGate, SnapshotReceiver, SnapshotSender};
 
@@ -51,10 +53,11 @@ const EVENT_CHANNEL_CAPACITY: usize = 256;
 pub(crate) enum PeerEvent {
     /// An event on a leader-learner connection.
     Link(LinkEvent),
-    /// The result of searching the on-disk log for a learner's zxid.
+    /// The result of searching the on-disk log for a learner's zxid. `None` means that it needs a
+    /// snapshot.
     Found {
         link: LinkId,
-        found: LogSearchResult,
+        found: Option<LogMatch>,
     },
 }
 
@@ -121,6 +124,23 @@ impl LinkFailure {
     }
 }
 
+/// A leader-learner connection, with the state that ends when it closes.
+struct LinkState {
+    connection: QuorumLink,
+    traffic: LinkTrafficStats,
+    search: Option<LogSearch>,
+}
+
+impl LinkState {
+    fn new(connection: QuorumLink, traffic: LinkTrafficStats) -> Self {
+        Self {
+            connection,
+            traffic,
+            search: None,
+        }
+    }
+}
+
 /// This server's connections to the other members.
 pub(crate) struct QuorumTransport {
     storage: Arc<ServerStorage>,
@@ -138,7 +158,8 @@ pub(crate) struct QuorumTransport {
     address_file: AddressFileWriter,
     learner: LearnerTransport<PeerEvent>,
     events: mpsc::Sender<PeerEvent>,
-    links: BTreeMap<LinkId, (QuorumLink, LinkTrafficStats)>,
+    links: BTreeMap<LinkId, LinkState>,
+    search_time_limit: Duration,
     /// The outgoing connections to a leader or an observer master that are still being established.
     dialing: BTreeMap<LinkId, ServerId>,
     /// Blocks snapshot loading on each outgoing connection that has not received SNAP.
@@ -225,6 +246,7 @@ impl QuorumTransport {
             learner,
             events,
             links: BTreeMap::new(),
+            search_time_limit: search_time_limit(settings.init_limit.to_duration()),
             dialing: BTreeMap::new(),
             snapshot_gates: BTreeMap::new(),
             due_gates: Vec::new(),
@@ -256,12 +278,12 @@ impl QuorumTransport {
     /// Returns the connection statistics of the given observers.
     pub(crate) fn observer_reports(&self, observers: &[(LinkId, ServerId)]) -> Vec<ObserverReport> {
         let report = |&(link, server): &(LinkId, ServerId)| {
-            let (link, traffic) = self.links.get(&link)?;
+            let state = self.links.get(&link)?;
             Some(ObserverReport {
                 server,
-                traffic: traffic.clone(),
-                queued_packets: link.queued_packets(),
-                queued_bytes: link.queued_bytes(),
+                traffic: state.traffic.clone(),
+                queued_packets: state.connection.queued_packets(),
+                queued_bytes: state.connection.queued_bytes(),
             })
         };
         observers.iter().filter_map(report).collect()
@@ -270,8 +292,8 @@ impl QuorumTransport {
     /// Resets the traffic counters of the given observers.
     pub(crate) fn reset_traffic_counters(&mut self, observers: &[(LinkId, ServerId)]) {
         for (link, _) in observers {
-            if let Some((_, traffic)) = self.links.get_mut(link) {
-                traffic.reset_counters();
+            if let Some(state) = self.links.get_mut(link) {
+                state.traffic.reset_counters();
             }
         }
     }
@@ -322,6 +344,10 @@ impl QuorumTransport {
                 }));
             }
             PeerInput::Event(PeerEvent::Found { link, found }) => {
+                if let Some(state) = self.links.get_mut(&link) {
+                    state.search = found.map(|found| LogSearch::Found(found.start));
+                }
+                let found = found.map_or(LogSearchResult::Unusable, |found| found.result);
                 inputs.push(CoreInput::Peer(ox_zab::PeerInput::LogSearched {
                     link,
                     found,
@@ -337,7 +363,7 @@ impl QuorumTransport {
                 let id = LinkId(link.id().0);
                 tracing::debug!(link = id.0, %from, "learner connected");
                 self.links
-                    .insert(id, (link, LinkTrafficStats::new(Some(from))));
+                    .insert(id, LinkState::new(link, LinkTrafficStats::new(Some(from))));
                 inputs.push(CoreInput::Peer(match port {
                     LearnerPortKind::Quorum => ox_zab::PeerInput::Accepted { link: id },
                     LearnerPortKind::ObserverMaster => {
@@ -355,7 +381,7 @@ impl QuorumTransport {
             }
             LinkEvent::Packets { link, packets } => {
                 let link = LinkId(link.0);
-                let Some((_, traffic)) = self.links.get_mut(&link) else {
+                let Some(LinkState { traffic, .. }) = self.links.get_mut(&link) else {
                     return;
                 };
                 traffic.record_received(&packets);
@@ -390,7 +416,7 @@ impl QuorumTransport {
             LinkEvent::Closed { link, reason } => {
                 let link = LinkId(link.0);
                 self.snapshot_gates.remove(&link);
-                let Some((_, traffic)) = self.links.remove(&link) else {
+                let Some(LinkState { traffic, .. }) = self.links.remove(&link) else {
                     return;
                 };
                 if traffic.from.is_none() {
@@ -415,7 +441,9 @@ impl QuorumTransport {
     /// after the core has handled its inputs.
     pub(crate) fn flush(&mut self) {
         self.due_gates.clear();
-        self.links.values().for_each(|(link, _)| link.flush());
+        self.links
+            .values()
+            .for_each(|state| state.connection.flush());
     }
 
     /// Performs a network action requested by the core. Packets are buffered until
@@ -437,16 +465,14 @@ impl QuorumTransport {
             }
             NetworkAction::Send { link, packet } => {
                 // The link may have closed before the core was notified.
-                if let Some((link, traffic)) = self.links.get_mut(&link) {
-                    traffic.record_sent(&packet);
-                    link.send_with_urgency(&packet, is_urgent_packet(&packet));
+                if let Some(state) = self.links.get_mut(&link) {
+                    state.traffic.record_sent(&packet);
+                    state
+                        .connection
+                        .send_with_urgency(&packet, is_urgent_packet(&packet));
                 }
             }
-            NetworkAction::SendLog { link, after, to } => {
-                let limit = self.storage.settings.max_record;
-                let source = LogSource(LogRangeReader::new(&self.storage.dirs, limit, after, to));
-                self.with_link(link, |link| link.append_source(Box::new(source)));
-            }
+            NetworkAction::SendLog { link, after, to } => self.send_log(link, after, to),
             NetworkAction::ReadTimeout { link, after_ms } => {
                 let timeout = Duration::from_millis(u64::try_from(after_ms).unwrap_or(0));
                 self.with_link(link, |link| link.set_read_timeout(timeout));
@@ -554,15 +580,16 @@ impl QuorumTransport {
             .learner
             .connect_to_member(endpoints, route, Box::new(sink));
         let id = LinkId(link.id().0);
-        self.links.insert(id, (link, LinkTrafficStats::new(None)));
+        self.links
+            .insert(id, LinkState::new(link, LinkTrafficStats::new(None)));
         self.dialing.insert(id, server);
         self.snapshot_gates.insert(id, gate);
     }
 
     fn with_link(&self, link: LinkId, action: impl FnOnce(&QuorumLink)) {
         // The link may have closed before the core was notified.
-        if let Some((link, _)) = self.links.get(&link) {
-            action(link);
+        if let Some(state) = self.links.get(&link) {
+            action(&state.connection);
         }
     }
 
@@ -573,15 +600,43 @@ impl QuorumTransport {
     }
 
     /// Starts a background search of the on-disk transaction log for a learner's last zxid.
-    fn search_log(&self, link: LinkId, zxid: Zxid, end_zxid: Zxid) {
+    fn search_log(&mut self, link: LinkId, zxid: Zxid, end_zxid: Zxid) {
+        let Some(state) = self.links.get_mut(&link) else {
+            return;
+        };
         let storage = Arc::clone(&self.storage);
-        let events = self.events.clone();
-        tokio::task::spawn_blocking(move || {
+        let search = move |is_cancelled: &dyn Fn() -> bool| {
             let size = storage.database.read().tree.snapshot_bytes();
-            let found = search_log(&storage.dirs, &storage.settings, zxid, end_zxid, size);
-            // The receiver is dropped at shutdown.
-            let _ = events.blocking_send(PeerEvent::Found { link, found });
-        });
+            search_log(
+                &storage.dirs,
+                &storage.settings,
+                zxid,
+                end_zxid,
+                size,
+                is_cancelled,
+            )
+        };
+        let events = self.events.clone();
+        state.search = Some(LogSearch::start(
+            link,
+            zxid,
+            self.search_time_limit,
+            events,
+            search,
+        ));
+    }
+
+    /// Streams the on-disk log to a learner, from the record that its search has found.
+    fn send_log(&self, link: LinkId, after: Zxid, to: Zxid) {
+        let Some(state) = self.links.get(&link) else {
+            return;
+        };
+        let Some(LogSearch::Found(start)) = state.search else {
+            unreachable!("the log is sent only after a successful search");
+        };
+        let limit = self.storage.settings.max_record;
+        let reader = LogRangeReader::new(&self.storage.dirs, limit, start, after, to);
+        state.connection.append_source(Box::new(LogSource(reader)));
     }
 
     /// Closes all listeners and all connections to other members.

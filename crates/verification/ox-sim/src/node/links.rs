@@ -2,13 +2,18 @@
 //! send queue, timeouts and retries.
 
 use std::any::Any;
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use ox_proto::{PacketType, QuorumPacket, ServerId, Zxid};
 use ox_replica::{CoreInput, Database, SyncSnapshotEncoder};
-use ox_store::{LogRangeReader, ReceivedSnapshotLoader, StoreSettings};
+use ox_store::{
+    LogPosition, LogRangeReader, ReceivedSnapshotLoader, SnapshotReason, StoreSettings, search_log,
+    search_time_limit,
+};
 use ox_txnlog::DataDirs;
-use ox_zab::{LinkId, is_urgent_packet};
+use ox_zab::{LinkId, LogSearchResult, is_urgent_packet};
 use ox_zab_net::parts::{
     Chunk, DecodeOutcome, InboundDecoder, IncomingSnapshot, LinkQueue, LinkWrite, QueueSizes,
 };
@@ -25,6 +30,9 @@ const MAX_HANDSHAKE_LEN: usize = 256;
 
 /// Number of znodes serialized per snapshot chunk.
 const ZNODES_PER_CHUNK: usize = 200;
+
+/// How long a slow disk takes to read one record of the log.
+const SLOW_RECORD_READ: Duration = Duration::from_millis(20);
 
 /// The maximum number of attempts to connect to a leader.
 const MAX_CONNECT_ATTEMPTS: u32 = 5;
@@ -58,6 +66,8 @@ struct PeerLink {
     last_activity: i64,
     /// The connection attempt in progress.
     dialing: Option<ConnectAttempt>,
+    /// Where the search of the log has found the learner's last zxid.
+    log_start: Option<LogPosition>,
 }
 
 impl PeerLink {
@@ -164,6 +174,7 @@ impl QuorumLinks {
             read_timeout_ms: self.init_ms,
             last_activity: env.now,
             dialing,
+            log_start: None,
         };
         self.links.insert(link, it);
         link
@@ -464,11 +475,52 @@ impl QuorumLinks {
         }
     }
 
+    /// Searches the log for a learner, and schedules the result.
+    pub(crate) fn search_log(
+        &mut self,
+        env: &mut SimEnv,
+        link: LinkId,
+        [zxid, end_zxid]: [Zxid; 2],
+        snapshot_bytes: u64,
+        is_disk_slow: bool,
+    ) {
+        let time_limit = search_time_limit(Duration::from_millis(self.init_ms.unsigned_abs()));
+        let elapsed = Cell::new(Duration::ZERO);
+        let is_cancelled = || {
+            if is_disk_slow {
+                elapsed.set(time_limit.min(elapsed.get() + SLOW_RECORD_READ));
+            }
+            elapsed.get() == time_limit
+        };
+        let found = search_log(
+            &self.dirs,
+            &self.settings,
+            zxid,
+            end_zxid,
+            snapshot_bytes,
+            &is_cancelled,
+        );
+        if matches!(found, Err(SnapshotReason::TimedOut)) {
+            env.count_fault("log search timed out");
+            let line = || format!("server {}: log search timed out", self.id.node_index);
+            env.trace.record_line(env.now, line);
+        }
+        if let Some(state) = self.links.get_mut(&link) {
+            state.log_start = found.as_ref().ok().map(|found| found.start);
+        }
+        let result = found.map_or(LogSearchResult::Unusable, |found| found.result);
+        let elapsed_us = i64::try_from(elapsed.get().as_micros()).expect("short");
+        let at = env.now + elapsed_us + env.net.sample_latency();
+        self.id
+            .schedule(&mut env.queue, at, ProcessEvent::Found(link, result));
+    }
+
     pub(crate) fn send_log(&mut self, link: LinkId, after_zxid: Zxid, end_zxid: Zxid) {
-        let segments =
-            LogRangeReader::new(&self.dirs, self.settings.max_record, after_zxid, end_zxid);
-        if let Some(it) = self.links.get_mut(&link) {
-            it.out.push_source(OutboundSource::Log(Box::new(segments)));
+        if let Some(state) = self.links.get_mut(&link) {
+            let start = state.log_start.expect("the search has succeeded");
+            let limit = self.settings.max_record;
+            let reader = LogRangeReader::new(&self.dirs, limit, start, after_zxid, end_zxid);
+            state.out.push_source(OutboundSource::Log(Box::new(reader)));
         }
     }
 

@@ -10,7 +10,6 @@ use ox_replica::{
 };
 use ox_store::{
     CompletedDiskRequest, DiskStore, IncrementalSnapshot, SnapshotProgress, StoreSettings,
-    search_log,
 };
 use ox_txnlog::{DataDirs, DirLock, purge_old_files};
 use ox_zab::{DiskCompletion, DiskRequest, NetworkAction, PeerInput, TransferTarget};
@@ -352,10 +351,8 @@ impl ServerProcess {
                         }
                         NetworkAction::Search { link, zxid, to } => {
                             let size = self.database.tree.snapshot_bytes();
-                            let found = search_log(&self.dirs, &self.settings, zxid, to, size);
-                            let at = env.now + env.net.sample_latency();
-                            self.id
-                                .schedule(&mut env.queue, at, ProcessEvent::Found(link, found));
+                            let is_slow = env.now < self.slow_until;
+                            self.links.search_log(env, link, [zxid, to], size, is_slow);
                         }
                     }
                 }
