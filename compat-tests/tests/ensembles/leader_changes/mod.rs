@@ -12,6 +12,7 @@ mod partitions;
 mod relay;
 mod session;
 mod session_lifetimes;
+mod slow_uplink;
 mod writer;
 
 use compat_tests::server::ServerKind;
@@ -35,6 +36,7 @@ fn scenarios() -> Vec<TestCase> {
         kept_connections::pipelined_writes_complete_once_across_sigterm,
         kept_connections::stopping_member_answers_requests_in_flight,
         kept_connections::connections_close_if_keeping_is_disabled,
+        slow_uplink::forwarded_writes_do_not_disconnect_a_follower,
         hung_disk::hung_leader_disk_delays_only_snapshots,
         hung_disk::hung_follower_disk_delays_only_snapshots,
         clickhouse::clickhouse_operations_leave_a_directory_that_apache_opens,

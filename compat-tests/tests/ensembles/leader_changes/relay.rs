@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
+use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Direction {
@@ -23,6 +24,7 @@ pub(crate) struct Relay {
 struct RelayState {
     pipes: Vec<Pipe>,
     blocked: Vec<Direction>,
+    uplink_bytes_per_second: Option<u32>,
     is_severed: bool,
     rejected_connections: usize,
 }
@@ -53,6 +55,11 @@ impl Relay {
     /// Buffers the data that travels in one direction. A close still passes, and discards that data.
     pub(crate) fn block(&self, direction: Direction) {
         self.lock().blocked.push(direction);
+    }
+
+    /// Limits the bandwidth towards the leader.
+    pub(crate) fn limit_uplink(&self, bytes_per_second: u32) {
+        self.lock().uplink_bytes_per_second = Some(bytes_per_second);
     }
 
     /// Delivers the buffered data, and forwards both directions again.
@@ -114,11 +121,17 @@ impl Relay {
     }
 
     fn forward(&self, mut source: TcpStream, pipe: usize) {
-        let mut chunk = [0; 16 * 1024];
+        let mut chunk = [0; 64 * 1024];
         while let Ok(count @ 1..) = source.read(&mut chunk) {
             let mut state = self.lock();
             state.pipes[pipe].buffer.extend(&chunk[..count]);
             state.flush();
+            if state.pipes[pipe].direction == Direction::ToLeader
+                && let Some(rate) = state.uplink_bytes_per_second
+            {
+                drop(state);
+                thread::sleep(Duration::from_secs(count as u64) / rate);
+            }
         }
         let state = self.lock();
         if !state.is_severed {

@@ -156,6 +156,24 @@ fn outstanding_bytes_are_counted_on_learner_and_leader() {
 }
 
 #[test]
+fn learner_stops_taking_requests_before_the_leader_does() {
+    let mut e = start_ensemble();
+    let has_room = |e: &TestEnsemble| [1, 3].map(|sid| e.member(sid).core.has_room_for_requests());
+    e.set_disk_sync_enabled(1, false);
+    e.set_disk_sync_enabled(2, false);
+    let megabyte = "x".repeat(1_000_000);
+    for (megabytes, expected) in [(4, [true, true]), (1, [false, true]), (12, [false, false])] {
+        for _ in 0..megabytes {
+            e.with_member_and_deliver(1, |s| s.send(1, &[set_data_request("/", &megabyte)]));
+        }
+        assert_eq!(has_room(&e), expected);
+    }
+    e.set_disk_sync_enabled(1, true);
+    e.set_disk_sync_enabled(2, true);
+    assert_eq!(has_room(&e), [true, true]);
+}
+
+#[test]
 fn undecodable_write_fails_in_order_without_forwarding() {
     let mut e = start_ensemble();
     e.pause_inbound(3);

@@ -52,13 +52,6 @@ const MAX_PACKETS_PER_BATCH: usize = 1024;
 /// tasks submit more writes to the same batch.
 const YIELD_ITERATIONS_UNDER_LOAD: u8 = 8;
 
-/// The maximum total size in bytes of the proposals or forwarded requests that are awaiting a
-/// quorum. Without this limit, a client that writes quickly could cause a leader election.
-///
-/// A learner is disconnected if it does not acknowledge a proposal within `syncLimit`. Even slow
-/// disks and networks must therefore be able to process this many bytes in a fraction of that time.
-const MAX_OUTSTANDING_BYTES: usize = 16 << 20;
-
 /// The number of connections that may wait for the leader to revalidate their sessions.
 const MAX_RECONNECTIONS: usize = 1024;
 
@@ -375,7 +368,7 @@ impl CoreTask {
         self.restoring.is_none()
             && self.requested_restore.is_none()
             && self.core.outstanding_request_count() < usize::try_from(limit).unwrap_or(usize::MAX)
-            && self.core.outstanding_bytes() < MAX_OUTSTANDING_BYTES
+            && self.core.has_room_for_requests()
     }
 
     fn can_accept_resumes(&self) -> bool {
