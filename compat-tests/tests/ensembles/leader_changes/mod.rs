@@ -6,6 +6,7 @@ mod clickhouse;
 mod cluster;
 mod hung_disk;
 mod kept_connections;
+mod latency;
 mod logging;
 mod mixed;
 mod partitions;
@@ -36,6 +37,7 @@ fn scenarios() -> Vec<TestCase> {
         kept_connections::pipelined_writes_complete_once_across_sigterm,
         kept_connections::stopping_member_answers_requests_in_flight,
         kept_connections::connections_close_if_keeping_is_disabled,
+        latency::election_resets_the_latency_but_no_counter,
         slow_uplink::forwarded_writes_do_not_disconnect_a_follower,
         hung_disk::hung_leader_disk_delays_only_snapshots,
         hung_disk::hung_follower_disk_delays_only_snapshots,

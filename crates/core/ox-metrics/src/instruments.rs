@@ -133,6 +133,11 @@ impl Summary {
         self.sum.load(Relaxed) as f64 / 1000.0
     }
 
+    #[inline]
+    pub(crate) fn max_thousandths(&self) -> u64 {
+        self.max.load(Relaxed)
+    }
+
     pub(crate) fn exact_max(&self) -> f64 {
         self.max.load(Relaxed) as f64 / 1000.0
     }

@@ -1,6 +1,9 @@
 //! Counts the client connections that survive a leader change, and those that do not.
 
+use std::time::{Duration, Instant};
+
 use ox_replica::{CloseReason, CoreCounters};
+use parking_lot::Mutex;
 
 use crate::exposition::ExpositionWriter;
 use crate::instruments::Counter;
@@ -10,6 +13,7 @@ use crate::instruments::Counter;
 pub struct LeaderChangeCounters {
     kept: Counter,
     closed: [Counter; CloseReason::ALL.len()],
+    role_started: Mutex<Option<Instant>>,
 }
 
 impl LeaderChangeCounters {
@@ -19,6 +23,18 @@ impl LeaderChangeCounters {
         for (closed, count) in self.closed.iter().zip(counters.closed_connections) {
             closed.add(count);
         }
+    }
+
+    pub(crate) fn on_role_started(&self) {
+        *self.role_started.lock() = Some(Instant::now());
+    }
+
+    /// Returns whether a request that has just completed with `latency` arrived before this member
+    /// took its current role.
+    #[cold]
+    pub(crate) fn was_held(&self, latency: Duration) -> bool {
+        let started = *self.role_started.lock();
+        started.is_some_and(|started| started.elapsed() < latency)
     }
 
     pub(crate) fn reset(&self) {

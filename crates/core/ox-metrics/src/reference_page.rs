@@ -34,6 +34,8 @@ const PAGE_INTRODUCTION: &str = "\
   and `cluster_id`.
 - They also report the alarms and the `zk_ext_tree_memory_*` and `zk_ext_disk_free_bytes` gauges.
 - `srst` resets the counters and summaries.
+- An election resets `avg_latency`, `min_latency` and `max_latency`. The requests that waited for the new
+  leader count only in `readlatency` and `updatelatency`.
 ";
 
 const SECTION_HEADERS: [&str; 4] = [

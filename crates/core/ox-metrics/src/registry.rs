@@ -3,6 +3,8 @@
 //! All tasks share one registry and record requests in batches. Source: `ServerStats`,
 //! `ServerMetrics`; operations.md 3.5 and 5.2.
 
+use std::time::Duration;
+
 use crate::histogram::Histogram;
 use crate::hot_paths::HotPaths;
 use crate::instruments::{BufferSizeStats, Counter, Summary};
@@ -281,16 +283,34 @@ impl Metrics {
     /// Records `times` completed reads with the same latency.
     #[inline]
     pub fn record_reads(&self, latency_micros: u64, times: u64) {
-        self.latency.record_thousandths(latency_micros, times);
+        self.record_latency(latency_micros, times);
         self.readlatency.record_fractional_ms(latency_micros, times);
     }
 
     /// Records `times` completed writes with the same latency.
     #[inline]
     pub fn record_writes(&self, latency_micros: u64, times: u64) {
-        self.latency.record_thousandths(latency_micros, times);
+        self.record_latency(latency_micros, times);
         self.updatelatency
             .record_fractional_ms(latency_micros, times);
+    }
+
+    /// Resets `latency` after an election, as Apache ZooKeeper does by creating new `ServerStats`.
+    /// The requests that were held meanwhile are left out of it, whenever they are answered.
+    #[doc(hidden)]
+    pub fn on_role_started(&self) {
+        self.leader_changes.on_role_started();
+        self.latency.reset();
+    }
+
+    #[inline]
+    fn record_latency(&self, micros: u64, times: u64) {
+        // A held request took longer than any since the reset, so only a new maximum needs the clock.
+        let was_held = self.latency.max_thousandths() < micros
+            && self.leader_changes.was_held(Duration::from_micros(micros));
+        if !was_held {
+            self.latency.record_thousandths(micros, times);
+        }
     }
 }
 
@@ -298,6 +318,27 @@ impl Metrics {
 mod tests {
     use super::*;
     use crate::instruments::tests::summary_values;
+
+    #[test]
+    fn new_role_resets_only_the_overall_latency_and_omits_held_requests() {
+        const HOUR_MICROS: u64 = 3_600_000_000;
+        let metrics = Metrics::default();
+        metrics.record_writes(HOUR_MICROS, 1);
+        assert_eq!(metrics.latency.count(), 1);
+        metrics.on_role_started();
+        metrics.record_writes(HOUR_MICROS, 2);
+        metrics.record_reads(HOUR_MICROS, 4);
+        assert_eq!(summary_values(&metrics.latency), [0; 4]);
+        assert_eq!(metrics.updatelatency.summary().count(), 3);
+        assert_eq!(metrics.readlatency.summary().count(), 4);
+
+        // A request that has taken all the time since the election is still counted.
+        let received = std::time::Instant::now();
+        std::thread::sleep(Duration::from_millis(2));
+        metrics.record_writes(received.elapsed().as_micros().try_into().unwrap(), 1);
+        assert_eq!(metrics.latency.count(), 1);
+        assert!(2 <= metrics.latency.max());
+    }
 
     #[test]
     fn reset_clears_recorded_values() {

@@ -793,6 +793,9 @@ fn set_mode(context: &ServerContext, mode: Option<ServerMode>, epoch: u32) {
     drop(status);
     context.status.notify_mode_change();
     context.metrics.proposal_size.reset();
+    if mode.is_some_and(|mode| mode != ServerMode::Standalone) {
+        context.metrics.on_role_started();
+    }
     match mode {
         Some(ServerMode::ReadOnly) => {
             tracing::info!("Read-only server started: there is no leader")
