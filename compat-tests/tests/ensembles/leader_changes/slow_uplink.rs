@@ -30,11 +30,11 @@ pub(super) fn forwarded_writes_do_not_disconnect_a_follower() -> Result<(), Skip
     // This request alone exceeds the limit on forwarded requests.
     write(&mut sessions[0], 7_000_000);
 
-    // Sending all writes takes twice as long as `syncLimit`.
+    // The link carries 12 MB within `syncLimit`, and the clients keep 24 MB in flight.
     cluster.relay(follower, leader).limit_uplink(2_400_000);
     thread::scope(|scope| {
         for session in &mut sessions {
-            scope.spawn(|| write(session, 1_000_000));
+            scope.spawn(|| (0..2).for_each(|_| write(session, 1_000_000)));
         }
     });
     let log = cluster.ensemble.read_log(leader);
