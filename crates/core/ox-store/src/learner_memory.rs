@@ -8,7 +8,7 @@ use ox_proto::{Acl, Txn, TxnRecord};
 pub(crate) const LEARNER_BUDGET_BYTES: usize = 64 << 20;
 
 /// A record's packets and its entries in the learner's queues, with their spare capacity.
-const BYTES_PER_RECORD: usize = 512;
+const BYTES_PER_RECORD: usize = 768;
 
 /// A payload is in the receive buffer, and in the queue of the log until it is written.
 const PAYLOAD_COPIES: usize = 2;
