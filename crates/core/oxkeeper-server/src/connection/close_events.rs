@@ -29,6 +29,8 @@ impl ClientConnection {
             )),
             _ if !has_session => None,
             (Some(cause), _) => describe_cause(cause).map(|(reason, text)| (reason, text.into())),
+            // Some clients do not wait for the response. The session's close has its own event.
+            (None, Some(CloseReason::Io(_))) if self.has_requested_close => None,
             (None, Some(CloseReason::Io(error))) => Some(self.describe_loss(error)),
             (None, Some(CloseReason::Stop)) => Some((
                 DisconnectReason::MemberUnavailable,

@@ -134,6 +134,8 @@ struct ClientConnection {
     context: Arc<ServerContext>,
     core: mpsc::Sender<CoreMessage>,
     has_used_main_queue: bool,
+    /// Whether a closeSession has been passed to the core.
+    has_requested_close: bool,
     /// The place of the connect request in the queue of resumed sessions.
     resume_ticket: Option<Ticket>,
     protocol: ConnectionState,
@@ -175,6 +177,7 @@ impl ClientConnection {
             context,
             core,
             has_used_main_queue: false,
+            has_requested_close: false,
             resume_ticket: None,
             outgoing: SendBuffer::default(),
             check_timer: None,

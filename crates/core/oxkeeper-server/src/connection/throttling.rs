@@ -112,6 +112,9 @@ impl ClientConnection {
             self.client.on_requests_submitted(requests.len());
             self.update_memory_usage();
             let permit = self.acquire_permit(flow, &requests).await?;
+            self.has_requested_close |= requests
+                .last()
+                .is_some_and(|last| last.op == OpCode::CloseSession);
             let message = CoreMessage::Requests {
                 client: self.client.id,
                 requests,

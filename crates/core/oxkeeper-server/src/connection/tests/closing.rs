@@ -6,12 +6,14 @@ use std::net::Ipv4Addr;
 use ox_client::Creation;
 use ox_proto::time::MonotonicMs;
 use ox_proto::{ConnectResponse, OpCode};
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpSocket;
 
 use super::fixture::{
-    LONG_TIMEOUT_MS, TestServer, XID, connect_request, read_root, wait_until, write_root,
+    LONG_TIMEOUT_MS, TestServer, XID, close_session, connect_request, read_root, wait_until,
+    write_root,
 };
+use crate::events::EventKind;
 
 #[tokio::test]
 async fn withheld_output_is_dropped_only_if_the_connection_is_aborted() {
@@ -48,6 +50,21 @@ async fn shutdown_answers_a_write_in_flight() {
     // The task does not run meanwhile, so a slow disk cannot make it give up.
     wait_until(|| in_flight() == 0).await;
     assert_eq!(connection.remaining_xids().await, [XID]);
+}
+
+#[tokio::test]
+async fn client_that_leaves_after_close_session_is_not_reported_as_lost() {
+    for (request, expected) in [(close_session(), 0), (write_root(), 1)] {
+        let server = TestServer::start().await;
+        let mut connection = server.open_session().await;
+        let _pause = server.pause_core().await;
+        connection.send(&request).await;
+        connection.socket.shutdown().await.unwrap();
+        connection.task.run_to_end().await;
+        let events = &server.context.events;
+        let losses = events.select(|event| matches!(event.kind, EventKind::Disconnected(_)));
+        assert_eq!(losses.len(), expected);
+    }
 }
 
 #[tokio::test]

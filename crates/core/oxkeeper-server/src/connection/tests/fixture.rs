@@ -258,6 +258,10 @@ pub(super) fn read_root(op: OpCode, watch: bool) -> Vec<u8> {
     request(op, |out| ReadRequest { path, watch }.encode(out))
 }
 
+pub(super) fn close_session() -> Vec<u8> {
+    request(OpCode::CloseSession, |_| {})
+}
+
 pub(super) fn write_root() -> Vec<u8> {
     request(OpCode::SetData, |out| {
         "/".to_owned().encode(out);
