@@ -51,9 +51,6 @@ const SMALL_QUEUE_CAPACITY: usize = 4;
 /// The capacity above which an empty request queue is freed, because no budget counts it.
 const LARGE_QUEUE_CAPACITY: usize = FlowLimits::DEFAULT.input_bytes / size_of::<ClientRequest>();
 
-/// The room that is allocated in advance for each response of a batch. It fits a stat and a small value.
-const EXPECTED_RESPONSE_BYTES: usize = 256;
-
 /// The size of a packet's length prefix, xid and opcode.
 const PACKET_HEADER_BYTES: usize = 12;
 
@@ -568,7 +565,6 @@ impl ConnectionState {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
         let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
-        out.reserve(enough.min(reads.count * EXPECTED_RESPONSE_BYTES));
         let mut sharing = self.sharing(reads, reader.max_response_size);
         let mut shared_bytes = 0;
         for served in 0..reads.count {
@@ -601,6 +597,10 @@ impl ConnectionState {
                 }
             }
             let should_continue = should_continue(request, &out[start..]);
+            if served == 0 && 1 < left {
+                // The other responses are probably similar. Growing the buffer for them would copy it.
+                out.reserve(enough.min(left.saturating_mul(out.len() - start)));
+            }
             let is_last = closes_connection(request);
             self.waiting.pop_front();
             if is_last {

@@ -9,6 +9,16 @@ use crate::reads::context::StepBudget;
 /// prefix, the stat and the multiRead terminator.
 const RESPONSE_OVERHEAD_BYTES: usize = 128;
 
+/// The most bytes per child that are allocated in advance.
+const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
+
+/// Returns the room to allocate for the encoded names of a znode's children.
+#[inline]
+pub(crate) fn expected_name_bytes(node: &NodeRef<'_>) -> usize {
+    let count = node.child_count();
+    (4 * count + node.descendant_name_bytes()).min(MAX_RESERVED_BYTES_PER_CHILD * count)
+}
+
 #[inline]
 pub(crate) fn write_buffer(data: Option<&[u8]>, out: &mut Vec<u8>) {
     match data {
@@ -25,6 +35,7 @@ pub(crate) fn write_buffer(data: Option<&[u8]>, out: &mut Vec<u8>) {
 /// Writes a znode's child names to the response as UTF-8. This matches Apache ZooKeeper's encoding,
 /// because znode names cannot contain the characters that it encodes differently.
 pub(crate) fn write_children(node: &NodeRef<'_>, out: &mut Vec<u8>) {
+    out.reserve(expected_name_bytes(node) + RESPONSE_OVERHEAD_BYTES);
     write_length(node.child_count(), out);
     for name in node.children_as_bytes() {
         write_length(name.len(), out);

@@ -17,11 +17,8 @@ use crate::limits::try_add_watch;
 use crate::protocol::reply;
 use crate::protocol::request::{ClientRequest, RequestPayload};
 use crate::reads::context::ReadContext;
-use crate::reads::encoding::write_length;
+use crate::reads::encoding::{expected_name_bytes, write_length};
 use crate::reads::sharing::{Splice, is_shareable};
-
-/// The most bytes per child that are allocated in advance.
-const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
 
 /// The response to a getChildren or getChildren2 while it is being built.
 #[derive(Debug)]
@@ -88,7 +85,8 @@ impl ListingResponse {
         let (count, stat) = (node.child_count(), node.stat());
         let (xid, zxid) = (request.xid, database.tree.last_zxid());
         let version = is_shareable(&read.path).then(|| node.children_version());
-        let name_bytes = node.descendant_name_bytes();
+        // Growing the buffer later would copy megabytes under the database lock.
+        let capacity = expected_name_bytes(&node);
         let mut response = Self {
             request: request.clone(),
             frame_start: out.len(),
@@ -110,8 +108,6 @@ impl ListingResponse {
         if request.op == OpCode::GetChildren2 {
             stat.encode(out);
         }
-        // Growing the buffer later would copy megabytes under the database lock.
-        let capacity = (4 * count + name_bytes).min(MAX_RESERVED_BYTES_PER_CHILD * count);
         response.names = Some(PartialNames {
             encoded: Vec::with_capacity(capacity),
             remaining: database.tree.begin_listing(&read.path)?,
