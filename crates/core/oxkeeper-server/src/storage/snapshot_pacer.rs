@@ -49,7 +49,8 @@ impl Pace {
 
 /// Tracks the write load during one snapshot.
 pub(super) struct SnapshotPacer {
-    start_zxid: Zxid,
+    /// The number of transactions applied since the snapshot started.
+    lag: i64,
     last_zxid: Zxid,
     last_write: Instant,
     window_start: Instant,
@@ -61,7 +62,7 @@ impl SnapshotPacer {
     /// Creates a pacer that assumes a heavy load until it has observed one window.
     pub(super) fn new(now: Instant, start_zxid: Zxid) -> Self {
         Self {
-            start_zxid,
+            lag: 0,
             last_zxid: start_zxid,
             last_write: now,
             window_start: now,
@@ -73,7 +74,11 @@ impl SnapshotPacer {
     /// Records the last applied zxid after a chunk, and returns the pace for the next one.
     /// `txn_bytes` is the size of a recent transaction.
     pub(super) fn on_chunk(&mut self, now: Instant, last_zxid: Zxid, txn_bytes: usize) -> Pace {
-        let txns = last_zxid.0.saturating_sub(self.last_zxid.0);
+        let txns = if last_zxid.epoch() == self.last_zxid.epoch() {
+            last_zxid.0.saturating_sub(self.last_zxid.0)
+        } else {
+            last_zxid.counter().into()
+        };
         if txns != 0 {
             (self.last_zxid, self.last_write) = (last_zxid, now);
         }
@@ -83,9 +88,9 @@ impl SnapshotPacer {
         if is_heavy || LOAD_WINDOW <= now - self.window_start {
             (self.is_heavy, self.window_start, self.window_weight) = (is_heavy, now, 0);
         }
-        let lag = last_zxid.0.saturating_sub(self.start_zxid.0);
+        self.lag = self.lag.saturating_add(txns);
         if self.is_heavy {
-            if MAX_TXNS_DURING_SNAPSHOT <= lag {
+            if MAX_TXNS_DURING_SNAPSHOT <= self.lag {
                 Pace::Lagging
             } else {
                 Pace::HeavyWrites
@@ -154,5 +159,12 @@ mod tests {
             (4000, Pace::Idle),
         ];
         assert_eq!(pace_changes(&[none, heavy, none]), expected);
+    }
+
+    #[test]
+    fn new_epoch_does_not_count_as_lag() {
+        let now = Instant::now();
+        let mut pacer = SnapshotPacer::new(now, Zxid::new(1, 7));
+        assert_eq!(pacer.on_chunk(now, Zxid::new(2, 3), 100), Pace::HeavyWrites);
     }
 }
