@@ -51,7 +51,7 @@ impl IncrementalSnapshot {
             .sessions
             .iter()
             .map(|(id, timeout_ms)| (*id, *timeout_ms));
-        let zxid = database.tree.last_zxid();
+        let zxid = database.tree.last_applied_zxid();
 
         Self {
             dirs: dirs.clone(),
@@ -101,7 +101,7 @@ impl IncrementalSnapshot {
         let more = self
             .image
             .write_chunk(&database.tree, max_znodes, &mut self.bytes);
-        (self.last, self.digest) = (database.tree.last_zxid(), database.tree.digest());
+        (self.last, self.digest) = (database.tree.last_applied_zxid(), database.tree.digest());
         if more {
             SnapshotProgress::More
         } else {

@@ -273,8 +273,7 @@ impl DiskStore {
             DiskRequest::ResetEpoch => {
                 let stored = self.epochs.store_epoch(EpochKind::Current, 0);
                 stored.map_err(DiskError::Epoch)?;
-                // The in-memory tree has the zxid of the epoch that this server led. A snapshot
-                // with that name would hide all subsequent records.
+                // The in-memory tree still reports the start of the epoch that this server led.
                 return self.reload_database(DiskCompletion::EpochReset);
             }
             DiskRequest::Quarantine {

@@ -495,16 +495,12 @@ fn only_logs_written_before_a_restore_are_rejected() {
     }
 }
 
-/// Verifies that resetting the epoch reloads the database.
-///
-/// Without the reload, a former leader's tree would keep a last zxid from the epoch that it led.
-/// The next snapshot would be named after that zxid, so replay would skip all records logged after
-/// the reset.
+/// Without the reload, a former leader's tree would keep reporting a zxid from the epoch that it led.
 #[test]
 fn resetting_the_epoch_reloads_the_database() {
     let server = TestServer::new(true);
     let mut database = Database::new(server.start().unwrap().state, 1);
-    database.tree.set_last_zxid(Zxid::new(2, 0));
+    database.tree.advance_to_epoch_start(2);
     let done = server
         .open_store()
         .execute_request(DiskRequest::ResetEpoch, &&database)
@@ -513,6 +509,25 @@ fn resetting_the_epoch_reloads_the_database() {
         panic!("{done:?}");
     };
     assert_eq!(state.tree.last_zxid(), FIRST_ZXID);
+}
+
+#[test]
+fn snapshot_at_an_epoch_start_does_not_hide_older_records() {
+    let server = TestServer::new(true);
+    let mut database = Database::new(server.start().unwrap().state, 1);
+    database.tree.advance_to_epoch_start(2);
+    let dirs = server.open_data_dirs();
+    let mut image =
+        ox_store::IncrementalSnapshot::begin(&dirs, SnapshotCompression::None, &database);
+    image.serialize_next_chunk(&database, usize::MAX);
+    assert_eq!(image.finish().unwrap().zxid, FIRST_ZXID);
+
+    let mut store = server.open_store();
+    let record = encode_error_record(SECOND_ZXID, 1);
+    store.append_record(SECOND_ZXID, &record).unwrap();
+    store.sync().unwrap();
+    store.close().unwrap();
+    assert_eq!(server.start().unwrap().state.tree.last_zxid(), SECOND_ZXID);
 }
 
 fn begin_repair(server: &TestServer) {

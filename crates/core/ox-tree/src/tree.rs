@@ -66,6 +66,7 @@ pub struct DataTree {
     pub(crate) traversals: OpenTraversals,
     options: TreeOptions,
     last_zxid: Zxid,
+    last_applied_zxid: Zxid,
     /// The highest czxid of any znode so far.
     newest_czxid: i64,
     digest: i64,
@@ -151,6 +152,7 @@ impl DataTree {
             traversals: OpenTraversals::default(),
             options,
             last_zxid: Zxid::ZERO,
+            last_applied_zxid: Zxid::ZERO,
             newest_czxid: 0,
             digest: 0,
             data_size: ROOT_DATA_SIZE,
@@ -186,14 +188,30 @@ impl DataTree {
         self.options
     }
 
-    /// Returns the zxid of the last applied transaction.
+    /// Returns the zxid that clients see: that of the last applied transaction, or the start of a
+    /// later epoch after [`Self::advance_to_epoch_start`].
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
+    }
+
+    /// Returns the zxid of the last applied transaction. Snapshots are named after it, because
+    /// replay skips all records up to that name. An epoch's start would be too high if a majority
+    /// that was restored from old copies reused the epoch, and later receives older transactions.
+    ///
+    /// A tree that was loaded or received has its snapshot's zxid, which can be an epoch's start.
+    pub fn last_applied_zxid(&self) -> Zxid {
+        self.last_applied_zxid
+    }
+
+    /// Reports the start of `epoch` to clients until one of its transactions is applied.
+    pub fn advance_to_epoch_start(&mut self, epoch: u32) {
+        self.last_zxid = Zxid::new(epoch, 0);
     }
 
     /// Sets the last applied zxid after the tree has been loaded from a snapshot.
     pub fn set_last_zxid(&mut self, zxid: Zxid) {
         self.last_zxid = zxid;
+        self.last_applied_zxid = zxid;
     }
 
     /// Returns the digest of the tree in ZooKeeper's digest format version 2, or 0 if digests are

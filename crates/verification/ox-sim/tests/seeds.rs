@@ -158,19 +158,6 @@ fn observer_that_knows_no_live_voter_is_not_expected_to_serve() -> Result<(), St
     verify_stored_plan("observer-without-live-voter.json")
 }
 
-/// An expected failure. Three of five members are restored from old copies, and reuse epoch 2. Their
-/// leader later follows a member that sends it more of epoch 1, but names a snapshot after the start
-/// of epoch 2. Replay skips those transactions, so the digests differ. Move the plan to `regressions`
-/// once it passes.
-#[test]
-fn snapshot_in_a_reused_epoch_still_fails_to_load() -> Result<(), String> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("known-failures");
-    let case = RegressionCase::read(&dir.join("snapshot-in-reused-epoch.json"))?;
-    let failure = run(&case.plan).failure.ok_or("the plan passes")?;
-    assert!(failure.contains("records are missing"), "{failure}");
-    Ok(())
-}
-
 #[test]
 fn regression_cases_pass_and_cover_their_target_branch() {
     let all = RegressionCase::load_all().expect("the stored plans are readable");

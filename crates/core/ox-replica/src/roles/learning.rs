@@ -91,7 +91,7 @@ impl LearnerRole {
     pub(crate) fn advance_to_epoch_start(&self, context: &mut EventContext<'_>, seen: Zxid) {
         let tree = &mut context.database.tree;
         if tree.last_zxid() < seen && seen <= self.epoch_start {
-            tree.set_last_zxid(self.epoch_start);
+            tree.advance_to_epoch_start(self.epoch_start.epoch());
         }
     }
 

@@ -323,7 +323,7 @@ impl ServerRole {
                 if !context.peer.is_standalone() {
                     // Every server in this epoch reports this zxid, and no server in an older one
                     // can.
-                    context.database.tree.set_last_zxid(Zxid::new(epoch, 0));
+                    context.database.tree.advance_to_epoch_start(epoch);
                 }
                 let mut leading = Box::new(LeaderRole::new(context));
                 leading.start_expiry(context);

@@ -28,8 +28,8 @@ pub struct SnapshotTreeWriter {
 }
 
 impl SnapshotTreeWriter {
-    /// Begins serializing the tree as of `tree.last_zxid()`, and writes the sessions and ACLs to
-    /// `out`.
+    /// Begins serializing the tree as of `tree.last_applied_zxid()`, and writes the sessions and
+    /// ACLs to `out`.
     pub fn begin(
         tree: &DataTree,
         sessions: impl Iterator<Item = (SessionId, i32)>,

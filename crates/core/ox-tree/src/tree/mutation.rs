@@ -199,6 +199,7 @@ impl DataTree {
     /// Records that all transactions up to `zxid` are applied.
     pub(crate) fn advance_last_zxid(&mut self, zxid: Zxid) {
         self.last_zxid = self.last_zxid.max(zxid);
+        self.last_applied_zxid = self.last_applied_zxid.max(zxid);
     }
 
     /// Replaces the data and the modification, and returns the previous data length.

@@ -77,7 +77,7 @@ pub(super) fn request_snapshot(context: &ServerContext) -> Result<Zxid, String> 
         return Err(NO_LEADER.to_owned());
     }
     context.check_stores_snapshots()?;
-    let zxid = context.storage.database.read().tree.last_zxid();
+    let zxid = context.storage.database.read().tree.last_applied_zxid();
     context.storage.snapshot_requested.notify_one();
     Ok(zxid)
 }

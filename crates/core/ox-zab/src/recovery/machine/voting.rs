@@ -71,7 +71,7 @@ impl Recovery {
             ours.tip.zxid.counter() == 0 && !ours.lineage.cluster.is_assigned() && !view.is_voter();
         match check_admission(&ours, theirs, standing) {
             Err(RefusalReason::Empty) if may_be_empty => Ok(AllowedSyncModes::Snapshot),
-            // After an epoch without transactions, local snapshots are named after that epoch.
+            // After an epoch without transactions, a received snapshot may be named after that epoch.
             // Replay would skip the leader's standalone writes, whose zxids are lower.
             Ok(AllowedSyncModes::Any)
                 if (ours.is_empty() || may_be_empty)
