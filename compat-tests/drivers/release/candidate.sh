@@ -59,12 +59,13 @@ export FAILURES=0
 SKIP=yes assert_fails_with "2 passed, 1 failed, 2 skipped" candidate
 assert_equal "$(<../runs)" run
 
-echo "== the report shows every attempt, and the page only the last"
+echo "== the report shows every attempt, and the page the last one and the number of failures"
 output=$(candidate flaky) || true
 assert_equal "${output##*$'\n'}" "3 passed, 0 failed, 2 skipped"
 assert_contains "$output" $'flaky: failed, then passed\nkilled: interrupted after a failure, then passed'
 for text in "for Oxkeeper $version, on" "FIRST=$(tail -n 1 ../seeds)\` | passed | 7 | 0 | 0 |" \
-    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' 'not part of the run: `long`'; do
+    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' 'not part of the run: `long`' \
+    '`flaky` that failed on this code: 1.'; do
     assert_contains "$(<$page)" "$text"
 done
 

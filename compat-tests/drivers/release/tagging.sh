@@ -38,6 +38,11 @@ commit_all .
 assert_not_tagged "then partly skipped"
 make release-candidate SUITES=faults
 assert_fails_with "$page" make release-tag
+
+echo "== the committed page must have the current results"
+git checkout --quiet $page
+assert_not_tagged "$page is outdated"
+make release-candidate
 commit_all .
 
 echo "== a later commit needs a new pass, unless it changes only the generated results"

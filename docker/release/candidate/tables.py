@@ -26,6 +26,17 @@ def skip_lines(suite: Suite, result: Attempt) -> list[str]:
     ]
 
 
+def failure_lines(suite: Suite, result: Attempt) -> list[str]:
+    """Counts the earlier failures on the same inputs, so that a repeat cannot hide them."""
+    count = sum(
+        "fail" in attempt.verdict
+        for attempt in suite.attempts()
+        if attempt.digest == result.digest and attempt.directory != result.directory
+    )
+    line = f"- Earlier attempts of `{suite.name}` that failed on this code: {count}."
+    return [line] if count else []
+
+
 def row(suite: Suite, result: Attempt) -> str:
     command = shlex.join(suite.command(result.seed))
     counts = [str(count) for count in result.totals] or [""] * 3
@@ -46,7 +57,7 @@ def summary(version: str, suites: list[Suite]) -> str:
     for suite in suites:
         if result := suite.result():
             lines.append(row(suite, result))
-            notes += skip_lines(suite, result)
+            notes += skip_lines(suite, result) + failure_lines(suite, result)
         elif suite.is_required:
             notes.append(f"- `{suite.name}` is required, but has not run on this code.")
         else:
@@ -54,6 +65,13 @@ def summary(version: str, suites: list[Suite]) -> str:
     if optional:
         notes.append(f"- These optional suites were not part of the run: {', '.join(optional)}.")
     return "\n".join([*lines, "", *notes]).rstrip() + "\n"
+
+
+def is_current(suites: list[Suite]) -> bool:
+    """Returns whether the page has the current result of every required suite."""
+    page = RESULTS_PAGE.read_text()
+    required = [(suite, suite.result()) for suite in suites if suite.is_required]
+    return all(result and row(suite, result) in page for suite, result in required)
 
 
 def write(version: str, suites: list[Suite]) -> None:
