@@ -463,7 +463,7 @@ fn hundreds_of_versions_with_two_stalled_clients_each() -> Result<(), SkipReason
         assert!(client.get("/big").expect("a znode").0 == Some(data));
     }
     if should_check_memory_usage() {
-        assert!(stressed.server.read_log().contains("(output_limit)"));
+        stressed.server.wait_for_log("(output_limit)");
     }
     drop(stalled);
     stressed.assert_recovered("stalled holders of many versions");

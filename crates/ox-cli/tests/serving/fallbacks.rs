@@ -38,11 +38,14 @@ fn shell(home: &Path, port: u16, command: &str) -> String {
     String::from_utf8(stdout_of(&mut oxkeeper(home, &arguments))).unwrap()
 }
 
-/// Writes `/a` to a server in `home/data`, kills the server, and returns its log.
-fn write_and_kill(home: &Path) -> String {
+/// Writes `/a` to a server in `home/data`, checks that it used a fallback, and kills it.
+fn write_and_kill(home: &Path) {
     let server = ServerProcess::start(&mut oxkeeper(home, "serve 0 data"));
     shell(home, server.port, "create /a durable");
-    server.stop_with_signal(Signal::KILL).1
+    // SIGKILL discards the queued log lines.
+    let warning = "does not support preallocation";
+    server.process.wait_for_log(warning);
+    server.stop_with_signal(Signal::KILL);
 }
 
 #[test]
@@ -50,8 +53,7 @@ fn write_and_kill(home: &Path) -> String {
 fn write_survives_a_kill_and_a_streamed_backup() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
-    let log = write_and_kill(home);
-    assert!(log.contains("does not support preallocation"), "{log}");
+    write_and_kill(home);
     let backup = stdout_of(&mut oxkeeper(home, "backup data -"));
     fs::write(home.join("backup"), backup).unwrap();
     let backup = File::open(home.join("backup")).unwrap();
