@@ -263,12 +263,29 @@ impl SyscallTrace {
     }
 
     /// Returns the traced system calls that retry the failed fsync on the same file.
+    ///
+    /// The log writer and the zero-fill thread sync the log concurrently, each through its own
+    /// descriptor, to which Linux reports errors separately. Another thread's sync through another
+    /// descriptor is therefore a retry only if the file has been reopened since the failure.
     pub fn repeated_syncs(&self) -> Vec<&str> {
-        let failed = self.first_injected_call().and_then(parse_call_target);
-        let again = |line: &&str| {
-            SYNC_CALLS.iter().any(|call| line.contains(call)) && parse_call_target(line) == failed
+        let failed = self.first_injected_call().unwrap_or_default();
+        let target = parse_call_target(failed);
+        let is_concurrent = |line: &str| {
+            let callers = parse_caller(line).zip(parse_caller(failed));
+            callers.is_some_and(|(ours, theirs)| ours.0 != theirs.0 && ours.1 != theirs.1)
         };
-        self.calls_after_injection().filter(again).collect()
+        let mut is_reopened = false;
+        let mut repeated = Vec::new();
+        for line in self.calls_after_injection() {
+            is_reopened |=
+                line.contains("openat(") && target.is_some_and(|file| line.contains(file));
+            let is_sync = SYNC_CALLS.iter().any(|call| line.contains(call));
+            if is_sync && parse_call_target(line) == target && (is_reopened || !is_concurrent(line))
+            {
+                repeated.push(line);
+            }
+        }
+        repeated
     }
 
     fn calls_after_injection(&self) -> impl Iterator<Item = &str> {
@@ -291,6 +308,13 @@ fn parse_call_target(line: &str) -> Option<&str> {
         Some((_, rest)) => rest.split_once('>').map(|(file, _)| file),
         None => arguments.split_once(',').map(|(address, _)| address),
     }
+}
+
+/// Returns the thread and the descriptor in an `strace` line such as `10 fsync(4</dir/file>)`.
+fn parse_caller(line: &str) -> Option<(&str, u32)> {
+    let (thread, call) = line.split_once(' ')?;
+    let (descriptor, _) = call.split_once('(')?.1.split_once('<')?;
+    Some((thread, descriptor.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -329,6 +353,23 @@ mod tests {
                 .len(),
             1
         );
+    }
+
+    #[test]
+    fn only_a_concurrent_sync_through_another_descriptor_is_not_a_retry() {
+        let reopen =
+            "12 openat(AT_FDCWD</>, \"/d/version-2/log.1\", O_RDWR) = 6</d/version-2/log.1>";
+        for (before, thread, descriptor, retries) in [
+            ("", 12, 6, 0),
+            ("", 12, 5, 1),
+            ("", 11, 6, 1),
+            (reopen, 12, 6, 1),
+        ] {
+            let calls =
+                format!("{before}\n{thread} fdatasync({descriptor}</d/version-2/log.1>) = 0");
+            let trace = SyscallTrace::parse(&format!("{SAMPLE_TRACE}{calls}"));
+            assert_eq!(trace.repeated_syncs().len(), retries, "{calls}");
+        }
     }
 
     #[test]
