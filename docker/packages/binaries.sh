@@ -27,8 +27,9 @@ for arch in "$@"; do
         continue
     fi
     # The target is named so that the flags are not for build scripts and macros too.
+    # Panic locations in dependencies and generated code must not name this machine's directories.
     flags=(-Ctarget-feature=+crt-static -Cstrip=debuginfo "-Clinker=$compiler"
-        "--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo")
+        "--remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=cargo" "--remap-path-prefix=$target=target")
     CARGO_ENCODED_RUSTFLAGS=$(IFS=$'\x1f' && echo "${flags[*]}") \
         cargo build --locked --profile "$profile" --target "$triple" --target-dir "$target" -p oxkeeper
     install -CD "$target/$triple/${profile/#dev/debug}/oxkeeper" "$out/$arch/oxkeeper"
