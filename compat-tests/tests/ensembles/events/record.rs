@@ -249,12 +249,12 @@ fn check_mixed_ensemble(mut ensemble: Ensemble, without_record: usize) -> Result
         ensemble.wait_for_same_zxid() >> 32,
         config_path(ensemble.home_dir(1)),
     );
-    let sessions = [1, 3].map(|sid| {
+    // The second session follows the first one's expiry. If its timeout included a member's start, the
+    // diagnosis would name that member first.
+    for (sid, fewest_causes) in [(1, 1), (3, 4)] {
         let client = Client::resume_session(ensemble.client_address(sid), 0, 4000);
-        format!("{:#x}", client.expect("connect").session)
-    });
-    for (session, fewest_causes) in sessions.iter().zip([1, 4]) {
-        let arguments = ["events", &config, "--json", "--session", session];
+        let session = format!("{:#x}", client.expect("connect").session);
+        let arguments = ["events", &config, "--json", "--session", &session];
         let run = wait_for_run(&arguments, 3, |run| {
             run.json()["diagnosis"]["ended_ms"].is_number()
                 && run.stderr.matches("keeps no event record").count() == without_record
