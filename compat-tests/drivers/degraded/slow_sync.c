@@ -1,34 +1,55 @@
-/* A preloaded library that delays syncs while the file named by OX_SYNC_DELAY_FILE exists.
+/* A preloaded library that prolongs syncs while the file named by OX_SYNC_DELAY_FILE exists.
  *
- * The file contains the delay in milliseconds, and removing it releases the waiting syncs. Each
- * delayed sync appends a "+", which proves that the fault took effect. */
+ * The file starts with the duration of a sync in microseconds, which includes the real sync.
+ * Removing or replacing the file releases the waiting syncs. Each sync appends the line "+" when it
+ * starts, and the line "=MICROSECONDS" when it ends. */
 #define _GNU_SOURCE
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
 
-static long now_ms(void) {
+/* How often a waiting sync checks whether it has been released. */
+#define POLL_INTERVAL_US 10000
+
+static long long now_us(void) {
     struct timespec now;
     clock_gettime(CLOCK_MONOTONIC, &now);
-    return now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return now.tv_sec * 1000000LL + now.tv_nsec / 1000;
+}
+
+static void wait_until(long long deadline_us, int control) {
+    struct stat status;
+    while (fstat(control, &status) == 0 && status.st_nlink > 0) {
+        long long left_us = deadline_us - now_us();
+        if (left_us <= 0) {
+            return;
+        }
+        usleep(left_us < POLL_INTERVAL_US ? left_us : POLL_INTERVAL_US);
+    }
 }
 
 static long delayed_syscall(long number, long first, long second, long third) {
+    long long started_us = now_us();
     const char *path = getenv("OX_SYNC_DELAY_FILE");
-    FILE *file = path ? fopen(path, "r+") : NULL;
-    long started = now_ms(), delay_ms = 0;
-    if (file) {
-        if (fscanf(file, "%ld", &delay_ms) == 1 && fseek(file, 0, SEEK_END) == 0) {
-            fputc('+', file);
-        }
-        fclose(file);
-        while (now_ms() - started < delay_ms && access(path, F_OK) == 0) {
-            usleep(20000);
-        }
+    int control = path ? open(path, O_RDWR | O_APPEND | O_CLOEXEC) : -1;
+    if (control < 0) {
+        return syscall(number, first, second, third);
     }
-    return syscall(number, first, second, third);
+    char text[24] = "";
+    long long duration_us = read(control, text, sizeof text - 1) > 0 ? atoll(text) : 0;
+    dprintf(control, "+\n");
+    long result = syscall(number, first, second, third);
+    int error = errno;
+    wait_until(started_us + duration_us, control);
+    dprintf(control, "=%lld\n", now_us() - started_us);
+    close(control);
+    errno = error;
+    return result;
 }
 
 int fsync(int fd) { return delayed_syscall(SYS_fsync, fd, 0, 0); }

@@ -9,6 +9,7 @@ pub mod disk;
 pub mod namespaces;
 pub mod network;
 pub mod router;
+pub mod slow_sync;
 pub mod tracer;
 
 use std::process::{Command, Output};

@@ -1,8 +1,6 @@
 //! An ensemble on its own network, and the injection of each situation's fault.
 
-use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::process::Command;
 use std::thread::{self, sleep};
 use std::time::Duration;
@@ -11,8 +9,8 @@ use compat_tests::bulk::{self, BulkClient, Request};
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
 use compat_tests::faults::require_root_and_commands;
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
-use compat_tests::jvm::build_fixture_once;
-use compat_tests::programs::{assert_succeeds, driver_source_path};
+use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::programs::assert_succeeds;
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, print_line};
 use rustix::process::Signal;
@@ -22,9 +20,6 @@ use crate::degraded::client::PATH;
 
 /// The subtree whose changes the watchers receive.
 pub(super) const EVENTS: &str = "/events";
-
-/// The file through which `slow_sync.c` is controlled.
-const SYNC_DELAY_FILE: &str = "sync-delay";
 
 const BURST_WRITERS: usize = 10;
 
@@ -49,14 +44,10 @@ impl Lab {
             .with_sample_timing()
             .build_on_network()?;
         let router = PacketRouter::start(ensemble.network(), 0)?;
-        let library = build_slow_sync();
         for sid in [3, 2, 1] {
-            let file = ensemble.home_dir(sid).join(SYNC_DELAY_FILE);
+            let sync = SlowSync::new(ensemble.home_dir(sid))?;
             ensemble.update_setup(sid, |setup| {
-                setup
-                    .without_config("maxSessionTimeout")
-                    .with_env_var("LD_PRELOAD", &library.to_string_lossy())
-                    .with_env_var("OX_SYNC_DELAY_FILE", &file.to_string_lossy())
+                sync.preload(setup.without_config("maxSessionTimeout"))
             });
             ensemble.start(sid)?;
         }
@@ -192,18 +183,18 @@ impl Lab {
         let homes = roles
             .iter()
             .map(|&role| self.ensemble.home_dir(self.member(role)));
-        let files = Vec::from_iter(homes.map(|home| home.join(SYNC_DELAY_FILE)));
-        for file in &files {
-            fs::write(file, delay.as_millis().to_string()).expect("write the file");
+        let syncs = homes.map(|home| SlowSync::new(home).expect("the library has been built"));
+        let syncs = Vec::from_iter(syncs);
+        for sync in &syncs {
+            sync.set_duration(delay);
         }
         action(self);
-        for file in &files {
-            let text = fs::read_to_string(file).expect("read the file");
-            fs::remove_file(file).expect("remove the file");
+        for sync in &syncs {
             assert!(
-                text.ends_with('+'),
+                sync.has_affected_a_sync(),
                 "no sync was delayed: the server must be linked dynamically"
             );
+            sync.release();
         }
     }
 
@@ -234,15 +225,4 @@ impl Lab {
                 .args(command.split(' ')),
         )
     }
-}
-
-fn build_slow_sync() -> PathBuf {
-    let source = driver_source_path("degraded/slow_sync.c");
-    let text = fs::read(&source).expect("read the file");
-    let dir = build_fixture_once("slow-sync", text, |dir| {
-        let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-Wall", "-Wextra", "-Werror", "-o"]);
-        assert_succeeds(cc.arg(dir.join("slow_sync.so")).arg(&source));
-    });
-    dir.join("slow_sync.so")
 }
