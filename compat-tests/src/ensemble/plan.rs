@@ -42,6 +42,13 @@ pub struct HostNamespace {
     pub enter: Vec<String>,
 }
 
+impl HostNamespace {
+    /// Returns the name under which `ip netns` knows the namespace.
+    pub fn name(&self) -> &str {
+        self.enter.last().expect("the wrapper names the namespace")
+    }
+}
+
 /// The place in zoo.cfg where the client port is configured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientPorts {

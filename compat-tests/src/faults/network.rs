@@ -46,6 +46,7 @@ pub enum NetworkId {
 pub struct VirtualNetwork {
     hosts: Vec<VirtualHost>,
     bridge: String,
+    bridge_address: Ipv4Addr,
 }
 
 #[derive(Debug)]
@@ -70,6 +71,7 @@ impl VirtualNetwork {
         let mut network = Self {
             hosts: Vec::new(),
             bridge: format!("oxb{pid}"),
+            bridge_address: address(254),
         };
         network
             .create_hosts(hosts, address, second)
@@ -86,7 +88,10 @@ impl VirtualNetwork {
         let pid = std::process::id();
         let bridge = self.bridge.clone();
         run_ip(&format!("link add {bridge} type bridge"))?;
-        run_ip(&format!("address add {}/24 dev {bridge}", address(254)))?;
+        run_ip(&format!(
+            "address add {}/24 dev {bridge}",
+            self.bridge_address
+        ))?;
         run_ip(&format!("link set {bridge} up"))?;
         for number in 1..=host_count {
             let (veth, there) = (format!("oxv{pid}-{number}"), "eth0");
@@ -112,6 +117,11 @@ impl VirtualNetwork {
             run_ip(&format!("-n {namespace} link set lo up"))?;
         }
         Ok(())
+    }
+
+    /// Returns the address from which the test process reaches the hosts.
+    pub fn bridge_address(&self) -> Ipv4Addr {
+        self.bridge_address
     }
 
     /// Returns the network namespace of each host, in host order. Tests run ensemble members inside

@@ -1,7 +1,8 @@
 //! Routes the IP packets between the hosts of a [`VirtualNetwork`] through this process, which drops,
 //! delays and paces them. TCP retransmission and congestion control are therefore real.
 //!
-//! Invariant: traffic between a host and the test process is not affected.
+//! Invariant: traffic between a host and the test process is affected only after
+//! [`PacketRouter::start_with_clients`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -16,11 +17,14 @@ use tun_tap::{Iface, Mode};
 
 use super::network::VirtualNetwork;
 use super::run;
-use crate::ensemble::{HostNamespace, ServerId};
+use crate::ensemble::ServerId;
 use crate::suite::SkipReason;
 
 /// The transmission time that a paced link buffers before it drops packets.
 const BUFFER_TIME: Duration = Duration::from_millis(100);
+
+/// The ID of the test process and its children. Hosts are numbered from 1.
+const CLIENTS: ServerId = 0;
 
 /// The conditions in one direction between two hosts. The default is a perfect link.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -38,6 +42,14 @@ type LinkTable = Arc<Mutex<BTreeMap<(ServerId, ServerId), LinkConditions>>>;
 /// A packet and the time at which it arrives.
 type Transit = (Instant, Vec<u8>);
 
+/// A network namespace whose packets are routed.
+struct Endpoint {
+    id: ServerId,
+    address: Ipv4Addr,
+    /// The name of the namespace, or `None` for that of the test process.
+    namespace: Option<String>,
+}
+
 /// A packet router. Its threads run until the network is deleted.
 #[derive(Debug)]
 pub struct PacketRouter {
@@ -48,60 +60,91 @@ pub struct PacketRouter {
 impl PacketRouter {
     /// Takes over the traffic between the hosts. `seed` determines which packets are lost.
     pub fn start(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
-        let hosts = network.host_namespaces();
-        let devices = (1..)
-            .zip(&hosts)
-            .map(|(sid, host)| create_device(sid, host, &hosts));
+        Self::start_between(&host_endpoints(network), seed)
+    }
+
+    /// Like [`Self::start`], but also takes over the traffic between the hosts and the clients, which
+    /// are the test process and its children. All clients share one link to each host.
+    pub fn start_with_clients(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
+        let mut endpoints = host_endpoints(network);
+        endpoints.push(Endpoint {
+            id: CLIENTS,
+            address: network.bridge_address(),
+            namespace: None,
+        });
+        Self::start_between(&endpoints, seed)
+    }
+
+    fn start_between(endpoints: &[Endpoint], seed: u64) -> Result<Self, SkipReason> {
+        let devices = endpoints
+            .iter()
+            .map(|endpoint| create_device(endpoint, endpoints));
         let devices: Vec<_> = devices
             .collect::<Result<_, _>>()
             .map_err(|error| SkipReason(format!("cannot create a TUN device: {error}")))?;
         let links = LinkTable::default();
-        for (from, device) in (1..).zip(&devices) {
+        for (source, device) in endpoints.iter().zip(&devices) {
+            let from = source.id;
             let mut routes = BTreeMap::new();
-            for (to, (host, target)) in (1..).zip(hosts.iter().zip(&devices)) {
+            for (to, target) in endpoints.iter().zip(&devices) {
                 let (sender, receiver) = channel();
                 let target = Arc::clone(target);
                 thread::spawn(move || deliver(&receiver, &target));
-                routes.insert(host.host, (to, sender, Instant::now()));
+                routes.insert(to.address, (to.id, sender, Instant::now()));
             }
             let (device, links) = (Arc::clone(device), Arc::clone(&links));
             thread::spawn(move || forward(from, &device, routes, &links, seed));
         }
-        let hosts = hosts.len();
+        let hosts = endpoints.iter().filter(|end| end.id != CLIENTS).count();
         Ok(Self { hosts, links })
     }
 
-    /// Applies `conditions` to the links from and to the `affected` hosts. All others become perfect.
+    /// Applies `conditions` to the links from and to the `affected` hosts. All other links between
+    /// hosts become perfect.
     pub fn set_conditions(&self, affected: &[ServerId], conditions: LinkConditions) {
         let mut links = self.links.lock().expect("no thread has panicked");
-        links.clear();
+        links.retain(|&(from, to), _| from == CLIENTS || to == CLIENTS);
         for &host in affected {
             for other in 1..=self.hosts {
                 links.extend([((host, other), conditions), ((other, host), conditions)]);
             }
         }
     }
+
+    /// Applies `conditions` to the links between the clients and each host.
+    pub fn set_client_conditions(&self, conditions: LinkConditions) {
+        let mut links = self.links.lock().expect("no thread has panicked");
+        for host in 1..=self.hosts {
+            links.extend([((CLIENTS, host), conditions), ((host, CLIENTS), conditions)]);
+        }
+    }
 }
 
-/// Creates a device in a host's namespace, and routes the other hosts' addresses to it.
-fn create_device(
-    sid: ServerId,
-    host: &HostNamespace,
-    all: &[HostNamespace],
-) -> Result<Arc<Iface>, String> {
-    let name = format!("oxt{}-{sid}", std::process::id());
+fn host_endpoints(network: &VirtualNetwork) -> Vec<Endpoint> {
+    let hosts = (1..).zip(network.host_namespaces());
+    let endpoints = hosts.map(|(id, host)| Endpoint {
+        id,
+        address: host.host,
+        namespace: Some(host.name().to_owned()),
+    });
+    endpoints.collect()
+}
+
+/// Creates a device in an endpoint's namespace, and routes the other endpoints' addresses to it.
+fn create_device(endpoint: &Endpoint, all: &[Endpoint]) -> Result<Arc<Iface>, String> {
+    let name = format!("oxt{}-{}", std::process::id(), endpoint.id);
     let device = Iface::without_packet_info(&name, Mode::Tun).map_err(|error| error.to_string())?;
-    let namespace = host.enter.last().expect("the wrapper names the namespace");
-    run(&["ip", "link", "set", &name, "netns", namespace])?;
-    let run_ip = |args: String| {
-        let args = ["ip", "-n", namespace].into_iter().chain(args.split(' '));
-        run(&args.collect::<Vec<_>>())
-    };
-    run_ip(format!("link set {name} txqueuelen 10000 up"))?;
-    for other in all.iter().filter(|other| other.host != host.host) {
+    let mut ip = vec!["ip"];
+    if let Some(namespace) = &endpoint.namespace {
+        run(&["ip", "link", "set", &name, "netns", namespace])?;
+        ip.extend(["-n", namespace]);
+    }
+    let run_ip = |args: String| run(&Vec::from_iter(ip.iter().copied().chain(args.split(' '))));
+    run_ip(format!("link set {name} mtu 1500 txqueuelen 10000 up"))?;
+    for other in all.iter().filter(|other| other.id != endpoint.id) {
         run_ip(format!(
             "route add {}/32 dev {name} src {} congctl cubic",
-            other.host, host.host
+            other.address, endpoint.address
         ))?;
     }
     Ok(Arc::new(device))
