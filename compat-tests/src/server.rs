@@ -197,6 +197,14 @@ impl ServerSetup {
         self
     }
 
+    /// Adds a wrapper command that launches the current one.
+    #[must_use]
+    pub fn with_outer_wrapper(mut self, args: &[&str]) -> Self {
+        let outer = args.iter().map(|&word| word.to_owned());
+        self.wrapper = outer.chain(self.wrapper).collect();
+        self
+    }
+
     /// Returns the directory of this server's files.
     pub fn home_dir(&self) -> &Path {
         &self.home

@@ -6,6 +6,7 @@
 //! is a `SkipReason` with the reason.
 
 pub mod disk;
+pub mod mock_cgroup;
 pub mod namespaces;
 pub mod network;
 pub mod router;

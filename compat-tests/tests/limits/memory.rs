@@ -1,14 +1,11 @@
 //! Tests that a server fits in the memory that its tree needs, and follows its cgroup's limit.
 
-mod cgroup;
+pub(crate) mod cgroup;
 mod compaction;
 mod resident;
 
-use std::fs;
-use std::path::Path;
-
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
-use compat_tests::faults::{require_root_and_commands, run};
+use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -16,13 +13,6 @@ use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
 
 static ZNODE_DATA: [u8; 50_000] = [7; 50_000];
 const EPHEMERAL: i32 = 1;
-
-/// Mounts the directory `$1` over every cgroup hierarchy, and runs the remaining arguments.
-const MOCK_CGROUP_SCRIPT: &str = r#"set -e
-hierarchies=$(findmnt --list --noheadings --types cgroup,cgroup2 --output TARGET)
-for target in $hierarchies; do mount --bind "$1" "$target"; done
-shift
-exec "$@""#;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -40,7 +30,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     ]
 }
 
-fn require_oxkeeper() -> Result<(), SkipReason> {
+pub(crate) fn require_oxkeeper() -> Result<(), SkipReason> {
     match ServerKind::under_test() {
         ServerKind::Oxkeeper => Ok(()),
         _ => Err(SkipReason("a JVM's memory is set by its options".into())),
@@ -111,27 +101,12 @@ fn rejoining_by_snapshot_needs_one_tree() -> Result<(), SkipReason> {
     Ok(())
 }
 
-/// Replaces the limit files of both cgroup versions atomically.
-fn set_cgroup_limit(cgroup: &Path, mib: u64) {
-    for name in ["memory.max", "memory.limit_in_bytes"] {
-        fs::write(cgroup.join("new"), (mib << 20).to_string()).expect("write the file");
-        fs::rename(cgroup.join("new"), cgroup.join(name)).expect("rename the file");
-    }
-}
-
 fn limit_follows_a_resized_cgroup() -> Result<(), SkipReason> {
     require_oxkeeper()?;
-    require_root_and_commands(&["unshare", "mount", "findmnt"])?;
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let cgroup = tempfile::tempdir().expect("create a temporary directory");
-    let path = cgroup.path().to_string_lossy();
-    let unshare = ["unshare", "--mount", "--propagation", "private"];
-    let wrapper = [&unshare[..], &["sh", "-c", MOCK_CGROUP_SCRIPT, "sh", &path]].concat();
-    run(&[&wrapper[..], &["true"]].concat())
-        .map_err(|error| SkipReason(format!("cannot override the cgroup files: {error}")))?;
-    set_cgroup_limit(cgroup.path(), 200);
-    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_wrapper(&wrapper);
-    let server = setup.start()?;
+    let cgroup = MockCgroup::new(200)?;
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());
+    let server = cgroup.confine(setup).start()?;
     let mut client = Client::connect(server.address());
     let grows = |client: &mut Client, name: &str| {
         let body = create_request_body(&format!("/{name}"), &ZNODE_DATA, 0);
@@ -143,11 +118,11 @@ fn limit_follows_a_resized_cgroup() -> Result<(), SkipReason> {
         "40% of 200 MiB fit"
     );
 
-    set_cgroup_limit(cgroup.path(), 400);
+    cgroup.set_limit(400);
     server.wait_for_log("the default memory limit is now 160 MiB");
     assert!(grows(&mut Client::connect(server.address()), "grown"));
 
-    set_cgroup_limit(cgroup.path(), 150);
+    cgroup.set_limit(150);
     server.wait_for_log("the default memory limit is now 60 MiB");
     let mut client = Client::connect(server.address());
     assert!(!grows(&mut client, "shrunk"));

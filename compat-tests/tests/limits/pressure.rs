@@ -1,6 +1,7 @@
 //! Tests memory usage under abusive clients. It may grow by at most 64 MiB, or more with hundreds
 //! of clients, and must shrink back afterwards. Meanwhile a well-behaved client must be served.
 //!
+//! The limits on client buffers scale with the available memory, so Oxkeeper is shown 512 MiB.
 //! Memory is not checked for Apache ZooKeeper, because a JVM's size does not reflect its load.
 
 use std::collections::BTreeSet;
@@ -13,6 +14,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use compat_tests::ensemble::wait_for;
+use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::faults::seeded_rng;
 use compat_tests::server::{Server, ServerKind, ServerSetup, budget_binary};
 use compat_tests::suite::{self, SkipReason, TestCase, count_from_env, print_line};
@@ -24,6 +26,10 @@ use compat_tests::wire::{
 use rand::{Rng, RngExt};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::throttles::fetch_metric;
+
+/// The available memory of the server.
+const AVAILABLE_MEMORY_MIB: u64 = 512;
 /// The maximum allowed growth of the server's memory usage during a test.
 const MAX_MEMORY_GROWTH_BYTES: u64 = 64 << 20;
 /// The maximum allowed growth of the server's memory usage in tests with hundreds of clients. It
@@ -87,6 +93,7 @@ struct StressedServer {
     bystander: WellBehavedClient,
     /// The allowed growth of the server's memory, in bytes.
     growth: u64,
+    _cgroup: Option<MockCgroup>,
     _home: tempfile::TempDir,
 }
 
@@ -94,10 +101,20 @@ impl StressedServer {
     fn start(configure: impl Fn(ServerSetup) -> ServerSetup) -> Result<Self, SkipReason> {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let mut setup = ServerSetup::new(ServerKind::under_test(), home.path());
+        let mut cgroup = None;
         if should_check_memory_usage() {
             setup = setup.with_binary(&budget_binary()?);
+            let cgroup = cgroup.insert(MockCgroup::new(AVAILABLE_MEMORY_MIB)?);
+            setup = cgroup.confine(setup);
         }
         let server = configure(setup).start()?;
+        if cgroup.is_some() {
+            let tree_limit = fetch_metric(&server, "ext_tree_memory_limit_bytes");
+            assert!(
+                tree_limit < (AVAILABLE_MEMORY_MIB << 20) as f64,
+                "the server ignores the mock cgroup"
+            );
+        }
         // Memory that every run allocates once is not counted.
         let mut client = Client::connect(server.address());
         client.create("/big", &[b'x'; 1_000_000], 0);
@@ -112,6 +129,7 @@ impl StressedServer {
             memory,
             bystander,
             growth: MAX_MEMORY_GROWTH_BYTES,
+            _cgroup: cgroup,
             _home: home,
         })
     }
