@@ -7,6 +7,7 @@
 //! line is `N passed, N failed, N skipped`.
 
 mod clickhouse;
+mod clickhouse_driver;
 mod cluster;
 mod compare;
 mod connection;
@@ -46,6 +47,7 @@ mod volumes;
 mod workload;
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -106,12 +108,18 @@ struct Arguments {
     role: Option<HelperCommand>,
 }
 
-/// Internal subcommands that the benchmark uses to start helper processes.
+/// Internal subcommands that start helper processes.
 #[derive(Debug, Subcommand)]
 enum HelperCommand {
     /// Run the floor server.
     #[command(hide = true)]
     Floor { backend: IoBackend, config: PathBuf },
+    /// Run the ClickHouse mix on one session of a running server, for `make compat-flow`.
+    #[command(hide = true)]
+    ClickhouseDriver {
+        outstanding: usize,
+        address: SocketAddr,
+    },
 }
 
 /// The servers that can be selected with `--against`.
@@ -199,6 +207,14 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
     ox_net::raise_open_file_limit().map_err(Error::io("raising the open file limit"))?;
     if let Some(HelperCommand::Floor { backend, config }) = &arguments.role {
         floor::run_server(*backend, config).map_err(Error::io("running the floor server"))?;
+    }
+    if let Some(HelperCommand::ClickhouseDriver {
+        outstanding,
+        address,
+    }) = arguments.role
+    {
+        clickhouse_driver::run(address, outstanding)?;
+        return Ok(BenchmarkReport::default());
     }
     interrupt::install_handler().map_err(Error::io("installing the signal handlers"))?;
     let benchmarks = match &arguments.only[..] {
