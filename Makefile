@@ -144,7 +144,7 @@ RESULTS := $(or $(OX_RESULTS),$(TARGET)/compat-results)
 override PART := $(PART:slips=operator_errors)
 
 .PHONY: compat
-compat: test-programs $(if $(filter-out memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
+compat: test-programs $(if $(filter-out flow memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
 compat: ## run the full compatibility tests; PART=<suite> selects one suite, and ONLY=<text> some of its tests
 	rm -rf $(RESULTS)$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
@@ -241,6 +241,13 @@ compat-fleet: $(if $(BINARY),,build) test-programs ## measure the loss of a flee
 	    OX_SERVER=$$server OXKEEPER_BIN=$(abspath $(BINARY)) OX_FLEET_CLIENTS=$(CLIENTS) $(RUN_SUITES) --suite fleet; \
 	done
 
+.PHONY: compat-flow
+compat-flow: BINARY ?= $(RELEASE)
+compat-flow: $(if $(BINARY),,build) test-programs ## test flow control with latency, a shared link and 512 MiB, beside Apache (needs root); ONLY=long_pulsar, BINARY=<file>
+	compat-tests/fetch.sh --basic flow
+	OX_FLOW=full OXKEEPER_BIN=$(abspath $(BINARY)) OX_BUDGET_BIN=$(abspath $(BINARY)) OX_BENCH_BIN=$(TARGET)/debug/ox-bench \
+	    $(RUN_SUITES) --suite flow $(ONLY)
+
 .PHONY: differential
 differential: SEEDS := 2000
 differential: test-programs fetch ## compare Oxkeeper with Apache on random requests; SEEDS=2000, SEED=n, MODE=ensemble, APACHE=3.10.0
@@ -318,7 +325,7 @@ bench-latency: BINARY ?= $(RELEASE)
 bench-latency: $(if $(BINARY),,build) test-programs fetch ## check the latency budgets under floods and abusive clients; BINARY=<file>
 	OX_LATENCY_BUDGETS=yes OXKEEPER_BIN=$(abspath $(BINARY)) OX_BUDGET_BIN=$(abspath $(BINARY)) $(RUN_SUITES) \
 	    flood:: pressure:: console::slow_and_oversized tls::stalled_handshakes differential::sessions_expire \
-	    clients::idle_session metrics::paused_log_reader
+	    clients::idle_session metrics::paused_log_reader flow::dead_client
 
 .PHONY: bench-quick
 bench-quick: ## run one short round of the main benchmarks with the quick build (about 3 minutes)

@@ -58,6 +58,8 @@ mod faults;
 mod fleet;
 #[path = "limits/flood.rs"]
 mod flood;
+#[path = "limits/flow/mod.rs"]
+mod flow;
 #[path = "limits/growth/mod.rs"]
 mod growth;
 #[path = "containers/images.rs"]
@@ -165,6 +167,7 @@ fn main() -> ExitCode {
         ("faults", faults::tests()),
         ("fleet", fleet::tests()),
         ("flood", flood::tests()),
+        ("flow", flow::tests()),
         ("growth", growth::tests()),
         ("images", images::tests()),
         ("kerberos", kerberos::tests()),

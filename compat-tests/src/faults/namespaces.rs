@@ -28,7 +28,7 @@ const UNSHARE_COMMAND: [&str; 7] = [
 const INIT_SHELL: [&str; 4] = ["sh", "-c", "\"$@\"; exit $?", "sh"];
 
 /// The directory in which `ip netns` keeps named network namespaces.
-const NETNS_DIR: &str = "/run/netns";
+pub const NETNS_DIR: &str = "/run/netns";
 
 /// Re-executes this program in new namespaces. If they cannot be created, the function returns and
 /// the test runs without isolation, so a killed run may leak resources.

@@ -12,10 +12,10 @@ const ENTER_SCRIPT: &str = r#"echo $$ >"$1/cgroup.procs" && shift && exec "$@""#
 const TMPFS_MAGIC: rustix::fs::FsWord = 0x0102_1994;
 
 /// A child of this process's memory cgroup. It must outlive its servers, and is then removed.
-pub(super) struct MemoryCgroup(PathBuf);
+pub(crate) struct MemoryCgroup(PathBuf);
 
 impl MemoryCgroup {
-    pub(super) fn new(limit_mib: u64) -> Result<Self, SkipReason> {
+    pub(crate) fn new(limit_mib: u64) -> Result<Self, SkipReason> {
         let skip = |why: &str| SkipReason(format!("cannot create a memory cgroup: {why}"));
         let volume = rustix::fs::statfs(std::env::temp_dir());
         if volume.is_ok_and(|volume| volume.f_type == TMPFS_MAGIC) {
@@ -31,7 +31,8 @@ impl MemoryCgroup {
             (None, Some(parent)) => ("/sys/fs/cgroup", parent, "memory.max"),
             (None, None) => return Err(skip("there is no memory controller")),
         };
-        let name = format!("oxkeeper-test-{}", std::process::id());
+        // A process ID is not unique among tests in PID namespaces.
+        let name = format!("oxkeeper-test-{:x}", rand::random::<u64>());
         let dir = Path::new(mount).join(parent).join(name);
         fs::create_dir(&dir).map_err(|error| skip(&error.to_string()))?;
         let cgroup = Self(dir);
@@ -41,9 +42,9 @@ impl MemoryCgroup {
     }
 
     /// Returns a setup that runs the optimized build in this cgroup.
-    pub(super) fn confine(&self, setup: ServerSetup) -> Result<ServerSetup, SkipReason> {
+    pub(crate) fn confine(&self, setup: ServerSetup) -> Result<ServerSetup, SkipReason> {
         let dir = self.0.to_string_lossy();
-        let setup = setup.with_wrapper(&["sh", "-c", ENTER_SCRIPT, "sh", &dir]);
+        let setup = setup.with_outer_wrapper(&["sh", "-c", ENTER_SCRIPT, "sh", &dir]);
         Ok(setup.with_binary(&budget_binary()?))
     }
 

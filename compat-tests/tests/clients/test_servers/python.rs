@@ -16,9 +16,18 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
     let project = TestProject::new();
     let runner = "../../../compat-tests/drivers/app-suites";
     let holders = "../../../compat-tests/drivers/degraded";
+    let flow = "../../../compat-tests/drivers/flow";
     let candidate = "../../../docker/release/candidate";
     for args in [
-        &["ruff", "check", "--no-cache", runner, holders, candidate][..],
+        &[
+            "ruff",
+            "check",
+            "--no-cache",
+            runner,
+            holders,
+            flow,
+            candidate,
+        ][..],
         &[
             "ruff",
             "format",
@@ -26,6 +35,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             "--diff",
             runner,
             holders,
+            flow,
             candidate,
         ],
         &[
@@ -34,6 +44,7 @@ pub(crate) fn python_passes_ruff_and_mypy() -> Result<(), SkipReason> {
             "--exclude=test_fault_points",
             runner,
             holders,
+            flow,
             candidate,
         ],
         &[

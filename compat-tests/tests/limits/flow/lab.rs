@@ -1,0 +1,179 @@
+//! Servers on a virtual network, whose members and clients all sit behind the packet router.
+
+use std::net::{SocketAddr, TcpStream};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, HostNamespace};
+use compat_tests::faults::namespaces::NETNS_DIR;
+use compat_tests::faults::network::VirtualNetwork;
+use compat_tests::faults::require_root_and_commands;
+use compat_tests::faults::router::{LinkConditions, PacketRouter};
+use compat_tests::faults::slow_sync::SlowSync;
+use compat_tests::ports::ReservedPort;
+use compat_tests::programs::assert_succeeds;
+use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::suite::SkipReason;
+use tempfile::TempDir;
+
+use super::fixture::LONG_SESSION_MS;
+
+#[derive(Clone, Copy)]
+pub(super) enum Topology {
+    Standalone,
+    /// Three members, of which the clients use a follower.
+    Ensemble,
+}
+
+impl Topology {
+    pub(super) fn hosts(self) -> u8 {
+        match self {
+            Self::Standalone => 1,
+            Self::Ensemble => 3,
+        }
+    }
+}
+
+/// Returns the conditions of a link with this round trip and unlimited bandwidth.
+pub(super) fn link_with(round_trip: Duration) -> LinkConditions {
+    LinkConditions {
+        delay: round_trip / 2,
+        ..LinkConditions::default()
+    }
+}
+
+/// A network that must outlive its deployments.
+pub(super) struct Lab {
+    pub(super) router: PacketRouter,
+    unused_hosts: Vec<HostNamespace>,
+    _network: VirtualNetwork,
+}
+
+impl Lab {
+    /// Creates `hosts` hosts with this round trip between them.
+    pub(super) fn create(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
+        require_root_and_commands(&["nsenter", "ss"])?;
+        let network = VirtualNetwork::create(hosts)?;
+        let router = PacketRouter::start_with_clients(&network, 0)?;
+        router.set_conditions(&Vec::from_iter(1..=hosts.into()), link_with(round_trip));
+        Ok(Self {
+            router,
+            unused_hosts: network.host_namespaces(),
+            _network: network,
+        })
+    }
+
+    /// Starts servers on unused hosts. Their syncs are measured, but not prolonged.
+    pub(super) fn deploy(
+        &mut self,
+        kind: ServerKind,
+        topology: Topology,
+    ) -> Result<Deployment, SkipReason> {
+        match topology {
+            Topology::Standalone => self.deploy_standalone(kind, Ok),
+            Topology::Ensemble => self.deploy_ensemble(kind),
+        }
+    }
+
+    pub(super) fn deploy_standalone(
+        &mut self,
+        kind: ServerKind,
+        configure: impl FnOnce(ServerSetup) -> Result<ServerSetup, SkipReason>,
+    ) -> Result<Deployment, SkipReason> {
+        let host = self.unused_hosts.remove(0);
+        let (home, sync) = measured_syncs()?;
+        let port = ReservedPort::reserve();
+        // `ip netns exec` would remount /sys, and hide the server's cgroup.
+        let namespace = format!("--net={NETNS_DIR}/{}", host.name());
+        let setup = ServerSetup::new(kind, home.path())
+            .with_host(host.host)
+            .with_wrapper(&["nsenter", &namespace])
+            .with_config("clientPort", &port.number().to_string())
+            .with_config("maxSessionTimeout", &LONG_SESSION_MS.to_string());
+        Ok(Deployment {
+            servers: Servers::Standalone(configure(sync.preload(setup))?.start()?),
+            sync,
+            _home: home,
+        })
+    }
+
+    fn deploy_ensemble(&mut self, kind: ServerKind) -> Result<Deployment, SkipReason> {
+        let hosts = Vec::from_iter(self.unused_hosts.drain(..3));
+        let (home, sync) = measured_syncs()?;
+        let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3])
+            .with_sample_timing()
+            .with_namespaces(hosts.clone())
+            .build();
+        for sid in ensemble.server_ids() {
+            ensemble.update_setup(sid, |setup| sync.preload(setup));
+        }
+        ensemble.start_all()?;
+        Ok(Deployment {
+            servers: Servers::Ensemble(ensemble, hosts),
+            sync,
+            _home: home,
+        })
+    }
+}
+
+fn measured_syncs() -> Result<(TempDir, SlowSync), SkipReason> {
+    let dir = tempfile::tempdir().expect("create a temporary directory");
+    let sync = SlowSync::new(dir.path())?;
+    sync.set_duration(Duration::ZERO);
+    Ok((dir, sync))
+}
+
+enum Servers {
+    Standalone(Server),
+    Ensemble(Ensemble, Vec<HostNamespace>),
+}
+
+pub(super) struct Deployment {
+    servers: Servers,
+    pub(super) sync: SlowSync,
+    _home: TempDir,
+}
+
+impl Deployment {
+    /// Returns the server that the clients use.
+    pub(super) fn server(&self) -> &Server {
+        match &self.servers {
+            Servers::Standalone(server) => server,
+            Servers::Ensemble(ensemble, _) => ensemble.server(ensemble.learner_ids()[0]),
+        }
+    }
+
+    /// Describes the measured sync time and round trips.
+    pub(super) fn measure_conditions(&self) -> String {
+        let sync = self.sync.median_duration();
+        let client = median_connect_time(self.server().address());
+        let mut text = format!("sync {sync:.2?}, client round trip {client:.2?}");
+        if let Servers::Ensemble(ensemble, hosts) = &self.servers {
+            let members = quorum_round_trip_ms(ensemble, hosts);
+            text += &format!(", member round trip {members:.2}ms");
+        }
+        text
+    }
+}
+
+fn median_connect_time(address: SocketAddr) -> Duration {
+    let mut times = [(); 9].map(|()| {
+        let started = Instant::now();
+        let _stream = TcpStream::connect(address).expect("connect to the server");
+        started.elapsed()
+    });
+    times.sort_unstable();
+    times[times.len() / 2]
+}
+
+/// Returns the shortest round trip that the kernel has seen from the follower to the leader.
+fn quorum_round_trip_ms(ensemble: &Ensemble, hosts: &[HostNamespace]) -> f64 {
+    let (_, port) = ensemble.peer_ports(ensemble.wait_for_leader());
+    let follower = hosts[ensemble.learner_ids()[0] - 1].name();
+    let filter = format!("dport = :{port}");
+    let sockets =
+        assert_succeeds(Command::new("ss").args(["--net", follower, "--tcp", "--info", &filter]));
+    let mut fields = sockets.split_whitespace();
+    let found = fields.find_map(|field| field.strip_prefix("minrtt:")?.parse().ok());
+    found.unwrap_or_else(|| panic!("no round trip in:\n{sockets}"))
+}

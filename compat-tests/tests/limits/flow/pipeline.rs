@@ -1,0 +1,101 @@
+//! Sends requests without waiting, and checks later that each read saw exactly the writes before it.
+
+use std::collections::VecDeque;
+use std::io;
+
+use compat_tests::bulk::{self, Request};
+use compat_tests::wire::{Client, JuteReader, Reply, op};
+
+/// The encoded sizes of a stat, and of the header that ends a multiRead response.
+const STAT_BYTES: usize = 68;
+const MULTI_END_BYTES: usize = 9;
+const PING_XID: i32 = -2;
+
+pub(super) const FILTERED_LIST: i32 = 500;
+
+/// The unanswered requests of one client, as pairs of xid and operation code.
+#[derive(Default)]
+pub(super) struct Pipeline {
+    in_flight: VecDeque<(i32, i32)>,
+    /// The version that the last successful setData has returned.
+    written_version: Option<i32>,
+}
+
+impl Pipeline {
+    /// Sends `count` repetitions of `requests` in a new pipeline.
+    pub(super) fn start(client: &mut Client, requests: &[Request], count: usize) -> Self {
+        let mut pipeline = Self::default();
+        pipeline.send(client, requests, count);
+        pipeline
+    }
+
+    pub(super) fn send(&mut self, client: &mut Client, requests: &[Request], count: usize) {
+        for (opcode, body) in requests.iter().cycle().take(requests.len() * count) {
+            let xid = if *opcode == op::PING {
+                client.send_ping();
+                PING_XID
+            } else {
+                client.send(*opcode, body)
+            };
+            self.in_flight.push_back((xid, *opcode));
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.in_flight.len()
+    }
+
+    /// Receives the next reply, which must be in order. If it ends with a stat, that must show the
+    /// last successful setData, so the pipeline must use one znode that no other client changes.
+    #[track_caller]
+    pub(super) fn receive(&mut self, client: &mut Client) -> io::Result<Reply> {
+        let reply = client.receive_reply()?;
+        let (xid, opcode) = self.in_flight.pop_front().expect("a request is in flight");
+        assert_eq!(reply.xid, xid, "replies are missing or out of order");
+        if let Some(version) = returned_version(opcode, &reply) {
+            if opcode == op::SET_DATA {
+                self.written_version = Some(version);
+            } else if let Some(written) = self.written_version {
+                assert_eq!(version, written, "version read by opcode {opcode}");
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Receives successful replies until `remaining` requests are in flight.
+    #[track_caller]
+    pub(super) fn drain_to(&mut self, client: &mut Client, remaining: usize) {
+        while self.len() > remaining {
+            let reply = self.receive(client).expect("receive a reply");
+            assert_eq!(reply.error, 0, "request {}", reply.xid);
+        }
+    }
+
+    /// Receives the remaining replies, which must be successful.
+    #[track_caller]
+    pub(super) fn finish(mut self, client: &mut Client) {
+        self.drain_to(client, 0);
+    }
+}
+
+fn returned_version(opcode: i32, reply: &Reply) -> Option<i32> {
+    let trailer = match opcode {
+        op::SET_DATA | op::GET_DATA | op::EXISTS | op::GET_ACL => 0,
+        op::GET_CHILDREN2 | FILTERED_LIST => 0,
+        op::MULTI_READ => MULTI_END_BYTES,
+        _ => return None,
+    };
+    let start = reply.body.len().checked_sub(STAT_BYTES + trailer)?;
+    Some(JuteReader(&reply.body[start..]).read_stat().version)
+}
+
+/// Returns a getData request without a watch.
+pub(super) fn get_data(path: &str) -> Request {
+    bulk::read(op::GET_DATA, path, false)
+}
+
+/// Returns a multiRead that gets the data of each path.
+pub(super) fn multi_read(paths: &[&str]) -> Request {
+    let (_, body) = bulk::multi(paths.iter().map(|path| get_data(path)));
+    (op::MULTI_READ, body)
+}
