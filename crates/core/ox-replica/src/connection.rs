@@ -14,6 +14,7 @@ pub(crate) mod driver;
 pub(crate) mod flow;
 pub(crate) mod flow_limits;
 mod pings;
+mod window;
 
 use std::collections::{VecDeque, vec_deque};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use ox_state::Database;
 
 use self::clickhouse::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
 use self::flow_limits::{FlowLimits, HIGH_WATER_MARK_BYTES};
+use self::window::RequestsInFlight;
 use crate::auth::AuthSettings;
 use crate::protocol::clickhouse::ClickHouseExtensions;
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
@@ -121,8 +123,6 @@ pub struct ReceiveStats {
     pub packets: u64,
     /// The number of bytes, including length prefixes.
     pub bytes: usize,
-    /// The size of the largest write request.
-    pub longest_write: usize,
 }
 
 /// A batch of consecutive requests from one client that can be served directly from the local
@@ -177,9 +177,7 @@ pub struct ConnectionState {
     max_unreserved_response: usize,
     /// Requests that have been neither served nor passed to the core.
     waiting: VecDeque<ClientRequest>,
-    /// The number of reads that this client has submitted to the core. It is reset to
-    /// zero whenever the client has no requests in flight there.
-    reads_in_core: usize,
+    in_flight: RequestsInFlight,
     is_refused: bool,
     clickhouse: Option<ExtensionDecoder>,
 }
@@ -197,7 +195,7 @@ impl ConnectionState {
             bytes_to_skip: 0,
             max_unreserved_response: usize::MAX,
             waiting: VecDeque::new(),
-            reads_in_core: 0,
+            in_flight: RequestsInFlight::default(),
             is_refused: false,
             clickhouse: None,
         }
@@ -298,12 +296,6 @@ impl ConnectionState {
         !self.waiting.is_empty()
     }
 
-    /// Returns an upper bound on the number of this client's reads that are in flight in the
-    /// core. `requests_in_flight` is the total number of its requests in flight there.
-    pub fn max_reads_in_flight(&self, requests_in_flight: usize) -> usize {
-        self.reads_in_core.min(requests_in_flight)
-    }
-
     /// Buffers bytes received before the session is established.
     pub fn buffer_bytes_before_session(&mut self, bytes: &[u8]) {
         self.partial.extend_from_slice(bytes);
@@ -402,9 +394,6 @@ impl ConnectionState {
                 continue;
             }
             let request = self.decode_request(header, op, packet, input, received_at, auth);
-            if request.work.needs_leader() {
-                decoded.longest_write = decoded.longest_write.max(packet.len());
-            }
             self.waiting.push_back(request);
         }
         decoded.bytes = if self.is_refused {
@@ -465,6 +454,7 @@ impl ConnectionState {
             ids: Arc::clone(&self.ids),
             received: received_at,
             size,
+            expected_bytes: 0,
             body: None,
         });
         self.bytes_to_skip = 4 + length;
@@ -510,6 +500,7 @@ impl ConnectionState {
                     ids: Arc::clone(&self.ids),
                     received: received_at,
                     size: packet.len(),
+                    expected_bytes: 0,
                     body: is_retained.then(|| whole.to_owned_bytes(whole.remaining())),
                 };
             }
@@ -528,6 +519,7 @@ impl ConnectionState {
             ids: Arc::clone(&self.ids),
             received: received_at,
             size: packet.len(),
+            expected_bytes: 0,
             body: may_be_forwarded.then(|| whole.to_owned_bytes(whole.remaining())),
         }
     }
@@ -538,7 +530,6 @@ impl ConnectionState {
         if 0 < requests_in_flight {
             return None;
         }
-        self.reads_in_core = 0;
         let reads = || {
             let requests = self.waiting.iter();
             requests.take_while(|request| !request.work.needs_leader())
@@ -574,7 +565,7 @@ impl ConnectionState {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
         let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
-        let mut sharing = self.sharing(reads, reader.max_response_size);
+        let mut sharing = self.sharing(reads, database.as_shared(), reader.max_response_size);
         let mut shared_bytes = 0;
         for served in 0..reads.count {
             if enough <= out.len() + shared_bytes {
@@ -624,7 +615,7 @@ impl ConnectionState {
     }
 
     #[inline]
-    fn sharing(&self, reads: ReadBatch, max_response_size: usize) -> Sharing {
+    fn sharing(&self, reads: ReadBatch, database: &Database, max_response_size: usize) -> Sharing {
         let limit_if = |applies, limit| if applies { limit } else { usize::MAX };
         Sharing {
             max_new_bytes: max_response_size,
@@ -633,7 +624,8 @@ impl ConnectionState {
                 reads.needs_turn,
                 self.flow_limits.small_response_bytes,
             ),
-            outcome: None,
+            max_children: database.steps.listing_children,
+            ..Sharing::without_waits()
         }
     }
 
@@ -676,52 +668,6 @@ impl ConnectionState {
         let request = self.waiting.pop_front();
         self.free_empty_queue();
         request
-    }
-
-    /// Removes and returns the next requests to submit to the core. These are writes
-    /// and the reads that follow them. The reads are submitted only if `has_response_memory` is
-    /// true, meaning that there is memory for their responses. All other reads stay queued until
-    /// the earlier requests have been answered.
-    pub fn take_requests_for_core(
-        &mut self,
-        requests_in_flight: usize,
-        has_response_memory: bool,
-    ) -> Vec<ClientRequest> {
-        let mut count = 0;
-        let room = self
-            .flow_limits
-            .requests_in_flight
-            .saturating_sub(requests_in_flight);
-        for request in self.waiting.iter().take(room) {
-            if !request.work.needs_leader() {
-                let follows_a_write = 0 < requests_in_flight || 0 < count;
-                let is_short = !request.work.is_unbounded_read();
-                let is_for_core = follows_a_write
-                    && is_short
-                    && has_response_memory
-                    && self.reads_in_core < self.flow_limits.reads_in_flight;
-                if !is_for_core {
-                    break;
-                }
-                self.reads_in_core += 1;
-            } else if request.work.is_recursive_write() && 0 < requests_in_flight + count {
-                // Other clients get their turn between two of these.
-                break;
-            }
-            count += 1;
-        }
-        if count == 0 {
-            return Vec::new();
-        }
-        let capacity = self.waiting.capacity();
-        if count == self.waiting.len() && !self.keeps_empty_queue() {
-            return std::mem::take(&mut self.waiting).into();
-        }
-        if count == self.waiting.len() && capacity <= 2 * count {
-            // Handing over the buffer is cheaper than copying the requests out of it.
-            return std::mem::replace(&mut self.waiting, VecDeque::with_capacity(capacity)).into();
-        }
-        self.waiting.drain(..count).collect()
     }
 
     fn keeps_empty_queue(&self) -> bool {

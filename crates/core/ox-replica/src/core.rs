@@ -18,6 +18,7 @@ use ox_zab::{Peer, TransferError, TransferTarget};
 use crate::event_context::{EventContext, PendingTxn};
 use crate::input::{CoreCounters, CoreInput, CurrentTime};
 use crate::output::events::CoreEvent;
+use crate::output::reads::OutputRoom;
 use crate::output::{CoreOutput, OutputQueue};
 use crate::roles::hold::ConnectionHold;
 use crate::roles::leaderless::LeaderlessRole;
@@ -306,6 +307,13 @@ impl Core {
     pub fn take_events(&mut self) -> Option<Vec<CoreEvent>> {
         let events = &mut self.effects.reported;
         (!events.is_empty()).then(|| std::mem::take(events))
+    }
+
+    /// Limits the responses to reads from now on. Without room, a connection whose reads have grown
+    /// beyond their estimates is closed.
+    #[inline]
+    pub fn set_output_room(&mut self, room: OutputRoom) {
+        self.effects.room = room;
     }
 
     /// Sets the minimum and maximum timeout of future connect requests, in milliseconds.

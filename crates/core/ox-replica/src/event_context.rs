@@ -2,6 +2,7 @@
 
 mod expiry_notice;
 mod lease;
+mod reads;
 mod session_order;
 
 use std::collections::VecDeque;
@@ -17,11 +18,8 @@ use ox_zab::Peer;
 use crate::input::{CloseReason, CoreCounters, CurrentTime};
 use crate::output::OutputQueue;
 use crate::output::events::{CoreEvent, DetachReason, Refusal};
-use crate::protocol::failure::RequestFailure;
 use crate::protocol::request::ClientRequest;
 use crate::protocol::request::ResponseInfo;
-use crate::reads::context::ReadContext;
-use crate::reads::serve::closes_connection;
 use crate::sessions::clients::ClientTable;
 use crate::sessions::lease::QuorumLease;
 use crate::sessions::local::LocalSessionTracker;
@@ -98,70 +96,6 @@ impl EventContext<'_> {
     pub(crate) fn touch_local_session(&mut self, session: SessionId, at_ms: MonotonicMs) -> bool {
         let local = self.local.as_mut();
         local.is_some_and(|local| local.touch_session(session, None, at_ms))
-    }
-
-    /// Serves a request that creates no transaction, once the client's earlier writes have
-    /// completed.
-    pub(crate) fn respond_in_order(
-        &mut self,
-        client: ClientId,
-        session: SessionId,
-        request: ClientRequest,
-    ) {
-        let queue = &mut self.clients.get(client).queue;
-        if queue.is_empty() {
-            self.serve_request(client, session, &request);
-        } else {
-            queue.push_read(request);
-        }
-    }
-
-    /// Serves the client's queued reads, stopping at its next pending write.
-    pub(crate) fn serve_queued_reads(&mut self, client: ClientId) {
-        let mut state = self.clients.get(client);
-        while let Some(request) = state.queue.pop_read() {
-            if let Some(session) = state.active_session() {
-                self.serve_request(client, session, &request);
-                state = self.clients.get(client);
-            }
-        }
-        if state.active_session().is_none() {
-            self.release_client_if_closed_and_idle(client);
-        }
-    }
-
-    pub(crate) fn serve_request(
-        &mut self,
-        client: ClientId,
-        session: SessionId,
-        request: &ClientRequest,
-    ) {
-        let reader = ReadContext {
-            client,
-            session,
-            auth: &self.settings.auth,
-            max_response_size: usize::MAX,
-        };
-        let database = &mut *self.database;
-        let mut error = None;
-        self.effects
-            .push_response(client, request.response_info(), |out| {
-                let start = out.len();
-                reader.respond_and_watch(database, request, out);
-                if let Some(traffic) = &mut database.traffic {
-                    request.record_traffic(&out[start..], traffic);
-                }
-                error = RequestFailure::find_error(request.op, &out[start..]);
-            });
-        if let Some(error) = error {
-            let failure = Box::new(RequestFailure::of_request(request, error));
-            self.effects
-                .report(CoreEvent::RequestFailed(client, failure));
-        }
-        if closes_connection(request) {
-            // For a local session's close, the earlier report takes precedence.
-            self.detach_connection(client, DetachReason::Unauthenticated);
-        }
     }
 
     /// Attaches a connection to its session and sends the connect response. For a new session,

@@ -12,6 +12,7 @@ pub(crate) mod batch;
 pub(crate) mod events;
 mod held;
 pub(crate) mod mode;
+pub(crate) mod reads;
 pub(crate) mod state_image;
 
 use std::collections::VecDeque;
@@ -27,9 +28,11 @@ use crate::output::batch::TxnBatch;
 use crate::output::events::CoreEvent;
 use crate::output::held::HeldOutput;
 use crate::output::mode::ServerMode;
+use crate::output::reads::OutputRoom;
 use crate::output::state_image::SyncSnapshotEncoder;
 use crate::protocol::reply;
 use crate::protocol::request::ResponseInfo;
+use crate::reads::sharing::Splice;
 use crate::writes::audit::AuditEntry;
 
 /// Why the requests of a session's new connection must wait.
@@ -58,6 +61,17 @@ pub enum CoreOutput<'a> {
         /// The requests that the frames respond to, each with its response length. Empty for watch
         /// events.
         answers: &'a [(ResponseInfo, usize)],
+    },
+    /// Queue a response that shares a copy.
+    SendShared {
+        /// The connection to send the response on.
+        client: ClientId,
+        /// The frame without the copy.
+        frame: &'a [u8],
+        /// The request that the frame responds to.
+        answer: ResponseInfo,
+        /// The copy, and its position in `frame`.
+        splice: Splice,
     },
     /// The connection's session is established, and it may send requests.
     Established {
@@ -135,6 +149,12 @@ enum QueuedOutput {
         frames: Range<usize>,
         answers: Range<usize>,
     },
+    SendShared {
+        client: ClientId,
+        frame: Range<usize>,
+        answer: ResponseInfo,
+        splice: Splice,
+    },
     Established {
         client: ClientId,
         session: SessionId,
@@ -152,6 +172,8 @@ pub(crate) struct OutputQueue {
     steps: VecDeque<QueuedOutput>,
     /// Transactions to append to the log after all other queued outputs.
     pub(crate) log: TxnBatch,
+    /// The room for the responses to reads, which they use up.
+    pub(crate) room: OutputRoom,
     /// Audit log entries, which the caller fetches separately from the other outputs.
     pub(crate) audited: Vec<AuditEntry>,
     /// Events for operators. In `steps`, they would interrupt the coalescing of watch events.
@@ -195,6 +217,17 @@ impl OutputQueue {
                 frames: &self.bytes[frames],
                 answers: &self.answers[answers],
             },
+            QueuedOutput::SendShared {
+                client,
+                frame,
+                answer,
+                splice,
+            } => CoreOutput::SendShared {
+                client,
+                frame: &self.bytes[frame],
+                answer,
+                splice,
+            },
             QueuedOutput::Established {
                 client,
                 session,
@@ -235,6 +268,16 @@ impl OutputQueue {
             return held.push(client, Some(response_info), write);
         }
         let frames = self.write(write);
+        self.push_written_response(client, response_info, frames);
+    }
+
+    #[inline]
+    fn push_written_response(
+        &mut self,
+        client: ClientId,
+        response_info: ResponseInfo,
+        frames: Range<usize>,
+    ) {
         let place = self.answers.len();
         self.answers.push((response_info, frames.len()));
         match self.steps.back_mut() {

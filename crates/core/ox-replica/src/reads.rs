@@ -5,7 +5,8 @@
 
 mod clickhouse;
 pub(crate) mod context;
-mod encoding;
+pub(crate) mod encoding;
+pub(crate) mod estimate;
 pub(crate) mod large_read;
 pub(crate) mod listing;
 mod multi_read;

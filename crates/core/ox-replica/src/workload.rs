@@ -10,7 +10,9 @@ pub struct Workload {
     pub znode_changes: usize,
     /// The watches that were fired, or removed with their connection.
     pub watches: usize,
-    /// The sum of the last two counts when the current step began.
+    /// The work of the reads that were served, in units that take as long as a znode change.
+    pub(crate) read_units: usize,
+    /// The sum of the last three counts when the current step began.
     step_start: usize,
     /// The increase of that sum which completes a step.
     step_units: usize,
@@ -22,6 +24,7 @@ impl Workload {
             closed_sessions: 0,
             znode_changes: 0,
             watches: 0,
+            read_units: 0,
             step_start: 0,
             step_units,
         }
@@ -34,10 +37,15 @@ impl Workload {
 
     #[inline]
     pub(crate) fn is_step_complete(&self) -> bool {
-        self.step_units <= self.znode_changes + self.watches - self.step_start
+        self.step_units <= self.units() - self.step_start
+    }
+
+    #[inline]
+    fn units(&self) -> usize {
+        self.znode_changes + self.watches + self.read_units
     }
 
     pub(crate) fn begin_step(&mut self) {
-        self.step_start = self.znode_changes + self.watches;
+        self.step_start = self.units();
     }
 }

@@ -19,9 +19,17 @@ impl MultiReadLog {
         frame: &[u8],
     ) {
         let header = ReplyHeader::decode(&mut Decoder::new(&frame[4..]));
-        if !header.is_ok_and(|header| header.err == ErrorCode::BadArguments.code()) {
-            return;
+        if header.is_ok_and(|header| header.err == ErrorCode::BadArguments.code()) {
+            self.record_rejection(context, client, ops);
         }
+    }
+
+    pub(crate) fn record_rejection(
+        &self,
+        context: &ServerContext,
+        client: &ClientHandle,
+        ops: usize,
+    ) {
         let metrics = &context.extension_metrics;
         metrics.ext_multi_read_rejections_total.add(1);
         let max_ops = context.current_config().extensions().multi_read_max_ops;

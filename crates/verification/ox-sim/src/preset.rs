@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     output_bytes: 192,
     requests_in_flight: 6,
-    reads_in_flight: 2,
+    window_bytes: 1536,
+    min_window_bytes: 384,
     free_input_bytes: 192,
     input_bytes: 512,
     small_response_bytes: 64,

@@ -62,8 +62,8 @@ pub trait ConnectionDriver {
     /// Returns whether there is memory for a large response.
     fn has_response_memory(&self) -> bool;
 
-    /// Returns whether there is memory for the responses to reads that follow a write.
-    fn has_pipeline_memory(&self) -> bool;
+    /// Returns how much all windows together may still grow.
+    fn free_window_bytes(&self) -> usize;
 
     /// Reserves memory for the partly received request. Returns false if it must wait.
     fn reserve_request_memory(&mut self) -> bool;
@@ -102,6 +102,8 @@ pub enum ConnectionAction {
     ServeLargeRead,
     /// Pass these requests to the core.
     Submit(Vec<ClientRequest>),
+    /// Call `ConnectionFlow::take_requests` with the database, and pass any requests to the core.
+    EstimateAndSubmit,
     /// Refill the send buffer if it is empty, send what the socket accepts, and call
     /// `ConnectionFlow::on_sent`.
     Send,

@@ -15,6 +15,8 @@ use super::ReadStopReason;
 use super::activity::ActivityMonitor;
 use super::driver::{ConnectionAction, ConnectionDriver};
 use crate::output::PauseReason;
+use crate::protocol::request::ClientRequest;
+use crate::reads::estimate::EstimateSource;
 
 /// The next decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -181,16 +183,34 @@ impl ConnectionFlow {
             return None;
         }
         let in_flight = driver.requests_in_flight();
-        let has_memory = !driver.is_writing() && driver.has_pipeline_memory();
-        let requests = driver
-            .protocol()
-            .take_requests_for_core(in_flight, has_memory);
-        if requests.is_empty() {
-            return None;
+        if driver.protocol().needs_estimates(in_flight) {
+            return Some(ConnectionAction::EstimateAndSubmit);
         }
-        // The core may take a long time if the disk is slow.
-        self.activity.on_request(driver);
-        Some(ConnectionAction::Submit(requests))
+        let requests = self.take_requests(driver, None);
+        (!requests.is_empty()).then_some(ConnectionAction::Submit(requests))
+    }
+
+    /// Removes and returns the requests that the window admits to the core.
+    #[inline]
+    pub fn take_requests(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        source: Option<EstimateSource<'_>>,
+    ) -> Vec<ClientRequest> {
+        let in_flight = driver.requests_in_flight();
+        let unsent = driver.buffered_bytes() + driver.queued_bytes();
+        let limits = driver.protocol().flow_limits;
+        let held = unsent + driver.protocol().expected_bytes(in_flight);
+        let window = (held.saturating_add(driver.free_window_bytes()))
+            .clamp(limits.min_window_bytes, limits.window_bytes);
+        let protocol = driver.protocol();
+        let requests =
+            protocol.take_requests_for_core(in_flight, window.saturating_sub(unsent), source);
+        if !requests.is_empty() {
+            // The core may take a long time if the disk is slow.
+            self.activity.on_request(driver);
+        }
+        requests
     }
 
     /// Returns `None` if the pause has ended.

@@ -19,9 +19,10 @@ pub struct FlowLimits {
     pub output_bytes: usize,
     /// The maximum number of requests in flight in the core.
     pub requests_in_flight: usize,
-    /// The maximum number of reads among them. Each response can be as large as a znode's data, and all
-    /// responses are built at once.
-    pub reads_in_flight: usize,
+    /// The maximum size of the window, which holds the unsent responses and the reads in the core.
+    pub window_bytes: usize,
+    /// The size of the window that every connection gets, whatever other clients hold.
+    pub min_window_bytes: usize,
     /// The number of bytes that may be received without waiting for a turn. The default holds at most
     /// about 500 requests.
     pub free_input_bytes: usize,
@@ -37,7 +38,8 @@ impl FlowLimits {
     pub const DEFAULT: Self = Self {
         output_bytes: HIGH_WATER_MARK_BYTES,
         requests_in_flight: 1024,
-        reads_in_flight: 16,
+        window_bytes: 16 << 20,
+        min_window_bytes: 64 << 10,
         free_input_bytes: 8 << 10,
         input_bytes: 64 << 10,
         small_response_bytes: 64 << 10,

@@ -28,6 +28,11 @@ pub enum CoreEvent {
     Detached(ClientId, DetachReason),
     /// A request has failed. Its response follows.
     RequestFailed(ClientId, Box<RequestFailure>),
+    /// A multiRead of `ops` operations has exceeded a limit.
+    MultiReadRejected {
+        client: ClientId,
+        ops: usize,
+    },
     /// A session was closed on request. `client` is the requester, if it is connected to this server.
     SessionClosed {
         session: SessionId,
@@ -63,5 +68,7 @@ pub enum DetachReason {
     Moved,
     /// The client has used none of the required authentication schemes.
     Unauthenticated,
+    /// A response has grown to this many bytes while its read waited, and there is no room for it.
+    OutputLimit(usize),
     Aborted(CloseReason),
 }

@@ -25,6 +25,8 @@ pub struct ClientRequest {
     pub received: i64,
     /// The packet size in bytes.
     pub size: usize,
+    /// For a read that follows a write, the size of the response that its window has admitted.
+    pub expected_bytes: u32,
     /// The encoded request body, kept if it may need to be forwarded to a leader.
     pub body: Option<Bytes>,
 }

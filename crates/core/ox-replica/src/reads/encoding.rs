@@ -7,7 +7,7 @@ use crate::reads::context::StepBudget;
 
 /// An upper bound on the bytes that a response needs in addition to the znode data: the length
 /// prefix, the stat and the multiRead terminator.
-const RESPONSE_OVERHEAD_BYTES: usize = 128;
+pub(crate) const RESPONSE_OVERHEAD_BYTES: usize = 128;
 
 /// The most bytes per child that are allocated in advance.
 const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
@@ -17,6 +17,16 @@ const MAX_RESERVED_BYTES_PER_CHILD: usize = 128;
 pub(crate) fn expected_name_bytes(node: &NodeRef<'_>) -> usize {
     let count = node.child_count();
     (4 * count + node.descendant_name_bytes()).min(MAX_RESERVED_BYTES_PER_CHILD * count)
+}
+
+/// Returns an upper bound on the encoded names of a znode's children. They are measured only if long
+/// names or many descendants make the cheap bound useless.
+pub(crate) fn estimate_name_bytes(node: &NodeRef<'_>) -> usize {
+    let bytes = expected_name_bytes(node);
+    if bytes < MAX_RESERVED_BYTES_PER_CHILD * node.child_count() {
+        return bytes;
+    }
+    node.children_as_bytes().map(|name| 4 + name.len()).sum()
 }
 
 #[inline]

@@ -31,7 +31,7 @@ const DATA_BYTES_PER_COST: usize = 128;
 const EXTRA_CAPACITY: usize = 16 << 20;
 
 /// What an operation reads in addition to a stat.
-enum Extent {
+pub(crate) enum Extent {
     Nothing,
     Data,
     Names,
@@ -51,10 +51,7 @@ pub(crate) fn is_large_read(
             database.steps.read_cost < LOOKUP_COST * database.tree.session_ephemeral_count(session)
         }
         RequestPayload::Request(Request::Read(ReadOperation::MultiRead(ops))) => {
-            let extents = ops.iter().map(|op| match op {
-                MultiOp::GetChildren(_) => (op.path(), Extent::Names),
-                _ => (op.path(), Extent::Data),
-            });
+            let extents = ops.iter().map(|op| (op.path(), extent_of_multi_op(op)));
             is_costly(database, extents)
         }
         RequestPayload::ClickHouseRead(read) => is_costly(
@@ -65,7 +62,14 @@ pub(crate) fn is_large_read(
     }
 }
 
-fn extent_of(op: &ReadOp) -> Extent {
+pub(crate) fn extent_of_multi_op(op: &MultiOp) -> Extent {
+    match op {
+        MultiOp::GetChildren(_) => Extent::Names,
+        _ => Extent::Data,
+    }
+}
+
+pub(crate) fn extent_of(op: &ReadOp) -> Extent {
     match op {
         ReadOp::Exists(_) => Extent::Nothing,
         ReadOp::GetData(_) => Extent::Data,

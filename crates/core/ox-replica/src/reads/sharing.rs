@@ -1,4 +1,4 @@
-//! Answers a connection's getData and getChildren with a reference to a [`SharedCopy`], if the value or
+//! Answers getData and getChildren with a reference to a [`SharedCopy`], if the value or
 //! the child list is large.
 //!
 //! Invariant: only the data or the names are shared. The caller checks the ACL, sets the watch, and
@@ -60,6 +60,10 @@ pub(crate) struct Sharing {
     pub(crate) max_joined_bytes: usize,
     /// The size above which the connection must first wait for its turn.
     pub(crate) max_bytes_without_turn: usize,
+    /// The number of children above which the names must be collected in steps.
+    pub(crate) max_children: usize,
+    /// The total size of the copies that have been made.
+    pub(crate) copied_bytes: usize,
     /// The outcome of the last read, or `None` if its response is complete without a copy.
     pub(crate) outcome: Option<SharingOutcome>,
 }
@@ -71,6 +75,19 @@ pub(crate) fn is_shareable(path: &str) -> bool {
 }
 
 impl Sharing {
+    /// Returns conditions under which no read is deferred.
+    #[inline]
+    pub(crate) fn without_waits() -> Self {
+        Self {
+            max_new_bytes: usize::MAX,
+            max_joined_bytes: usize::MAX,
+            max_bytes_without_turn: usize::MAX,
+            max_children: usize::MAX,
+            copied_bytes: 0,
+            outcome: None,
+        }
+    }
+
     /// Writes or splices a znode's data. Returns false if the read must be repeated later.
     #[inline]
     pub(crate) fn write_data(
@@ -104,7 +121,7 @@ impl Sharing {
         if steps.shared_bytes <= max_bytes && is_shareable(path) {
             let outcome = self.share_children(database, node, max_bytes, out);
             self.finish(outcome)
-        } else if steps.listing_children < count {
+        } else if count > self.max_children {
             self.finish(Some(SharingOutcome::LargeListing))
         } else {
             write_children(node, out);
@@ -119,7 +136,7 @@ impl Sharing {
 
     #[inline(never)]
     fn share_data(
-        &self,
+        &mut self,
         database: &Database,
         node: &NodeRef<'_>,
         data: &[u8],
@@ -130,14 +147,17 @@ impl Sharing {
         if let Some(copy) = database.copies.find(version) {
             return self.join(copy, out);
         }
-        self.defer(data.len(), self.max_new_bytes)
-            .unwrap_or_else(|| splice(database.copies.insert(version, data.to_vec()), out))
+        if let Some(outcome) = self.defer(data.len(), self.max_new_bytes) {
+            return outcome;
+        }
+        self.copied_bytes += data.len();
+        splice(database.copies.insert(version, data.to_vec()), out)
     }
 
     /// `max_bytes` is an upper bound, so the names may turn out to be too few for a copy.
     #[inline(never)]
     fn share_children(
-        &self,
+        &mut self,
         database: &Database,
         node: &NodeRef<'_>,
         max_bytes: usize,
@@ -148,7 +168,7 @@ impl Sharing {
             write_length(node.child_count(), out);
             return Some(self.join(copy, out));
         }
-        if database.steps.listing_children < node.child_count() {
+        if node.child_count() > self.max_children {
             return Some(SharingOutcome::LargeListing);
         }
         if self.max_new_bytes < max_bytes && names_exceed(node, self.max_new_bytes) {
@@ -161,6 +181,7 @@ impl Sharing {
         }
         let names = out.split_off(start);
         out.shrink_to_fit();
+        self.copied_bytes += names.len();
         Some(splice(database.copies.insert(version, names), out))
     }
 

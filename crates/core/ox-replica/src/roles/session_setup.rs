@@ -34,6 +34,7 @@ impl ServerRole {
             draining_session: None,
             timeout_ms,
             queue: ClientQueue::default(),
+            growth_without_room: 0,
             connecting: false,
             is_closed: false,
             request: Some(ConnectRequest {

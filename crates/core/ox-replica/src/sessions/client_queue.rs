@@ -63,6 +63,7 @@ impl RetainedRequest {
             ids: self.ids,
             received: self.info.received,
             size: self.body.len(),
+            expected_bytes: 0,
             body: Some(self.body),
         }
     }

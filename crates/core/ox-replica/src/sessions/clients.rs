@@ -29,6 +29,8 @@ pub(crate) struct ClientState {
     /// The negotiated session timeout in milliseconds.
     pub(crate) timeout_ms: i32,
     pub(crate) queue: ClientQueue,
+    /// How far the responses have exceeded their estimates since there was last room for one.
+    pub(crate) growth_without_room: usize,
     /// Whether the session is being created or revalidated.
     pub(crate) connecting: bool,
     /// The connection has closed, but still has writes in flight.

@@ -283,8 +283,8 @@ impl ConnectionDriver for TestDriver {
         false
     }
 
-    fn has_pipeline_memory(&self) -> bool {
-        false
+    fn free_window_bytes(&self) -> usize {
+        0
     }
 
     fn reserve_request_memory(&mut self) -> bool {

@@ -14,8 +14,8 @@ use ox_proto::{
 };
 use ox_replica::{
     AuditedOperation, AuthDecision, ClickHouseExtensions, ConnectionState, CoreInput, CoreOutput,
-    CoreSettings, CurrentTime, DatabaseAccess, LargeRead, LargeReadProgress, LocalSessions,
-    PacketLimits, ProtocolError, ReadContext, ReadStopReason,
+    CoreSettings, CurrentTime, DatabaseAccess, EstimateSource, LargeRead, LargeReadProgress,
+    LocalSessions, PacketLimits, ProtocolError, ReadContext, ReadStopReason, Splice,
 };
 use ox_session::ClientId;
 
@@ -157,7 +157,7 @@ impl Harness {
             (out, &mut splices),
             &mut |_, _| true,
         );
-        ox_replica::Splice::insert_all(&splices, out);
+        Splice::insert_all(&splices, out);
         if reason == ReadStopReason::LargeRead {
             let (progress, _) = self.serve_large_read(out, |_, _| {});
             if progress == LargeReadProgress::Complete {
@@ -200,7 +200,14 @@ impl Harness {
         let TestServer { core, database, .. } = &mut self.server;
         let mut input = Some(CoreInput::Requests {
             client: CLIENT,
-            requests: self.connection.take_requests_for_core(0, true),
+            requests: self.connection.take_requests_for_core(
+                0,
+                usize::MAX,
+                Some(EstimateSource {
+                    database,
+                    session: SessionId::NONE,
+                }),
+            ),
         });
         let now = CurrentTime {
             monotonic_ms: MonotonicMs(0),
@@ -214,6 +221,11 @@ impl Harness {
                         input = batch.iter().last().map(|it| CoreInput::Flushed(it.0));
                     }
                     CoreOutput::Send { frames, .. } => out.extend(frames),
+                    CoreOutput::SendShared { frame, splice, .. } => {
+                        let mut frame = frame.to_vec();
+                        Splice::insert_all(&[splice], &mut frame);
+                        out.extend(frame);
+                    }
                     _ => {}
                 }
             }
@@ -458,7 +470,7 @@ fn connection_submits_one_recursive_removal_at_a_time() {
     let mut connection = open_connection(&enabled_settings());
     let packets = [remove("/a"), create("/a"), remove("/a")].map(write);
     feed(&mut connection, &packets);
-    let mut take = |in_flight| connection.take_requests_for_core(in_flight, true).len();
+    let mut take = |in_flight| connection.take_requests_for_core(in_flight, 0, None).len();
     assert_eq!([take(0), take(2), take(1), take(0)], [2, 0, 0, 1]);
 }
 
@@ -658,7 +670,7 @@ fn each_changed_znode_is_audited() {
 fn send_through_follower(settings: CoreSettings, packet: Packet) -> (TestEnsemble, SessionId) {
     let mut connection = open_connection(&settings);
     feed(&mut connection, &[packet]);
-    let mut requests = connection.take_requests_for_core(0, true);
+    let mut requests = connection.take_requests_for_core(0, 0, None);
     // The transcript does not decode the body of a response to this opcode.
     requests[0].op = OpCode::Delete;
     let mut e = TestEnsemble::with_settings(3, 0, settings);

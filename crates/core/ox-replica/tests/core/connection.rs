@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 
 use ox_jute::{Jute, end_frame, start_frame};
-use ox_proto::{
-    AuthPacket, OpCode, PathRequest, ReadRequest, RequestHeader, SessionId, SyncRequest, Xid,
-};
+use ox_proto::{AuthPacket, OpCode, ReadRequest, RequestHeader, SessionId, SyncRequest, Xid};
 use ox_replica::{
     AuthDecision, AuthRequest, AuthSettings, ClientRequest, ConnectionState, Database,
     DatabaseAccess, DatabaseState, DigestLog, MAX_CONNECT_REQUEST_BYTES, PacketLimits,
@@ -44,18 +42,17 @@ fn root_path() -> String {
 }
 
 /// Encodes one request for each letter, with xids starting at 1: `r` is a single-znode read, `b` is
-/// an unbounded read, and `s` is a sync.
+/// a listing, and `s` is a sync.
 fn encode_packets(request_kinds: &str) -> Vec<u8> {
     let request = |(xid, letter)| match letter {
         'r' => {
             let (path, watch) = (root_path(), false);
             encode_packet(xid, OpCode::Exists, &ReadRequest { path, watch })
         }
-        'b' => encode_packet(
-            xid,
-            OpCode::GetAllChildrenNumber,
-            &PathRequest { path: root_path() },
-        ),
+        'b' => {
+            let (path, watch) = (root_path(), false);
+            encode_packet(xid, OpCode::GetChildren, &ReadRequest { path, watch })
+        }
         _ => encode_packet(
             xid,
             OpCode::Sync,
@@ -130,7 +127,7 @@ fn reads_after_a_write_go_to_the_core_or_stay_queued() {
         (vec![1, 2], Some(ReadStopReason::Done))
     );
     assert_eq!(
-        collect_xids(connection.take_requests_for_core(0, true)),
+        collect_xids(connection.take_requests_for_core(0, usize::MAX, None)),
         [3, 4]
     );
     assert!(connection.has_queued_requests());
@@ -140,27 +137,17 @@ fn reads_after_a_write_go_to_the_core_or_stay_queued() {
             serve_reads(&mut connection, in_core, usize::MAX),
             (vec![], None)
         );
-        assert!(connection.take_requests_for_core(in_core, true).is_empty());
+        assert!(
+            connection
+                .take_requests_for_core(in_core, usize::MAX, None)
+                .is_empty()
+        );
     }
     assert_eq!(
         serve_reads(&mut connection, 0, usize::MAX),
         (vec![5, 6], Some(ReadStopReason::Done))
     );
     assert!(!connection.has_queued_requests());
-}
-
-#[test]
-fn outstanding_reads_in_the_core_are_limited() {
-    let mut connection = new_connection();
-    let letters = format!("s{}", "r".repeat(40));
-    feed_bytes(&mut connection, &encode_packets(&letters)).unwrap();
-    assert_eq!(
-        collect_xids(connection.take_requests_for_core(0, false)),
-        [1]
-    );
-    assert_eq!(connection.take_requests_for_core(1, true).len(), 16);
-    assert!(connection.take_requests_for_core(17, true).is_empty());
-    assert_eq!(serve_reads(&mut connection, 0, usize::MAX).0.len(), 24);
 }
 
 #[test]
@@ -236,7 +223,7 @@ proptest! {
         let mut done = Vec::new();
         while connection.has_queued_requests() {
             done.extend(serve_reads(&mut connection, 0, usize::MAX).0);
-            done.extend(collect_xids(connection.take_requests_for_core(0, true)));
+            done.extend(collect_xids(connection.take_requests_for_core(0, usize::MAX, None)));
         }
         prop_assert_eq!(done, (1..).take(letters.len()).collect::<Vec<i32>>());
     }

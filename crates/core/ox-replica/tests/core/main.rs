@@ -26,3 +26,4 @@ mod session_lifetimes;
 mod session_order;
 mod sharing;
 mod snapshot_restore;
+mod window;

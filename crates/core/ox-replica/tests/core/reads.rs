@@ -31,6 +31,7 @@ fn oversized_response_sets_no_watch() {
         ids: [].into(),
         received: 0,
         size: 0,
+        expected_bytes: 0,
         body: None,
     };
     let client = ClientId(3);

@@ -242,6 +242,7 @@ impl TestServer {
                     ids: Arc::clone(&ids),
                     received: 0,
                     size: 0,
+                    expected_bytes: 0,
                     body: encode_request_body(&work),
                     work,
                 }
@@ -404,6 +405,18 @@ impl TestServer {
                         self.log.push((zxid, payload.to_vec()));
                         self.peer_requests.push_back(PeerRequest::Append(zxid));
                     }
+                }
+                CoreOutput::SendShared {
+                    client,
+                    frame,
+                    answer,
+                    splice,
+                } => {
+                    let mut frame = frame.to_vec();
+                    ox_replica::Splice::insert_all(&[splice], &mut frame);
+                    let text = format_frame(&frame[4..], &[(answer, frame.len())]);
+                    self.transcript
+                        .push(format!("{}{}: shared {text}", self.name, client.0));
                 }
                 CoreOutput::Send {
                     client,

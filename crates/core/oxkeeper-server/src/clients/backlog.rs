@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use ox_replica::{FlowLimits, OutputRoom};
 use tokio::sync::Notify;
 
 /// The total memory limit for all clients, in bytes. It is large enough for more than 100 responses
@@ -25,9 +26,6 @@ const MEMORY_LIMIT_BYTES: usize = 128 << 20;
 /// The minimum capacity of the client memory budget, as a number of maximum-size requests. The
 /// budget is increased if fewer requests would fit.
 const MIN_REQUEST_CAPACITY: usize = 4;
-
-/// The size of a single-znode response, excluding its data.
-const RESPONSE_OVERHEAD_BYTES: usize = 128;
 
 /// How long a client may stall before it is disconnected to free memory for other clients. It is
 /// longer than most GC pauses.
@@ -41,8 +39,8 @@ pub(crate) struct ClientMemoryBudget {
     /// Set when a client has to wait for memory, and cleared when usage falls to a quarter of the
     /// limit.
     under_pressure: AtomicBool,
-    /// An upper bound on the data size of any znode.
-    max_data_len: AtomicUsize,
+    /// The expected size of the reads in the core, which limits only pipelining.
+    expected: AtomicUsize,
     /// Notifies waiting connections that memory may be available.
     room: Notify,
 }
@@ -55,7 +53,7 @@ impl ClientMemoryBudget {
             held: AtomicUsize::new(0),
             limit: MEMORY_LIMIT_BYTES.max(max_frame.saturating_mul(MIN_REQUEST_CAPACITY)),
             under_pressure: AtomicBool::new(false),
-            max_data_len: AtomicUsize::new(0),
+            expected: AtomicUsize::new(0),
             room: Notify::new(),
         }
     }
@@ -140,17 +138,22 @@ impl ClientMemoryBudget {
         }
     }
 
-    /// Raises the upper bound on znode data size to at least `data_len` bytes.
-    pub(crate) fn record_data_len(&self, data_len: usize) {
-        // The value rarely changes. Skipping the write avoids invalidating other cores' caches.
-        if self.max_data_len.load(Ordering::Relaxed) < data_len {
-            self.max_data_len.fetch_max(data_len, Ordering::Relaxed);
-        }
+    /// Replaces a connection's share `before` of the expected bytes.
+    pub(crate) fn update_expected(&self, before: usize, after: usize) {
+        (self.expected).fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
     }
 
-    /// Returns the maximum size of a single-znode response.
-    pub(crate) fn max_response_len(&self) -> usize {
-        self.max_data_len.load(Ordering::Relaxed) + RESPONSE_OVERHEAD_BYTES
+    /// Returns how much all windows together may still grow.
+    pub(crate) fn free_window_bytes(&self) -> usize {
+        (self.limit / 2).saturating_sub(self.used_bytes() + self.expected.load(Ordering::Relaxed))
+    }
+
+    /// Returns the room for the responses that the core builds.
+    pub(crate) fn output_room(&self) -> OutputRoom {
+        OutputRoom {
+            bytes: (self.limit + self.limit / 4).saturating_sub(self.used_bytes()),
+            tolerated_growth: FlowLimits::DEFAULT.min_window_bytes,
+        }
     }
 }
 

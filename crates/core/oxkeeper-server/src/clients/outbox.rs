@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 
+use ox_replica::Splice;
+
 use crate::clients::backlog::{ClientMemoryBudget, MemoryReservation};
 
 /// The queue size threshold for copying watch events, in bytes. Up to this size, events are copied
@@ -48,6 +50,38 @@ struct MemoryTrackedBuffer {
 impl AsRef<[u8]> for MemoryTrackedBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+/// A shared copy, which is counted once for all of its holders.
+struct HeldCopy {
+    splice: Splice,
+    budget: Arc<ClientMemoryBudget>,
+}
+
+impl HeldCopy {
+    fn new(splice: Splice, budget: &Arc<ClientMemoryBudget>) -> Self {
+        if splice.copy.add_holder() {
+            budget.add(splice.copy.bytes().len());
+        }
+        Self {
+            splice,
+            budget: Arc::clone(budget),
+        }
+    }
+}
+
+impl AsRef<[u8]> for HeldCopy {
+    fn as_ref(&self) -> &[u8] {
+        self.splice.copy.bytes()
+    }
+}
+
+impl Drop for HeldCopy {
+    fn drop(&mut self) {
+        if self.splice.copy.remove_holder() {
+            self.budget.subtract(self.splice.copy.bytes().len());
+        }
     }
 }
 
@@ -110,6 +144,21 @@ impl Outbox {
             self.push_chunk(into_memory_tracked_bytes(event_cache.backlog, own));
         }
         self.push_chunk(event_cache.get_or_insert(events));
+    }
+
+    /// Appends a response that shares a copy.
+    pub(crate) fn push_shared_response(
+        &mut self,
+        frame: &[u8],
+        splice: Splice,
+        budget: &Arc<ClientMemoryBudget>,
+    ) {
+        let (head, tail) = frame.split_at(splice.offset);
+        let mut own = std::mem::take(&mut self.own);
+        own.extend_from_slice(head);
+        self.push_chunk(into_memory_tracked_bytes(budget, own));
+        self.push_chunk(Bytes::from_owner(HeldCopy::new(splice, budget)));
+        self.own.extend_from_slice(tail);
     }
 
     fn push_chunk(&mut self, chunk: Bytes) {

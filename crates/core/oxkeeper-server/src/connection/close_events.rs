@@ -138,6 +138,10 @@ fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, &'static str)>
             DetachReason::Unauthenticated => {
                 (Dropped, "closing connection: authentication is required")
             }
+            DetachReason::OutputLimit(_) => (
+                Dropped,
+                "closing connection: output buffer limit reached (output_limit)",
+            ),
             DetachReason::Aborted(AbortReason::SessionChanged) => (
                 MemberUnavailable,
                 "closing connection: the session moved or expired during an election",

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, DetachReason, PauseReason,
-    SessionLease,
+    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, DetachReason,
+    EstimateSource, PauseReason, SessionLease,
 };
 
 use super::{ClientConnection, CloseReason};
@@ -41,7 +41,13 @@ impl ClientConnection {
                     drop(turn.take());
                     Box::pin(self.serve_large_read(&mut flow)).await?;
                 }
-                ConnectionAction::Submit(requests) => {
+                action @ (ConnectionAction::Submit(_) | ConnectionAction::EstimateAndSubmit) => {
+                    let requests = if let ConnectionAction::Submit(requests) = action {
+                        requests
+                    } else {
+                        let database = &context.storage.database.read();
+                        flow.take_requests(self, Some(EstimateSource { database, session }))
+                    };
                     for request in &requests {
                         self.sampler
                             .sample_request(request, &context.metrics.hot_paths);
@@ -193,8 +199,8 @@ impl ConnectionDriver for ClientConnection {
             .has_room(self.memory.may_be_stalled)
     }
 
-    fn has_pipeline_memory(&self) -> bool {
-        self.context.clients.backlog.has_room(true)
+    fn free_window_bytes(&self) -> usize {
+        self.context.clients.backlog.free_window_bytes()
     }
 
     fn reserve_request_memory(&mut self) -> bool {

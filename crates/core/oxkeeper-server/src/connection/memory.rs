@@ -59,6 +59,8 @@ impl UploadProgress {
 /// Tracks how much memory a connection buffers, and whether its client has stopped making progress.
 pub(super) struct MemoryUsage {
     held: MemoryReservation,
+    backlog: Arc<ClientMemoryBudget>,
+    expected: usize,
     /// Whether the client may be stalled. This is true if the client has been silent since the
     /// server sent it a large response, or if it has sent only part of a large request.
     pub(super) may_be_stalled: bool,
@@ -81,6 +83,8 @@ impl MemoryUsage {
     pub(super) fn new(backlog: &Arc<ClientMemoryBudget>) -> Self {
         Self {
             held: MemoryReservation::new(backlog, 0),
+            backlog: Arc::clone(backlog),
+            expected: 0,
             may_be_stalled: false,
             reserved_for_request: 0,
             large_read: None,
@@ -91,6 +95,13 @@ impl MemoryUsage {
         }
     }
 
+    fn set_expected(&mut self, bytes: usize) {
+        if bytes != self.expected {
+            self.backlog.update_expected(self.expected, bytes);
+            self.expected = bytes;
+        }
+    }
+
     fn large_response_bytes(&self) -> usize {
         (self.large_response.as_ref()).map_or(0, MemoryReservation::bytes)
     }
@@ -98,6 +109,12 @@ impl MemoryUsage {
     /// Returns whether the connection must periodically check for a stalled client while it waits.
     pub(super) fn needs_periodic_checks(&self) -> bool {
         self.held.bytes() > 0 || self.large_read.is_some()
+    }
+}
+
+impl Drop for MemoryUsage {
+    fn drop(&mut self) {
+        self.set_expected(0);
     }
 }
 
@@ -142,23 +159,14 @@ impl ClientConnection {
             0
         };
         let transport = self.memory.reserved_for_transport;
-        let bytes =
-            requests + unsent + self.memory.reserved_for_request + self.expected_response_bytes();
+        let bytes = requests + unsent + self.memory.reserved_for_request;
+        let expected = (self.protocol).expected_bytes(self.client.outstanding_requests());
+        self.memory.set_expected(expected);
         let held = &mut self.memory.held;
         let counted = transport + if READ_BUFFER_SIZE < bytes { bytes } else { 0 };
         if counted != held.bytes() {
             held.resize_to(counted);
         }
-    }
-
-    /// Returns the number of bytes to reserve for the responses to reads that were submitted to the
-    /// core. The core serializes a whole batch of responses and then
-    /// copies them, so each response is counted twice.
-    fn expected_response_bytes(&self) -> usize {
-        let reads = self
-            .protocol
-            .max_reads_in_flight(self.client.outstanding_requests());
-        2 * reads * self.context.clients.backlog.max_response_len()
     }
 
     /// Reserves memory for the incoming request, or returns false. Once a large request

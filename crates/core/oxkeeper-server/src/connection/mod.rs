@@ -362,11 +362,6 @@ impl ClientConnection {
                 (activity.requests).on_received(protocol.newest_requests(waiting));
             });
         }
-        // Later reads may return data of this size.
-        context
-            .clients
-            .backlog
-            .record_data_len(received.longest_write);
         if has_authenticated {
             let mut database = context.storage.database.write();
             database.set_client_identities(client.id, Arc::clone(protocol.identities()));

@@ -544,6 +544,7 @@ impl CoreTask {
         let is_partial;
         {
             let mut database = context.storage.database.write();
+            (self.core).set_output_room(context.clients.backlog.output_room());
             is_partial = loop {
                 if self.core.is_input_incomplete() {
                     let elapsed_ms = context.clock.now().monotonic_ms - now.monotonic_ms;
@@ -564,10 +565,6 @@ impl CoreTask {
                 self.core
                     .send_heartbeats(context.clock.now(), started_ms, &mut database);
             }
-            context
-                .clients
-                .backlog
-                .record_data_len(database.tree.max_data_len());
             context
                 .tree_growth
                 .on_tree_size(database.tree.memory_bytes());
@@ -626,9 +623,32 @@ impl CoreTask {
                             for (responses, frame) in split_responses(frames, responses) {
                                 self.latency.on_response(client, responses, frame, now);
                             }
-                            deliver_responses(client, frames, responses, now, &mut count);
+                            deliver_responses(
+                                client,
+                                frames,
+                                responses,
+                                now,
+                                &mut count,
+                                |outbox| outbox.tail_mut().extend_from_slice(frames),
+                            );
                             context.throttles.release_request_slots(responses.len());
                         }
+                        schedule_client_wakeup(&mut self.to_wake, id);
+                    }
+                }
+                CoreOutput::SendShared {
+                    client: id,
+                    frame,
+                    answer,
+                    splice,
+                } => {
+                    if let Some(client) = &self.clients[slot_index(id)] {
+                        self.latency.on_response(client, &answer, frame, now);
+                        let responses = [(answer, frame.len())];
+                        deliver_responses(client, frame, &responses, now, &mut count, |outbox| {
+                            outbox.push_shared_response(frame, splice, &context.clients.backlog);
+                        });
+                        context.throttles.release_request_slots(1);
                         schedule_client_wakeup(&mut self.to_wake, id);
                     }
                 }
@@ -745,6 +765,12 @@ impl CoreTask {
             is_stopping: target == Some(TransferTarget::AnyBeforeShutdown),
         };
         for event in events {
+            if let CoreEvent::MultiReadRejected { client, ops } = event
+                && let Some(client) = &self.clients[slot_index(client)]
+            {
+                let log = &self.context.diagnostics.multi_read_log;
+                log.record_rejection(&self.context, client, ops);
+            }
             self.reporter
                 .on_core_event(event, &self.clients, circumstances, now);
         }

@@ -5,7 +5,7 @@ use ox_proto::Zxid;
 use ox_replica::ResponseInfo;
 
 use crate::clients::client::ClientHandle;
-use crate::clients::outbox::EventCache;
+use crate::clients::outbox::{EventCache, Outbox};
 use crate::clock::ms_from_micros;
 use crate::pipeline::response_counter::ResponseCounter;
 use crate::requests::TailEvents;
@@ -26,13 +26,14 @@ pub(super) fn deliver_events(
     client.write_events(frames, &tail, now, event_cache);
 }
 
-/// Queues responses for a client and updates the metrics.
+/// Queues responses for a client with `push`, and updates the metrics.
 pub(super) fn deliver_responses(
     client: &ClientHandle,
     frames: &[u8],
     responses: &[(ResponseInfo, usize)],
     now: i64,
     counter: &mut ResponseCounter<'_>,
+    push: impl FnOnce(&mut Outbox),
 ) {
     let latency_ms = |responses: &ResponseInfo| ms_from_micros(now - responses.received);
     for (responses, frame) in split_responses(frames, responses) {
@@ -44,7 +45,7 @@ pub(super) fn deliver_responses(
         );
     }
     client.with_open_outbox(|outbox, activity| {
-        outbox.tail_mut().extend_from_slice(frames);
+        push(outbox);
         activity.stats.record_sent(responses.len() as u64);
         for (responses, frame) in split_responses(frames, responses) {
             activity.requests.on_response(responses.op, frame);

@@ -110,6 +110,8 @@ impl EventReporter {
                     client.with_requests(|record| record.on_failure(&failure, now));
                 }
             }
+            // These have their own rate limits, in `MultiReadLog`.
+            CoreEvent::MultiReadRejected { .. } => {}
             CoreEvent::SessionClosed { session, client } => {
                 self.on_session_closed(session, client.and_then(find))
             }

@@ -23,6 +23,7 @@ fn request(op: OpCode, number: i32) -> ClientRequest {
         ids: Arc::new([]),
         received: number.into(),
         size: 0,
+        expected_bytes: 0,
         body: None,
     }
 }

@@ -237,7 +237,7 @@ impl LocalSession {
         let received =
             protocol.decode_received_bytes(&packet, now, &context.security.auth, &mut identify);
         received.map_err(|fault| RequestError::TooLarge(fault.to_string()))?;
-        let requests = protocol.take_requests_for_core(0, true);
+        let requests = protocol.take_requests_for_core(0, 0, None);
         let denial = |request| reconfig_access::denial(&context.config.auth, request);
         if let Some(error) = requests.iter().find_map(denial) {
             return Ok(error_frame(header.xid, error));

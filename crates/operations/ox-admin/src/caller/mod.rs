@@ -86,6 +86,7 @@ impl Caller {
             ids: Arc::clone(&self.ids),
             received: 0,
             size: 0,
+            expected_bytes: 0,
             body: None,
         };
         // No watch is set, so the client ID is not stored.

@@ -13,8 +13,8 @@ use ox_proto::{
 use ox_replica::{
     AuthDecision, AuthRequest, AuthSettings, ClickHouseExtensions, ConnectionState, Core,
     CoreInput, CoreOutput, CoreSettings, CurrentTime, Database, DatabaseAccess, DatabaseState,
-    DigestAlgorithm, DigestLog, PacketLimits, ProtocolError, ReadContext, ReadStopReason,
-    ReaperSettings,
+    DigestAlgorithm, DigestLog, EstimateSource, PacketLimits, ProtocolError, ReadContext,
+    ReadStopReason, ReaperSettings,
 };
 use ox_session::ClientId;
 use ox_tree::DataTree;
@@ -229,7 +229,11 @@ impl StandaloneServer {
                     return ReadStopReason::Close;
                 }
             }
-            let requests = connection.take_requests_for_core(0, true);
+            let source = EstimateSource {
+                database: &self.database,
+                session: self.session,
+            };
+            let requests = connection.take_requests_for_core(0, MAX_RECORD_BYTES, Some(source));
             if requests.is_empty() {
                 return ReadStopReason::Done;
             }
@@ -264,7 +268,7 @@ impl StandaloneServer {
         while let Some(output) = self.core.poll_output() {
             match output {
                 CoreOutput::Append(batch) => self.appended = batch.last().map(|(zxid, _)| zxid),
-                CoreOutput::Send { .. } => self.responses += 1,
+                CoreOutput::Send { .. } | CoreOutput::SendShared { .. } => self.responses += 1,
                 CoreOutput::Established { session, .. } => {
                     self.session = session;
                     self.responses += 1;

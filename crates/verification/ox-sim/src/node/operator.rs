@@ -59,6 +59,7 @@ impl OperatorClient {
             ids: operator_identities(),
             received: 0,
             size: body.len(),
+            expected_bytes: 0,
             body: Some(Bytes::from(body)),
         };
         Some(CoreInput::Requests {

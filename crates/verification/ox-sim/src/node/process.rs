@@ -246,6 +246,16 @@ impl ServerProcess {
                     frames,
                     answers: peer_inputs,
                 } => self.connections.send(client, frames, peer_inputs.len()),
+                CoreOutput::SendShared {
+                    client,
+                    frame,
+                    splice,
+                    ..
+                } => {
+                    let mut frame = frame.to_vec();
+                    ox_replica::Splice::insert_all(&[splice], &mut frame);
+                    self.connections.send(client, &frame, 1);
+                }
                 CoreOutput::Established {
                     client,
                     session,

@@ -37,7 +37,9 @@ pub(super) fn check_action(
         {
             return cx.count(CodePath::Move);
         }
-        ConnectionAction::ServeReads { .. } | ConnectionAction::Submit(_)
+        ConnectionAction::ServeReads { .. }
+        | ConnectionAction::Submit(_)
+        | ConnectionAction::EstimateAndSubmit
             if state.pause_reason.is_some() =>
         {
             "C4: overtakes an earlier connection"

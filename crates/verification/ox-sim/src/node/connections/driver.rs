@@ -6,7 +6,7 @@ use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
     AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _, ConnectionFlow,
-    CoreInput, DatabaseAccess, PauseReason, ReadBatch, ReadContext, ReadStopReason,
+    CoreInput, DatabaseAccess, EstimateSource, PauseReason, ReadBatch, ReadContext, ReadStopReason,
 };
 
 use super::checks;
@@ -156,17 +156,14 @@ impl FlowDriver {
             ConnectionAction::ServeLargeRead => {
                 Some(Wait::Read(Box::new(SteppedRead::enqueue_large_read(cx))))
             }
-            ConnectionAction::Submit(requests) => {
-                cx.env.sessions.on_request(cx.env.now, self.session);
-                state.in_core += requests.len();
-                if state.in_core == cx.limits.requests_in_flight {
-                    cx.count(CodePath::InFlightLimit);
-                }
-                let mut time = cx.env.now;
-                if !state.has_pipeline_memory() && cx.env.disk.chance_percent(30) {
-                    time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
-                }
-                Some(Wait::Submit(requests, time))
+            ConnectionAction::Submit(requests) => self.submit(cx, state, requests),
+            ConnectionAction::EstimateAndSubmit => {
+                let source = EstimateSource {
+                    database: cx.database,
+                    session: self.session,
+                };
+                let requests = self.flow.take_requests(state, Some(source));
+                self.submit(cx, state, requests)
             }
             ConnectionAction::Send => {
                 let unsent = state.unsent_bytes();
@@ -232,6 +229,27 @@ impl FlowDriver {
             }
             ConnectionAction::Close => None,
         })
+    }
+
+    fn submit(
+        &self,
+        cx: &mut TaskContext<'_>,
+        state: &mut SharedState,
+        requests: Vec<ClientRequest>,
+    ) -> Option<Wait> {
+        if requests.is_empty() {
+            return None;
+        }
+        cx.env.sessions.on_request(cx.env.now, self.session);
+        state.in_core += requests.len();
+        if state.in_core == cx.limits.requests_in_flight {
+            cx.count(CodePath::InFlightLimit);
+        }
+        let mut time = cx.env.now;
+        if !state.conditions.has_memory && cx.env.disk.chance_percent(30) {
+            time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
+        }
+        Some(Wait::Submit(requests, time))
     }
 
     /// Returns whether the last action has finished.

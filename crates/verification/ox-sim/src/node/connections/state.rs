@@ -148,8 +148,12 @@ impl ConnectionDriver for SharedState {
         self.conditions.has_memory
     }
 
-    fn has_pipeline_memory(&self) -> bool {
-        self.conditions.has_memory
+    fn free_window_bytes(&self) -> usize {
+        if self.conditions.has_memory {
+            usize::MAX
+        } else {
+            0
+        }
     }
 
     /// Every request that takes several reads counts as large.
