@@ -5,10 +5,10 @@
 //!
 //! Invariant: all other outputs keep their order, so a watch event is queued before the response to
 //! its transaction, and before any read that can see the change. An event for many clients is
-//! encoded once. Bursts of events are coalesced per client, because closing one session may delete
-//! a hundred thousand znodes that thousands of clients watch.
+//! encoded once, and in a [burst] it is also queued once.
 
 pub(crate) mod batch;
+mod burst;
 pub(crate) mod events;
 mod held;
 pub(crate) mod mode;
@@ -25,6 +25,7 @@ use ox_state::Database;
 use ox_zab::{DiskRequest, LinkId, NetworkAction};
 
 use crate::output::batch::TxnBatch;
+use crate::output::burst::{EventBurst, Multicast};
 use crate::output::events::CoreEvent;
 use crate::output::held::HeldOutput;
 use crate::output::mode::ServerMode;
@@ -144,6 +145,7 @@ pub enum CoreOutput<'a> {
 enum QueuedOutput {
     /// An output that borrows nothing from the queue.
     Ready(CoreOutput<'static>),
+    Events(Multicast),
     Send {
         client: ClientId,
         frames: Range<usize>,
@@ -183,9 +185,8 @@ pub(crate) struct OutputQueue {
     event: Option<(Zxid, EventType, String, Range<usize>)>,
     /// The number of watch events that have been queued with no other output in between.
     consecutive_events: usize,
-    /// The queue index of each client's latest output, by client ID. It is tracked only during a
-    /// burst of watch events.
-    newest_events: Vec<Option<usize>>,
+    /// The bursts of watch events in this turn.
+    burst: Option<Box<EventBurst>>,
     /// While connections are held, their responses and watch events.
     held: Option<HeldOutput>,
 }
@@ -194,9 +195,11 @@ impl OutputQueue {
     /// The maximum capacity in bytes that the frame buffer retains when the queue is empty.
     const MAX_RETAINED_BYTES: usize = 1 << 20;
 
-    /// The number of consecutive watch events after which events for the same client are coalesced
-    /// into one output. Shorter bursts are not coalesced, because looking up the client's previous
-    /// output would cost more than it saves.
+    /// The number of entries for which the queue keeps room when it is empty.
+    const MAX_RETAINED_STEPS: usize = 16 << 10;
+
+    /// The number of consecutive watch events from which they form a burst. For fewer, grouping the
+    /// recipients would cost more than it saves.
     const BURST_THRESHOLD_EVENTS: usize = 64;
 
     /// Returns the next output.
@@ -208,6 +211,7 @@ impl OutputQueue {
         };
         Some(match step {
             QueuedOutput::Ready(output) => output,
+            QueuedOutput::Events(multicast) => self.poll_multicast(multicast),
             QueuedOutput::Send {
                 client,
                 frames,
@@ -244,11 +248,30 @@ impl OutputQueue {
         })
     }
 
+    #[inline(never)]
+    fn poll_multicast(&mut self, mut multicast: Multicast) -> CoreOutput<'_> {
+        let burst = self.burst.as_mut().expect("a burst outlives its outputs");
+        let (client, frames, is_last) = burst.next_recipient(&mut multicast, &self.bytes);
+        if !is_last {
+            self.steps.push_front(QueuedOutput::Events(multicast));
+        }
+        CoreOutput::Send {
+            client,
+            frames,
+            answers: &[],
+        }
+    }
+
     /// Resets the empty queue, and returns the transactions to log.
     fn finish_turn(&mut self) -> Option<TxnBatch> {
         self.bytes.clear();
         self.bytes.shrink_to(Self::MAX_RETAINED_BYTES);
         self.answers.clear();
+        if self.steps.capacity().max(self.answers.capacity()) > Self::MAX_RETAINED_STEPS {
+            self.steps = VecDeque::new();
+            self.answers = Vec::new();
+        }
+        self.burst = None;
         self.event = None;
         if !self.reported.is_empty() {
             self.reported = Vec::new();
@@ -351,36 +374,14 @@ impl OutputQueue {
             }
         };
         self.consecutive_events += 1;
-        if self.consecutive_events > Self::BURST_THRESHOLD_EVENTS
-            && self.try_coalesce_event(client, &frames)
-        {
-            return;
+        if self.consecutive_events > Self::BURST_THRESHOLD_EVENTS {
+            return self.burst.get_or_insert_default().push(client, frames);
         }
         self.steps.push_back(QueuedOutput::Send {
             client,
             frames,
             answers: 0..0,
         });
-    }
-
-    /// Merges a watch event into the client's latest queued output if their bytes are adjacent in
-    /// the buffer. This preserves the order that the client sees, because only watch events were
-    /// queued in between.
-    fn try_coalesce_event(&mut self, client: ClientId, event: &Range<usize>) -> bool {
-        let next = self.steps.len();
-        let slot = client.0 as usize;
-        if self.newest_events.len() <= slot {
-            self.newest_events.resize(slot + 1, None);
-        }
-        let newest = self.newest_events[slot].get_or_insert(next);
-        if let Some(QueuedOutput::Send { frames, .. }) = self.steps.get_mut(*newest)
-            && frames.end == event.start
-        {
-            frames.end = event.end;
-            return true;
-        }
-        *newest = next;
-        false
     }
 
     #[inline]
@@ -403,7 +404,14 @@ impl OutputQueue {
     #[inline]
     fn end_burst(&mut self) {
         if std::mem::take(&mut self.consecutive_events) > Self::BURST_THRESHOLD_EVENTS {
-            self.newest_events.clear();
+            self.queue_burst();
+        }
+    }
+
+    #[cold]
+    fn queue_burst(&mut self) {
+        if let Some(burst) = &mut self.burst {
+            self.steps.extend(burst.finish().map(QueuedOutput::Events));
         }
     }
 
@@ -595,7 +603,26 @@ mod tests {
             assert!(sent[&client].0 == expected[&client], "{client:?}");
         }
         let pieces = clients.map(|client| sent[&client].1);
-        assert!(pieces[0] < 100 && pieces[1] < 100, "{pieces:?}");
+        assert!(pieces.iter().all(|count| *count < 100), "{pieces:?}");
         assert!(effects.poll().is_none());
+    }
+
+    #[test]
+    fn interleaved_burst_is_queued_once_and_its_memory_is_freed() {
+        let mut effects = OutputQueue::default();
+        for n in 0..10_000 {
+            for client in (1..=100).map(ClientId) {
+                effects.push_event(client, Zxid(7), EventType::NodeDeleted, &format!("/a/{n}"));
+            }
+            effects.push_event(ClientId(0), Zxid(7), EventType::NodeChildrenChanged, "/a");
+        }
+        effects.end_burst();
+        assert!(effects.steps.len() < 500, "{}", effects.steps.len());
+        for client in (0..100_000).map(ClientId) {
+            effects.send(client, |_| {});
+        }
+        let sent = collect_sent_bytes(&mut effects);
+        assert!(sent[&ClientId(1)].0 == sent[&ClientId(100)].0);
+        assert!(effects.burst.is_none() && effects.steps.capacity() == 0);
     }
 }
