@@ -22,7 +22,7 @@ pub use allocator::{release_free_memory, set_memory_release_hook};
 pub use interface::{
     JavaProcess, Platform, PortReservation, ProcessStats, SwapUsage, ThreadStatus,
 };
-pub use tcp::is_fin_acknowledged;
+pub use tcp::{is_fin_acknowledged, unacknowledged_bytes};
 
 /// Returns the implementation for this system.
 ///

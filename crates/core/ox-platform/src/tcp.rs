@@ -37,3 +37,22 @@ pub fn is_fin_acknowledged(socket: BorrowedFd<'_>) -> Option<bool> {
 pub fn is_fin_acknowledged(_: BorrowedFd<'_>) -> Option<bool> {
     None
 }
+
+/// Returns the size of a socket's send queue: the bytes that the peer has not acknowledged. Returns `None`
+/// on systems other than Linux.
+#[cfg(target_os = "linux")]
+#[expect(unsafe_code, reason = "neither rustix nor nix offers SIOCOUTQ")]
+pub fn unacknowledged_bytes(socket: BorrowedFd<'_>) -> Option<usize> {
+    use std::os::fd::AsRawFd as _;
+
+    let mut bytes: libc::c_int = 0;
+    // SAFETY: The kernel writes one integer to `bytes`. On a socket, TIOCOUTQ is SIOCOUTQ.
+    let status = unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+    usize::try_from(bytes).ok().filter(|_| status == 0)
+}
+
+/// Returns `None`, because only Linux reports the send queue in this way.
+#[cfg(not(target_os = "linux"))]
+pub fn unacknowledged_bytes(_: BorrowedFd<'_>) -> Option<usize> {
+    None
+}
