@@ -26,6 +26,16 @@ metrics! {
         ext_anonymous_memory_bytes: Gauge,
         /// 1 if anonymous resident memory is close to the limit of the host or cgroup, otherwise 0.
         ext_resident_memory_alarm: Gauge,
+        /// Unsent responses and watch events of all clients, and the requests that wait behind them, in bytes.
+        ext_client_output_bytes: Gauge,
+        /// The ceiling for that output in bytes. At the ceiling, large responses wait and slow clients are disconnected.
+        ext_client_output_limit_bytes: Gauge,
+        /// Bytes below the ceiling that are set aside for pipelined reads which wait for earlier writes.
+        ext_client_window_bytes: Gauge,
+        /// Large requests that are being received or wait for the disk or the quorum, in bytes.
+        ext_client_input_bytes: Gauge,
+        /// The limit for that input in bytes, at which further large requests wait.
+        ext_client_input_limit_bytes: Gauge,
     }
 }
 

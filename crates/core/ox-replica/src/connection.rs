@@ -12,8 +12,9 @@ mod activity;
 mod clickhouse;
 pub(crate) mod driver;
 pub(crate) mod flow;
-pub(crate) mod flow_limits;
+pub(crate) mod linger;
 mod pings;
+mod reception;
 mod window;
 
 use std::collections::{VecDeque, vec_deque};
@@ -28,9 +29,9 @@ use ox_proto::{
 use ox_state::Database;
 
 use self::clickhouse::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
-use self::flow_limits::{FlowLimits, HIGH_WATER_MARK_BYTES};
 use self::window::RequestsInFlight;
 use crate::auth::AuthSettings;
+use crate::flow_control::limits::FlowLimits;
 use crate::protocol::clickhouse::ClickHouseExtensions;
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
 use crate::reads::context::{DatabaseAccess, ReadContext};
@@ -135,8 +136,8 @@ pub struct ReadBatch {
     pub change_watches: bool,
     /// Whether a large response must wait for [`ReadStopReason::NeedsTurn`] to be handled.
     needs_turn: bool,
-    /// Whether even a shared copy needs memory, which the transport uses to encrypt or compress it.
-    needs_transport_memory: bool,
+    /// The size of the responses after which the batch ends.
+    pub max_bytes: usize,
 }
 
 /// The reason why [`ConnectionState::serve_reads`] stopped serving reads.
@@ -253,12 +254,35 @@ impl ConnectionState {
     }
 
     fn limit_unreserved_responses(&mut self) {
-        self.max_unreserved_response = self.limits.packet.saturating_add(HIGH_WATER_MARK_BYTES);
+        self.max_unreserved_response = self
+            .limits
+            .packet
+            .saturating_add(FlowLimits::DEFAULT.output_bytes);
     }
 
-    /// Returns the size of the request queue in bytes, excluding heap memory owned by the requests.
-    pub fn queued_request_bytes(&self) -> usize {
-        self.waiting.len() * size_of::<ClientRequest>()
+    /// Returns the memory that the queued requests and the incomplete packet take, apart from the
+    /// multiReads that have a budget of their own.
+    #[inline]
+    fn buffered_request_bytes(&self) -> usize {
+        let is_large_read = self.large_read_bytes() > 0;
+        let partial = if is_large_read { 0 } else { self.partial.len() };
+        let sizes = self.waiting.iter().map(|request| request.size);
+        let packets: usize = sizes.filter(|size| *size <= self.limits.packet).sum();
+        partial + packets + self.waiting.len() * size_of::<ClientRequest>()
+    }
+
+    /// Returns how much of the incomplete packet has yet to arrive, if it is a large one.
+    #[inline]
+    fn missing_upload_bytes(&self) -> Option<usize> {
+        let length = usize::try_from(i32::from_be_bytes(*self.partial.first_chunk()?)).ok()?;
+        (length > self.flow_limits.small_message_bytes)
+            .then(|| (4 + length).saturating_sub(self.partial.len()))
+    }
+
+    fn has_queued_write(&self) -> bool {
+        self.waiting
+            .iter()
+            .any(|request| request.work.needs_leader())
     }
 
     /// Returns the number of queued requests.
@@ -371,7 +395,7 @@ impl ConnectionState {
                 }
             };
             decoded.packets += 1;
-            if read == run.len() && carries_znode_data(packet) {
+            if read == run.len() && carries_znode_data(packet, self.forwards) {
                 (run, read) = (self.copy_leading_packets_with_znode_data(ahead), 0);
             }
             let input = match run.get(read + 4..read + 4 + packet.len()) {
@@ -468,7 +492,7 @@ impl ConnectionState {
     fn copy_leading_packets_with_znode_data(&self, bytes: &[u8]) -> Bytes {
         let mut frames = FrameSplitter::new(bytes, self.limits.packet);
         let packets = std::iter::from_fn(|| frames.next_frame().ok().flatten());
-        let run = packets.take_while(|packet| carries_znode_data(packet));
+        let run = packets.take_while(|packet| carries_znode_data(packet, self.forwards));
         Bytes::copy_from_slice(&bytes[..run.map(|packet| 4 + packet.len()).sum()])
     }
 
@@ -539,12 +563,12 @@ impl ConnectionState {
             count,
             change_watches: reads().any(|request| request.work.changes_watches()),
             needs_turn: false,
-            needs_transport_memory: false,
+            max_bytes: self.flow_limits.output_bytes,
         })
     }
 
-    /// Serves `reads` and appends the responses to `out`. Stops early when the unsent output
-    /// reaches [`FlowLimits::output_bytes`], or when the `should_continue` callback returns false. The
+    /// Serves `reads` and appends the responses to `out`. Stops early when they
+    /// reach [`ReadBatch::max_bytes`], or when the `should_continue` callback returns false. The
     /// callback receives each request and its response. Because the caller holds the database lock,
     /// a later response never reflects an older state than an earlier one.
     ///
@@ -564,11 +588,12 @@ impl ConnectionState {
         if let Some(decoder) = &mut self.clickhouse {
             decoder.on_serving_reads(&database.as_shared().tree);
         }
-        let enough = self.flow_limits.output_bytes.min(reader.max_response_size);
+        let enough = reads.max_bytes.min(reader.max_response_size);
+        let earlier_bytes = out.len();
         let mut sharing = self.sharing(reads, database.as_shared(), reader.max_response_size);
         let mut shared_bytes = 0;
         for served in 0..reads.count {
-            if enough <= out.len() + shared_bytes {
+            if out.len() - earlier_bytes + shared_bytes >= enough {
                 break;
             }
             let left = reads.count - served;
@@ -579,21 +604,21 @@ impl ConnectionState {
                 break;
             };
             if is_large_read(database.as_shared(), reader.session, request) {
-                return unless_spliced(ReadStopReason::LargeRead, splices);
+                return ReadStopReason::LargeRead;
             }
             let start = out.len();
             database.write_response(reader, request, &mut sharing, out);
             if reader.max_response_size < out.len() - start {
                 out.truncate(start);
                 out.shrink_to_fit();
-                return unless_spliced(ReadStopReason::TooLong, splices);
+                return ReadStopReason::TooLong;
             }
             if sharing.outcome.is_some()
                 && let Some(outcome) = sharing.outcome.take()
             {
                 match complete_large_response(outcome, start, out, splices) {
                     Ok(bytes) => shared_bytes += bytes,
-                    Err(reason) => return unless_spliced(reason, splices),
+                    Err(reason) => return reason,
                 }
             }
             let should_continue = should_continue(request, &out[start..]);
@@ -616,14 +641,14 @@ impl ConnectionState {
 
     #[inline]
     fn sharing(&self, reads: ReadBatch, database: &Database, max_response_size: usize) -> Sharing {
-        let limit_if = |applies, limit| if applies { limit } else { usize::MAX };
+        let small_bytes = self.flow_limits.small_message_bytes;
         Sharing {
             max_new_bytes: max_response_size,
-            max_joined_bytes: limit_if(reads.needs_transport_memory, max_response_size),
-            max_bytes_without_turn: limit_if(
-                reads.needs_turn,
-                self.flow_limits.small_response_bytes,
-            ),
+            max_bytes_without_turn: if reads.needs_turn {
+                small_bytes
+            } else {
+                usize::MAX
+            },
             max_children: database.steps.listing_children,
             ..Sharing::without_waits()
         }
@@ -678,15 +703,6 @@ impl ConnectionState {
         if self.waiting.is_empty() && !self.keeps_empty_queue() {
             self.waiting = VecDeque::new();
         }
-    }
-}
-
-/// Postpones `reason` until the spliced responses have been sent, because they occupy the send buffer.
-fn unless_spliced(reason: ReadStopReason, splices: &[Splice]) -> ReadStopReason {
-    if splices.is_empty() {
-        reason
-    } else {
-        ReadStopReason::Done
     }
 }
 
@@ -748,8 +764,8 @@ impl DatabaseAccess<'_> {
 }
 
 /// Returns whether a packet is one of the common write requests that carry znode data. The result
-/// affects only how the packet is buffered.
-fn carries_znode_data(packet: &[u8]) -> bool {
+/// affects only how the packet is buffered. If `is_retained`, the whole packet is kept in any case.
+fn carries_znode_data(packet: &[u8], is_retained: bool) -> bool {
     /// The maximum size in bytes of a packet that shares a buffer with other packets. Larger
     /// packets are excluded because they may consist mostly of padding, which should not be kept in
     /// memory.
@@ -761,7 +777,7 @@ fn carries_znode_data(packet: &[u8]) -> bool {
         OpCode::Multi,
     ];
     let code = packet.get(4..).and_then(<[u8]>::first_chunk);
-    packet.len() <= MAX_SHARED_PACKET_BYTES
+    (is_retained || packet.len() <= MAX_SHARED_PACKET_BYTES)
         && code.is_some_and(|code| usual.iter().any(|op| op.code().to_be_bytes() == *code))
 }
 

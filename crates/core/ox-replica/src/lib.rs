@@ -8,6 +8,7 @@ mod auth;
 mod connection;
 mod core;
 mod event_context;
+mod flow_control;
 mod input;
 mod limits;
 mod output;
@@ -21,16 +22,19 @@ mod writes;
 
 pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
-pub use connection::driver::{ConnectionAction, ConnectionDriver};
+pub use connection::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
 pub use connection::flow::ConnectionFlow;
-pub use connection::flow_limits::{
-    FlowLimits, HIGH_WATER_MARK_BYTES, LINGER_TIMEOUT, leased_linger,
-};
+pub use connection::linger::{LINGER_TIMEOUT, leased_linger};
 pub use connection::{
     AuthCallback, AuthDecision, AuthRequest, ConnectionState, MAX_CONNECT_REQUEST_BYTES,
     PacketLimits, ProtocolError, ReadBatch, ReadStopReason, ReceiveStats,
 };
 pub use core::{Core, TrackedSessions};
+pub use flow_control::eviction::{Eviction, EvictionReason, Evictor, Holding, OutputHolders};
+pub use flow_control::limits::FlowLimits;
+pub use flow_control::memory::{AccountLimits, AccountUsage, ClientMemory, OutputCharge};
+pub use flow_control::outbox::{Outbox, Tail};
+pub use flow_control::output_buffers::EventCache;
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
 pub use output::batch::TxnBatch;
 pub use output::events::{CoreEvent, DetachReason, Refusal};

@@ -204,7 +204,8 @@ impl LoadedState {
             security,
             clients: ClientRegistry::new(
                 settings::connection_limits(&config),
-                config.limits.jute_max_buffer,
+                // The memory monitor's first sample raises these limits.
+                ox_replica::AccountLimits::for_memory(0, 0, config.limits.jute_max_buffer),
                 (extensions.as_ref()).map_or(0, ox_replica::ClickHouseExtensions::max_reservation),
             ),
             throttles: ServerThrottles::new(config.throttles.clone()),

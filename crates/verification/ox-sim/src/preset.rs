@@ -12,7 +12,10 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     min_window_bytes: 384,
     free_input_bytes: 192,
     input_bytes: 512,
-    small_response_bytes: 64,
+    deferred_input_bytes: 4096,
+    small_message_bytes: 64,
+    stall_timeout_ms: 5000,
+    min_upload_bytes: 16,
 };
 
 /// The step sizes with that setting.

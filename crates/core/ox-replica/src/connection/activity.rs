@@ -2,30 +2,23 @@
 //!
 //! A request counts when it arrives, and again when it runs after a wait. Waiting never counts. While
 //! the socket is not being read, the growth of its receive queue reveals the client's pings. Receiving
-//! a large response counts too, because some clients do not ping meanwhile.
+//! a large response counts too, because some clients do not ping meanwhile. A large send buffer is
+//! reported as writable only rarely, so the shrinking of its queue counts as receiving.
 //!
 //! A silent client is normally warned by its own timer. Invariant: it is disconnected after two thirds
-//! of the timeout only if it has a lease and its output is backed up, or if it gets output while its
-//! pings cannot arrive. Output alone is no reason, because it makes some clients postpone their ping.
+//! of the timeout only if it has a lease and its output is backed up, or if it gets output or waits for
+//! memory while its pings cannot arrive. Output alone is no reason, because it makes some clients
+//! postpone their ping.
 
 use ox_proto::time::{MonotonicMs, earlier};
 
 use super::driver::ConnectionDriver;
+use crate::flow_control::stalls::{MAX_CHECK_INTERVAL_MS, StallTimer};
 use crate::sessions::lease::MIN_INTERVAL_MS;
 
 /// How often an unread socket is inspected per session timeout. The delay of a ping reduces the pause
 /// that its lease tolerates.
 const INPUT_CHECKS_PER_TIMEOUT: i64 = 32;
-
-/// The state of the responses to the latest reads.
-#[derive(Clone, Copy, Debug, Default)]
-enum Download {
-    #[default]
-    Complete,
-    Queued,
-    /// The socket is full, and takes these bytes only as the client receives earlier ones.
-    Remaining(usize),
-}
 
 #[derive(Debug, Default)]
 pub(super) struct ActivityMonitor {
@@ -33,9 +26,13 @@ pub(super) struct ActivityMonitor {
     is_renewed: bool,
     /// The size of the receive queue at the last check, or 0 after a read.
     unread_bytes: usize,
+    /// The size of the send queue at the last check.
+    unacknowledged_bytes: usize,
     /// Whether the socket has accepted output since the last check.
     has_sent: bool,
-    download: Download,
+    /// Whether the socket is full, and takes the rest of a response only as the client receives.
+    is_downloading: bool,
+    download_stall: StallTimer,
     /// Since when the receive queue may have been full, without any sign of the client.
     blocked_since: Option<MonotonicMs>,
     /// Whether output has restarted the client's timer since then.
@@ -55,7 +52,7 @@ impl ActivityMonitor {
     }
 
     /// As in Apache ZooKeeper, authentication and partial packets do not count, except those of a
-    /// multiRead above the packet limit.
+    /// multiRead above the packet limit, and any input behind a queued request.
     #[inline]
     pub(super) fn on_received(&mut self, driver: &mut impl ConnectionDriver) {
         self.unread_bytes = 0;
@@ -65,36 +62,26 @@ impl ActivityMonitor {
         }
     }
 
-    #[inline]
-    pub(super) fn on_response_queued(&mut self) {
-        self.download = Download::Queued;
-    }
-
     /// Renews the session if the `count` bytes that were sent continue a response.
     #[inline]
-    pub(super) fn advance_download(&mut self, driver: &mut impl ConnectionDriver, count: usize) {
-        let remaining = match self.download {
-            Download::Complete => return,
-            Download::Queued => driver.buffered_bytes(),
-            Download::Remaining(bytes) => {
+    pub(super) fn on_sent(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        count: usize,
+        has_unsent_response: bool,
+    ) {
+        let was_downloading = std::mem::replace(&mut self.is_downloading, has_unsent_response);
+        if count > 0 {
+            self.has_sent = true;
+            if was_downloading {
                 self.on_request(driver);
-                bytes.saturating_sub(count)
             }
-        };
-        self.download = match remaining {
-            0 => Download::Complete,
-            bytes => Download::Remaining(bytes),
-        };
+        }
     }
 
     #[inline]
     pub(super) fn on_wait(&mut self) {
         self.is_renewed = false;
-    }
-
-    #[inline]
-    pub(super) fn on_output(&mut self) {
-        self.has_sent = true;
     }
 
     #[inline]
@@ -105,21 +92,32 @@ impl ActivityMonitor {
     ) -> Option<MonotonicMs> {
         if !is_idle && self.next_input_check.is_none() {
             let interval = i64::from(driver.session_timeout_ms()) / INPUT_CHECKS_PER_TIMEOUT;
-            self.next_input_check = Some(driver.now() + interval.max(1));
+            self.next_input_check = Some(driver.now() + interval.clamp(1, MAX_CHECK_INTERVAL_MS));
         }
         earlier(self.next_input_check, self.next_silence_check)
     }
 
-    #[cold]
-    pub(super) fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) {
+    /// Renews the session if the client is active. Returns whether it has stopped reading its output.
+    pub(super) fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) -> bool {
         self.is_renewed = false;
         (self.next_input_check, self.next_silence_check) = (None, None);
-        self.check_input(driver);
-        self.check_silence(driver);
+        let send_queue = driver.unacknowledged_bytes();
+        let queued = send_queue.unwrap_or(0);
+        let has_shrunk = queued < std::mem::replace(&mut self.unacknowledged_bytes, queued);
+        let has_sent = std::mem::take(&mut self.has_sent);
+        let has_drained = has_shrunk && driver.is_writing();
+        if has_drained && self.is_downloading {
+            self.on_request(driver);
+        }
+        self.check_input(driver, has_sent || has_drained);
+        // With an empty send queue, it is the server that holds back the output.
+        let is_stalled = driver.is_writing() && !has_sent && !has_shrunk && send_queue != Some(0);
+        let stalled_ms = self.download_stall.observe(driver.now(), is_stalled);
+        stalled_ms >= driver.protocol().flow_limits.stall_timeout_ms
     }
 
-    fn check_input(&mut self, driver: &mut impl ConnectionDriver) {
-        let (unread, has_sent) = (driver.unread_bytes(), std::mem::take(&mut self.has_sent));
+    fn check_input(&mut self, driver: &mut impl ConnectionDriver, has_sent: bool) {
+        let unread = driver.unread_bytes();
         let has_new_input = std::mem::replace(&mut self.unread_bytes, unread) < unread;
         // A client whose requests fill the receive queue cannot ping, but it can read.
         let may_be_blocked = driver.protocol().flow_limits.free_input_bytes <= unread;
@@ -133,7 +131,15 @@ impl ActivityMonitor {
         }
     }
 
-    fn check_silence(&mut self, driver: &mut impl ConnectionDriver) {
+    /// Returns whether the client's pings have been unable to arrive for so long that only a new
+    /// connection can keep its session.
+    pub(super) fn must_resume(&self, driver: &impl ConnectionDriver) -> bool {
+        self.blocked_since
+            .is_some_and(|since| driver.now() >= warning_time(driver, since))
+    }
+
+    /// Disconnects a client that needs a warning.
+    pub(super) fn check_silence(&mut self, driver: &mut impl ConnectionDriver) {
         let Some(since) = self.silent_since(driver) else {
             return;
         };

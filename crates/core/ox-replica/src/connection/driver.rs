@@ -1,8 +1,12 @@
 //! The contract between a `ConnectionFlow` and the code that performs its I/O.
 
+use std::task::Waker;
+
 use ox_proto::time::MonotonicMs;
 
 use super::{ConnectionState, ReadBatch};
+use crate::flow_control::eviction::Eviction;
+use crate::flow_control::outbox::Outbox;
 use crate::output::PauseReason;
 use crate::protocol::request::ClientRequest;
 use crate::sessions::lease::SessionLease;
@@ -15,6 +19,12 @@ use crate::sessions::lease::SessionLease;
 pub trait ConnectionDriver {
     /// Returns the decoded requests.
     fn protocol(&mut self) -> &mut ConnectionState;
+
+    /// Calls `f` with the unsent output.
+    fn with_outbox<T>(&mut self, f: impl FnOnce(&mut Outbox) -> T) -> T;
+
+    /// Returns a waker that wakes the connection as the core does.
+    fn waker(&self) -> Waker;
 
     /// Returns whether the connection must close.
     fn is_closing(&self) -> bool;
@@ -34,6 +44,9 @@ pub trait ConnectionDriver {
     /// Returns the number of bytes in the socket's receive queue.
     fn unread_bytes(&self) -> usize;
 
+    /// Returns the number of bytes in the socket's send queue, if the system reports it.
+    fn unacknowledged_bytes(&self) -> Option<usize>;
+
     /// Returns whether a rate limit delays the received requests.
     fn is_rate_limited(&self) -> bool;
 
@@ -44,29 +57,19 @@ pub trait ConnectionDriver {
     /// Returns the number of submitted requests whose responses are not queued yet.
     fn requests_in_flight(&self) -> usize;
 
-    /// Returns the size of the output that has not reached the send buffer.
-    fn queued_bytes(&self) -> usize;
-
-    /// Returns the number of unsent bytes in the send buffer.
-    fn buffered_bytes(&self) -> usize;
-
-    /// Returns whether output is waiting for the socket.
+    /// Returns whether the last send has left output that waits for the socket.
     fn is_writing(&self) -> bool;
 
-    /// Returns whether the transport needs a reservation to decode more input.
-    fn has_large_block(&self) -> bool;
+    /// Returns the memory that the current block of input needs if it is large, and otherwise 0. Returns
+    /// `None` unless the client uses one of ClickHouse's stream encodings.
+    fn encoded_block_bytes(&self) -> Option<usize>;
 
-    /// Returns whether the transport encrypts or encodes output, and so buffers a part of a shared copy.
-    fn transforms_output(&self) -> bool;
+    /// Reserves [`ConnectionState::large_read_bytes`] in the separate budget for large reads. Returns
+    /// false if the request must wait.
+    fn reserve_large_read(&mut self) -> bool;
 
-    /// Returns whether there is memory for a large response.
-    fn has_response_memory(&self) -> bool;
-
-    /// Returns how much all windows together may still grow.
-    fn free_window_bytes(&self) -> usize;
-
-    /// Reserves memory for the partly received request. Returns false if it must wait.
-    fn reserve_request_memory(&mut self) -> bool;
+    /// Returns how much of that budget the connection holds while other clients wait for it.
+    fn contended_large_read_bytes(&self) -> usize;
 
     /// Records that the session is active now.
     fn renew_session(&mut self);
@@ -76,36 +79,56 @@ pub trait ConnectionDriver {
 
     /// Like [`Self::begin_closing`], after a [`CoreOutput::Aborted`](crate::CoreOutput::Aborted).
     fn disconnect_silent_client(&mut self);
+
+    /// Like [`Self::begin_closing`], but drops the outbox and resets the connection.
+    fn evict(&mut self, eviction: Eviction);
+}
+
+/// The memory for which a connection waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemoryWait {
+    /// Room in the output account, for a large response.
+    Response,
+    /// Room in the output account, for the requests behind a full window.
+    DeferredInput,
+    /// Room in the input account.
+    Upload,
+    /// Room in the separate budget for large reads.
+    LargeReads,
 }
 
 /// What a driver must do before it polls its `ConnectionFlow` again. If the connection begins to
 /// close during any wait, the driver abandons the action and the flow.
 ///
-/// During every wait, including one for room in the core, it follows `ConnectionFlow::schedule_check`.
+/// During every wait, it follows `ConnectionFlow::schedule_check`. While it waits for room in the core or
+/// for the rate limit, it also sends whenever `ConnectionFlow::may_send_while_waiting`.
 #[derive(Debug)]
 pub enum ConnectionAction {
     /// Read and decode at most this many bytes, and call `ConnectionFlow::on_received`.
     Receive(usize),
-    /// Call [`ConnectionState::serve_reads`] for the output queue, and then
-    /// `ConnectionFlow::on_reads_served`. The send buffer is empty, and may take output that has splices.
+    /// Read at most this many bytes without decoding them, and call `ConnectionFlow::on_deferred`.
+    ReceiveDeferred(usize),
+    /// Decode these bytes, which were received earlier.
+    Decode(Vec<u8>),
+    /// Call [`ConnectionState::serve_reads`] for the outbox, and then `ConnectionFlow::on_reads_served`.
     ServeReads {
         /// The reads to serve.
         batch: ReadBatch,
-        /// The maximum size of a response, if memory is exhausted.
+        /// The maximum size of a response, if the output is at its ceiling.
         size_limit: Option<usize>,
     },
-    /// Move the queued output to the send buffer, and append a [`ListingResponse`](crate::ListingResponse).
+    /// Build a [`ListingResponse`](crate::ListingResponse) for a [gap](Outbox::begin_gap) in the outbox.
     /// Each step renews the session.
     ServeListing,
-    /// The same for a [`LargeRead`](crate::LargeRead), during which the core must get no input. Only its
-    /// last step renews the session. Call `ConnectionFlow::on_memory_exhausted` if its response does not fit.
+    /// Append a [`LargeRead`](crate::LargeRead) to the outbox, during which the core must get no input.
+    /// Only its last step renews the session. Call `ConnectionFlow::on_large_reads_exhausted` if its
+    /// response does not fit.
     ServeLargeRead,
     /// Pass these requests to the core.
     Submit(Vec<ClientRequest>),
     /// Call `ConnectionFlow::take_requests` with the database, and pass any requests to the core.
     EstimateAndSubmit,
-    /// Refill the send buffer if it is empty, send what the socket accepts, and call
-    /// `ConnectionFlow::on_sent`.
+    /// Send as much of the outbox as the socket accepts, and call `ConnectionFlow::on_sent`.
     Send,
     /// Let other connections run. The turn that follows lasts until the next send or wait.
     AwaitTurn,
@@ -114,14 +137,14 @@ pub enum ConnectionAction {
     AwaitTransferTurn,
     /// Wait until output is no longer withheld. This consumes wake-ups.
     AwaitConfirmation,
-    /// Wait until the rate limit's delay ends, or a wake-up has come and output is not withheld.
+    /// Wait until the rate limit's delay ends. This consumes wake-ups.
     AwaitRateLimit,
     /// Wait for a wake-up, or until the socket accepts more of the output that is waiting for it.
     AwaitActivity {
         /// Whether input also ends the wait. Report it with `ConnectionFlow::on_readable`.
         for_input: bool,
-        /// Whether available memory also ends the wait, which must then end periodically.
-        for_memory: bool,
+        /// The memory for which the connection waits. Such a wait must also end periodically.
+        for_memory: Option<MemoryWait>,
     },
     /// Close the connection.
     Close,

@@ -36,7 +36,7 @@ impl ConnectionState {
             count,
             change_watches: false,
             needs_turn: false,
-            needs_transport_memory: false,
+            max_bytes: self.flow_limits.output_bytes,
         })
     }
 }

@@ -73,7 +73,11 @@ impl EventContext<'_> {
         self.workload.read_units += 1 + new_bytes / BYTES_PER_WORK_UNIT;
         if !self.has_room_for_response(client, request, new_bytes) {
             self.effects.discard_read_response(response);
-            return self.detach_connection(client, DetachReason::OutputLimit(new_bytes));
+            self.effects.report(CoreEvent::ResponseTooLarge {
+                client,
+                bytes: new_bytes,
+            });
+            return self.close_connection(client);
         }
         if let Some(traffic) = &mut self.database.traffic {
             request.record_traffic(self.effects.frame_of(&response), traffic);

@@ -26,6 +26,12 @@ pub enum CoreEvent {
     },
     /// The core closes a connection that has a session.
     Detached(ClientId, DetachReason),
+    /// The core closes a connection, because there is no room for a response that has grown to `bytes`
+    /// while its read waited. The driver should evict it.
+    ResponseTooLarge {
+        client: ClientId,
+        bytes: usize,
+    },
     /// A request has failed. Its response follows.
     RequestFailed(ClientId, Box<RequestFailure>),
     /// A multiRead of `ops` operations has exceeded a limit.
@@ -68,7 +74,5 @@ pub enum DetachReason {
     Moved,
     /// The client has used none of the required authentication schemes.
     Unauthenticated,
-    /// A response has grown to this many bytes while its read waited, and there is no room for it.
-    OutputLimit(usize),
     Aborted(CloseReason),
 }

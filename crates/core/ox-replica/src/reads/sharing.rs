@@ -56,8 +56,6 @@ pub(crate) enum SharingOutcome {
 pub(crate) struct Sharing {
     /// The size of the largest copy for which there is memory.
     pub(crate) max_new_bytes: usize,
-    /// The size of the largest existing copy that the connection may send.
-    pub(crate) max_joined_bytes: usize,
     /// The size above which the connection must first wait for its turn.
     pub(crate) max_bytes_without_turn: usize,
     /// The number of children above which the names must be collected in steps.
@@ -80,7 +78,6 @@ impl Sharing {
     pub(crate) fn without_waits() -> Self {
         Self {
             max_new_bytes: usize::MAX,
-            max_joined_bytes: usize::MAX,
             max_bytes_without_turn: usize::MAX,
             max_children: usize::MAX,
             copied_bytes: 0,
@@ -186,7 +183,7 @@ impl Sharing {
     }
 
     fn join(&self, copy: Arc<SharedCopy>, out: &[u8]) -> SharingOutcome {
-        self.defer(copy.bytes().len(), self.max_joined_bytes)
+        self.defer(copy.bytes().len(), usize::MAX)
             .unwrap_or_else(|| splice(copy, out))
     }
 

@@ -1,12 +1,10 @@
 //! Tests the activity checks of a connection that is not being read, with and without a lease.
 
 use ox_proto::time::MonotonicMs;
-use ox_replica::{
-    AuthSettings, ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState,
-    PacketLimits, PauseReason, ReadStopReason, SessionLease,
-};
+use ox_replica::ConnectionAction;
 
-const TIMEOUT_MS: i32 = 6000;
+use crate::test_driver::{TIMEOUT_MS, TestDriver, large_memory};
+
 const FULL_QUEUE_BYTES: usize = 128 << 10;
 
 #[derive(Clone, Copy, Default)]
@@ -16,11 +14,11 @@ struct Scenario {
     pings: bool,
     /// Whether the socket accepts output every second.
     gets_output: bool,
+    /// Whether the send queue shrinks every second, although the socket accepts no output.
+    drains: bool,
     has_backlog: bool,
     /// The part of a response that does not fit in the socket.
     response_bytes: usize,
-    is_rate_limited: bool,
-    withholds_output: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -31,33 +29,26 @@ enum Outcome {
 }
 
 impl Scenario {
-    fn new_driver(self) -> TestDriver {
-        let limits = PacketLimits {
-            packet: 1024,
-            record: 1024,
-        };
-        TestDriver {
-            scenario: self,
-            protocol: ConnectionState::new(limits, false, [].into()),
-            now: MonotonicMs(0),
-            renewed_at: MonotonicMs(0),
-            is_closing: false,
-        }
-    }
-
     fn run(self) -> Outcome {
-        let driver = &mut self.new_driver();
-        let mut flow = ConnectionFlow::new(driver);
-        flow.on_sent(driver, 1, false);
-        if 0 < self.response_bytes {
-            driver.serve_request(&mut flow);
-        }
+        let memory = large_memory();
+        let driver = &mut TestDriver::new(&memory);
+        driver.has_lease = self.has_lease;
+        driver.is_writing = self.has_backlog;
+        driver.unacknowledged_bytes = 1000;
+        driver.input = vec![0; self.unread_bytes];
+        let mut flow = driver.new_flow();
+        driver.queue_response(self.response_bytes);
+        flow.on_sent(driver, 1);
         for now in (1..30_000).map(MonotonicMs) {
             driver.now = now;
-            driver.scenario.unread_bytes += usize::from(self.pings && now.0 % 2000 == 0);
-            if self.gets_output && now.0 % 1000 == 0 {
-                flow.on_sent(driver, 1, false);
+            if self.pings && now.0 % 2000 == 0 {
+                driver.input.push(0);
             }
+            if self.gets_output && now.0 % 1000 == 0 {
+                driver.write(1);
+                flow.on_sent(driver, 1);
+            }
+            driver.unacknowledged_bytes -= usize::from(self.drains && now.0 % 1000 == 0);
             if now.has_reached(flow.schedule_check(driver, false)) {
                 flow.on_check_due(driver);
             }
@@ -168,138 +159,32 @@ fn slow_download_keeps_the_session_until_it_stalls_or_ends() {
 }
 
 #[test]
+fn reader_behind_a_large_send_buffer_keeps_the_session_unless_it_is_frozen() {
+    for (unread_bytes, response_bytes) in [(FULL_QUEUE_BYTES, 0), (0, 100)] {
+        let outcomes = [true, false].map(|drains| {
+            let scenario = Scenario {
+                unread_bytes,
+                response_bytes,
+                drains,
+                has_backlog: true,
+                ..Scenario::default()
+            };
+            scenario.run_with_and_without_lease()
+        });
+        assert_eq!(outcomes[0], [Outcome::Kept, Outcome::Kept]);
+        assert_eq!(outcomes[1], [Outcome::Warned, Outcome::Expired]);
+    }
+}
+
+#[test]
 fn rate_limited_connection_sends_only_with_a_lease() {
     for withholds_output in [false, true] {
-        let scenario = Scenario {
-            is_rate_limited: true,
-            withholds_output,
-            ..Scenario::default()
-        };
-        let driver = &mut scenario.new_driver();
-        let mut flow = ConnectionFlow::new(driver);
+        let driver = &mut TestDriver::new(&large_memory());
+        driver.is_rate_limited = true;
+        driver.withholds_output = withholds_output;
+        let mut flow = driver.new_flow();
         let wait = flow.poll_action(driver);
         assert!(matches!(wait, ConnectionAction::AwaitRateLimit));
-        let sends = matches!(flow.poll_action(driver), ConnectionAction::Send);
-        assert_eq!(sends, !withholds_output);
-    }
-}
-
-/// A driver whose renewals are confirmed at once.
-struct TestDriver {
-    scenario: Scenario,
-    protocol: ConnectionState,
-    now: MonotonicMs,
-    renewed_at: MonotonicMs,
-    is_closing: bool,
-}
-
-impl TestDriver {
-    /// Serves a request, and sends the first byte of its response.
-    fn serve_request(&mut self, flow: &mut ConnectionFlow) {
-        let ping = [8, -2, 11].map(i32::to_be_bytes).concat();
-        let auth = AuthSettings::default();
-        self.protocol
-            .decode_received_bytes(&ping, 0, &auth, &mut |_, _, _| unreachable!())
-            .expect("a valid packet");
-        self.scenario.has_backlog = false;
-        assert!(matches!(
-            flow.poll_action(self),
-            ConnectionAction::ServeReads { .. }
-        ));
-        self.protocol.pop_request();
-        flow.on_reads_served(self, ReadStopReason::Done);
-        self.scenario.has_backlog = true;
-        flow.on_sent(self, 1, false);
-    }
-}
-
-impl ConnectionDriver for TestDriver {
-    fn protocol(&mut self) -> &mut ConnectionState {
-        &mut self.protocol
-    }
-
-    fn is_closing(&self) -> bool {
-        self.is_closing
-    }
-
-    fn pause_reason(&self) -> Option<PauseReason> {
-        None
-    }
-
-    fn now(&self) -> MonotonicMs {
-        self.now
-    }
-
-    fn session_timeout_ms(&self) -> i32 {
-        TIMEOUT_MS
-    }
-
-    fn lease(&self) -> Option<SessionLease> {
-        self.scenario.has_lease.then_some(SessionLease {
-            confirmed_ms: self.renewed_at,
-            timeout_ms: TIMEOUT_MS,
-        })
-    }
-
-    fn unread_bytes(&self) -> usize {
-        self.scenario.unread_bytes
-    }
-
-    fn is_rate_limited(&self) -> bool {
-        self.scenario.is_rate_limited
-    }
-
-    fn withholds_output(&self) -> bool {
-        self.scenario.withholds_output
-    }
-
-    fn requests_in_flight(&self) -> usize {
-        0
-    }
-
-    fn queued_bytes(&self) -> usize {
-        0
-    }
-
-    fn buffered_bytes(&self) -> usize {
-        self.scenario
-            .response_bytes
-            .max(self.scenario.has_backlog.into())
-    }
-
-    fn is_writing(&self) -> bool {
-        self.scenario.has_backlog
-    }
-
-    fn has_large_block(&self) -> bool {
-        false
-    }
-
-    fn transforms_output(&self) -> bool {
-        false
-    }
-
-    fn has_response_memory(&self) -> bool {
-        false
-    }
-
-    fn free_window_bytes(&self) -> usize {
-        0
-    }
-
-    fn reserve_request_memory(&mut self) -> bool {
-        false
-    }
-
-    fn renew_session(&mut self) {
-        self.renewed_at = self.now;
-    }
-
-    fn begin_closing(&mut self) {
-        self.is_closing = true;
-    }
-
-    fn disconnect_silent_client(&mut self) {
-        self.is_closing = true;
+        assert_eq!(flow.may_send_while_waiting(driver), !withholds_output);
     }
 }

@@ -299,15 +299,13 @@ fn shared_bytes_count_towards_the_output_limit() {
 }
 
 #[test]
-fn read_in_steps_waits_until_the_shared_responses_are_sent() {
+fn read_in_steps_follows_a_shared_response_at_once() {
     let mut server = server_with('x');
     server.database.steps.listing_children = 1;
     let mut connection = pipeline(&[(GetData, "/a"), (GetChildren, "/a")]);
-    let reasons = [(); 2].map(|()| serve(&mut server, &mut connection, usize::MAX).reason);
-    assert_eq!(
-        reasons,
-        [ReadStopReason::Done, ReadStopReason::LargeListing]
-    );
+    let served = serve(&mut server, &mut connection, usize::MAX);
+    assert_eq!(served.reason, ReadStopReason::LargeListing);
+    assert_eq!(served.bytes, unshared(&server, GetData, "/a"));
 }
 
 fn begin_listing(server: &mut TestServer) -> (ListingResponse, Vec<u8>) {

@@ -6,18 +6,20 @@
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Wake, Waker};
 
 use atomic_waker::AtomicWaker;
 use ox_metrics::ConnectionStats;
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::{DetachReason, PauseReason, SessionLease};
+use ox_replica::{
+    ClientMemory, DetachReason, EventCache, Eviction, Outbox, PauseReason, SessionLease,
+};
 use ox_session::ClientId;
 use parking_lot::Mutex;
 
-use crate::clients::outbox::{EventCache, Outbox};
 use crate::clients::ports::ClientPortKind;
 use crate::clock::ServerClock;
 use crate::events::{Event, EventKind};
@@ -40,6 +42,7 @@ pub(crate) enum CloseCause {
     Detached(DetachReason),
     Silent,
     AuthFailed,
+    Evicted(Eviction),
 }
 
 /// A client connection.
@@ -61,8 +64,6 @@ pub struct ClientHandle {
     close_cause: Mutex<Option<CloseCause>>,
     /// The bytes received and sent. Only the connection's task writes this.
     traffic_bytes: AtomicU64,
-    /// The unsent bytes in the send buffer of the connection's task.
-    buffered_bytes: AtomicUsize,
     pause_reason: Mutex<Option<PauseReason>>,
     /// The number of requests in the core that await a response.
     in_core: AtomicUsize,
@@ -102,6 +103,14 @@ pub(crate) struct ClientActivity {
     pub(crate) requests: RequestRecord,
 }
 
+struct TaskWaker(Arc<ClientHandle>);
+
+impl Wake for TaskWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_task();
+    }
+}
+
 impl ClientHandle {
     pub(crate) fn new(
         id: ClientId,
@@ -122,7 +131,6 @@ impl ClientHandle {
             close_waker: AtomicWaker::new(),
             close_cause: Mutex::default(),
             traffic_bytes: AtomicU64::new(0),
-            buffered_bytes: AtomicUsize::new(0),
             pause_reason: Mutex::default(),
             in_core: AtomicUsize::new(0),
             connect_time: AtomicI64::new(0),
@@ -270,21 +278,33 @@ impl ClientHandle {
 
     /// Waits until output may be sent. This consumes the wake-ups of [`Self::wake_task`].
     pub(crate) async fn wait_for_confirmation(&self, clock: ServerClock) {
-        self.awaits_confirmation.store(true, Ordering::SeqCst);
+        self.wake_on_confirmation(true);
         while self.withholds_output(clock) {
             self.wait_for_wake().await;
         }
-        self.awaits_confirmation.store(false, Ordering::Relaxed);
+        self.wake_on_confirmation(false);
+    }
+
+    /// Sets whether [`Self::on_confirmed`] wakes the connection's task.
+    pub(crate) fn wake_on_confirmation(&self, is_wanted: bool) {
+        self.awaits_confirmation.store(is_wanted, Ordering::SeqCst);
     }
 
     /// Calls `write_frames` to queue complete frames and update the statistics.
     pub(crate) fn write_to_send_queue(
         &self,
+        memory: &Arc<ClientMemory>,
         write_frames: impl FnOnce(&mut Vec<u8>, &mut ConnectionStats),
     ) {
         self.with_open_outbox(|outbox, activity| {
-            write_frames(outbox.tail_mut(), &mut activity.stats);
+            outbox.write_responses(memory, |out, _| write_frames(out, &mut activity.stats));
         });
+    }
+
+    /// Calls `f` with the output queue, also if the connection is closing.
+    #[inline]
+    pub(crate) fn with_outbox<T>(&self, f: impl FnOnce(&mut Outbox) -> T) -> T {
+        f(&mut self.queue.lock().outbox)
     }
 
     /// Calls `f` with the output queue and the activity, unless the connection is closing.
@@ -326,48 +346,30 @@ impl ClientHandle {
         f(&mut self.queue.lock().activity)
     }
 
-    #[inline]
-    pub(crate) fn set_buffered_bytes(&self, bytes: usize) {
-        self.buffered_bytes.store(bytes, Ordering::Relaxed);
-    }
-
     /// Returns the size of the output that has not been written to the socket.
     pub(crate) fn unsent_bytes(&self) -> usize {
         let queue = self.queue.lock();
-        queue.outbox.len() + queue.discarded_bytes + self.buffered_bytes.load(Ordering::Relaxed)
+        queue.outbox.unsent_bytes() + queue.discarded_bytes
     }
 
     /// Returns the number of queued bytes.
     pub(crate) fn queued_bytes(&self) -> usize {
-        self.queue.lock().outbox.len()
+        self.queue.lock().outbox.unsent_bytes()
     }
 
-    /// Moves the oldest queued bytes to the empty buffer `out`. Returns whether more remain.
-    pub(crate) fn take_queued_bytes(&self, out: &mut Vec<u8>) -> bool {
-        self.queue.lock().outbox.take_oldest_bytes(out)
-    }
-
-    /// Removes all queued bytes.
-    pub(crate) fn take_all_queued_bytes(&self) -> Vec<u8> {
-        self.queue.lock().outbox.take_all()
-    }
-
-    /// Returns the number of queued output bytes that are not yet included in the total memory
-    /// usage of client connections.
-    pub(crate) fn unaccounted_bytes(&self) -> usize {
-        self.queue.lock().outbox.unaccounted_bytes()
-    }
-
-    /// Frees unused queue capacity.
-    pub(crate) fn shrink_buffers(&self) {
-        self.queue.lock().outbox.shrink_buffers();
+    /// Frees the queued output at once, and makes the connection's task reset its socket.
+    #[cold]
+    pub(crate) fn evict(&self, eviction: Eviction) {
+        self.set_close_cause(CloseCause::Evicted(eviction));
+        self.discard_output();
+        self.close();
     }
 
     /// Discards the queued output and prevents further output from being queued.
     pub(crate) fn discard_output(&self) {
         let mut queue = self.queue.lock();
         self.is_closing.store(true, Ordering::Release);
-        queue.discarded_bytes += std::mem::take(&mut queue.outbox).len();
+        queue.discarded_bytes += std::mem::take(&mut queue.outbox).unsent_bytes();
     }
 
     /// Returns whether the connection is closing.
@@ -414,6 +416,11 @@ impl ClientHandle {
     pub fn wake_task(&self) {
         self.is_woken.store(true, Ordering::Release);
         self.waker.wake();
+    }
+
+    /// Returns a waker that calls [`Self::wake_task`].
+    pub(crate) fn task_waker(self: &Arc<Self>) -> Waker {
+        Arc::new(TaskWaker(Arc::clone(self))).into()
     }
 
     /// Waits until [`wake_task`](Self::wake_task) is called. Only one task may wait at a time.

@@ -1,9 +1,8 @@
 //! The state of client connections that connection tasks share with the core.
 
-pub(crate) mod backlog;
 pub(crate) mod client;
+pub(crate) mod large_reads;
 pub(crate) mod message;
-pub(crate) mod outbox;
 pub(crate) mod ports;
 pub(crate) mod read_gate;
 pub(crate) mod request_filter;
@@ -15,10 +14,11 @@ pub(crate) mod turns;
 use std::sync::{Arc, OnceLock};
 
 use ox_proto::SessionId;
+use ox_replica::{AccountLimits, ClientMemory, FlowLimits};
 use tokio::sync::Semaphore;
 
 use crate::requests::ClosedConnections;
-use backlog::ClientMemoryBudget;
+use large_reads::LargeReadBudget;
 use message::CoreMessage;
 use ports::ClientAddresses;
 use read_gate::ReadGate;
@@ -47,11 +47,8 @@ pub struct ClientRegistry {
     /// The turns for removing closed connections' watches, which must not wait behind requests.
     pub(crate) removal_turns: TurnQueue,
     pub(crate) read_gate: ReadGate,
-    /// Tracks the total memory used by all clients.
-    pub(crate) backlog: Arc<ClientMemoryBudget>,
-    /// Tracks large multiRead responses, and ClickHouse's large requests and responses. In `backlog`,
-    /// one of them would block all other clients.
-    pub(crate) large_reads: Arc<ClientMemoryBudget>,
+    pub(crate) memory: Arc<ClientMemory>,
+    pub(crate) large_reads: Arc<LargeReadBudget>,
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.
     pub(crate) lingering: Semaphore,
@@ -61,9 +58,13 @@ pub struct ClientRegistry {
 }
 
 impl ClientRegistry {
-    /// Creates an empty set of connections. `max_frame` is the maximum request size in bytes,
-    /// and `max_large_read` is the largest reservation for one of ClickHouse's reads.
-    pub(crate) fn new(limits: ConnectionLimits, max_frame: usize, max_large_read: usize) -> Self {
+    /// Creates an empty set of connections. `max_large_read` is the largest reservation for one of
+    /// ClickHouse's reads.
+    pub(crate) fn new(
+        limits: ConnectionLimits,
+        accounts: AccountLimits,
+        max_large_read: usize,
+    ) -> Self {
         Self {
             table: ConnectionTable::new(limits),
             addresses: Arc::default(),
@@ -74,8 +75,8 @@ impl ClientRegistry {
             transfer_turns: TurnQueue::new(),
             removal_turns: TurnQueue::new(),
             read_gate: ReadGate::new(),
-            backlog: Arc::new(ClientMemoryBudget::new(max_frame)),
-            large_reads: Arc::new(ClientMemoryBudget::for_large_reads(max_large_read)),
+            memory: ClientMemory::new(&FlowLimits::DEFAULT, accounts),
+            large_reads: Arc::new(LargeReadBudget::new(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
             cut_off_filter: OnceLock::new(),
             request_filter: OnceLock::new(),

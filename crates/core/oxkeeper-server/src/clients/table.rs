@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ox_replica::{Eviction, Holding, OutputHolders};
 use ox_session::ClientId;
 use parking_lot::Mutex;
 use slab::Slab;
@@ -48,6 +49,26 @@ struct ConnectionTableState {
     by_address: HashMap<(ClientPortKind, IpAddr), usize>,
     open: HashMap<ClientPortKind, usize>,
     close_subscribers: Vec<mpsc::UnboundedSender<Arc<ClientHandle>>>,
+}
+
+/// The open connections, as candidates for eviction.
+pub(crate) struct OpenConnections<'a>(pub(crate) &'a ConnectionTable);
+
+impl OutputHolders for OpenConnections<'_> {
+    type Connection = Arc<ClientHandle>;
+
+    fn holdings(&mut self) -> Vec<(Arc<ClientHandle>, Holding)> {
+        let clients = self.0.open_connections().into_iter();
+        let with_holding = |client: Arc<ClientHandle>| {
+            let holding = client.with_outbox(|outbox| outbox.holding())?;
+            Some((client, holding))
+        };
+        clients.filter_map(with_holding).collect()
+    }
+
+    fn evict(&mut self, client: Arc<ClientHandle>, eviction: Eviction) {
+        client.evict(eviction);
+    }
 }
 
 impl ConnectionTable {

@@ -250,17 +250,18 @@ impl Authenticator {
 
     fn send_reply(&self, xid: Xid, error: ErrorCode, body: impl FnOnce(&mut Vec<u8>)) {
         self.context.metrics.packets_sent.add(1);
-        self.client.write_to_send_queue(|out, stats| {
-            let start = start_frame(out);
-            ReplyHeader {
-                xid,
-                zxid: Zxid::ZERO,
-                err: error.code(),
-            }
-            .encode(out);
-            body(out);
-            end_frame(out, start);
-            stats.record_sent(1);
-        });
+        self.client
+            .write_to_send_queue(&self.context.clients.memory, |out, stats| {
+                let start = start_frame(out);
+                ReplyHeader {
+                    xid,
+                    zxid: Zxid::ZERO,
+                    err: error.code(),
+                }
+                .encode(out);
+                body(out);
+                end_frame(out, start);
+                stats.record_sent(1);
+            });
     }
 }

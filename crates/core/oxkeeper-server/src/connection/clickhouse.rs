@@ -31,7 +31,9 @@ impl ClientConnection {
             clickhouse::execute_command(&self.context, extensions, &self.core, address, command)
                 .await;
         self.client
-            .write_to_send_queue(|out, _| out.extend_from_slice(response.as_bytes()));
+            .write_to_send_queue(&self.context.clients.memory, |out, _| {
+                out.extend_from_slice(response.as_bytes())
+            });
     }
 
     /// Reads an extended handshake and installs its codec. Returns `None`, without consuming any
@@ -63,11 +65,12 @@ impl ClientConnection {
                 }
                 Handshake::Refused(refusal) => {
                     // From the version in this response, ClickHouse reports which setting failed.
-                    self.client.write_to_send_queue(|out, _| {
-                        let start = start_frame(out);
-                        ConnectResponse::session_rejected(Some(false)).encode(out);
-                        end_frame(out, start);
-                    });
+                    self.client
+                        .write_to_send_queue(&self.context.clients.memory, |out, _| {
+                            let start = start_frame(out);
+                            ConnectResponse::session_rejected(Some(false)).encode(out);
+                            end_frame(out, start);
+                        });
                     self.flush_within(ox_replica::LINGER_TIMEOUT).await?;
                     return Err(CloseReason::Client(format!("handshake refused: {refusal}")));
                 }

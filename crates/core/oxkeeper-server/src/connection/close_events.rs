@@ -28,7 +28,7 @@ impl ClientConnection {
                 format!("closing connection: {text}").into(),
             )),
             _ if !has_session => None,
-            (Some(cause), _) => describe_cause(cause).map(|(reason, text)| (reason, text.into())),
+            (Some(cause), _) => describe_cause(cause),
             // Some clients do not wait for the response. The session's close has its own event.
             (None, Some(CloseReason::Io(_))) if self.has_requested_close => None,
             (None, Some(CloseReason::Io(error))) => Some(self.describe_loss(error)),
@@ -65,10 +65,17 @@ impl ClientConnection {
         } else {
             EventKind::Refused { reason: refusal }
         };
-        context
-            .events
-            .emit(Level::INFO, client.new_event(kind, message));
+        let level = if self.is_evicted() {
+            Level::WARN
+        } else {
+            Level::INFO
+        };
+        context.events.emit(level, client.new_event(kind, message));
         matches!(reason, DisconnectReason::Expired | DisconnectReason::Silent)
+    }
+
+    pub(super) fn is_evicted(&self) -> bool {
+        matches!(self.client.close_cause(), Some(CloseCause::Evicted(_)))
     }
 
     fn describe_loss(&self, error: &io::Error) -> (DisconnectReason, Cow<'static, str>) {
@@ -119,9 +126,12 @@ impl ClientConnection {
     }
 }
 
-fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, &'static str)> {
+fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, Cow<'static, str>)> {
     use DisconnectReason::{Dropped, Expired, MemberUnavailable, Moved, Silent};
-    Some(match cause {
+    let (reason, message) = match cause {
+        CloseCause::Evicted(eviction) => {
+            return Some((Dropped, format!("closing connection: {eviction}").into()));
+        }
         CloseCause::Reported => return None,
         CloseCause::Silent => (
             Silent,
@@ -138,10 +148,6 @@ fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, &'static str)>
             DetachReason::Unauthenticated => {
                 (Dropped, "closing connection: authentication is required")
             }
-            DetachReason::OutputLimit(_) => (
-                Dropped,
-                "closing connection: output buffer limit reached (output_limit)",
-            ),
             DetachReason::Aborted(AbortReason::SessionChanged) => (
                 MemberUnavailable,
                 "closing connection: the session moved or expired during an election",
@@ -155,5 +161,6 @@ fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, &'static str)>
                 "closing connection: this server lost its leader",
             ),
         },
-    })
+    };
+    Some((reason, message.into()))
 }

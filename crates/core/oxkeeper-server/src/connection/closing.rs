@@ -53,7 +53,11 @@ impl ClientConnection {
         let leased_linger = (outcome.as_ref().ok()).and_then(|()| self.leased_linger_timeout());
         let linger = leased_linger.unwrap_or(LINGER_TIMEOUT);
         let mut is_late = false;
-        if self.client.drops_final_output(context.clock) {
+        if self.is_evicted() {
+            // A slow client must learn at once that it has to resume its session.
+            self.socket.enable_reset_on_close();
+            outcome = Err(CloseReason::Io(ErrorKind::ConnectionAborted.into()));
+        } else if self.client.drops_final_output(context.clock) {
             self.client.discard_output();
         } else if outcome.is_ok() {
             let flushed = shutdown
@@ -73,11 +77,8 @@ impl ClientConnection {
         {
             tracing::info!(client = %self.client.address, "closing connection: {reason}");
         }
-        if outcome.is_err() {
-            self.client.discard_output();
-        }
+        self.client.discard_output();
         if !self.has_requested_close && self.client.session_id().is_some() {
-            self.client.set_buffered_bytes(self.outgoing.unsent_bytes());
             let database = &context.storage.database;
             let watch_count = database.read().watches.client_watch_count(self.client.id);
             context.clients.closed.keep(&self.client, watch_count);

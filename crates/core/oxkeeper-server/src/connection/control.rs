@@ -94,10 +94,11 @@ impl ClientConnection {
     }
 
     fn queue_frame(&self, body: &[u8]) {
-        self.client.write_to_send_queue(|out, _| {
-            let start = start_frame(out);
-            out.extend_from_slice(body);
-            end_frame(out, start);
-        });
+        self.client
+            .write_to_send_queue(&self.context.clients.memory, |out, _| {
+                let start = start_frame(out);
+                out.extend_from_slice(body);
+                end_frame(out, start);
+            });
     }
 }

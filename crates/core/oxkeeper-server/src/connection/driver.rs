@@ -1,14 +1,13 @@
 //! Performs the actions of a [`ConnectionFlow`] on a socket.
 
 use std::future::poll_fn;
-use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::Waker;
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
     ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, DetachReason,
-    EstimateSource, PauseReason, SessionLease,
+    EstimateSource, Eviction, Outbox, PauseReason, SessionLease,
 };
 
 use super::{ClientConnection, CloseReason};
@@ -21,7 +20,10 @@ impl ClientConnection {
     pub(super) async fn process_requests(&mut self) -> Result<(), CloseReason> {
         let (client, context) = (Arc::clone(&self.client), Arc::clone(&self.context));
         let session = client.session_id().expect("the session is established");
-        let (mut flow, mut turn) = (ConnectionFlow::new(self), None);
+        let (mut flow, mut turn) = (
+            ConnectionFlow::new(self, Arc::clone(&context.clients.memory)),
+            None,
+        );
         loop {
             match flow.poll_action(self) {
                 ConnectionAction::Receive(limit) => {
@@ -29,6 +31,10 @@ impl ClientConnection {
                     let has_buffered_input = self.socket.has_buffered_requests();
                     flow.on_received(self, count, has_buffered_input);
                 }
+                ConnectionAction::ReceiveDeferred(limit) => {
+                    self.defer_available(&mut flow, limit)?
+                }
+                ConnectionAction::Decode(bytes) => self.decode_input(&bytes)?,
                 ConnectionAction::ServeReads { batch, size_limit } => {
                     let reason = self.execute_reads(&context, session, batch, size_limit);
                     flow.on_reads_served(self, reason);
@@ -48,6 +54,7 @@ impl ClientConnection {
                         let database = &context.storage.database.read();
                         flow.take_requests(self, Some(EstimateSource { database, session }))
                     };
+                    drop(turn.take());
                     for request in &requests {
                         self.sampler
                             .sample_request(request, &context.metrics.hot_paths);
@@ -55,10 +62,10 @@ impl ClientConnection {
                     self.submit_requests(&mut flow, &context, requests).await?;
                 }
                 ConnectionAction::Send => {
-                    let (count, has_more) = self.send()?;
-                    flow.on_sent(self, count, has_more);
+                    let count = self.send()?;
+                    flow.on_sent(self, count);
                     drop(turn.take());
-                    self.update_memory_usage();
+                    self.release_served_request();
                 }
                 ConnectionAction::AwaitTurn => {
                     turn = Some(
@@ -70,13 +77,11 @@ impl ClientConnection {
                 }
                 ConnectionAction::AwaitTransferTurn => {
                     drop(turn.take());
-                    self.update_memory_usage();
                     let wait = context.clients.transfer_turns.wait_for_turn();
                     turn = Some(Box::pin(self.wait_with_checks(&mut flow, wait)).await);
                 }
                 ConnectionAction::AwaitConfirmation => {
                     drop(turn.take());
-                    self.update_memory_usage();
                     Box::pin(
                         self.wait_with_checks(
                             &mut flow,
@@ -87,8 +92,7 @@ impl ClientConnection {
                 }
                 ConnectionAction::AwaitRateLimit => {
                     drop(turn.take());
-                    self.update_memory_usage();
-                    Box::pin(self.wait_for_rate_limit(&mut flow)).await;
+                    Box::pin(self.wait_for_rate_limit(&mut flow)).await?;
                 }
                 ConnectionAction::AwaitActivity {
                     for_input,
@@ -98,15 +102,9 @@ impl ClientConnection {
                         continue;
                     }
                     client.set_read_paused(!for_input);
-                    let is_writing = self.is_writing();
-                    let is_readable =
-                        if is_writing || for_memory || self.memory.needs_periodic_checks() {
-                            Box::pin(self.wait_and_check_memory(&mut flow, for_input, for_memory))
-                                .await?
-                        } else {
-                            poll_fn(|cx| self.poll_activity(cx, &mut flow, for_input)).await?
-                        };
-                    if is_readable {
+                    if let Some(memory) = for_memory {
+                        Box::pin(self.wait_for_memory(&mut flow, memory)).await?;
+                    } else if poll_fn(|cx| self.poll_activity(cx, &mut flow, for_input)).await? {
                         flow.on_readable();
                     }
                 }
@@ -114,26 +112,20 @@ impl ClientConnection {
             }
         }
     }
-
-    /// Polls for input if `is_reading`, and for output from the core. Returns whether
-    /// the socket is readable.
-    fn poll_activity(
-        &mut self,
-        cx: &mut Context<'_>,
-        flow: &mut ConnectionFlow,
-        is_reading: bool,
-    ) -> Poll<io::Result<bool>> {
-        if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
-            return Poll::Ready(ready.map(|()| true));
-        }
-        self.poll_checks(cx, flow, is_reading);
-        self.client.poll_wake(cx).map(|()| Ok(false))
-    }
 }
 
 impl ConnectionDriver for ClientConnection {
     fn protocol(&mut self) -> &mut ConnectionState {
         &mut self.protocol
+    }
+
+    #[inline]
+    fn with_outbox<T>(&mut self, f: impl FnOnce(&mut Outbox) -> T) -> T {
+        self.client.with_outbox(f)
+    }
+
+    fn waker(&self) -> Waker {
+        self.client.task_waker()
     }
 
     fn is_closing(&self) -> bool {
@@ -172,39 +164,32 @@ impl ConnectionDriver for ClientConnection {
         self.client.outstanding_requests()
     }
 
-    fn queued_bytes(&self) -> usize {
-        self.client.queued_bytes()
-    }
-
-    fn buffered_bytes(&self) -> usize {
-        self.outgoing.unsent_bytes()
+    fn unacknowledged_bytes(&self) -> Option<usize> {
+        self.socket.unacknowledged_bytes()
     }
 
     fn is_writing(&self) -> bool {
-        0 < self.outgoing.unsent_bytes() || self.socket.has_unsent_data()
+        self.has_unsent_output || self.socket.has_unsent_data()
     }
 
-    fn has_large_block(&self) -> bool {
-        self.socket.large_block_bytes() > 0
+    fn encoded_block_bytes(&self) -> Option<usize> {
+        self.socket.large_block_bytes()
     }
 
-    fn transforms_output(&self) -> bool {
-        0 < self.socket.max_buffered_output()
+    fn reserve_large_read(&mut self) -> bool {
+        self.reserve_large_request()
     }
 
-    fn has_response_memory(&self) -> bool {
-        self.context
-            .clients
-            .backlog
-            .has_room(self.memory.may_be_stalled)
+    fn contended_large_read_bytes(&self) -> usize {
+        if self.context.clients.large_reads.is_under_pressure() {
+            self.large_reads.bytes()
+        } else {
+            0
+        }
     }
 
-    fn free_window_bytes(&self) -> usize {
-        self.context.clients.backlog.free_window_bytes()
-    }
-
-    fn reserve_request_memory(&mut self) -> bool {
-        self.reserve_for_request()
+    fn evict(&mut self, eviction: Eviction) {
+        self.client.evict(eviction);
     }
 
     fn renew_session(&mut self) {

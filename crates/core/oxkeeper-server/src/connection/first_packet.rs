@@ -55,7 +55,9 @@ impl ClientConnection {
         )
         .await;
         self.client
-            .write_to_send_queue(|out, _| out.extend_from_slice(response.as_bytes()));
+            .write_to_send_queue(&self.context.clients.memory, |out, _| {
+                out.extend_from_slice(response.as_bytes())
+            });
     }
 
     /// Reads the eight-byte trace mask that follows the `stmk` command.

@@ -55,7 +55,7 @@ impl ClientConnection {
         // The core queues a response before it stops counting the request.
         let is_idle = !self.protocol.has_queued_requests()
             && self.requests_in_flight() == 0
-            && self.queued_bytes() == 0
+            && self.client.queued_bytes() == 0
             && !self.is_writing();
         let Some(mut pending) = self.pending_loss.take_if(|_| is_idle) else {
             return false;

@@ -8,15 +8,16 @@ use std::time::{Duration, Instant};
 
 use ox_proto::{OpCode, ReadOperation, Request};
 use ox_replica::{
-    ClientRequest, ConnectionDriver as _, ConnectionFlow, Database, DatabaseAccess, LargeRead,
-    LargeReadProgress, MultiReadLimits, ReadContext, RequestPayload,
+    ClientRequest, ConnectionFlow, Database, DatabaseAccess, LargeRead, LargeReadProgress,
+    MultiReadLimits, ReadContext, RequestPayload,
 };
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 use super::listing::SLICE_DURATION;
 use super::reads::ReadRecorder;
-use super::{ClientConnection, CloseReason, READ_BUFFER_SIZE};
+use super::{ClientConnection, CloseReason};
+use crate::clients::large_reads::Purpose;
 
 /// The size above which decoding or freeing a multiRead takes more than about a millisecond.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
@@ -47,8 +48,8 @@ pub(super) fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
 }
 
 impl ClientConnection {
-    /// Builds the response to the large read at which [`Self::execute_reads`] has stopped, and leaves
-    /// it in the send buffer. The read stays queued if it must wait for memory or for a leader.
+    /// Builds the response to the large read at which [`Self::execute_reads`] has stopped, and queues
+    /// it. The read stays queued if it must wait for memory or for a leader.
     pub(super) async fn serve_large_read(
         &mut self,
         flow: &mut ConnectionFlow,
@@ -61,11 +62,13 @@ impl ClientConnection {
             return Ok(());
         }
         // Other responses may have used up the memory meanwhile.
-        let (Some(session), true) = (self.client.session_id(), self.has_response_memory()) else {
+        let (Some(session), true) = (
+            self.client.session_id(),
+            context.clients.memory.is_below_ceiling(),
+        ) else {
             return Ok(());
         };
         let mut out = Vec::new();
-        self.take_earlier_output(&mut out);
         let Some(request) = self.protocol.next_request() else {
             return Ok(());
         };
@@ -73,17 +76,15 @@ impl ClientConnection {
         let budget = &context.clients.large_reads;
         match (&request.work, &context.clickhouse) {
             (RequestPayload::ClickHouseRead(_), Some(extensions)) => {
-                self.memory.large_response = None;
-                reservation = budget.try_reserve(extensions.max_response_size(), false);
+                reservation = budget.try_reserve(extensions.max_response_size(), Purpose::Response);
                 if reservation.is_none() {
                     max_response_size = self.protocol.max_unreserved_response();
                 }
             }
             (RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))), _) => {
-                self.memory.large_response = None;
                 let limit = context.storage.database.read().limits.multi_read.max_bytes;
                 let limit = limit.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
-                reservation = budget.try_reserve(limit.min(i32::MAX as usize), false);
+                reservation = budget.try_reserve(limit.min(i32::MAX as usize), Purpose::Response);
                 if reservation.is_none() {
                     max_response_size = MAX_UNRESERVED_MULTI_READ_BYTES;
                 }
@@ -96,7 +97,7 @@ impl ClientConnection {
             auth: &context.security.auth,
             max_response_size,
         };
-        let (database, start) = (&context.storage.database, out.len());
+        let database = &context.storage.database;
         let Some(mut read) = LargeRead::begin(&database.read(), reader, request, &mut out) else {
             return Ok(());
         };
@@ -106,7 +107,7 @@ impl ClientConnection {
                 LargeReadProgress::More => {}
                 LargeReadProgress::Complete => break,
                 LargeReadProgress::TooLong => {
-                    flow.on_memory_exhausted();
+                    flow.on_large_reads_exhausted();
                     return Ok(());
                 }
                 LargeReadProgress::Changed => {
@@ -119,23 +120,18 @@ impl ClientConnection {
             duration = SLICE_DURATION.max(paused.elapsed() / 2);
         }
         context.touch_session(&self.client);
-        drop((gate, read));
         self.client.with_activity(|activity| {
             let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);
-            recorder.record(request, &out[start..], activity);
+            recorder.record(request, &out, activity);
             recorder.finish(activity);
         });
+        self.queue_built_response(out, Vec::new(), reservation);
+        drop((gate, read));
         if let Some(request) = self.protocol.pop_request()
             && LARGE_REQUEST_BYTES < request.size
         {
             run_blocking(|| drop(request));
         }
-        out.shrink_to_fit();
-        if let Some(mut reservation) = reservation.filter(|_| READ_BUFFER_SIZE < out.len()) {
-            reservation.resize_to(out.len());
-            self.memory.large_response = Some(reservation);
-        }
-        self.outgoing = out.into();
         Ok(())
     }
 }

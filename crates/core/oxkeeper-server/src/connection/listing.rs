@@ -1,18 +1,17 @@
 //! Serves a getChildren with many children in steps, between which other tasks run.
 //!
 //! Invariant: the response follows the output that was queued before the read began, and precedes
-//! all later output. The connection takes the former under the database lock, and takes nothing more
-//! from its queue until the response is complete. If it never is, the later output is discarded.
+//! all later output. The connection reserves that place under the database lock, and sends nothing
+//! until the response is complete. If it never is, the later output is discarded.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ox_replica::{ListingProgress, ListingResponse, ReadContext};
+use ox_replica::{ListingProgress, ListingResponse, Outbox, OutputCharge, ReadContext};
 use parking_lot::RwLockReadGuard;
 
 use super::reads::ReadRecorder;
 use super::{ClientConnection, CloseReason};
-use crate::clients::backlog::MemoryReservation;
 use crate::clients::client::ClientHandle;
 
 /// How long a large read runs before it releases the database lock and its thread.
@@ -24,23 +23,22 @@ struct DiscardOnCancel<'a>(&'a ClientHandle);
 
 impl Drop for DiscardOnCancel<'_> {
     fn drop(&mut self) {
-        self.0.discard_output();
+        self.0.close();
+        self.0.with_outbox(Outbox::discard_from_gap);
     }
 }
 
 impl ClientConnection {
     /// Builds the response to the large listing at which [`Self::execute_reads`] has stopped, and
-    /// leaves it in the send buffer.
+    /// queues it.
     pub(super) async fn serve_large_listing(&mut self) -> Result<(), CloseReason> {
         let context = Arc::clone(&self.context);
         let mut out = Vec::new();
         let Some(mut listing) = self.begin_listing(&mut out) else {
             return Ok(());
         };
-        let _reserved = MemoryReservation::new(
-            &context.clients.backlog,
-            out.capacity() + listing.allocated_bytes(),
-        );
+        let memory = &context.clients.memory;
+        let _charge = OutputCharge::new(memory, out.capacity() + listing.allocated_bytes());
         let on_cancel = DiscardOnCancel(&self.client);
         loop {
             let paused = Instant::now();
@@ -68,11 +66,13 @@ impl ClientConnection {
             recorder.record(&listing.request, &out[listing.frame_start..], activity);
             recorder.finish(activity);
         });
-        self.set_spliced_output(out, listing.splice);
+        let splices = listing.splice.into_iter().collect();
+        self.client
+            .with_outbox(|outbox| outbox.fill_gap(memory, out, splices));
         Ok(())
     }
 
-    /// Moves the queued output to `out`, and appends the response without its names.
+    /// Writes the response without its names to `out`, and reserves its place in the outbox.
     fn begin_listing(&mut self, out: &mut Vec<u8>) -> Option<ListingResponse> {
         let context = Arc::clone(&self.context);
         let reader = ReadContext {
@@ -85,15 +85,10 @@ impl ClientConnection {
         if self.client.is_closing() {
             return None;
         }
-        self.take_earlier_output(out);
-        self.protocol.begin_listing(&mut database, reader, out)
-    }
-
-    /// Moves the queued output to `out`. The send buffer keeps a copy, in case the connection closes
-    /// before the response that follows is complete.
-    pub(super) fn take_earlier_output(&mut self, out: &mut Vec<u8>) {
-        assert_eq!(self.outgoing.unsent_bytes(), 0, "the send buffer is in use");
-        *out = self.client.take_all_queued_bytes();
-        self.outgoing = out.clone().into();
+        let listing = self.protocol.begin_listing(&mut database, reader, out)?;
+        let memory = &context.clients.memory;
+        self.client
+            .with_open_outbox(|outbox, _| outbox.begin_gap(memory));
+        Some(listing)
     }
 }

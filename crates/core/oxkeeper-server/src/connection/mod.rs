@@ -2,9 +2,8 @@
 //!
 //! It executes the received reads under one lock and sends their responses in one write. Writes,
 //! and reads that follow them, go to the core. Invariants: responses are sent in
-//! request order. Regardless of client behaviour, memory is bounded by the maximum packet size, by
-//! [`ox_replica::HIGH_WATER_MARK_BYTES`] and, across connections, by
-//! [`backlog`](crate::clients::backlog). Source: `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
+//! request order. Regardless of client behaviour, memory is bounded by [`ox_replica::ClientMemory`].
+//! Source: `NIOServerCnxn.java`; client-protocol.md 1, 2, 9.2 and 12.
 
 mod authentication;
 mod clickhouse;
@@ -19,10 +18,10 @@ mod injected_loss;
 mod large_read;
 pub(crate) mod listener;
 mod listing;
-mod memory;
 mod reads;
 pub(crate) mod reconfig_access;
-mod send_buffer;
+mod reservations;
+mod sending;
 mod shutdown;
 mod socket;
 mod stream;
@@ -40,7 +39,7 @@ use std::sync::Arc;
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ConnectRequest, SessionId};
 use ox_replica::{
-    AuthDecision, AuthSettings, ConnectionDriver as _, ConnectionState, FlowLimits, PacketLimits,
+    AuthDecision, AuthSettings, ConnectionFlow, ConnectionState, FlowLimits, PacketLimits,
     ProtocolError,
 };
 use ox_tls::TLS_HANDSHAKE_RECORD_TYPE;
@@ -54,11 +53,9 @@ use crate::clients::client::ClientHandle;
 use crate::clients::message::CoreMessage;
 use crate::clients::resumes::Ticket;
 use crate::context::ServerContext;
-use crate::pipeline::latency;
 use crate::requests::RequestRecord;
 use authentication::Authenticator;
-use memory::MemoryUsage;
-use send_buffer::SendBuffer;
+use reservations::LargeReadShare;
 use shutdown::ShutdownSignal;
 use stream::ClientStream;
 use tls::AcceptedConnection;
@@ -66,9 +63,6 @@ use tls::AcceptedConnection;
 /// The buffer size for one socket read, in bytes. Any request, response or buffer above this size
 /// counts as large for memory accounting.
 const READ_BUFFER_SIZE: usize = FlowLimits::DEFAULT.input_bytes;
-
-/// How much of a very large response is sent before other connections get their turn.
-const MAX_BYTES_PER_SEND: usize = 2 << 20;
 
 thread_local! {
     /// A per-thread read buffer, so that idle connections do not need their own buffers.
@@ -141,8 +135,9 @@ struct ClientConnection {
     resume_ticket: Option<Ticket>,
     protocol: ConnectionState,
     authenticator: Authenticator,
-    outgoing: SendBuffer,
-    memory: MemoryUsage,
+    /// Whether the last send has left output in the outbox.
+    has_unsent_output: bool,
+    large_reads: LargeReadShare,
     check_timer: waits::CheckTimer,
     /// The earliest time at which the rate limits allow the received requests to run, in
     /// microseconds since startup.
@@ -171,7 +166,7 @@ impl ClientConnection {
         Self {
             protocol: new_protocol_state(&context, ids.collect()),
             authenticator: Authenticator::new(&client, &context, certificate_ids),
-            memory: MemoryUsage::new(&context.clients.backlog),
+            large_reads: LargeReadShare::default(),
             sampler: RequestSampler::new(client.id.0),
             socket: ClientStream::new(socket),
             client,
@@ -180,7 +175,7 @@ impl ClientConnection {
             has_used_main_queue: false,
             has_requested_close: false,
             resume_ticket: None,
-            outgoing: SendBuffer::default(),
+            has_unsent_output: false,
             check_timer: None,
             due: 0,
             pending_loss: None,
@@ -301,31 +296,42 @@ impl ClientConnection {
         }
     }
 
-    /// Reads and decodes at most `limit` bytes, and returns their number.
+    /// Reads and decodes at most `limit` bytes. Returns their number, or that of the encoded bytes if
+    /// it is larger.
     fn read_available(&mut self, limit: usize) -> Result<usize, CloseReason> {
-        with_read_buffer(
-            |scratch| match self.socket.read_available(&mut scratch[..limit]) {
-                Ok(0) => Err(CloseReason::Io(ErrorKind::UnexpectedEof.into())),
-                Ok(count) => {
-                    self.memory.idle_since = None;
-                    self.memory.may_be_stalled = false;
-                    let (partial, bytes) = (self.protocol.partial_packet(), &scratch[..count]);
-                    if large_read::completes_large_request(partial, count) {
-                        large_read::run_blocking(|| self.decode_received_bytes(bytes))?
-                    } else {
-                        self.decode_received_bytes(bytes)?
-                    }
-                    Ok(count)
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    if self.socket.take_progress() {
-                        self.memory.idle_since = None;
-                    }
-                    Ok(0)
-                }
-                Err(error) => Err(error.into()),
-            },
-        )
+        let count =
+            with_read_buffer(
+                |scratch| match self.socket.read_available(&mut scratch[..limit]) {
+                    Ok(0) => Err(CloseReason::Io(ErrorKind::UnexpectedEof.into())),
+                    Ok(count) => self.decode_input(&scratch[..count]).map(|()| count),
+                    Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(0),
+                    Err(error) => Err(error.into()),
+                },
+            )?;
+        Ok(count.max(self.socket.take_encoded_count()))
+    }
+
+    /// Reads at most `limit` bytes, and leaves them to `flow`.
+    fn defer_available(&mut self, flow: &mut ConnectionFlow, limit: usize) -> io::Result<()> {
+        with_read_buffer(|scratch| {
+            let bytes = match self.socket.read_available(&mut scratch[..limit]) {
+                Ok(0) => None,
+                Ok(count) => Some(&scratch[..count]),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => Some(&[][..]),
+                Err(error) => return Err(error),
+            };
+            flow.on_deferred(self, bytes);
+            Ok(())
+        })
+    }
+
+    #[inline]
+    fn decode_input(&mut self, bytes: &[u8]) -> Result<(), CloseReason> {
+        if large_read::completes_large_request(self.protocol.partial_packet(), bytes.len()) {
+            large_read::run_blocking(|| self.decode_received_bytes(bytes))
+        } else {
+            self.decode_received_bytes(bytes)
+        }
     }
 
     /// Decodes received bytes into requests.
@@ -372,58 +378,6 @@ impl ClientConnection {
             self.filter_requests(waiting);
         }
         Ok(())
-    }
-
-    /// Sends as much queued output as the socket accepts. Returns the number of bytes, and whether more
-    /// is queued.
-    fn send(&mut self) -> io::Result<(usize, bool)> {
-        let has_more = if self.outgoing.unsent_bytes() == 0 {
-            let mut bytes = Vec::new();
-            let has_more = self.client.take_queued_bytes(&mut bytes);
-            if !bytes.is_empty() {
-                self.outgoing = bytes.into();
-            }
-            has_more
-        } else {
-            // The wake-up for this output may have been consumed while the buffer was waiting.
-            0 < self.client.queued_bytes()
-        };
-        if self.loses_output() {
-            self.outgoing = SendBuffer::default();
-        }
-        let length = self.outgoing.len();
-        self.memory.may_be_stalled |= READ_BUFFER_SIZE < length;
-        let limit = self.outgoing.unsent_bytes().min(MAX_BYTES_PER_SEND);
-        let mut count = 0;
-        while count < limit {
-            match (self.outgoing).send_with(limit - count, |parts| self.socket.send(parts)) {
-                Ok(sent) => {
-                    count += sent;
-                    self.memory.idle_since = None;
-                    if MAX_BYTES_PER_SEND < length {
-                        // A client need not ping while it receives a response.
-                        self.context.touch_session(&self.client);
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
-                Err(error) => return Err(error),
-            }
-        }
-        self.client.add_traffic(count);
-        self.socket.flush()?;
-        latency::on_response_sent(&self.client, &self.context.metrics, self.context.clock);
-        Ok((count, has_more))
-    }
-
-    async fn flush(&mut self) -> Result<(), CloseReason> {
-        loop {
-            let (_, has_more) = self.send()?;
-            if self.is_writing() {
-                self.socket.writable().await?;
-            } else if !has_more {
-                return Ok(());
-            }
-        }
     }
 }
 

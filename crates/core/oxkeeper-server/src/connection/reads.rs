@@ -4,12 +4,13 @@ use ox_metrics::CompletedRequest;
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ErrorCode, OpCode, ReadOperation, Request, SessionId};
 use ox_replica::{
-    ClientRequest, DatabaseAccess, NamespaceTraffic, ReadContext, ReadStopReason, RequestFailure,
-    RequestPayload,
+    ClientRequest, ConnectionState, DatabaseAccess, NamespaceTraffic, ReadContext, ReadStopReason,
+    RequestFailure, RequestPayload, Splice,
 };
 
 use super::ClientConnection;
 use crate::clients::client::{ClientActivity, ClientHandle};
+use crate::clients::large_reads::Purpose;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
 use crate::diagnostics::slow_log::SLOW_REQUEST_THRESHOLD_MICROS;
@@ -39,34 +40,22 @@ impl ClientConnection {
             auth: &context.security.auth,
             max_response_size: size_limit.unwrap_or(self.protocol.max_unreserved_response()),
         };
-        match self.lock_and_queue_responses(reads, context, reader) {
-            ReadStopReason::TooLong if size_limit.is_none() => {
-                self.queue_large_response(context, reader)
-            }
-            reason => reason,
+        let memory = &context.clients.memory;
+        let reason = with_database(context, reads, |database| {
+            let mut reason = ReadStopReason::Done;
+            let (client, protocol, sampler) = (&self.client, &mut self.protocol, &mut self.sampler);
+            client.with_open_outbox(|outbox, activity| {
+                let recorder = ReadRecorder::new(context, client, sampler);
+                reason = outbox.write_responses(memory, |out, splices| {
+                    recorder.serve(protocol, reads, database, reader, (out, splices), activity)
+                });
+            });
+            reason
+        });
+        if reason == ReadStopReason::TooLong && size_limit.is_none() {
+            return self.queue_large_response(context, reader);
         }
-    }
-
-    #[inline]
-    fn lock_and_queue_responses(
-        &mut self,
-        reads: ox_replica::ReadBatch,
-        context: &ServerContext,
-        reader: ReadContext<'_>,
-    ) -> ReadStopReason {
-        if reads.change_watches {
-            self.queue_responses(
-                reads,
-                DatabaseAccess::Exclusive(&mut context.storage.database.write()),
-                reader,
-            )
-        } else {
-            self.queue_responses(
-                reads,
-                DatabaseAccess::Shared(&context.storage.database.read()),
-                reader,
-            )
-        }
+        reason
     }
 
     /// Repeats a ClickHouse client's read with memory reserved for the largest possible response.
@@ -78,69 +67,51 @@ impl ClientConnection {
         reader: ReadContext<'_>,
     ) -> ReadStopReason {
         let reads = self.protocol.next_read_batch(0);
-        // Earlier responses are sent first.
-        let (Some(reads), Some(extensions), 0) =
-            (reads, &context.clickhouse, self.client.queued_bytes())
-        else {
+        let (Some(mut reads), Some(extensions)) = (reads, &context.clickhouse) else {
             return ReadStopReason::Done;
         };
         let budget = &context.clients.large_reads;
-        self.memory.large_response = None;
-        let Some(mut reservation) = budget.try_reserve(extensions.max_response_size(), false)
-        else {
+        let reservation = budget.try_reserve(extensions.max_response_size(), Purpose::Response);
+        if reservation.is_none() {
             return ReadStopReason::TooLong;
-        };
+        }
+        // The reservation covers one response.
+        reads.max_bytes = 1;
         let reader = ReadContext {
             max_response_size: usize::MAX,
             ..reader
         };
-        let pause = self.lock_and_queue_responses(reads, context, reader);
-        self.client.shrink_buffers();
-        reservation.resize_to(self.client.queued_bytes());
-        self.memory.large_response = Some(reservation);
-        pause
+        with_database(context, reads, |database| {
+            let mut out = Vec::new();
+            let mut splices = Vec::new();
+            let reason = self.client.with_activity(|activity| {
+                let recorder = ReadRecorder::new(context, &self.client, &mut self.sampler);
+                let out = (&mut out, &mut splices);
+                recorder.serve(&mut self.protocol, reads, database, reader, out, activity)
+            });
+            // The lock must outlast the queueing, or a later event could precede the response.
+            self.queue_built_response(out, splices, reservation);
+            reason
+        })
     }
+}
 
-    /// Queues the responses and updates the metrics. If they share a copy, all queued output moves to the
-    /// send buffer.
-    fn queue_responses(
-        &mut self,
-        reads: ox_replica::ReadBatch,
-        database: DatabaseAccess<'_>,
-        read_context: ReadContext<'_>,
-    ) -> ReadStopReason {
-        let Self {
-            protocol,
-            client,
-            context,
-            sampler,
-            ..
-        } = self;
-        let (mut pause, mut splices, mut spliced) = (ReadStopReason::Done, Vec::new(), None);
-        client.with_open_outbox(|outbox, activity| {
-            let out = (outbox.tail_mut(), &mut splices);
-            let mut recorder = ReadRecorder::new(context, client, sampler);
-            let deadline = recorder.now + MAX_READ_BATCH_DURATION_MICROS;
-            pause =
-                protocol.serve_reads(reads, database, read_context, out, &mut |request, frame| {
-                    recorder.record(request, frame, activity);
-                    let looks = request.work.is_unbounded_read()
-                        || (recorder.count.response_count()).is_multiple_of(READS_PER_CLOCK_CHECK);
-                    !looks || context.clock.elapsed_micros() <= deadline
-                });
-            recorder.finish(activity);
-            if !splices.is_empty() {
-                let earlier_bytes = outbox.len() - outbox.tail_mut().len();
-                (splices.iter_mut()).for_each(|splice| splice.offset += earlier_bytes);
-                spliced = Some(outbox.take_all());
-            }
-        });
-        if let Some(bytes) = spliced {
-            assert_eq!(self.outgoing.unsent_bytes(), 0, "the send buffer is in use");
-            self.set_spliced_output(bytes, splices);
-        }
-        pause
-    }
+/// Calls `f` with the access that `reads` need. The lock is held until it returns.
+#[inline]
+fn with_database<T>(
+    context: &ServerContext,
+    reads: ox_replica::ReadBatch,
+    f: impl FnOnce(DatabaseAccess<'_>) -> T,
+) -> T {
+    let database = &context.storage.database;
+    let (mut exclusive, shared);
+    f(if reads.change_watches {
+        exclusive = database.write();
+        DatabaseAccess::Exclusive(&mut exclusive)
+    } else {
+        shared = database.read();
+        DatabaseAccess::Shared(&shared)
+    })
 }
 
 /// Collects the metrics and statistics for the responses to a batch of reads.
@@ -169,6 +140,31 @@ impl<'a> ReadRecorder<'a> {
             count: ResponseCounter::new(&context.metrics),
             traffic: (context.config.metrics.is_some()).then(NamespaceTraffic::default),
         }
+    }
+
+    /// Serves and records `reads`, until they have held the database lock for too long.
+    #[inline]
+    fn serve(
+        mut self,
+        protocol: &mut ConnectionState,
+        reads: ox_replica::ReadBatch,
+        database: DatabaseAccess<'_>,
+        reader: ReadContext<'_>,
+        out: (&mut Vec<u8>, &mut Vec<Splice>),
+        activity: &mut ClientActivity,
+    ) -> ReadStopReason {
+        let deadline = self.now + MAX_READ_BATCH_DURATION_MICROS;
+        let reason = protocol.serve_reads(reads, database, reader, out, &mut |request, frame| {
+            self.record(request, frame, activity);
+            let checks_clock = request.work.is_unbounded_read()
+                || self
+                    .count
+                    .response_count()
+                    .is_multiple_of(READS_PER_CLOCK_CHECK);
+            !checks_clock || self.context.clock.elapsed_micros() <= deadline
+        });
+        self.finish(activity);
+        reason
     }
 
     /// Records one read. `frame` is its encoded response, without any shared copy.

@@ -1,7 +1,7 @@
 //! A non-blocking client socket, plaintext or TLS.
 //!
 //! It is an enum so that a plaintext read costs a single system call. Invariant: a TLS socket
-//! buffers at most one partial record, the plaintext from one call, and [`MAX_UNSENT_BYTES`] bytes of output.
+//! buffers at most one partial record, the plaintext from one call, and one record of output.
 
 use std::io::{self, ErrorKind, IoSlice, Read as _, Write as _};
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use tokio::time::timeout;
 /// produce little or no plaintext.
 const MAX_READS_PER_CALL: usize = 8;
 
-/// The maximum number of encrypted bytes buffered for sending.
-const MAX_UNSENT_BYTES: usize = 64 << 10;
+/// The plaintext of one TLS record, which is the most output that a connection buffers.
+const MAX_UNSENT_BYTES: usize = 16 << 10;
 
 /// The socket of a client connection.
 pub(crate) enum ClientSocket {
@@ -82,20 +82,6 @@ impl ClientSocket {
         }
     }
 
-    /// Attempts a write even if the socket is not reported as writable, because the kernel reports
-    /// writability only when much of the send buffer is free. Returns `WouldBlock` if nothing was
-    /// sent.
-    pub(crate) fn force_send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        match self {
-            Self::Plain(tcp) => Ok(rustix::io::writev(tcp, parts)?),
-            // The TLS layer accepts more data only after its buffered records are sent.
-            Self::Tls(socket) => {
-                let left = socket.tls.write_tls(&mut DirectWriter(&socket.tcp));
-                left.map(|_| 0)
-            }
-        }
-    }
-
     /// Returns whether the socket's readiness state shows that the client has closed its write
     /// side. Does not read from the socket.
     pub(crate) async fn has_hung_up(&self) -> bool {
@@ -107,14 +93,6 @@ impl ClientSocket {
         match self {
             Self::Plain(tcp) => tcp,
             Self::Tls(socket) => &socket.tcp,
-        }
-    }
-
-    /// Returns how much output this socket can buffer outside the kernel.
-    pub(crate) fn max_buffered_output(&self) -> usize {
-        match self {
-            Self::Plain(_) => 0,
-            Self::Tls(_) => MAX_UNSENT_BYTES,
         }
     }
 
@@ -286,6 +264,10 @@ impl TlsSocket {
     }
 
     fn send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.flush()?;
+        if self.tls.wants_write() {
+            return Err(ErrorKind::WouldBlock.into());
+        }
         let taken = self.tls.writer().write_vectored(parts)?;
         self.flush()?;
         match taken {
@@ -321,20 +303,6 @@ struct SocketReader<'a>(&'a TcpStream);
 impl io::Read for SocketReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         read_available(self.0, buffer)
-    }
-}
-
-/// A writer that makes the write system call directly, bypassing the Tokio runtime's readiness
-/// check.
-struct DirectWriter<'a>(&'a TcpStream);
-
-impl io::Write for DirectWriter<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        Ok(rustix::io::write(self.0, bytes)?)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }
 

@@ -8,6 +8,7 @@ use std::os::fd::AsFd as _;
 use std::task::{Context, Poll};
 
 use ox_clickhouse_codec::{Codec, CodecError};
+use tokio::io::Interest;
 use tokio::task::coop;
 
 use super::socket::{ClientSocket, enable_reset_on_close};
@@ -15,17 +16,12 @@ use super::socket::{ClientSocket, enable_reset_on_close};
 /// The maximum number of response bytes that are encoded at a time.
 const ENCODE_CHUNK_BYTES: usize = 32 << 10;
 
-/// The most chunks that one forced send encodes, which is enough for a socket's send buffer.
-const MAX_FORCED_CHUNKS: usize = 256;
-
 /// The byte stream of a client connection.
 pub(super) struct ClientStream {
     socket: ClientSocket,
     codec: Option<Box<Codec>>,
-    /// Whether the codec has received bytes since the last call to [`Self::take_progress`].
-    has_progress: bool,
-    /// The number of bytes that the codec has received. It wraps around.
-    codec_input_bytes: usize,
+    /// The number of bytes that the codec has received since [`Self::take_encoded_count`].
+    encoded_count: usize,
 }
 
 impl ClientStream {
@@ -33,8 +29,7 @@ impl ClientStream {
         Self {
             socket,
             codec: None,
-            has_progress: false,
-            codec_input_bytes: 0,
+            encoded_count: 0,
         }
     }
 
@@ -43,9 +38,9 @@ impl ClientStream {
         self.codec = Some(Box::new(codec));
     }
 
-    /// Returns the memory to reserve for a large compressed block before the next read, or 0.
-    pub(super) fn large_block_bytes(&self) -> usize {
-        self.codec.as_deref().map_or(0, Codec::large_block_bytes)
+    /// Returns the memory that a large compressed block needs, or 0. Returns `None` without a codec.
+    pub(super) fn large_block_bytes(&self) -> Option<usize> {
+        self.codec.as_deref().map(Codec::large_block_bytes)
     }
 
     /// Returns whether the codec holds input that has not been read.
@@ -53,14 +48,10 @@ impl ClientStream {
         self.codec.as_deref().is_some_and(Codec::has_requests)
     }
 
-    /// Returns whether the codec has received bytes since the last call. A read returns nothing
+    /// Returns how many bytes the codec has received since the last call. A read returns nothing
     /// while a block is incomplete, although the client is not stalled.
-    pub(super) fn take_progress(&mut self) -> bool {
-        std::mem::take(&mut self.has_progress)
-    }
-
-    pub(super) fn codec_input_bytes(&self) -> usize {
-        self.codec_input_bytes
+    pub(super) fn take_encoded_count(&mut self) -> usize {
+        std::mem::take(&mut self.encoded_count)
     }
 
     pub(super) async fn readable(&self) -> io::Result<()> {
@@ -87,6 +78,16 @@ impl ClientStream {
         self.socket.writable().await
     }
 
+    pub(super) fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.socket.tcp().poll_write_ready(cx)
+    }
+
+    /// Returns false if the socket has been full since the last write. Makes no system call.
+    pub(super) fn may_be_writable(&self) -> bool {
+        let tcp = self.socket.tcp();
+        tcp.try_io(Interest::WRITABLE, || Ok(())).is_ok()
+    }
+
     /// Reads available bytes. Malformed input yields an error that wraps a [`CodecError`].
     pub(super) fn read_available(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(codec) = &mut self.codec else {
@@ -98,10 +99,9 @@ impl ClientStream {
                 0 => return Ok(0),
                 count => {
                     codec.receive(&buffer[..count]).map_err(invalid)?;
-                    self.codec_input_bytes = self.codec_input_bytes.wrapping_add(count);
+                    self.encoded_count += count;
                 }
             }
-            self.has_progress = true;
         }
         match codec.read_requests(buffer).map_err(invalid)? {
             0 => Err(ErrorKind::WouldBlock.into()),
@@ -123,39 +123,6 @@ impl ClientStream {
         Ok(encoded)
     }
 
-    pub(super) fn force_send(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
-        let Some(codec) = &mut self.codec else {
-            return self.socket.force_send(parts);
-        };
-        // Fill the socket's buffer. With one chunk per call, its free space would pass for progress
-        // for minutes.
-        let (mut encoded, mut has_sent) = (0, false);
-        let chunks = parts
-            .iter()
-            .flat_map(|part| part.chunks(ENCODE_CHUNK_BYTES));
-        let mut chunks = chunks.take(MAX_FORCED_CHUNKS);
-        loop {
-            if codec.output().is_empty()
-                && let Some(chunk) = chunks.next()
-            {
-                codec.write_responses(chunk);
-                encoded += chunk.len();
-                continue;
-            }
-            match self.socket.force_send(&[IoSlice::new(codec.output())]) {
-                Ok(0) => return Ok(encoded),
-                Ok(count) => codec.consume_output(count),
-                Err(error)
-                    if error.kind() == ErrorKind::WouldBlock && (has_sent || encoded > 0) =>
-                {
-                    return Ok(encoded);
-                }
-                Err(error) => return Err(error),
-            }
-            has_sent = true;
-        }
-    }
-
     /// Returns the size of the kernel's receive queue, or 0 if the socket has failed.
     pub(super) fn unread_bytes(&self) -> usize {
         let bytes = rustix::io::ioctl_fionread(self.socket.tcp()).unwrap_or(0);
@@ -174,8 +141,8 @@ impl ClientStream {
         enable_reset_on_close(self.socket.tcp());
     }
 
-    pub(super) fn max_buffered_output(&self) -> usize {
-        self.socket.max_buffered_output() + self.codec.as_ref().map_or(0, |_| ENCODE_CHUNK_BYTES)
+    pub(super) fn unacknowledged_bytes(&self) -> Option<usize> {
+        ox_platform::unacknowledged_bytes(self.socket.tcp().as_fd())
     }
 
     pub(super) fn has_unsent_data(&self) -> bool {

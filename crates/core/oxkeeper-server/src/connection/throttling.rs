@@ -4,6 +4,7 @@
 //! Source: `RequestThrottler.java`, `ZooKeeperServer.processConnectRequest`; operations.md 8.2 to
 //! 8.4.
 
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +13,12 @@ use ox_config::RequestThrottleSettings;
 use ox_proto::{ConnectRequest, ErrorCode, OpCode, SessionId};
 use ox_replica::{ClientRequest, ConnectionFlow, LocalSessions, RequestPayload, RequestRejection};
 use tokio::sync::mpsc::error::TrySendError;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{ClientConnection, CloseReason, server_is_stopping};
 use crate::clients::message::CoreMessage;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
-use crate::throttle::MAX_IN_FLIGHT_BYTES;
 use crate::throttle::connections::SessionRequest;
 use crate::throttle::permit::RequestPermit;
 use crate::throttle::requests::RequestThrottle;
@@ -76,18 +76,15 @@ impl ClientConnection {
         }
     }
 
-    /// Waits until the delay imposed by the rate limits has elapsed, or watch events can be sent.
-    pub(super) async fn wait_for_rate_limit(&mut self, flow: &mut ConnectionFlow) {
+    /// Waits until the delay imposed by the rate limits has elapsed.
+    pub(super) async fn wait_for_rate_limit(
+        &mut self,
+        flow: &mut ConnectionFlow,
+    ) -> io::Result<()> {
         self.context.metrics.request_throttle_wait_count.add(1);
         let left = u64::try_from(self.due - self.context.clock.elapsed_micros()).unwrap_or(0);
-        let (client, clock) = (Arc::clone(&self.client), self.context.clock);
-        let woken = async {
-            client.wait_for_wake().await;
-            client.wait_for_confirmation(clock).await;
-        };
-        let _ = self
-            .wait_with_checks(flow, timeout(Duration::from_micros(left), woken))
-            .await;
+        self.wait_while_sending(flow, sleep(Duration::from_micros(left)))
+            .await
     }
 
     /// Submits requests to the core, splitting them into groups so that the limit on
@@ -110,7 +107,6 @@ impl ClientConnection {
                 self.reject_expired_requests(&throttle.settings, &mut requests);
             }
             self.client.on_requests_submitted(requests.len());
-            self.update_memory_usage();
             let permit = self.acquire_permit(flow, &requests).await?;
             self.has_requested_close |= requests
                 .last()
@@ -124,8 +120,8 @@ impl ClientConnection {
             requests = later;
             if !requests.is_empty() && !self.client.withholds_output(context.clock) {
                 // Send the responses that the core has queued meanwhile.
-                let (count, has_more) = self.send()?;
-                flow.on_sent(self, count, has_more);
+                let count = self.send()?;
+                flow.on_sent(self, count);
             }
         }
         Ok(())
@@ -142,7 +138,7 @@ impl ClientConnection {
             result => return result.map_err(server_is_stopping),
         };
         let core = self.core.clone();
-        let sent = Box::pin(self.wait_with_checks(flow, core.send(message))).await;
+        let sent = Box::pin(self.wait_while_sending(flow, core.send(message))).await?;
         sent.map_err(server_is_stopping)
     }
 
@@ -168,8 +164,8 @@ impl ClientConnection {
                 return Err(CloseReason::Client("dropping stale requests".into()));
             }
             if let Ok(slot) = self
-                .wait_with_checks(flow, timeout(time_limit, slot.as_mut()))
-                .await
+                .wait_while_sending(flow, timeout(time_limit, slot.as_mut()))
+                .await?
             {
                 if is_stale {
                     metrics.stale_requests.add(1);
@@ -236,18 +232,12 @@ impl ClientConnection {
             ));
         };
         let bytes: usize = lengths.sum();
-        let permit = u32::try_from(bytes)
-            .unwrap_or(MAX_IN_FLIGHT_BYTES)
-            .min(MAX_IN_FLIGHT_BYTES);
-        // This fails while any other connection waits, so the order stays fair.
-        if let Ok(intake) =
-            Arc::clone(&self.context.throttles.intake).try_acquire_many_owned(permit)
-        {
+        if let Some(intake) = self.context.throttles.intake.try_acquire(bytes) {
             return Ok(RequestPermit::new(intake, large));
         }
-        let intake = Arc::clone(&self.context.throttles.intake);
-        let intake = Box::pin(self.wait_with_checks(flow, intake.acquire_many_owned(permit)));
-        let intake = intake.await.map_err(server_is_stopping)?;
+        let context = Arc::clone(&self.context);
+        let intake = context.throttles.intake.acquire(bytes);
+        let intake = Box::pin(self.wait_while_sending(flow, intake)).await?;
         Ok(RequestPermit::new(intake, large))
     }
 }

@@ -1,20 +1,68 @@
-//! Runs the activity checks of a [`ConnectionFlow`] while its connection waits.
+//! Runs the activity checks of a [`ConnectionFlow`] while its connection waits, and keeps its output
+//! moving.
 
 use std::future::poll_fn;
+use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use ox_proto::time::MonotonicMs;
-use ox_replica::ConnectionFlow;
-use tokio::time::{Sleep, sleep_until};
+use ox_replica::{ConnectionDriver as _, ConnectionFlow, MemoryWait};
+use tokio::time::{Sleep, sleep_until, timeout};
 
 use super::ClientConnection;
+
+/// How often a connection that waits for memory tries again without a wake-up.
+const MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timer for the next check. It outlives a wait, so that a busy connection rarely sets it.
 pub(super) type CheckTimer = Option<(MonotonicMs, Pin<Box<Sleep>>)>;
 
 impl ClientConnection {
-    /// Runs `wait`, during which the socket is not read.
+    /// Polls for input if `is_reading`, for room in the socket, and for output from the core. Returns
+    /// whether the socket is readable.
+    #[inline]
+    pub(super) fn poll_activity(
+        &mut self,
+        cx: &mut Context<'_>,
+        flow: &mut ConnectionFlow,
+        is_reading: bool,
+    ) -> Poll<io::Result<bool>> {
+        if is_reading && let Poll::Ready(ready) = self.socket.poll_readable(cx) {
+            return Poll::Ready(ready.map(|()| true));
+        }
+        self.poll_checks(cx, flow, is_reading);
+        if self.is_writing()
+            && let Poll::Ready(ready) = self.socket.poll_writable(cx)
+        {
+            return Poll::Ready(ready.map(|()| false));
+        }
+        self.client.poll_wake(cx).map(|()| Ok(false))
+    }
+
+    /// Waits for activity or for memory. The socket is not read.
+    pub(super) async fn wait_for_memory(
+        &mut self,
+        flow: &mut ConnectionFlow,
+        memory: MemoryWait,
+    ) -> io::Result<()> {
+        let large_reads = self.wait_for_large_read_room();
+        let room = async {
+            if memory == MemoryWait::LargeReads {
+                large_reads.await;
+            } else {
+                // The accounts wake the connection as the core does.
+                std::future::pending().await
+            }
+        };
+        tokio::select! {
+            ready = poll_fn(|cx| self.poll_activity(cx, flow, false)) => ready.map(drop),
+            _ = timeout(MEMORY_RETRY_INTERVAL, room) => Ok(()),
+        }
+    }
+
+    /// Runs `wait`, during which the socket is neither read nor written.
     pub(super) async fn wait_with_checks<T>(
         &mut self,
         flow: &mut ConnectionFlow,
@@ -29,6 +77,34 @@ impl ClientConnection {
             result
         })
         .await
+    }
+
+    /// Runs `wait`, during which the socket is written, but not read.
+    pub(super) async fn wait_while_sending<T>(
+        &mut self,
+        flow: &mut ConnectionFlow,
+        wait: impl Future<Output = T>,
+    ) -> io::Result<T> {
+        let mut wait = pin!(wait);
+        self.client.wake_on_confirmation(true);
+        let result = poll_fn(|cx| {
+            if let Poll::Ready(value) = wait.as_mut().poll(cx) {
+                return Poll::Ready(Ok(value));
+            }
+            while self.client.poll_wake(cx).is_ready() {}
+            if flow.may_send_while_waiting(self) {
+                let count = self.send()?;
+                flow.on_sent(self, count);
+                if self.is_writing() && self.socket.poll_writable(cx)?.is_ready() {
+                    cx.waker().wake_by_ref();
+                }
+            }
+            self.poll_checks(cx, flow, false);
+            Poll::Pending
+        })
+        .await;
+        self.client.wake_on_confirmation(false);
+        result
     }
 
     /// Runs the checks that are due, and arranges a wake-up for the next.

@@ -15,7 +15,7 @@ fn reserve(available: u64) -> u64 {
     (available / 16).clamp((available / 8).min(32 * MIB), 1024 * MIB)
 }
 
-fn alarm_threshold(available: u64) -> u64 {
+pub(super) fn alarm_threshold(available: u64) -> u64 {
     available - 2 * reserve(available)
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the monitor never changes the content of the database, and holds its lock only briefly.
 
+mod client_memory;
 mod compactor;
 mod guard;
 #[cfg(test)]
@@ -10,6 +11,8 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+
+use ox_replica::Evictor;
 
 use crate::context::ServerContext;
 use crate::monitor_thread::MonitorThread;
@@ -22,7 +25,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval during a compaction, which growth of the tree does not interrupt.
 const COMPACTION_SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The interval while more than half of the available memory is in use.
+/// The interval while more than half of the available memory, or of the output ceiling, is in use.
 const SHORT_SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts to sample the memory of the process and react to it. The caller must wake the thread for the
@@ -38,6 +41,7 @@ pub(crate) fn spawn_memory_monitor(context: &Arc<ServerContext>) -> io::Result<M
 struct MemoryMonitor {
     guard: MemoryGuard,
     compactor: Compactor,
+    evictor: Evictor,
 }
 
 /// The memory in use at one time, in bytes.
@@ -85,12 +89,13 @@ impl MemoryMonitor {
         let has_alarm = self.guard.update_alarm(&context.events, sample);
         (metrics.ext_resident_memory_alarm).set(Some(has_alarm.into()));
         metrics.ext_anonymous_memory_bytes.set(sample.resident);
+        let has_much_output = client_memory::on_sample(&mut self.evictor, context, sample);
 
         if self.compactor.on_sample(sample) {
             self.compactor
                 .run_steps(database, COMPACTION_SAMPLE_INTERVAL);
             Duration::ZERO
-        } else if sample.resident > Some(sample.available / 2) {
+        } else if has_much_output || sample.resident > Some(sample.available / 2) {
             SHORT_SAMPLE_INTERVAL
         } else {
             SAMPLE_INTERVAL

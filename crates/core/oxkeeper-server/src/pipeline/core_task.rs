@@ -14,7 +14,9 @@ use std::time::{Duration, Instant};
 use ox_metrics::CompletedRequest;
 use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, PeerState, Zxid};
-use ox_replica::{Core, CoreEvent, CoreInput, CoreOutput, CurrentTime, ServerMode};
+use ox_replica::{
+    Core, CoreEvent, CoreInput, CoreOutput, CurrentTime, EventCache, Evictor, ServerMode,
+};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::{PrefetchRange, TtlNodeCounters};
@@ -25,8 +27,7 @@ use tokio::time::sleep_until;
 
 use crate::clients::client::ClientHandle;
 use crate::clients::message::{CoreMessage, TransferResult};
-use crate::clients::outbox::EventCache;
-use crate::clients::table::slot_index;
+use crate::clients::table::{OpenConnections, slot_index};
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
 use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
@@ -544,7 +545,7 @@ impl CoreTask {
         let is_partial;
         {
             let mut database = context.storage.database.write();
-            (self.core).set_output_room(context.clients.backlog.output_room());
+            (self.core).set_output_room(context.clients.memory.output_room());
             is_partial = loop {
                 if self.core.is_input_incomplete() {
                     let elapsed_ms = context.clock.now().monotonic_ms - now.monotonic_ms;
@@ -598,7 +599,9 @@ impl CoreTask {
             self.report_events(events, now);
         }
         let mut count = ResponseCounter::new(&context.metrics);
-        let mut copies = EventCache::new(&context.clients.backlog);
+        let memory = &context.clients.memory;
+        let mut copies = EventCache::new(memory);
+        let mut next_eviction_bytes = 0;
         let mut logged = None;
         while let Some(output) = self.core.poll_output() {
             self.latency.on_output(&output);
@@ -619,6 +622,17 @@ impl CoreTask {
                     if let Some(client) = &self.clients[slot_index(id)] {
                         if responses.is_empty() {
                             deliver_events(&context.metrics, client, frames, now, &mut copies);
+                            if memory.has_event_overflow()
+                                && memory.usage().output > next_eviction_bytes
+                            {
+                                Evictor::relieve_overflow(
+                                    memory,
+                                    &mut OpenConnections(&context.clients.table),
+                                );
+                                // The cache may pin the excess, and each attempt visits all connections.
+                                next_eviction_bytes =
+                                    memory.usage().output + memory.account_limits().output / 16;
+                            }
                         } else {
                             for (responses, frame) in split_responses(frames, responses) {
                                 self.latency.on_response(client, responses, frame, now);
@@ -629,7 +643,11 @@ impl CoreTask {
                                 responses,
                                 now,
                                 &mut count,
-                                |outbox| outbox.tail_mut().extend_from_slice(frames),
+                                |outbox| {
+                                    outbox.write_responses(memory, |out, _| {
+                                        out.extend_from_slice(frames)
+                                    })
+                                },
                             );
                             context.throttles.release_request_slots(responses.len());
                         }
@@ -646,7 +664,7 @@ impl CoreTask {
                         self.latency.on_response(client, &answer, frame, now);
                         let responses = [(answer, frame.len())];
                         deliver_responses(client, frame, &responses, now, &mut count, |outbox| {
-                            outbox.push_shared_response(frame, splice, &context.clients.backlog);
+                            outbox.push_shared_response(memory, frame, splice);
                         });
                         context.throttles.release_request_slots(1);
                         schedule_client_wakeup(&mut self.to_wake, id);
@@ -664,7 +682,7 @@ impl CoreTask {
                         if created.is_some() {
                             count.record_new_session(now - client.connect_time());
                         }
-                        client.write_to_send_queue(|out, stats| {
+                        client.write_to_send_queue(memory, |out, stats| {
                             out.extend_from_slice(frame);
                             stats.record_sent(1);
                             if let Some(zxid) = created {
@@ -737,6 +755,10 @@ impl CoreTask {
                     }
                 }
             }
+        }
+        drop(copies);
+        if next_eviction_bytes > 0 {
+            Evictor::relieve_overflow(memory, &mut OpenConnections(&context.clients.table));
         }
         count.flush_to_metrics();
         // Send each peer's packets from this iteration in one write.

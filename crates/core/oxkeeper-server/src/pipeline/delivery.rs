@@ -2,10 +2,9 @@
 
 use ox_metrics::{CompletedRequest, Metrics};
 use ox_proto::Zxid;
-use ox_replica::ResponseInfo;
+use ox_replica::{EventCache, Outbox, ResponseInfo};
 
 use crate::clients::client::ClientHandle;
-use crate::clients::outbox::{EventCache, Outbox};
 use crate::clock::ms_from_micros;
 use crate::pipeline::response_counter::ResponseCounter;
 use crate::requests::TailEvents;

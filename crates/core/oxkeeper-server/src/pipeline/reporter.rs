@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ox_proto::{PeerState, ServerId, SessionId};
-use ox_replica::{CoreEvent, Refusal};
+use ox_replica::{CoreEvent, Eviction, EvictionReason, Refusal};
 use ox_zab::{Peer, PeerReport, ReportKind, RoleEnd};
 use tracing::Level;
 
@@ -98,6 +98,12 @@ impl EventReporter {
                     client.set_close_cause(CloseCause::Reported);
                     let (level, event) = describe_refusal(reason, client);
                     self.emit_for(client, level, event.with_session(session));
+                }
+            }
+            CoreEvent::ResponseTooLarge { client, bytes } => {
+                if let Some(client) = find(client) {
+                    let reason = EvictionReason::GrownResponse;
+                    client.evict(Eviction { reason, bytes });
                 }
             }
             CoreEvent::Detached(client, reason) => {

@@ -9,7 +9,7 @@ use ox_jute::{Decoder, Jute, end_frame, start_frame};
 use ox_proto::{
     ConnectRequest, ErrorCode, Id, OpCode, ReplyHeader, RequestHeader, SessionId, Xid, Zxid,
 };
-use ox_replica::{ConnectionState, PacketLimits, ProtocolError};
+use ox_replica::{ConnectionState, Outbox, PacketLimits, ProtocolError};
 use ox_session::derive_session_password;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
@@ -19,7 +19,6 @@ use crate::clients::message::CoreMessage;
 use crate::clients::ports::ClientPortKind;
 use crate::connection::reconfig_access;
 use crate::context::ServerContext;
-use crate::throttle::MAX_IN_FLIGHT_BYTES;
 use crate::throttle::permit::{LargeRequestReservation, RequestPermit};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -248,11 +247,7 @@ impl LocalSession {
             throttle.take_slots(slot, 0);
         }
         self.client.on_requests_submitted(requests.len());
-        let bytes = u32::try_from(packet.len())
-            .unwrap_or(MAX_IN_FLIGHT_BYTES)
-            .min(MAX_IN_FLIGHT_BYTES);
-        let intake = Arc::clone(&context.throttles.intake).acquire_many_owned(bytes);
-        let intake = intake.await.map_err(|_| RequestError::Stopping)?;
+        let intake = context.throttles.intake.acquire(packet.len()).await;
         self.send(CoreMessage::Requests {
             client: self.client.id,
             requests,
@@ -275,14 +270,6 @@ impl LocalSession {
 
     /// Removes and returns all output bytes that are queued for the client.
     fn take_output(&self) -> Vec<u8> {
-        let mut output = Vec::new();
-        loop {
-            let mut chunk = Vec::new();
-            let has_more = self.client.take_queued_bytes(&mut chunk);
-            output.append(&mut chunk);
-            if !has_more {
-                return output;
-            }
-        }
+        self.client.with_outbox(Outbox::take_all)
     }
 }

@@ -1,6 +1,7 @@
 //! Admission control for sessions and requests.
 
 pub(crate) mod connections;
+pub(crate) mod intake;
 pub(crate) mod permit;
 pub(crate) mod rates;
 pub(crate) mod requests;
@@ -10,24 +11,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use ox_config::ThrottleSettings;
 use parking_lot::{MappedRwLockReadGuard, RwLock, RwLockReadGuard};
-use tokio::sync::Semaphore;
 
 use connections::ConnectionThrottle;
+use intake::Intake;
 use permit::LargeRequestLimiter;
 use rates::RequestRateLimiters;
 use requests::RequestThrottle;
 
-/// The maximum total size in bytes of the requests in flight between the connections and the disk.
-/// Actual memory use is a small multiple of this, because each request is held in decoded form, in
-/// encoded form, and in the log batch.
-pub(crate) const MAX_IN_FLIGHT_BYTES: u32 = 2 << 20;
-
 /// All throttles of a server. The optional ones are `None` unless they are configured.
 pub(crate) struct ServerThrottles {
-    /// A semaphore with one permit for each byte of [`MAX_IN_FLIGHT_BYTES`]. A connection acquires
-    /// permits before it submits requests, and the permits are released when the transactions are
-    /// durable.
-    pub(crate) intake: Arc<Semaphore>,
+    pub(crate) intake: Intake,
     pub(crate) connections: RwLock<Option<ConnectionThrottle>>,
     pub(crate) requests: Option<RequestThrottle>,
     pub(crate) large_requests: Arc<LargeRequestLimiter>,
@@ -40,9 +33,7 @@ impl ServerThrottles {
     pub(crate) fn new(settings: ThrottleSettings) -> Self {
         let connections = settings.connections;
         Self {
-            intake: Arc::new(Semaphore::new(
-                usize::try_from(MAX_IN_FLIGHT_BYTES).expect("32 bits"),
-            )),
+            intake: Intake::new(),
             connections: RwLock::new(connections.map(|it| ConnectionThrottle::new(it, 0))),
             requests: settings.requests.map(RequestThrottle::new),
             large_requests: Arc::new(LargeRequestLimiter::new(settings.large_requests)),

@@ -8,19 +8,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ox_config::LargeRequestSettings;
-use tokio::sync::OwnedSemaphorePermit;
+
+use super::intake::IntakePermit;
 
 /// A memory reservation for a group of requests.
 #[derive(Debug)]
 pub(crate) struct RequestPermit {
-    /// The permits for the in-flight request bytes, acquired from
-    /// [`ServerThrottles::intake`](super::ServerThrottles::intake).
-    intake: OwnedSemaphorePermit,
+    intake: IntakePermit,
     large: LargeRequestReservation,
 }
 
 impl RequestPermit {
-    pub(crate) fn new(intake: OwnedSemaphorePermit, large: LargeRequestReservation) -> Self {
+    pub(crate) fn new(intake: IntakePermit, large: LargeRequestReservation) -> Self {
         Self { intake, large }
     }
 

@@ -252,9 +252,7 @@ impl ServerProcess {
                     splice,
                     ..
                 } => {
-                    let mut frame = frame.to_vec();
-                    ox_replica::Splice::insert_all(&[splice], &mut frame);
-                    self.connections.send(client, &frame, 1);
+                    self.connections.send_shared(client, frame, splice);
                 }
                 CoreOutput::Established {
                     client,

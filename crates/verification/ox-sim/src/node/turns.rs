@@ -140,6 +140,7 @@ impl ServerProcess {
             turn.started_at
         };
         let now = self.clock.read_at(time);
+        self.core.set_output_room(self.connections.output_room());
         loop {
             if self.core.is_input_incomplete() {
                 self.core.continue_input(now, &mut self.database);

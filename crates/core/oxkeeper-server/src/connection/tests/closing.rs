@@ -85,7 +85,9 @@ async fn leased_client_that_does_not_read_is_reset() {
     connection.receive::<ConnectResponse>().await;
     // This is more than the client's receive buffer holds.
     let (handle, backlog) = (&connection.handle, vec![0; 16 << 20]);
-    handle.write_to_send_queue(|out, _| out.extend_from_slice(&backlog));
+    handle.write_to_send_queue(&server.context.clients.memory, |out, _| {
+        out.extend_from_slice(&backlog)
+    });
     handle.close();
     connection.task.run_to_end().await;
     let end = connection.socket.read_to_end(&mut Vec::new()).await;

@@ -2,16 +2,27 @@
 
 use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, ReplyHeader, Xid};
+use ox_replica::OutputCharge;
 
 use super::fixture::{
-    LONG_TIMEOUT_MS, TestConnection, TestServer, XID, connect_request, read_root, wait_until,
+    LONG_TIMEOUT_MS, TestConnection, TestServer, XID, connect_request, read_root,
 };
-use crate::clients::backlog::MemoryReservation;
 
 const DATA_BYTES: usize = 200_000;
 
 /// The length of a getData response: the header, the data with its length, and the stat.
 const RESPONSE_BYTES: usize = 16 + 4 + DATA_BYTES + 68;
+
+/// Asserts that the output account holds one copy of the data, and little else.
+#[track_caller]
+fn assert_one_copy(server: &TestServer) {
+    let used = server.context.clients.memory.usage().output;
+    assert!((DATA_BYTES..DATA_BYTES + 2000).contains(&used), "{used}");
+}
+
+fn fill_output(server: &TestServer) -> OutputCharge {
+    OutputCharge::new(&server.context.clients.memory, 1 << 31)
+}
 
 async fn start_server() -> TestServer {
     let server = TestServer::start_with(|builder| {
@@ -22,8 +33,6 @@ async fn start_server() -> TestServer {
     let (client, data) = (server.client().await, vec![7; DATA_BYTES]);
     client.set_data("/", Some(data.into()), -1).await.unwrap();
     client.close().await.unwrap();
-    // Connections that wait for the core reserve memory.
-    wait_until(|| server.context.clients.backlog.used_bytes() == 0).await;
     server
 }
 
@@ -79,7 +88,7 @@ fn encoded_reads() -> [Vec<u8>; 2] {
 #[tokio::test]
 async fn copy_is_counted_once_but_metrics_count_each_response() {
     let server = start_server().await;
-    let (backlog, metrics) = (&server.context.clients.backlog, &server.context.metrics);
+    let metrics = &server.context.metrics;
     let mut holders = [server.open_session().await, server.open_session().await];
     let before = metrics.response_bytes.value();
     for holder in &mut holders {
@@ -90,11 +99,11 @@ async fn copy_is_counted_once_but_metrics_count_each_response() {
         2 * (16 + 68 + RESPONSE_BYTES as u64)
     );
     for holder in &mut holders {
-        assert_eq!(backlog.used_bytes(), DATA_BYTES);
+        assert_one_copy(&server);
         confirm(&server, holder);
         assert_eq!(holder.read_frame().await.unwrap().len(), RESPONSE_BYTES);
     }
-    assert_eq!(backlog.used_bytes(), 0);
+    assert_eq!(server.context.clients.memory.usage().output, 0);
 }
 
 #[tokio::test]
@@ -115,45 +124,40 @@ async fn shared_response_precedes_the_event_of_its_watch() {
 }
 
 #[tokio::test]
-async fn waiting_reader_joins_a_copy_without_room() {
+async fn reader_waits_at_the_ceiling_until_there_is_room() {
     let server = start_server().await;
-    let backlog = &server.context.clients.backlog;
     let mut reader = server.open_session().await;
-    let full = MemoryReservation::new(backlog, 1 << 30);
-    reader.send(&read_root(OpCode::GetData, false)).await;
-    reader.task.run_until(|| backlog.is_under_pressure()).await;
+    let full = fill_output(&server);
+    reader.send(&reads().concat()).await;
+    reader.read_frame().await.unwrap();
+    let handle = &reader.handle;
+    reader.task.run_until(|| handle.is_read_paused()).await;
+    assert_eq!(server.context.clients.memory.usage().output, 1 << 31);
     drop(full);
-    let mut holder = open_holder(&server).await;
-
-    let _full = MemoryReservation::new(backlog, 1 << 30);
     assert_eq!(reader.read_frame().await.unwrap().len(), RESPONSE_BYTES);
-    // A response that has begun needs no room either.
-    confirm(&server, &holder);
-    assert_eq!(holder.read_frame().await.unwrap().len(), RESPONSE_BYTES);
 }
 
 #[tokio::test]
-async fn buffer_of_an_encoded_stream_needs_room_at_admission() {
+async fn reader_joins_a_copy_without_room_also_through_an_encoded_stream() {
     let server = start_server().await;
-    let backlog = &server.context.clients.backlog;
-    let _holder = open_holder(&server).await;
-    let mut admitted = open_encoded_session(&server).await;
-    serve_and_withhold(&server, &mut admitted, &encoded_reads().concat()).await;
-    assert_eq!(backlog.used_bytes(), DATA_BYTES + (32 << 10));
-
-    let mut waiting = open_encoded_session(&server).await;
-    let full = MemoryReservation::new(backlog, 1 << 30);
-    waiting.send(&encoded_reads()[1]).await;
-    waiting.task.run_until(|| backlog.is_under_pressure()).await;
+    let mut holder = open_holder(&server).await;
+    let mut plain = server.open_session().await;
+    let mut encoded = open_encoded_session(&server).await;
+    let full = fill_output(&server);
+    plain.send(&reads()[1]).await;
+    assert_eq!(plain.read_frame().await.unwrap().len(), RESPONSE_BYTES);
+    encoded.send(&encoded_reads()[1]).await;
+    assert_eq!(
+        encoded.read_frame().await.unwrap().len(),
+        4 + RESPONSE_BYTES
+    );
     drop(full);
-    confirm(&server, &admitted);
-    for connection in [&mut admitted, &mut waiting] {
-        assert_eq!(
-            connection.read_frame().await.unwrap().len(),
-            4 + RESPONSE_BYTES
-        );
-    }
-    assert_eq!(backlog.used_bytes(), DATA_BYTES);
+    assert_one_copy(&server);
+
+    // A response that has begun needs no room either.
+    let _full = fill_output(&server);
+    confirm(&server, &holder);
+    assert_eq!(holder.read_frame().await.unwrap().len(), RESPONSE_BYTES);
 }
 
 #[tokio::test]

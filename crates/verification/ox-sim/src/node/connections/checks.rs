@@ -1,7 +1,7 @@
 //! Checks the decisions of `ConnectionFlow` against the state of the connection.
 //!
 //! - C1: a connection does not sleep while it could make progress, so no wake-up is lost.
-//! - C2: no read is served for a client whose output has reached the limit.
+//! - C2: no read is served for a client whose unsent responses fill its window.
 //! - C3: no output is sent while the lease withholds it.
 //! - C4: no request runs while the connection is paused, except the pings of a moving session.
 //! - C6: waiting input and the connect response renew the session, so that P23 does not hold only by
@@ -22,8 +22,10 @@ pub(super) fn check_action(
     action: &ConnectionAction,
 ) {
     let violation = match action {
-        ConnectionAction::ServeReads { .. } if cx.limits.output_bytes <= state.unsent_bytes() => {
-            "C2: serves reads above its output limit"
+        ConnectionAction::ServeReads { .. }
+            if state.outbox.response_bytes() >= cx.limits.window_bytes =>
+        {
+            "C2: serves reads beyond its window"
         }
         ConnectionAction::Send if state.withholds_output() && 0 < state.unsent_bytes() => {
             "C3: sends output without a lease"
@@ -60,7 +62,7 @@ pub(super) fn check_sleep(
         return;
     }
     let has_requests = state.protocol.has_queued_requests();
-    if !state.queue.is_empty() {
+    if state.unsent_bytes() > 0 {
         report(cx, state, "C1: sleeps with unsent output");
     } else if for_memory {
         // A timer ends this wait.

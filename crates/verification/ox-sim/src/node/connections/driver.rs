@@ -1,5 +1,6 @@
 //! Performs the actions of the production [`ConnectionFlow`] in virtual time.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ox_proto::SessionId;
@@ -39,10 +40,8 @@ pub(super) struct FlowDriver {
     session: SessionId,
     wait: Option<Wait>,
     has_responded: bool,
-    /// Whether reads have been served since the send buffer was last filled.
-    has_queued_response: bool,
-    /// Whether the send buffer was filled after reads. Receiving its remainder is activity.
-    has_buffered_response: bool,
+    /// Whether the last send has left a response behind. Receiving its remainder is activity.
+    is_downloading: bool,
     /// The activity check for which a timer is set.
     next_check: Option<MonotonicMs>,
 }
@@ -55,12 +54,11 @@ impl FlowDriver {
     ) -> Result<Self, Disconnect> {
         decode(cx, state, &[])?;
         Ok(Self {
-            flow: ConnectionFlow::new(state),
+            flow: ConnectionFlow::new(state, Arc::clone(cx.memory)),
             session,
             wait: None,
             has_responded: false,
-            has_queued_response: false,
-            has_buffered_response: false,
+            is_downloading: false,
             next_check: None,
         })
     }
@@ -135,14 +133,18 @@ impl FlowDriver {
             ConnectionAction::Receive(limit) => {
                 let bytes = state.socket.read(limit)?;
                 cx.env.sessions.on_request(cx.env.now, self.session);
-                decode(cx, state, &bytes)?;
-                if cx.has_rate_limit {
-                    state.due_ms = state.conditions.now_ms
-                        + cx.env
-                            .disk
-                            .next_in_range(0, i64::from(state.timeout_ms) / 3);
-                }
+                decode_with_rate_limit(cx, state, &bytes)?;
                 self.flow.on_received(state, bytes.len(), false);
+                None
+            }
+            ConnectionAction::ReceiveDeferred(limit) => {
+                let bytes = state.socket.read(limit).ok();
+                cx.env.sessions.on_request(cx.env.now, self.session);
+                self.flow.on_deferred(state, bytes.as_deref());
+                None
+            }
+            ConnectionAction::Decode(bytes) => {
+                decode_with_rate_limit(cx, state, &bytes)?;
                 None
             }
             ConnectionAction::ServeReads { batch, size_limit } => {
@@ -166,31 +168,7 @@ impl FlowDriver {
                 self.submit(cx, state, requests)
             }
             ConnectionAction::Send => {
-                let unsent = state.unsent_bytes();
-                // A read that runs in steps fills the buffer itself.
-                let is_new_buffer = !state.is_writing() || self.has_queued_response;
-                let is_download = !is_new_buffer && self.has_buffered_response;
-                if is_new_buffer && 0 < unsent {
-                    self.has_buffered_response = std::mem::take(&mut self.has_queued_response);
-                }
-                send(cx, state)?;
-                let (count, has_more) = (unsent - state.unsent_bytes(), !state.queue.is_empty());
-                if 0 < count && (is_download || cx.limits.free_input_bytes <= state.unread_bytes())
-                {
-                    // The client may be unable to send, so its reading counts instead.
-                    cx.env.sessions.on_request(cx.env.now, self.session);
-                }
-                self.flow.on_sent(state, count, has_more);
-                if 0 < count
-                    && !std::mem::replace(&mut self.has_responded, true)
-                    && state.active_ms < state.now()
-                {
-                    checks::report(
-                        cx,
-                        state,
-                        "C6: the connect response has not renewed the session",
-                    );
-                }
+                self.send(cx, state)?;
                 None
             }
             ConnectionAction::AwaitTurn | ConnectionAction::AwaitTransferTurn => {
@@ -216,7 +194,7 @@ impl FlowDriver {
                 for_input,
                 for_memory,
             } => {
-                if for_memory {
+                if for_memory.is_some() {
                     cx.count(CodePath::Memory);
                 } else if state.pause_reason == Some(PauseReason::Predecessor) {
                     cx.count(CodePath::Predecessor);
@@ -224,7 +202,7 @@ impl FlowDriver {
                 Some(Wait::Activity {
                     for_input,
                     deadline: for_memory
-                        .then(|| cx.set_timer(state, cx.after(MEMORY_RETRY_INTERVAL))),
+                        .map(|_| cx.set_timer(state, cx.after(MEMORY_RETRY_INTERVAL))),
                 })
             }
             ConnectionAction::Close => None,
@@ -246,7 +224,7 @@ impl FlowDriver {
             cx.count(CodePath::InFlightLimit);
         }
         let mut time = cx.env.now;
-        if !state.conditions.has_memory && cx.env.disk.chance_percent(30) {
+        if cx.has_memory_pressure && cx.env.disk.chance_percent(30) {
             time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
         }
         Some(Wait::Submit(requests, time))
@@ -279,7 +257,10 @@ impl FlowDriver {
                 }
                 has_ended
             }
-            Some(Wait::Submit(_, time)) if cx.env.now < *time => false,
+            Some(Wait::Submit(_, time)) if cx.env.now < *time => {
+                self.send_while_waiting(cx, state)?;
+                false
+            }
             Some(Wait::Submit(requests, _)) => {
                 let (client, requests) = (state.client, std::mem::take(requests));
                 cx.inputs.push(CoreInput::Requests { client, requests });
@@ -290,12 +271,57 @@ impl FlowDriver {
                 state.is_woken = false;
                 !state.withholds_output()
             }
-            Some(Wait::RateLimit) => {
-                !state.withholds_output() && std::mem::take(&mut state.is_woken)
-                    || !state.is_rate_limited()
+            Some(Wait::RateLimit) if state.is_rate_limited() => {
+                self.send_while_waiting(cx, state)?;
+                false
             }
+            Some(Wait::RateLimit) => true,
             Some(Wait::Read(read)) => read.poll(reader, cx, state, &mut self.flow)?,
         })
+    }
+
+    fn send_while_waiting(
+        &mut self,
+        cx: &mut TaskContext<'_>,
+        state: &mut SharedState,
+    ) -> Result<(), Disconnect> {
+        state.is_woken = false;
+        if self.flow.may_send_while_waiting(state) {
+            checks::check_action(cx, state, &ConnectionAction::Send);
+            self.send(cx, state)?;
+        }
+        Ok(())
+    }
+
+    fn send(
+        &mut self,
+        cx: &mut TaskContext<'_>,
+        state: &mut SharedState,
+    ) -> Result<(), Disconnect> {
+        let count = cx.write(state)?;
+        if state.unsent_bytes() >= cx.limits.output_bytes {
+            cx.count(CodePath::OutputLimit);
+        } else if state.is_writing() {
+            cx.count(CodePath::SocketFull);
+        }
+        let was_downloading =
+            std::mem::replace(&mut self.is_downloading, state.outbox.response_bytes() > 0);
+        if count > 0 && (was_downloading || state.unread_bytes() >= cx.limits.free_input_bytes) {
+            // The client may be unable to send, so its reading counts instead.
+            cx.env.sessions.on_request(cx.env.now, self.session);
+        }
+        self.flow.on_sent(state, count);
+        if count > 0
+            && !std::mem::replace(&mut self.has_responded, true)
+            && state.active_ms < state.now()
+        {
+            checks::report(
+                cx,
+                state,
+                "C6: the connect response has not renewed the session",
+            );
+        }
+        Ok(())
     }
 
     fn serve_reads(
@@ -315,15 +341,14 @@ impl FlowDriver {
             DatabaseAccess::Shared(cx.database)
         };
         let queued = state.protocol.queued_request_count();
-        let mut splices = Vec::new();
-        let out = (&mut state.queue, &mut splices);
-        let reason = (state.protocol).serve_reads(batch, access, reader, out, &mut |_, _| true);
-        if !splices.is_empty() {
-            cx.insert_copies(&splices, &mut state.queue);
-            state.socket.unsent.append(&mut state.queue);
-            state.splices = splices;
-        }
-        self.has_queued_response |= reason != ReadStopReason::Blocked;
+        let (reason, splices) = state.outbox.write_responses(cx.memory, |out, splices| {
+            let protocol = &mut state.protocol;
+            let reason =
+                protocol.serve_reads(batch, access, reader, (out, splices), &mut |_, _| true);
+            (reason, splices.clone())
+        });
+        // The outbox holds each copy too.
+        cx.keep_copies(state, &splices, 2);
         if reason == ReadStopReason::Blocked {
             cx.count(CodePath::Blocked);
         } else if state.protocol.queued_request_count() < queued {
@@ -341,17 +366,18 @@ fn decode(cx: &TaskContext<'_>, state: &mut SharedState, bytes: &[u8]) -> Result
     decoded.map(drop).map_err(|_| Disconnect)
 }
 
-fn send(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<(), Disconnect> {
-    if !state.is_writing() {
-        // The server also takes a backlog from its queue in chunks.
-        let count = state.queue.len().min(cx.limits.output_bytes);
-        state.socket.unsent.extend(state.queue.drain(..count));
-    }
-    state.socket.write(cx.env)?;
-    if cx.limits.output_bytes <= state.unsent_bytes() {
-        cx.count(CodePath::OutputLimit);
-    } else if state.is_writing() {
-        cx.count(CodePath::SocketFull);
+fn decode_with_rate_limit(
+    cx: &mut TaskContext<'_>,
+    state: &mut SharedState,
+    bytes: &[u8],
+) -> Result<(), Disconnect> {
+    decode(cx, state, bytes)?;
+    if cx.has_rate_limit {
+        let delay_ms = cx
+            .env
+            .disk
+            .next_in_range(0, i64::from(state.timeout_ms) / 3);
+        state.due_ms = state.conditions.now_ms + delay_ms;
     }
     Ok(())
 }

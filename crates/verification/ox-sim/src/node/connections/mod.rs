@@ -3,22 +3,26 @@
 
 mod checks;
 mod driver;
+mod memory;
 mod socket;
 mod state;
 mod stepped_read;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, ConnectionDriver as _, ConnectionState, CoreInput,
-    CoreSettings, Database, FlowLimits, PacketLimits, PauseReason,
+    AuthSettings, ClickHouseExtensions, ClientMemory, ConnectionDriver as _, ConnectionState,
+    CoreInput, CoreSettings, Database, EventCache, FlowLimits, Outbox, OutputRoom, PacketLimits,
+    PauseReason, Splice,
 };
 use ox_session::ClientId;
 use slab::Slab;
 
+use self::memory::SimMemory;
 use self::socket::SimSocket;
 use self::state::{Conditions, SharedState};
 use self::stepped_read::SteppedRead;
@@ -59,6 +63,7 @@ pub(crate) struct ClientConnections {
     auth: AuthSettings,
     clickhouse: Option<ClickHouseExtensions>,
     limits: &'static FlowLimits,
+    memory: SimMemory,
     process: ProcessId,
     clock: SimClock,
     /// The time until which the memory for clients is exhausted.
@@ -74,6 +79,11 @@ impl ClientConnections {
         settings: &CoreSettings,
         clock: SimClock,
     ) -> Self {
+        let limits = if env.setup.low_limits {
+            &LOW_FLOW_LIMITS
+        } else {
+            &FlowLimits::DEFAULT
+        };
         Self {
             connections: Slab::default(),
             by_conn: BTreeMap::new(),
@@ -82,11 +92,8 @@ impl ClientConnections {
             has_urgent_activity: false,
             auth: settings.auth.clone(),
             clickhouse: settings.clickhouse.clone(),
-            limits: if env.setup.low_limits {
-                &LOW_FLOW_LIMITS
-            } else {
-                &FlowLimits::DEFAULT
-            },
+            limits,
+            memory: SimMemory::new(limits),
             process,
             clock,
             no_memory_until: 0,
@@ -127,7 +134,12 @@ impl ClientConnections {
             u32::try_from(self.connections.vacant_key()).expect("the slot index fits in u32"),
         );
         self.connections.insert(Some(ClientConnection {
-            state: SharedState::new(client, SimSocket::new(conn), protocol),
+            state: SharedState::new(
+                client,
+                SimSocket::new(conn),
+                protocol,
+                self.memory.waker(client),
+            ),
             task: Task::ReadingHandshake,
         }));
         self.by_conn.insert(conn, client);
@@ -194,6 +206,25 @@ impl ClientConnections {
         is_core_busy: bool,
         inputs: &mut Vec<CoreInput>,
     ) {
+        let now_ms = self.clock.read_at(env.now).monotonic_ms;
+        self.memory.set_pressure(env.now < self.no_memory_until);
+        self.poll_memory(now_ms);
+        loop {
+            self.poll_ready_tasks(env, database, is_core_busy, inputs);
+            self.poll_memory(now_ms);
+            if self.ready.is_empty() {
+                return;
+            }
+        }
+    }
+
+    fn poll_ready_tasks(
+        &mut self,
+        env: &mut SimEnv,
+        database: &mut Database,
+        is_core_busy: bool,
+        inputs: &mut Vec<CoreInput>,
+    ) {
         let mut ready = std::mem::take(&mut self.ready);
         let queued = self.open_connections().filter(|connection| {
             connection
@@ -210,7 +241,7 @@ impl ClientConnections {
             let now_ms = self.clock.read_at(env.now).monotonic_ms;
             state.conditions = Conditions {
                 now_ms,
-                has_memory: self.no_memory_until <= env.now,
+                unacknowledged_bytes: env.net.bytes_to_client(state.socket.conn),
             };
             let mut cx = TaskContext {
                 has_rate_limit: env.now < self.rate_limit_until,
@@ -221,6 +252,8 @@ impl ClientConnections {
                 inputs,
                 auth: &self.auth,
                 limits: self.limits,
+                memory: &self.memory.accounts,
+                has_memory_pressure: self.memory.pressure.is_some(),
                 is_core_busy,
             };
             let result = task.poll(&mut cx, state);
@@ -265,10 +298,37 @@ impl ClientConnections {
         }
     }
 
+    pub(crate) fn output_room(&self) -> OutputRoom {
+        self.memory.accounts.output_room()
+    }
+
+    /// Queues responses, or watch events if `response_count` is 0.
     pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], response_count: usize) {
+        self.queue_output(client, response_count, |outbox, memory| {
+            if response_count == 0 {
+                outbox.push_events(frames, &mut EventCache::new(memory));
+            } else {
+                outbox.write_responses(memory, |out, _| out.extend_from_slice(frames));
+            }
+        });
+    }
+
+    pub(crate) fn send_shared(&mut self, client: ClientId, frame: &[u8], splice: Splice) {
+        self.queue_output(client, 1, |outbox, memory| {
+            outbox.push_shared_response(memory, frame, splice);
+        });
+    }
+
+    fn queue_output(
+        &mut self,
+        client: ClientId,
+        response_count: usize,
+        push: impl FnOnce(&mut Outbox, &Arc<ClientMemory>),
+    ) {
+        let memory = Arc::clone(&self.memory.accounts);
         if let Some(state) = self.wake(client) {
             if !state.is_closing {
-                state.queue.extend_from_slice(frames);
+                push(&mut state.outbox, &memory);
             }
             state.in_core -= response_count;
         }
@@ -283,7 +343,9 @@ impl ClientConnections {
         timeout_ms: i32,
         frame: &[u8],
     ) -> Option<i64> {
-        self.send(client, frame, 0);
+        self.queue_output(client, 0, |outbox, memory| {
+            outbox.write_responses(memory, |out, _| out.extend_from_slice(frame));
+        });
         let server = self.process;
         let state = self.wake(client)?;
         env.sessions

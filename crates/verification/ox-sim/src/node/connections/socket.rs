@@ -1,5 +1,10 @@
 //! The server's side of a client's socket, with its receive and send buffers.
 
+use std::io::Write as _;
+use std::sync::Arc;
+
+use ox_replica::{ClientMemory, Outbox};
+
 use crate::env::SimEnv;
 use crate::net::{ConnId, TcpSegment};
 use crate::preset::LOW_SOCKET_BUFFER_BYTES;
@@ -19,8 +24,8 @@ pub(super) struct SimSocket {
     remote: RemoteState,
     /// The bytes that have arrived, and that the server has not read.
     input: Vec<u8>,
-    /// The output that the network has not accepted.
-    pub(super) unsent: Vec<u8>,
+    /// Whether the last write has left output that the network has not accepted.
+    pub(super) is_writing: bool,
 }
 
 impl SimSocket {
@@ -29,7 +34,7 @@ impl SimSocket {
             conn,
             remote: RemoteState::Open,
             input: Vec::new(),
-            unsent: Vec::new(),
+            is_writing: false,
         }
     }
 
@@ -75,23 +80,41 @@ impl SimSocket {
         self.remote == RemoteState::Reset || 0 < self.room(env)
     }
 
-    /// Sends as much as the network accepts. If output remains, the connection is polled once there is
-    /// room.
-    pub(super) fn write(&mut self, env: &mut SimEnv) -> Result<(), Disconnect> {
-        if self.unsent.is_empty() {
-            return Ok(());
-        }
-        if self.remote == RemoteState::Reset {
+    /// Sends as much as the network accepts, and returns the number of bytes. If output remains, the
+    /// connection is polled once there is room.
+    pub(super) fn write(
+        &mut self,
+        env: &mut SimEnv,
+        outbox: &mut Outbox,
+        memory: &Arc<ClientMemory>,
+    ) -> Result<usize, Disconnect> {
+        if outbox.unsent_bytes() > 0 && self.remote == RemoteState::Reset {
             return Err(Disconnect);
         }
-        let count = self.unsent.len().min(self.room(env));
-        if 0 < count {
-            env.sessions.on_output(env.now, self.conn);
-            env.send(self.conn, 1, self.unsent.drain(..count).collect());
+        let room = self.room(env);
+        let mut sent = Vec::new();
+        while sent.len() < room && outbox.unsent_bytes() > 0 {
+            let limit = room - sent.len();
+            if let Some(tail) = outbox.take_tail() {
+                let count = tail.bytes().len().min(limit);
+                sent.extend_from_slice(&tail.bytes()[..count]);
+                if count < tail.bytes().len() {
+                    outbox.put_back(memory, tail, count);
+                }
+            } else {
+                let result = outbox.send_backlog(limit, |parts| sent.write_vectored(parts));
+                result.expect("a vector accepts all bytes");
+            }
         }
-        if !self.unsent.is_empty() {
+        let count = sent.len();
+        if count > 0 {
+            env.sessions.on_output(env.now, self.conn);
+            env.send(self.conn, 1, sent);
+        }
+        self.is_writing = outbox.unsent_bytes() > 0;
+        if self.is_writing {
             env.net.notify_when_writable(self.conn);
         }
-        Ok(())
+        Ok(count)
     }
 }

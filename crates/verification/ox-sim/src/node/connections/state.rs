@@ -1,17 +1,21 @@
 //! The state that a connection's task shares with the core, as `ConnectionFlow` sees it.
 
+use std::task::Waker;
+
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
-use ox_replica::{ConnectionDriver, ConnectionState, PauseReason, SessionLease, Splice};
+use ox_replica::{
+    ConnectionDriver, ConnectionState, Eviction, Outbox, PauseReason, SessionLease, Splice,
+};
 use ox_session::ClientId;
 
 use super::socket::SimSocket;
 
-/// The server's time and memory while a task runs.
+/// The server's time and the socket's send queue while a task runs.
 #[derive(Clone, Copy)]
 pub(super) struct Conditions {
     pub(super) now_ms: MonotonicMs,
-    pub(super) has_memory: bool,
+    pub(super) unacknowledged_bytes: usize,
 }
 
 pub(super) struct SharedState {
@@ -22,8 +26,10 @@ pub(super) struct SharedState {
     pub(super) session: Option<SessionId>,
     pub(super) timeout_ms: i32,
     pub(super) in_core: usize,
-    /// The output that has not reached the socket's buffer.
-    pub(super) queue: Vec<u8>,
+    pub(super) outbox: Outbox,
+    waker: Waker,
+    /// Why the connection is reset for memory, if it is.
+    pub(super) eviction: Option<Eviction>,
     /// The copies in the latest responses that had any. Other readers can join them.
     pub(super) splices: Vec<Splice>,
     pub(super) is_woken: bool,
@@ -45,19 +51,26 @@ pub(super) struct SharedState {
 }
 
 impl SharedState {
-    pub(super) fn new(client: ClientId, socket: SimSocket, protocol: ConnectionState) -> Self {
+    pub(super) fn new(
+        client: ClientId,
+        socket: SimSocket,
+        protocol: ConnectionState,
+        waker: Waker,
+    ) -> Self {
         Self {
             client,
             socket,
             protocol,
             conditions: Conditions {
                 now_ms: MonotonicMs::START,
-                has_memory: true,
+                unacknowledged_bytes: 0,
             },
             session: None,
             timeout_ms: 0,
             in_core: 0,
-            queue: Vec::new(),
+            outbox: Outbox::default(),
+            waker,
+            eviction: None,
             splices: Vec::new(),
             is_woken: false,
             is_closing: false,
@@ -73,7 +86,7 @@ impl SharedState {
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
-        self.queue.len() + self.socket.unsent.len()
+        self.outbox.unsent_bytes()
     }
 }
 
@@ -122,43 +135,40 @@ impl ConnectionDriver for SharedState {
         self.in_core
     }
 
-    fn queued_bytes(&self) -> usize {
-        self.queue.len()
+    fn with_outbox<T>(&mut self, f: impl FnOnce(&mut Outbox) -> T) -> T {
+        f(&mut self.outbox)
     }
 
-    fn buffered_bytes(&self) -> usize {
-        self.socket.unsent.len()
+    fn waker(&self) -> Waker {
+        self.waker.clone()
+    }
+
+    fn unacknowledged_bytes(&self) -> Option<usize> {
+        Some(self.conditions.unacknowledged_bytes)
     }
 
     fn is_writing(&self) -> bool {
-        !self.socket.unsent.is_empty()
+        self.socket.is_writing
     }
 
     /// Simulated clients do not compress their requests.
-    fn has_large_block(&self) -> bool {
-        false
+    fn encoded_block_bytes(&self) -> Option<usize> {
+        None
     }
 
-    /// Every other connection stands for one with TLS.
-    fn transforms_output(&self) -> bool {
-        self.client.0.is_multiple_of(2)
+    /// Simulated clients send no multiRead above the packet limit.
+    fn reserve_large_read(&mut self) -> bool {
+        true
     }
 
-    fn has_response_memory(&self) -> bool {
-        self.conditions.has_memory
+    fn contended_large_read_bytes(&self) -> usize {
+        0
     }
 
-    fn free_window_bytes(&self) -> usize {
-        if self.conditions.has_memory {
-            usize::MAX
-        } else {
-            0
-        }
-    }
-
-    /// Every request that takes several reads counts as large.
-    fn reserve_request_memory(&mut self) -> bool {
-        self.conditions.has_memory || self.protocol.partial_packet().is_empty()
+    fn evict(&mut self, eviction: Eviction) {
+        self.eviction.get_or_insert(eviction);
+        self.outbox = Outbox::default();
+        self.is_closing = true;
     }
 
     fn renew_session(&mut self) {

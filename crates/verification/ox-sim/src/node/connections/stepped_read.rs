@@ -38,10 +38,10 @@ impl SteppedRead {
         state: &mut SharedState,
     ) -> Option<Self> {
         let mut response = Vec::new();
-        state.socket.unsent.append(&mut state.queue);
         let listing = state
             .protocol
             .begin_listing(cx.database, reader, &mut response)?;
+        state.outbox.begin_gap(cx.memory);
         Some(Self {
             stage: Stage::Listing(Box::new(listing), cx.database.tree.last_zxid()),
             response,
@@ -66,10 +66,6 @@ impl SteppedRead {
         matches!(self.stage, Stage::Queued)
     }
 
-    pub(super) fn is_listing(&self) -> bool {
-        matches!(self.stage, Stage::Listing(..))
-    }
-
     pub(super) fn blocks_core(&self) -> bool {
         matches!(self.stage, Stage::Reading(_))
     }
@@ -83,7 +79,7 @@ impl SteppedRead {
         flow: &mut ConnectionFlow,
     ) -> Result<bool, Disconnect> {
         if !self.has_reservation {
-            reader.max_response_size = cx.limits.small_response_bytes;
+            reader.max_response_size = cx.limits.small_message_bytes;
         }
         loop {
             if cx.env.now < self.resume_at || self.awaits_core() && cx.is_core_busy {
@@ -100,15 +96,16 @@ impl SteppedRead {
                             if *began_at != cx.database.tree.last_zxid() {
                                 cx.count(CodePath::ListingOverlap);
                             }
-                            state.splices = listing.splice.take().into_iter().collect();
-                            cx.insert_copies(&state.splices, &mut self.response);
+                            let splices = Vec::from_iter(listing.splice.take());
+                            cx.keep_copies(state, &splices, 1);
+                            let response = std::mem::take(&mut self.response);
+                            state.outbox.fill_gap(cx.memory, response, splices);
                             break;
                         }
                     }
                 }
-                Stage::Queued if !state.has_response_memory() => return Ok(true),
+                Stage::Queued if !cx.memory.is_below_ceiling() => return Ok(true),
                 Stage::Queued => {
-                    state.socket.unsent.append(&mut state.queue);
                     let request = state.protocol.next_request().expect("the read is queued");
                     let Some(read) =
                         LargeRead::begin(cx.database, reader, request, &mut self.response)
@@ -129,11 +126,13 @@ impl SteppedRead {
                         LargeReadProgress::More => CodePath::LargeReadStep,
                         LargeReadProgress::Complete => {
                             state.protocol.pop_request();
+                            let response = std::mem::take(&mut self.response);
+                            state.outbox.push_buffer(cx.memory, response, Vec::new());
                             state.renew_session();
                             break;
                         }
                         LargeReadProgress::TooLong => {
-                            flow.on_memory_exhausted();
+                            flow.on_large_reads_exhausted();
                             return Ok(true);
                         }
                         LargeReadProgress::Changed => {
@@ -150,7 +149,6 @@ impl SteppedRead {
             }
         }
         cx.env.sessions.on_request(cx.env.now, reader.session);
-        state.socket.unsent.append(&mut self.response);
         Ok(true)
     }
 }

@@ -1,17 +1,17 @@
 //! The life of a connection: its handshake, its session and its last output.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use ox_replica::{
-    AuthSettings, ConnectionDriver as _, CoreInput, Database, FlowLimits, LINGER_TIMEOUT, Splice,
-    leased_linger,
+    AuthSettings, ClientMemory, ConnectionDriver as _, CoreInput, Database, FlowLimits,
+    LINGER_TIMEOUT, Outbox, Splice, leased_linger,
 };
 
 use super::checks;
 use super::driver::FlowDriver;
 use super::socket::Disconnect;
 use super::state::SharedState;
-use super::stepped_read::SteppedRead;
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::paths::CodePath;
@@ -26,6 +26,9 @@ pub(super) struct TaskContext<'a> {
     pub(super) inputs: &'a mut Vec<CoreInput>,
     pub(super) auth: &'a AuthSettings,
     pub(super) limits: &'a FlowLimits,
+    pub(super) memory: &'a Arc<ClientMemory>,
+    /// Whether a fault has filled the output account.
+    pub(super) has_memory_pressure: bool,
     /// Whether the core is in a turn or waits for one, so that no large read can begin.
     pub(super) is_core_busy: bool,
     pub(super) has_rate_limit: bool,
@@ -36,14 +39,30 @@ impl TaskContext<'_> {
         self.env.count_path(self.process.node_index, path);
     }
 
-    /// Inserts the shared copies into `out`, and counts those that an earlier response has used.
-    pub(super) fn insert_copies(&mut self, splices: &[Splice], out: &mut Vec<u8>) {
-        Splice::insert_all(splices, out);
+    /// Keeps `splices` for other readers to join, and counts those that an earlier response has used.
+    pub(super) fn keep_copies(
+        &mut self,
+        state: &mut SharedState,
+        splices: &[Splice],
+        own_references: usize,
+    ) {
         for splice in splices {
-            if !splice.copy.add_holder() {
+            if Arc::strong_count(&splice.copy) > own_references {
                 self.count(CodePath::SharedCopy);
             }
         }
+        if !splices.is_empty() {
+            state.splices = splices.to_vec();
+        }
+    }
+
+    /// Sends as much of the outbox as the network accepts, and returns the number of bytes.
+    pub(super) fn write(&mut self, state: &mut SharedState) -> Result<usize, Disconnect> {
+        let count = state
+            .socket
+            .write(self.env, &mut state.outbox, self.memory)?;
+        state.conditions.unacknowledged_bytes = self.env.net.bytes_to_client(state.socket.conn);
+        Ok(count)
     }
 
     /// Returns the virtual time after `duration`.
@@ -90,12 +109,7 @@ impl Task {
                     leased_linger,
                 } => return send_last_output(cx, state, deadline, leased_linger),
                 _ if state.is_closing => {
-                    if let Self::Serving(driver) = self
-                        && driver.stepped_read().is_some_and(SteppedRead::is_listing)
-                    {
-                        // The server discards the output behind a cancelled listing.
-                        state.queue.clear();
-                    }
+                    state.outbox.discard_from_gap();
                     *self = begin_closing(cx, state)?;
                 }
                 Self::ReadingHandshake => {
@@ -139,12 +153,16 @@ fn buffer_early_input(state: &mut SharedState) -> Result<(), Disconnect> {
 
 fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Task, Disconnect> {
     cx.env.sessions.on_closing(cx.env.now, state.socket.conn);
-    state.socket.unsent.append(&mut state.queue);
+    if state.eviction.is_some() {
+        let reset = ProcessEvent::Linger(state.socket.conn);
+        cx.process.schedule(&mut cx.env.queue, cx.env.now, reset);
+        return Err(Disconnect);
+    }
     if state.is_aborted && state.withholds_output() {
         cx.count(CodePath::DroppedOutput);
-        state.socket.unsent.clear();
+        state.outbox = Outbox::default();
     }
-    state.socket.write(cx.env)?;
+    cx.write(state)?;
     let leased_linger = state
         .session
         .and_then(|session| leased_linger(cx.database, session, state.timeout_ms));
@@ -164,7 +182,7 @@ fn send_last_output(
     deadline: i64,
     leased_linger: Option<Duration>,
 ) -> Result<(), Disconnect> {
-    state.socket.write(cx.env)?;
+    cx.write(state)?;
     if state.is_writing() && cx.env.now < deadline {
         return Ok(());
     }

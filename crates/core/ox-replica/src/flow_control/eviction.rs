@@ -1,0 +1,161 @@
+//! Chooses the clients to disconnect while the output is at its ceiling.
+//!
+//! Invariants: a client that makes progress is disconnected only for its watch events. Eviction stops
+//! by counted bytes, because resident memory falls later.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use ox_proto::time::MonotonicMs;
+
+use super::account::Ticket;
+use super::memory::ClientMemory;
+use super::stalls::StallTimer;
+
+/// What one connection holds of the output account.
+#[derive(Clone, Copy, Debug)]
+pub struct Holding {
+    /// The unsent output and the requests behind it. Shared buffers count in full.
+    pub(super) bytes: usize,
+    pub(super) oldest_event: Option<Ticket>,
+    pub(super) is_stalled: bool,
+}
+
+/// Why a client is disconnected for memory. It keeps its session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EvictionReason {
+    /// The client has stopped reading.
+    StalledReader,
+    /// The client reads its watch events more slowly than they arrive.
+    SlowWatcher,
+    /// A response has outgrown its estimate while the read waited in the core.
+    GrownResponse,
+    /// The client has stopped sending a large request.
+    StalledUpload,
+    /// A request has waited for memory so long that the session is about to expire.
+    Starved,
+}
+
+/// The disconnection of one client for memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Eviction {
+    /// The rule that applies.
+    pub reason: EvictionReason,
+    /// The memory that the client holds or needs.
+    pub bytes: usize,
+}
+
+impl fmt::Display for Eviction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let bytes = self.bytes;
+        write!(f, "output buffer limit reached (output_limit): ")?;
+        match self.reason {
+            EvictionReason::StalledReader => {
+                write!(
+                    f,
+                    "the client has stopped reading, with {bytes} bytes buffered"
+                )
+            }
+            EvictionReason::SlowWatcher => write!(
+                f,
+                "the client is too far behind its watch events, with {bytes} bytes buffered"
+            ),
+            EvictionReason::GrownResponse => write!(
+                f,
+                "the response to a pipelined read has grown to {bytes} bytes"
+            ),
+            EvictionReason::StalledUpload => {
+                write!(
+                    f,
+                    "a large request has stalled, with {bytes} bytes buffered"
+                )
+            }
+            EvictionReason::Starved => write!(
+                f,
+                "a request has waited for memory for two thirds of the session timeout, with \
+                 {bytes} bytes buffered"
+            ),
+        }
+    }
+}
+
+/// The open connections of a server.
+pub trait OutputHolders {
+    /// Identifies a connection.
+    type Connection;
+
+    /// Returns the [`Outbox::holding`](crate::Outbox::holding) of each connection that has one.
+    fn holdings(&mut self) -> Vec<(Self::Connection, Holding)>;
+
+    /// Drops the connection's outbox before it returns, and resets the connection.
+    fn evict(&mut self, connection: Self::Connection, eviction: Eviction);
+}
+
+/// Tracks how long the output has been at its ceiling.
+#[derive(Debug, Default)]
+pub struct Evictor {
+    full: StallTimer,
+}
+
+impl Evictor {
+    /// Disconnects the clients that cause lasting pressure. Call this at least once per second, and more
+    /// often while [`ClientMemory::is_output_full`].
+    pub fn poll(
+        &mut self,
+        memory: &ClientMemory,
+        now: MonotonicMs,
+        holders: &mut impl OutputHolders,
+    ) {
+        Self::relieve_overflow(memory, holders);
+        if self.full.observe(now, memory.is_output_full()) < memory.limits.stall_timeout_ms {
+            return;
+        }
+        let output = &memory.output;
+        let (mut stalled, progressing): (Vec<_>, Vec<_>) = holders
+            .holdings()
+            .into_iter()
+            .partition(|(_, holding)| holding.is_stalled);
+        stalled.sort_by_key(|(_, holding)| Reverse(holding.bytes));
+        // The waiters would use up less room than this before the next call.
+        evict_while(holders, stalled, || output.used() > output.limit() / 4 * 3);
+        evict_watchers_while(holders, progressing, || {
+            !memory.is_below_ceiling() && memory.event_bytes() > output.used() / 2
+        });
+    }
+
+    /// Disconnects watchers while [`ClientMemory::has_event_overflow`].
+    pub fn relieve_overflow(memory: &ClientMemory, holders: &mut impl OutputHolders) {
+        if memory.has_event_overflow() {
+            let holdings = holders.holdings();
+            evict_watchers_while(holders, holdings, || memory.has_event_overflow());
+        }
+    }
+}
+
+/// Evicts the stalled watchers first, and then those with the oldest events. The largest backlog may
+/// consist of buffers that other clients hold too.
+fn evict_watchers_while<H: OutputHolders>(
+    holders: &mut H,
+    mut candidates: Vec<(H::Connection, Holding)>,
+    has_pressure: impl Fn() -> bool,
+) {
+    candidates.retain(|(_, holding)| holding.oldest_event.is_some());
+    candidates.sort_by_key(|(_, holding)| (!holding.is_stalled, holding.oldest_event));
+    evict_while(holders, candidates, has_pressure);
+}
+
+fn evict_while<H: OutputHolders>(
+    holders: &mut H,
+    candidates: Vec<(H::Connection, Holding)>,
+    has_pressure: impl Fn() -> bool,
+) {
+    for (connection, holding) in candidates.into_iter().take_while(|_| has_pressure()) {
+        let reason = if holding.is_stalled {
+            EvictionReason::StalledReader
+        } else {
+            EvictionReason::SlowWatcher
+        };
+        let bytes = holding.bytes;
+        holders.evict(connection, Eviction { reason, bytes });
+    }
+}

@@ -1,0 +1,203 @@
+//! Receiving, executing and sending wait independently.
+
+use ox_proto::time::MonotonicMs;
+use ox_replica::{AccountUsage, EvictionReason, MemoryWait, OutputCharge};
+
+use super::*;
+use crate::test_driver::{TIMEOUT_MS, large_memory, memory_with};
+
+#[test]
+fn lagging_watcher_reads_and_writes() {
+    let (memory, database) = (large_memory(), database());
+    let mut watcher = Client::new(&memory);
+    queue_events(&memory, [&mut watcher], 40 * MB);
+    assert_eq!(watcher.send(&database, &[]), Wait::Input);
+    watcher.send(&database, &[read(0), write(1)].concat());
+    assert_eq!(watcher.driver.in_flight, 1);
+}
+
+#[test]
+fn reads_run_ahead_of_their_client_only_for_a_write() {
+    let (memory, database) = (large_memory(), database());
+    let mut client = Client::new(&memory);
+    client.send(&database, &Vec::from_iter((0..5).flat_map(read)));
+    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 1);
+    client.send(&database, &write(900_000));
+    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 5);
+    assert_eq!(client.driver.in_flight, 1);
+}
+
+#[test]
+fn write_is_submitted_while_the_lease_withholds_output() {
+    let (memory, database) = (large_memory(), database());
+    let mut client = Client::new(&memory);
+    assert_eq!(client.send(&database, &[]), Wait::Input);
+    client.driver.withholds_output = true;
+    client.flow.on_readable();
+    assert_eq!(client.send(&database, &write(1)), Wait::Confirmation);
+    assert_eq!(client.driver.in_flight, 1);
+}
+
+#[test]
+fn full_window_defers_64_mib_of_requests_as_output() {
+    let (memory, database) = (large_memory(), database());
+    let mut client = Client::new(&memory);
+    client.send(&database, &read(0).repeat(20));
+    let mut writes = 0;
+    while client.send(&database, &write(MB)) == Wait::Input {
+        writes += 1;
+    }
+    assert_eq!((writes, client.driver.in_flight), (67, 0));
+    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 17);
+    let usage = memory.usage();
+    assert_eq!((usage.output / MB, usage.input), (68, 0));
+
+    client.driver.socket_room = usize::MAX;
+    assert_eq!(client.send(&database, &[]), Wait::Input);
+    assert_eq!(client.driver.in_flight, 68);
+    assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn waiting_for_the_core_stops_reception() {
+    let (memory, database) = (large_memory(), database());
+    let mut client = Client::new(&memory);
+    assert_eq!(
+        client.send(&database, &write(1).repeat(10_000)),
+        Wait::Socket
+    );
+    assert_eq!(client.driver.in_flight, 1024);
+    assert!(!client.driver.input.is_empty());
+}
+
+#[test]
+fn windows_share_the_ceiling_but_delay_no_other_request() {
+    let (memory, database) = (memory_with(20 * MB, MB), database());
+    let pairs = [write(1), read(0)].concat().repeat(50);
+    let mut clients = [(); 3].map(|()| Client::new(&memory));
+    let in_flight = clients.each_mut().map(|client| {
+        client.send(&database, &pairs);
+        client.driver.in_flight
+    });
+    assert_eq!(in_flight, [33, 9, 1]);
+
+    let mut reader = Client::new(&memory);
+    reader.send(&database, &read(1));
+    assert_eq!(reader.driver.outbox.unsent_bytes() / MB, 1);
+    drop((clients, reader));
+    assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn large_responses_wait_at_the_ceiling_in_order_but_requests_do_not() {
+    let (memory, database) = (memory_with(MB, 10 * MB), database());
+    let full = OutputCharge::new(&memory, MB);
+    let [mut first, mut second, mut writer] = [(); 3].map(|()| Client::new(&memory));
+    let waits = Wait::Memory(MemoryWait::Response);
+    assert_eq!(first.send(&database, &read(0)), waits);
+    assert_eq!(second.send(&database, &read(1)), waits);
+    writer.send(&database, &write(MB));
+    assert_eq!(writer.driver.in_flight, 1);
+
+    drop(full);
+    assert!(first.driver.take_wake_up() && !second.driver.take_wake_up());
+    assert_eq!(second.send(&database, &[]), waits);
+    first.driver.socket_room = usize::MAX;
+    assert_eq!(first.send(&database, &[]), Wait::Input);
+    assert!(second.driver.take_wake_up());
+    assert_eq!(second.send(&database, &[]), Wait::Input);
+    assert_eq!(second.driver.outbox.unsent_bytes() / MB, 1);
+}
+
+#[test]
+fn announced_uploads_take_no_room() {
+    let (memory, database) = (memory_with(MB, 4 * MB), database());
+    let upload = write(MB);
+    let mut uploaders = [(); 100].map(|()| Client::new(&memory));
+    for uploader in &mut uploaders {
+        assert_eq!(uploader.send(&database, &upload[..10_000]), Wait::Input);
+    }
+    assert_eq!(memory.usage().input, MB);
+    let mut writer = Client::new(&memory);
+    writer.send(&database, &write(200_000));
+    assert_eq!(writer.driver.in_flight, 1);
+}
+
+#[test]
+fn oldest_uploads_get_the_room_to_finish() {
+    let (memory, database) = (memory_with(MB, 4 * MB), database());
+    let upload = write(MB);
+    let (start, rest) = upload.split_at(300_000);
+    let waits = Wait::Memory(MemoryWait::Upload);
+    let mut uploaders = [(); 20].map(|()| Client::new(&memory));
+    for uploader in &mut uploaders {
+        uploader.send(&database, start);
+    }
+    let mut small = Client::new(&memory);
+    small.send(&database, &write(60_000));
+    assert_eq!(small.driver.in_flight, 1);
+
+    // The newest uploads ask first, and only wake-ups bring a waiting one back.
+    let mut is_waiting = [false; 20];
+    for (index, uploader) in uploaders.iter_mut().enumerate().rev() {
+        is_waiting[index] = uploader.send(&database, rest) == waits;
+    }
+    assert!(is_waiting.contains(&true));
+    while let Some(index) = (0..20).find(|&n| is_waiting[n] && uploaders[n].driver.take_wake_up()) {
+        is_waiting[index] = uploaders[index].send(&database, &[]) == waits;
+        let usage = memory.usage();
+        assert!(usage.input + usage.awaited_input <= 4 * MB, "{usage:?}");
+    }
+    assert!(uploaders.iter().all(|client| client.driver.in_flight == 1));
+    assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn slow_upload_is_evicted_only_below_the_minimum_rate_and_while_others_wait() {
+    let database = database();
+    let upload = write(MB);
+    for (bytes_per_second, others_wait, expected) in [
+        (100, true, Some(EvictionReason::StalledUpload)),
+        (100, false, None),
+        (4000, true, None),
+    ] {
+        let memory = memory_with(MB, MB / 2);
+        let [mut slow, mut other] = [(); 2].map(|()| Client::new(&memory));
+        slow.send(&database, &upload[..400_000]);
+        if others_wait {
+            assert_eq!(
+                other.send(&database, &upload),
+                Wait::Memory(MemoryWait::Upload)
+            );
+        }
+        for piece in upload[400_000..].chunks(bytes_per_second).take(30) {
+            if !slow.driver.is_closing {
+                slow.send(&database, piece);
+                slow.pass_time(Wait::Input, 1000);
+            }
+        }
+        assert_eq!(slow.driver.eviction.map(|it| it.reason), expected);
+    }
+}
+
+#[test]
+fn waiting_for_memory_renews_nothing_and_closes_only_a_client_that_cannot_ping() {
+    let database = database();
+    let waits = Wait::Memory(MemoryWait::Response);
+    for (unread_bytes, pings, expected) in [
+        (0, false, None),
+        (100_000, true, None),
+        (100_000, false, Some(EvictionReason::Starved)),
+    ] {
+        let mut client = Client::new(&memory_with(0, MB));
+        assert_eq!(client.send(&database, &read(0)), waits);
+        client.driver.input = vec![0; unread_bytes];
+        for second in 1..i64::from(TIMEOUT_MS) / 1000 {
+            assert!(!client.driver.is_closing, "closed after {} s", second - 1);
+            client.driver.input.extend(pings.then_some(0));
+            client.pass_time(waits, 1000);
+        }
+        assert_eq!(client.driver.eviction.map(|it| it.reason), expected);
+        assert_eq!(client.driver.renewed_at > MonotonicMs(1000), pings);
+    }
+}
