@@ -30,7 +30,7 @@ metrics! {
         ext_client_output_bytes: Gauge,
         /// The ceiling for that output in bytes. At the ceiling, large responses wait and slow clients are disconnected.
         ext_client_output_limit_bytes: Gauge,
-        /// Bytes below the ceiling that are set aside for pipelined reads which wait for earlier writes.
+        /// Bytes below the ceiling that are reserved for pipelined reads which wait for earlier writes.
         ext_client_window_bytes: Gauge,
         /// Large requests that are being received or wait for the disk or the quorum, in bytes.
         ext_client_input_bytes: Gauge,

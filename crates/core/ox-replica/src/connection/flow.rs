@@ -33,6 +33,10 @@ enum Phase {
     },
     Listing,
     LargeRead,
+    /// The driver is serving a large read, before which `queued` requests were queued.
+    ServingLargeRead {
+        queued: usize,
+    },
     /// The reads of this round have been served.
     Served,
     Confirm,
@@ -120,7 +124,17 @@ impl ConnectionFlow {
                 }
                 Phase::Start => self.serve_reads(driver),
                 Phase::Listing => (Phase::Served, Some(ConnectionAction::ServeListing)),
-                Phase::LargeRead => (Phase::Served, Some(ConnectionAction::ServeLargeRead)),
+                Phase::LargeRead => {
+                    let queued = driver.protocol().queued_request_count();
+                    (
+                        Phase::ServingLargeRead { queued },
+                        Some(ConnectionAction::ServeLargeRead),
+                    )
+                }
+                Phase::ServingLargeRead { queued } => {
+                    self.leave_waiters_unless_queued(driver, queued);
+                    (Phase::Served, None)
+                }
                 Phase::Served if !self.needs_transfer_turn() && !driver.withholds_output() => {
                     (Phase::Send, None)
                 }
@@ -258,6 +272,10 @@ impl ConnectionFlow {
         self.reception.on_received(&mut self.memory, driver, count);
         if count > 0 {
             self.activity.on_received(driver);
+            if self.memory.has_delayed_upload() {
+                // The wait has used up a part of the timeout, and no ping can overtake the request.
+                self.activity.on_request(driver);
+            }
         }
     }
 

@@ -32,6 +32,7 @@ pub(crate) struct ConnectionMemory {
 struct Upload {
     ticket: Ticket,
     state: UploadState,
+    has_waited: bool,
     /// The number of bytes that have arrived since the last progress.
     recent_bytes: usize,
     stall: StallTimer,
@@ -64,13 +65,18 @@ impl ConnectionMemory {
     }
 
     /// Returns the current size of the window, of which `held` bytes are in use.
+    ///
+    /// Windows grow only while responses take less than half of the ceiling. A few slow clients with deep
+    /// pipelines would otherwise fill it, and make the first response of every other client wait.
     #[inline]
     pub(crate) fn window(&self, held: usize) -> usize {
         let (limits, output) = (self.shared.limits, &self.shared.output);
         let free = if output.has_waiters() {
             0
         } else {
-            output.free()
+            let ceiling = output.limit();
+            let limit = ceiling.min(ceiling / 2 + self.shared.event_bytes());
+            limit.saturating_sub(output.used() + output.promised())
         };
         held.saturating_add(free)
             .clamp(limits.min_window_bytes, limits.window_bytes)
@@ -103,9 +109,10 @@ impl ConnectionMemory {
         if self.response_ticket.is_none() {
             let ticket = *self.response_ticket.insert(self.shared.next_ticket());
             self.shared.output.join(ticket, waker());
-            if self.shared.is_below_ceiling() {
-                self.shared.output.wake_oldest();
-            }
+        }
+        // The room may have come before this connection joined, or another wait has consumed its wake-up.
+        if self.has_room_for_response() {
+            self.shared.output.wake_oldest();
         }
     }
 
@@ -145,6 +152,12 @@ impl ConnectionMemory {
         self.upload.is_some()
     }
 
+    /// Returns whether the server has delayed the current upload.
+    #[inline]
+    pub(crate) fn has_delayed_upload(&self) -> bool {
+        self.upload.as_ref().is_some_and(|upload| upload.has_waited)
+    }
+
     /// Returns whether there is an upload that does not wait for admission.
     #[inline]
     pub(crate) fn is_receiving_upload(&self) -> bool {
@@ -158,6 +171,7 @@ impl ConnectionMemory {
             Box::new(Upload {
                 ticket: self.shared.next_ticket(),
                 state: UploadState::Unrestricted,
+                has_waited: false,
                 recent_bytes: 0,
                 stall: StallTimer::default(),
             })
@@ -187,6 +201,7 @@ impl ConnectionMemory {
         let has_room = missing <= input.free() || memory.admitted_uploads.load(SeqCst) == 0;
         if !has_room || !input.is_oldest(upload.ticket) {
             upload.state = UploadState::Waiting;
+            upload.has_waited = true;
             return false;
         }
         upload.state = UploadState::Admitted(missing);

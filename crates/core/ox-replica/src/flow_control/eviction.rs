@@ -17,8 +17,16 @@ use super::stalls::StallTimer;
 pub struct Holding {
     /// The unsent output and the requests behind it. Shared buffers count in full.
     pub(super) bytes: usize,
+    pub(super) event_bytes: usize,
     pub(super) oldest_event: Option<Ticket>,
     pub(super) is_stalled: bool,
+}
+
+impl Holding {
+    /// Returns the size of the unsent output and of the requests behind it.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
 }
 
 /// Why a client is disconnected for memory. It keeps its session.
@@ -48,7 +56,12 @@ pub struct Eviction {
 impl fmt::Display for Eviction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = self.bytes;
-        write!(f, "output buffer limit reached (output_limit): ")?;
+        let buffer = match self.reason {
+            EvictionReason::StalledUpload => "input buffer",
+            EvictionReason::Starved => "buffer",
+            _ => "output buffer",
+        };
+        write!(f, "{buffer} limit reached (output_limit): ")?;
         match self.reason {
             EvictionReason::StalledReader => {
                 write!(
@@ -95,6 +108,7 @@ pub trait OutputHolders {
 #[derive(Debug, Default)]
 pub struct Evictor {
     full: StallTimer,
+    has_lasting_pressure: bool,
 }
 
 impl Evictor {
@@ -107,7 +121,9 @@ impl Evictor {
         holders: &mut impl OutputHolders,
     ) {
         Self::relieve_overflow(memory, holders);
-        if self.full.observe(now, memory.is_output_full()) < memory.limits.stall_timeout_ms {
+        let full_ms = self.full.observe(now, memory.is_output_full());
+        self.has_lasting_pressure = full_ms >= memory.limits.stall_timeout_ms;
+        if !self.has_lasting_pressure {
             return;
         }
         let output = &memory.output;
@@ -123,6 +139,11 @@ impl Evictor {
         });
     }
 
+    /// Returns whether the last poll has found the output at its ceiling for the stall timeout.
+    pub fn has_lasting_pressure(&self) -> bool {
+        self.has_lasting_pressure
+    }
+
     /// Disconnects watchers while [`ClientMemory::has_event_overflow`].
     pub fn relieve_overflow(memory: &ClientMemory, holders: &mut impl OutputHolders) {
         if memory.has_event_overflow() {
@@ -132,15 +153,21 @@ impl Evictor {
     }
 }
 
-/// Evicts the stalled watchers first, and then those with the oldest events. The largest backlog may
-/// consist of buffers that other clients hold too.
+/// Evicts the stalled watchers first, and then those with the oldest events, because the largest backlog
+/// may consist of buffers that other clients hold too. A small backlog goes last: its events may be old
+/// only because they follow a long download.
 fn evict_watchers_while<H: OutputHolders>(
     holders: &mut H,
     mut candidates: Vec<(H::Connection, Holding)>,
     has_pressure: impl Fn() -> bool,
 ) {
     candidates.retain(|(_, holding)| holding.oldest_event.is_some());
-    candidates.sort_by_key(|(_, holding)| (!holding.is_stalled, holding.oldest_event));
+    let sizes = candidates.iter().map(|(_, holding)| holding.event_bytes);
+    let largest = sizes.max().unwrap_or(0);
+    candidates.sort_by_key(|(_, holding)| {
+        let is_small = holding.event_bytes < largest / 2;
+        (is_small, !holding.is_stalled, holding.oldest_event)
+    });
     evict_while(holders, candidates, has_pressure);
 }
 

@@ -43,7 +43,7 @@ pub struct AccountUsage {
     pub output: usize,
     /// The watch events among them.
     pub events: usize,
-    /// The part of the windows that is set aside for reads in the core.
+    /// The part of the windows that is reserved for reads in the core.
     pub windows: usize,
     /// Other requests that have been received in whole or in part.
     pub input: usize,

@@ -317,6 +317,7 @@ impl Outbox {
         let has_events = |chunk: &&Chunk| chunk.response_bytes < chunk.bytes.len();
         Some(Holding {
             bytes: backlog.len + backlog.charge.bytes(),
+            event_bytes: backlog.len - backlog.response_bytes,
             oldest_event: backlog.chunks.iter().find(has_events).map(|it| it.queued),
             is_stalled: backlog.is_stalled,
         })

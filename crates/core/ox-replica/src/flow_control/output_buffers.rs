@@ -11,6 +11,9 @@ use super::memory::{ClientMemory, OutputCharge};
 /// The memory that the owner of a buffer takes, with its reference count.
 const OWNER_BYTES: usize = 80;
 
+/// The unused capacity that is never worth a reallocation.
+const MAX_IGNORED_SLACK_BYTES: usize = 512;
+
 struct ChargedBuffer {
     bytes: Vec<u8>,
     _charge: OutputCharge,
@@ -28,7 +31,7 @@ pub(super) fn charge_buffer(
     mut bytes: Vec<u8>,
     event_bytes: usize,
 ) -> Bytes {
-    if bytes.capacity() - bytes.len() > bytes.len() / 4 {
+    if bytes.capacity() - bytes.len() > bytes.len().max(MAX_IGNORED_SLACK_BYTES) {
         bytes.shrink_to_fit();
     }
     let total = bytes.capacity() + OWNER_BYTES;

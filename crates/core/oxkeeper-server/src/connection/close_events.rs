@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use ox_replica::{CloseReason as AbortReason, DetachReason};
+use ox_replica::{ClientMemory, CloseReason as AbortReason, DetachReason};
 use tracing::Level;
 
 use super::{ClientConnection, CloseReason};
@@ -28,7 +28,7 @@ impl ClientConnection {
                 format!("closing connection: {text}").into(),
             )),
             _ if !has_session => None,
-            (Some(cause), _) => describe_cause(cause),
+            (Some(cause), _) => describe_cause(cause, &context.clients.memory),
             // Some clients do not wait for the response. The session's close has its own event.
             (None, Some(CloseReason::Io(_))) if self.has_requested_close => None,
             (None, Some(CloseReason::Io(error))) => Some(self.describe_loss(error)),
@@ -126,11 +126,20 @@ impl ClientConnection {
     }
 }
 
-fn describe_cause(cause: CloseCause) -> Option<(DisconnectReason, Cow<'static, str>)> {
+fn describe_cause(
+    cause: CloseCause,
+    memory: &ClientMemory,
+) -> Option<(DisconnectReason, Cow<'static, str>)> {
     use DisconnectReason::{Dropped, Expired, MemberUnavailable, Moved, Silent};
     let (reason, message) = match cause {
         CloseCause::Evicted(eviction) => {
-            return Some((Dropped, format!("closing connection: {eviction}").into()));
+            let (usage, limits) = (memory.usage(), memory.account_limits());
+            let message = format!(
+                "closing connection: {eviction}. All clients now hold {} of {} bytes of output, and \
+                 {} of {} bytes of input",
+                usage.output, limits.output, usage.input, limits.input
+            );
+            return Some((Dropped, message.into()));
         }
         CloseCause::Reported => return None,
         CloseCause::Silent => (

@@ -12,10 +12,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_replica::Evictor;
-
 use crate::context::ServerContext;
 use crate::monitor_thread::MonitorThread;
+use client_memory::ClientMemoryMonitor;
 use compactor::Compactor;
 pub use compactor::{Defragmenter, set_defragmenter};
 use guard::MemoryGuard;
@@ -41,7 +40,7 @@ pub(crate) fn spawn_memory_monitor(context: &Arc<ServerContext>) -> io::Result<M
 struct MemoryMonitor {
     guard: MemoryGuard,
     compactor: Compactor,
-    evictor: Evictor,
+    clients: ClientMemoryMonitor,
 }
 
 /// The memory in use at one time, in bytes.
@@ -89,7 +88,7 @@ impl MemoryMonitor {
         let has_alarm = self.guard.update_alarm(&context.events, sample);
         (metrics.ext_resident_memory_alarm).set(Some(has_alarm.into()));
         metrics.ext_anonymous_memory_bytes.set(sample.resident);
-        let has_much_output = client_memory::on_sample(&mut self.evictor, context, sample);
+        let has_much_output = self.clients.on_sample(context, sample);
 
         if self.compactor.on_sample(sample) {
             self.compactor

@@ -24,7 +24,9 @@ impl ConnectionFlow {
             limits.output_bytes
         };
         let window = self.memory.window(unsent);
-        if unsent >= usual && (self.reception.has_deferred_input() || protocol.has_queued_write()) {
+        if unsent >= usual
+            && (self.reception.may_have_deferred_write() || protocol.has_queued_write())
+        {
             window.saturating_sub(unsent).min(limits.output_bytes)
         } else {
             window.min(usual).saturating_sub(unsent)
@@ -93,11 +95,25 @@ impl ConnectionFlow {
             }
         }
         let has_served = driver.protocol().queued_request_count() < queued;
-        if has_served || self.awaits_memory != Some(MemoryWait::Response) {
+        // A large read needs room again when it has passed its gate.
+        let needs_room =
+            self.awaits_memory == Some(MemoryWait::Response) || self.phase == Phase::LargeRead;
+        if has_served || !needs_room {
             self.memory.stop_waiting_for_response_room();
         }
         if has_served {
             self.activity.on_request(driver);
+        }
+    }
+
+    /// Gives up the place among the reads that wait for room, unless the large read still needs it.
+    pub(super) fn leave_waiters_unless_queued(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        queued: usize,
+    ) {
+        if driver.protocol().queued_request_count() < queued || self.awaits_memory.is_some() {
+            self.memory.stop_waiting_for_response_room();
         }
     }
 

@@ -99,6 +99,15 @@ fn only_the_watcher_with_the_oldest_backlog_is_evicted() {
 }
 
 #[test]
+fn old_event_behind_a_download_does_not_make_a_laggard() {
+    let mut clients = Clients::<2>::with_ceiling(10 * MB);
+    clients.all[0].driver.queue_response(2 * MB);
+    queue_events(&clients.memory, [&mut clients.all[0]], 100);
+    queue_events(&clients.memory, [&mut clients.all[1]], 9 * MB);
+    assert_eq!(clients.run(60, [true; 2]), [None, Some(SlowWatcher)]);
+}
+
+#[test]
 fn events_a_quarter_above_the_ceiling_evict_at_once() {
     let mut clients = Clients::<3>::with_ceiling(10 * MB);
     let memory = Arc::clone(&clients.memory);

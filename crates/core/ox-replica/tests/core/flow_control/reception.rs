@@ -21,6 +21,7 @@ fn reads_run_ahead_of_their_client_only_for_a_write() {
     let (memory, database) = (large_memory(), database());
     let mut client = Client::new(&memory);
     client.send(&database, &Vec::from_iter((0..5).flat_map(read)));
+    client.send(&database, &[8, -2, 11].map(i32::to_be_bytes).concat());
     assert_eq!(client.driver.outbox.unsent_bytes() / MB, 1);
     client.send(&database, &write(900_000));
     assert_eq!(client.driver.outbox.unsent_bytes() / MB, 5);
@@ -71,8 +72,8 @@ fn waiting_for_the_core_stops_reception() {
 }
 
 #[test]
-fn windows_share_the_ceiling_but_delay_no_other_request() {
-    let (memory, database) = (memory_with(20 * MB, MB), database());
+fn windows_share_half_of_the_ceiling_but_delay_no_other_request() {
+    let (memory, database) = (memory_with(40 * MB, MB), database());
     let pairs = [write(1), read(0)].concat().repeat(50);
     let mut clients = [(); 3].map(|()| Client::new(&memory));
     let in_flight = clients.each_mut().map(|client| {
@@ -86,6 +87,18 @@ fn windows_share_the_ceiling_but_delay_no_other_request() {
     assert_eq!(reader.driver.outbox.unsent_bytes() / MB, 1);
     drop((clients, reader));
     assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn other_clients_events_shrink_a_window_only_at_the_ceiling() {
+    let database = database();
+    for (event_bytes, expected) in [(22 * MB, 33), (38 * MB, 3)] {
+        let memory = memory_with(40 * MB, MB);
+        let [mut watcher, mut client] = [(); 2].map(|()| Client::new(&memory));
+        queue_events(&memory, [&mut watcher], event_bytes);
+        client.send(&database, &[write(1), read(0)].concat().repeat(50));
+        assert_eq!(client.driver.in_flight, expected);
+    }
 }
 
 #[test]
@@ -150,6 +163,26 @@ fn oldest_uploads_get_the_room_to_finish() {
     }
     assert!(uploaders.iter().all(|client| client.driver.in_flight == 1));
     assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn upload_renews_its_session_only_after_the_server_has_delayed_it() {
+    let (memory, database) = (memory_with(MB, MB / 2), database());
+    let upload = write(MB);
+    let [mut first, mut second] = [(); 2].map(|()| Client::new(&memory));
+    first.send(&database, &[]);
+    first.driver.now = MonotonicMs(1000);
+    first.send(&database, &upload[..400_000]);
+    assert_eq!(first.driver.renewed_at, MonotonicMs(0));
+
+    assert_eq!(
+        second.send(&database, &upload[..400_000]),
+        Wait::Memory(MemoryWait::Upload)
+    );
+    drop(first);
+    second.driver.now = MonotonicMs(2000);
+    assert_eq!(second.send(&database, &[]), Wait::Input);
+    assert_eq!(second.driver.renewed_at, MonotonicMs(2000));
 }
 
 #[test]
