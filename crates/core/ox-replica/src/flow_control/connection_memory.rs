@@ -43,8 +43,11 @@ enum UploadState {
     /// The upload has not needed admission yet.
     Unrestricted,
     Waiting,
-    /// The account has promised this many more bytes.
-    Admitted(usize),
+    /// The upload has been given `room`, of which it has yet to use `promised` bytes.
+    Admitted {
+        room: usize,
+        promised: usize,
+    },
 }
 
 impl ConnectionMemory {
@@ -189,7 +192,7 @@ impl ConnectionMemory {
             return true;
         };
         match upload.state {
-            UploadState::Admitted(_) => return true,
+            UploadState::Admitted { .. } => return true,
             UploadState::Unrestricted
                 if !input.has_waiters() && input.free() > input.limit() / 2 =>
             {
@@ -198,14 +201,20 @@ impl ConnectionMemory {
             UploadState::Unrestricted => input.join(upload.ticket, waker()),
             UploadState::Waiting => {}
         }
-        let has_room = missing <= input.free() || memory.admitted_uploads.load(SeqCst) == 0;
+        // The first bytes of thousands of waiting uploads must not reduce the others to one at a time.
+        let admitted = memory.admitted_bytes.load(SeqCst);
+        let has_room =
+            missing <= input.free() || admitted + missing <= input.limit() / 2 || admitted == 0;
         if !has_room || !input.is_oldest(upload.ticket) {
             upload.state = UploadState::Waiting;
             upload.has_waited = true;
             return false;
         }
-        upload.state = UploadState::Admitted(missing);
-        memory.admitted_uploads.fetch_add(1, SeqCst);
+        upload.state = UploadState::Admitted {
+            room: missing,
+            promised: missing,
+        };
+        memory.admitted_bytes.fetch_add(missing, SeqCst);
         input.update_promised(0, missing);
         input.leave(upload.ticket);
         true
@@ -221,7 +230,7 @@ impl ConnectionMemory {
             upload.recent_bytes = 0;
             upload.stall = StallTimer::default();
         }
-        if let UploadState::Admitted(promised) = &mut upload.state {
+        if let UploadState::Admitted { promised, .. } = &mut upload.state {
             let before = std::mem::replace(promised, missing);
             self.shared.input.update_promised(before, missing);
         }
@@ -248,9 +257,9 @@ impl ConnectionMemory {
         match upload.state {
             UploadState::Unrestricted => {}
             UploadState::Waiting => input.leave(upload.ticket),
-            UploadState::Admitted(promised) => {
+            UploadState::Admitted { room, promised } => {
                 input.update_promised(promised, 0);
-                self.shared.admitted_uploads.fetch_sub(1, SeqCst);
+                self.shared.admitted_bytes.fetch_sub(room, SeqCst);
                 input.wake_oldest();
             }
         }

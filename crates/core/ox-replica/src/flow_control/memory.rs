@@ -22,8 +22,8 @@ pub struct ClientMemory {
     pub(super) input: Account,
     /// The part of the output account that holds watch events.
     event_bytes: AtomicUsize,
-    /// The number of uploads for whose remainder there is room, until they reach the core.
-    pub(super) admitted_uploads: AtomicUsize,
+    /// The room that uploads have been given, until they reach the core.
+    pub(super) admitted_bytes: AtomicUsize,
     next_ticket: AtomicU64,
 }
 
@@ -73,7 +73,7 @@ impl ClientMemory {
             output: Account::default(),
             input: Account::default(),
             event_bytes: AtomicUsize::new(0),
-            admitted_uploads: AtomicUsize::new(0),
+            admitted_bytes: AtomicUsize::new(0),
             next_ticket: AtomicU64::new(0),
         };
         memory.set_limits(accounts);

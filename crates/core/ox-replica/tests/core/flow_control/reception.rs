@@ -159,10 +159,27 @@ fn oldest_uploads_get_the_room_to_finish() {
     while let Some(index) = (0..20).find(|&n| is_waiting[n] && uploaders[n].driver.take_wake_up()) {
         is_waiting[index] = uploaders[index].send(&database, &[]) == waits;
         let usage = memory.usage();
-        assert!(usage.input + usage.awaited_input <= 4 * MB, "{usage:?}");
+        // The first read of each upload precedes its admission.
+        assert!(
+            usage.input + usage.awaited_input <= 4 * MB + 20 * 8192,
+            "{usage:?}"
+        );
     }
     assert!(uploaders.iter().all(|client| client.driver.in_flight == 1));
     assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn first_bytes_of_many_uploads_leave_room_for_several() {
+    let (memory, database) = (memory_with(MB, 6 * MB), database());
+    let upload = write(MB);
+    let mut uploaders = Vec::from_iter((0..1000).map(|_| Client::new(&memory)));
+    for uploader in &mut uploaders {
+        uploader.send(&database, &upload[..8000]);
+    }
+    let send_more = |client: &mut Client| client.send(&database, &upload[8000..9000]);
+    let waits = uploaders.iter_mut().map(send_more);
+    assert_eq!(waits.filter(|wait| *wait == Wait::Input).count(), 3);
 }
 
 #[test]
