@@ -103,6 +103,11 @@ impl SimEnv {
         );
     }
 
+    pub(crate) fn set_unread_bytes(&mut self, conn: ConnId, side: usize, count: usize) {
+        self.net
+            .set_unread_bytes(self.now, conn, side, count, &mut self.queue);
+    }
+
     pub(crate) fn close(&mut self, conn: ConnId, side: usize) {
         self.net.close(self.now, conn, side, &mut self.queue);
     }

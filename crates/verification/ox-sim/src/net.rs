@@ -93,6 +93,8 @@ struct DeliveryQueue {
     is_blocked: bool,
     /// Whether the sender waits for room in its socket buffer.
     is_sender_waiting: bool,
+    /// The number of delivered bytes that the recipient has not read.
+    unread: usize,
     /// When a slow link has transmitted the queued segments.
     busy_until: i64,
     last: i64,
@@ -150,6 +152,8 @@ pub(crate) struct SimNetwork {
     cuts: Vec<OneWayPartition>,
     /// The bytes per second that reach a machine on each connection, if they are limited.
     pub(crate) bandwidths: BTreeMap<usize, i64>,
+    /// The same for the bytes that leave a machine.
+    pub(crate) upload_bandwidths: BTreeMap<usize, i64>,
     pub(crate) delays: LatencySettings,
     pub(crate) random: SeededRng,
     /// Number of segments delayed by partitions.
@@ -166,6 +170,7 @@ impl SimNetwork {
             dials: Slab::new(),
             cuts: Vec::new(),
             bandwidths: BTreeMap::new(),
+            upload_bandwidths: BTreeMap::new(),
             delays,
             random,
             held: 0,
@@ -271,7 +276,10 @@ impl SimNetwork {
             return;
         };
         let other = 1 - side;
-        let bandwidth = self.bandwidths.get(&it.sides[other].machine);
+        let bandwidth = self
+            .bandwidths
+            .get(&it.sides[other].machine)
+            .or(self.upload_bandwidths.get(&it.sides[side].machine));
         let inbound_queue = &mut it.sides[other].inbound_queue;
         match (segment, bandwidth) {
             (TcpSegment::Bytes(bytes), Some(&bandwidth)) => {
@@ -296,19 +304,50 @@ impl SimNetwork {
         }
     }
 
-    /// Returns the number of bytes in transit to the client of a connection.
+    /// Returns the number of bytes that have been sent to a client, and that it has not read.
     pub(crate) fn bytes_to_client(&self, conn: ConnId) -> usize {
-        let segments = self
-            .conns
-            .get(&conn)
-            .into_iter()
-            .flat_map(|conn| &conn.sides[0].inbound_queue.segments);
-        segments
-            .map(|(_, segment)| match segment {
-                TcpSegment::Bytes(bytes) => bytes.len(),
-                TcpSegment::End | TcpSegment::Reset => 0,
-            })
-            .sum()
+        self.buffered_bytes(conn, 0)
+    }
+
+    /// Returns the number of bytes that a client has sent, and that its server has not read.
+    pub(crate) fn bytes_to_server(&self, conn: ConnId) -> usize {
+        self.buffered_bytes(conn, 1)
+    }
+
+    fn buffered_bytes(&self, conn: ConnId, side: usize) -> usize {
+        let Some(conn) = self.conns.get(&conn) else {
+            return 0;
+        };
+        let queue = &conn.sides[side].inbound_queue;
+        let lengths = queue.segments.iter().map(|(_, segment)| match segment {
+            TcpSegment::Bytes(bytes) => bytes.len(),
+            TcpSegment::End | TcpSegment::Reset => 0,
+        });
+        queue.unread + lengths.sum::<usize>()
+    }
+
+    /// Records how many delivered bytes an endpoint has left unread. If it has read some, the sender is
+    /// notified.
+    pub(crate) fn set_unread_bytes(
+        &mut self,
+        now: i64,
+        conn: ConnId,
+        side: usize,
+        count: usize,
+        queue: &mut EventQueue,
+    ) {
+        let Some(connection) = self.conns.get_mut(&conn) else {
+            return;
+        };
+        if count >= std::mem::replace(&mut connection.sides[side].inbound_queue.unread, count) {
+            return;
+        }
+        match connection.sides[1 - side].owner {
+            EndpointOwner::Server(id) => id.schedule(queue, now, ProcessEvent::Connection(conn)),
+            EndpointOwner::Client { client } => {
+                queue.push(now, SimEvent::ClientWritable { client })
+            }
+        }
     }
 
     /// Requests a [`ProcessEvent::Connection`] for when the client has received more bytes.

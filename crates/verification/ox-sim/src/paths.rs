@@ -16,7 +16,7 @@ pub enum CodePath {
     SilentClient,
     Blocked,
     RateLimit,
-    Memory,
+    LargeReadWait,
     SharedCopy,
     ListingStep,
     ListingOverlap,
@@ -29,11 +29,24 @@ pub enum CodePath {
     LingerReset,
     Restore,
     RestoreServed,
+    Ceiling,
+    ResponseWait,
+    UploadWait,
+    DeferredInput,
+    DeferredInputWait,
+    BlockedSender,
+    CoreSharedCopy,
+    StalledReader,
+    SlowWatcher,
+    GrownResponse,
+    StalledUpload,
+    Starved,
+    EventOverflow,
 }
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 38] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
@@ -46,7 +59,7 @@ impl CodePath {
         Self::SilentClient,
         Self::Blocked,
         Self::RateLimit,
-        Self::Memory,
+        Self::LargeReadWait,
         Self::SharedCopy,
         Self::ListingStep,
         Self::ListingOverlap,
@@ -59,6 +72,19 @@ impl CodePath {
         Self::LingerReset,
         Self::Restore,
         Self::RestoreServed,
+        Self::Ceiling,
+        Self::ResponseWait,
+        Self::UploadWait,
+        Self::DeferredInput,
+        Self::DeferredInputWait,
+        Self::BlockedSender,
+        Self::CoreSharedCopy,
+        Self::StalledReader,
+        Self::SlowWatcher,
+        Self::GrownResponse,
+        Self::StalledUpload,
+        Self::Starved,
+        Self::EventOverflow,
     ];
 
     /// The number of seeds that are expected to reach every path, and to exercise every property.
@@ -79,7 +105,7 @@ impl CodePath {
             Self::SilentClient => "silent client disconnected",
             Self::Blocked => "reads blocked",
             Self::RateLimit => "rate limit awaited",
-            Self::Memory => "memory awaited",
+            Self::LargeReadWait => "large read waits for memory",
             Self::SharedCopy => "response shares an earlier copy",
             Self::ListingStep => "listing interrupted",
             Self::ListingOverlap => "write during a listing",
@@ -92,6 +118,19 @@ impl CodePath {
             Self::LingerReset => "slow client reset",
             Self::Restore => "snapshot restored",
             Self::RestoreServed => "restored tree served",
+            Self::Ceiling => "output at its ceiling",
+            Self::ResponseWait => "response waits for memory",
+            Self::UploadWait => "upload waits for memory",
+            Self::DeferredInput => "input deferred behind a full window",
+            Self::DeferredInputWait => "deferred input waits for memory",
+            Self::BlockedSender => "client sends without reading",
+            Self::CoreSharedCopy => "response of the core shares an earlier copy",
+            Self::StalledReader => "stalled reader evicted",
+            Self::SlowWatcher => "slow watcher evicted",
+            Self::GrownResponse => "reader of a grown response evicted",
+            Self::StalledUpload => "stalled upload evicted",
+            Self::Starved => "starved client evicted",
+            Self::EventOverflow => "watcher evicted at an overflow",
         }
     }
 }

@@ -272,6 +272,13 @@ pub enum InjectedFault {
         machine: usize,
         bytes_per_second: i64,
     },
+    /// A client sends only this many bytes per second.
+    SlowUpload {
+        client: usize,
+        bytes_per_second: i64,
+    },
+    /// The client with this index stops reading from its socket, but keeps sending.
+    StalledReader(usize),
     /// A server's memory for clients is exhausted.
     MemoryPressure(FaultTarget),
     /// A rate limit delays the requests of a server's clients.
@@ -429,6 +436,15 @@ pub struct EnsembleSetup {
     /// reach them.
     #[serde(default)]
     pub low_limits: bool,
+    /// The limits of each server's output and input accounts in bytes, instead of the smallest real ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account_limits: Option<(usize, usize)>,
+    /// Whether a client can send only a few hundred bytes more than its server has read.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bounded_uploads: bool,
+    /// The clients that do not read while they have bytes to send. Requires `bounded_uploads`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocking_clients: Vec<usize>,
     /// If set, the run ends with the AdminServer's restore of a snapshot, which takes this many
     /// microseconds to store.
     #[serde(default, skip_serializing_if = "Option::is_none")]

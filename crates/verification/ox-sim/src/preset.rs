@@ -14,7 +14,7 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     input_bytes: 512,
     deferred_input_bytes: 4096,
     small_message_bytes: 64,
-    stall_timeout_ms: 5000,
+    stall_timeout_ms: 200,
     min_upload_bytes: 16,
 };
 
@@ -31,6 +31,10 @@ pub(crate) const LOW_STEP_LIMITS: StepLimits = StepLimits {
 
 /// The number of bytes that a server can have in transit to a client with that setting.
 pub(crate) const LOW_SOCKET_BUFFER_BYTES: usize = 160;
+
+/// The number of unread bytes after which a client cannot send, with
+/// [`EnsembleSetup::bounded_uploads`](crate::EnsembleSetup::bounded_uploads).
+pub(crate) const UPLOAD_BUFFER_BYTES: usize = 320;
 
 /// The kind of run that a plan describes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -75,6 +75,10 @@ pub(crate) enum SimEvent {
         client: usize,
         turn: u64,
     },
+    /// A server has read some of a client's bytes, so that the client may send more.
+    ClientWritable {
+        client: usize,
+    },
     /// A client's next operation is due.
     Operation {
         number: usize,

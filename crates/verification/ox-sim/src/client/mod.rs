@@ -3,6 +3,7 @@
 
 pub(crate) mod codec;
 mod requests;
+mod socket;
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -16,9 +17,11 @@ use ox_proto::{
     ConnectRequest, ConnectResponse, EventType, ReplyHeader, SessionId, WatcherEvent, Xid, Zxid,
 };
 
+use self::socket::ClientSocket;
 use crate::env::SimEnv;
 use crate::net::{ConnId, ConnectionInitiator, DialResult, PortKind, TcpSegment};
 use crate::node::MAX_FRAME_BYTES;
+use crate::paths::CodePath;
 use crate::plan::ClientOp;
 use crate::queue::SimEvent;
 use crate::random::SeededRng;
@@ -72,6 +75,10 @@ pub(crate) struct SimClient {
     /// How many of the first `waiting` requests create a small run's initial znodes. They are not
     /// dropped when the queue is full.
     setup_requests: usize,
+    socket: ClientSocket,
+    /// Whether a fault keeps the client from reading.
+    is_stalled: bool,
+    /// The part of a frame that has been read.
     arrived: Vec<u8>,
     watches: RegisteredWatches,
     last_activity: i64,
@@ -111,6 +118,8 @@ impl SimClient {
             sent: VecDeque::new(),
             waiting: VecDeque::new(),
             setup_requests: 0,
+            socket: ClientSocket::default(),
+            is_stalled: false,
             arrived: Vec::new(),
             watches: RegisteredWatches::default(),
             last_activity: 0,
@@ -165,7 +174,8 @@ impl SimClient {
                     }
                     return self.drop_connection(env, history);
                 }
-                env.send(conn, 0, codec::encode(Xid::PING.0, &Request::Ping));
+                self.socket
+                    .write(env, conn, codec::encode(Xid::PING.0, &Request::Ping));
                 self.schedule_timer(env, self.granted_ms * 1000 / 3);
             }
         }
@@ -211,6 +221,7 @@ impl SimClient {
         };
         self.state = ClientState::Handshaking(conn);
         self.arrived.clear();
+        self.socket = ClientSocket::default();
         let mut out = Vec::new();
         let start = start_frame(&mut out);
         ConnectRequest {
@@ -259,16 +270,66 @@ impl SimClient {
         conn: ConnId,
         segment: TcpSegment,
     ) {
-        let is_ours = match self.state {
-            ClientState::Handshaking(its) | ClientState::Connected(its, _) => its == conn,
-            ClientState::Idle | ClientState::Dialing => false,
-        };
-        if !is_ours {
+        if self.connection() != Some(conn) {
             return;
         }
-        let TcpSegment::Bytes(bytes) = segment else {
-            return self.drop_connection(env, history);
+        match segment {
+            TcpSegment::Bytes(bytes) => {
+                self.socket.on_bytes(bytes);
+                self.poll_socket(env, history);
+            }
+            TcpSegment::End => {
+                self.read(env, history, conn);
+                if self.connection() == Some(conn) {
+                    self.drop_connection(env, history);
+                }
+            }
+            TcpSegment::Reset => self.drop_connection(env, history),
+        }
+    }
+
+    fn connection(&self) -> Option<ConnId> {
+        match self.state {
+            ClientState::Handshaking(conn) | ClientState::Connected(conn, _) => Some(conn),
+            ClientState::Idle | ClientState::Dialing => None,
+        }
+    }
+
+    /// Stops or resumes reading.
+    pub(crate) fn set_stalled(
+        &mut self,
+        env: &mut SimEnv,
+        history: &mut History,
+        is_stalled: bool,
+    ) {
+        self.is_stalled = is_stalled;
+        self.poll_socket(env, history);
+    }
+
+    /// Sends and reads as much as the socket and the client's habits allow.
+    pub(crate) fn poll_socket(&mut self, env: &mut SimEnv, history: &mut History) {
+        let Some(conn) = self.connection() else {
+            return;
         };
+        let is_blocking = env.setup.blocking_clients.contains(&self.index);
+        if self.socket.flush(env, conn) && is_blocking {
+            // Its read timeout begins when it has finished sending.
+            self.last_activity = env.now;
+        }
+        if self.is_stalled {
+            self.socket.leave_unread(env, conn);
+        } else if !is_blocking || !self.socket.has_unsent_bytes() {
+            self.read(env, history, conn);
+        } else if self.socket.leave_unread(env, conn) {
+            env.count_path(self.server, CodePath::BlockedSender);
+        }
+    }
+
+    fn read(&mut self, env: &mut SimEnv, history: &mut History, conn: ConnId) {
+        let bytes = self.socket.read(env, conn);
+        if bytes.is_empty() {
+            return;
+        }
         self.last_activity = env.now;
         self.arrived.extend_from_slice(&bytes);
         let all = std::mem::take(&mut self.arrived);
@@ -576,7 +637,8 @@ impl SimClient {
         {
             self.setup_requests = self.setup_requests.saturating_sub(1);
             if request == Request::Ping {
-                env.send(conn, 0, codec::encode(Xid::PING.0, &request));
+                self.socket
+                    .write(env, conn, codec::encode(Xid::PING.0, &request));
             } else if self.is_supported(env, &request) {
                 self.xid += 1;
                 self.send_request(env, history, self.xid, request);
@@ -609,7 +671,7 @@ impl SimClient {
         env.trace.record_line(env.now, || {
             format!("client {} sent request {xid}: {request:?}", self.index)
         });
-        env.send(conn, 0, codec::encode(xid, &request));
+        self.socket.write(env, conn, codec::encode(xid, &request));
         self.sent.push_back(InFlightRequest {
             xid,
             id: history.record_request(connection, xid, request.clone(), env.now),

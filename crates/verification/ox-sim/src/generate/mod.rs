@@ -8,6 +8,7 @@ mod leader_changes;
 mod observer_moves;
 mod operator_errors;
 mod session_lifetimes;
+mod slow_clients;
 mod small;
 mod small_workload;
 

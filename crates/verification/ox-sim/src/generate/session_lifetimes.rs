@@ -15,10 +15,11 @@ const START_US: i64 = 1_200_000;
 
 const SERVER: FaultTarget = FaultTarget::ServerOf(CLIENT);
 
-pub(super) fn add_session_scenario(plan: &mut SimulationPlan) {
+/// Returns whether the plan has been given a scenario.
+pub(super) fn add_session_scenario(plan: &mut SimulationPlan) -> bool {
     let random = &mut SeededRng::for_stream(plan.seed, 25);
     if !random.chance_percent(16) {
-        return;
+        return false;
     }
     let end = plan.healing.at;
     plan.setup.keeps_connections = true;
@@ -33,6 +34,7 @@ pub(super) fn add_session_scenario(plan: &mut SimulationPlan) {
     random.choose(&scenarios)(random, plan);
     plan.faults.sort_by_key(|fault| fault.at);
     plan.ops.sort_by_key(|op| op.at);
+    true
 }
 
 fn fall_behind_on_events(random: &mut SeededRng, plan: &mut SimulationPlan) {

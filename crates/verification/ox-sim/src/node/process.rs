@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ox_proto::{PeerState, ReconfigRequest, Zxid};
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreInput, CoreOutput, CoreSettings,
-    Database, DigestAlgorithm, ServerMode,
+    AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreEvent, CoreInput, CoreOutput,
+    CoreSettings, Database, DigestAlgorithm, EventCache, ServerMode,
 };
 use ox_store::{
     CompletedDiskRequest, DiskStore, IncrementalSnapshot, SnapshotProgress, StoreSettings,
@@ -153,6 +153,11 @@ impl ServerProcess {
         loop {
             let (mut answers, mut inputs) = (Vec::new(), Vec::new());
             self.execute_outputs(env, &mut answers, &mut inputs);
+            for event in self.core.take_events().into_iter().flatten() {
+                if let CoreEvent::ResponseTooLarge { client, bytes } = event {
+                    self.connections.on_response_too_large(env, client, bytes);
+                }
+            }
             env.invariants
                 .check_peer_state(self.id.node_index, self.core.peer().state());
             self.connections
@@ -215,6 +220,8 @@ impl ServerProcess {
         inputs: &mut Vec<CoreInput>,
     ) {
         let node_index = self.id.node_index;
+        let accounts = self.connections.accounts();
+        let mut events = EventCache::new(&accounts);
         while let Some(output) = self.core.poll_output() {
             match output {
                 CoreOutput::Append(batch) => {
@@ -244,15 +251,20 @@ impl ServerProcess {
                 CoreOutput::Send {
                     client,
                     frames,
-                    answers: peer_inputs,
-                } => self.connections.send(client, frames, peer_inputs.len()),
+                    answers: [],
+                } => self.connections.send_events(client, frames, &mut events),
+                CoreOutput::Send {
+                    client,
+                    frames,
+                    answers,
+                } => self.connections.send(client, frames, answers.len()),
                 CoreOutput::SendShared {
                     client,
                     frame,
                     splice,
                     ..
                 } => {
-                    self.connections.send_shared(client, frame, splice);
+                    self.connections.send_shared(env, client, frame, splice);
                 }
                 CoreOutput::Established {
                     client,

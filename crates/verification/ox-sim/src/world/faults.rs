@@ -124,6 +124,21 @@ impl Simulation {
                 self.env.count_fault("slow link");
                 self.env.net.bandwidths.insert(machine, bytes_per_second);
             }
+            InjectedFault::SlowUpload {
+                client,
+                bytes_per_second,
+            } => {
+                self.env.count_fault("slow upload");
+                let machine = self.nodes.len() + client;
+                self.env
+                    .net
+                    .upload_bandwidths
+                    .insert(machine, bytes_per_second);
+            }
+            InjectedFault::StalledReader(client) => {
+                self.env.count_fault("stalled reader");
+                self.clients[client].set_stalled(&mut self.env, &mut self.history, true);
+            }
             InjectedFault::MemoryPressure(target) => {
                 if let Some(process) = self.target_process(target) {
                     process.connections.no_memory_until = until;
@@ -390,6 +405,15 @@ impl Simulation {
                 }
             }
             InjectedFault::SlowLink { machine, .. } => _ = self.env.net.bandwidths.remove(&machine),
+            InjectedFault::SlowUpload { client, .. } => {
+                self.env
+                    .net
+                    .upload_bandwidths
+                    .remove(&(self.nodes.len() + client));
+            }
+            InjectedFault::StalledReader(client) => {
+                self.clients[client].set_stalled(&mut self.env, &mut self.history, false);
+            }
             InjectedFault::OperatorError(..) => self.end_operator_error(fault_index),
             InjectedFault::Disk(_, DiskFault::Full) => {
                 for node in &self.nodes {
@@ -410,11 +434,13 @@ impl Simulation {
             .record_line(now, || "fault injection stopped".to_owned());
         self.env.net.delays.delayed_permille = 0;
         self.env.net.bandwidths.clear();
+        self.env.net.upload_bandwidths.clear();
         let SimEnv { net, queue, .. } = &mut self.env;
         net.heal_partitions(now, None, queue);
         queue.release_deferred(now);
         for client in &mut self.clients {
             client.stop();
+            client.set_stalled(&mut self.env, &mut self.history, false);
         }
         let voters = self.plan.setup.voters;
         // Only servers with intact data count.

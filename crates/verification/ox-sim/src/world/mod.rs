@@ -388,6 +388,7 @@ impl Simulation {
             SimEvent::Client { client, turn } => {
                 self.with_client(client, |it, env, history| it.on_timer(env, history, turn));
             }
+            SimEvent::ClientWritable { client } => self.with_client(client, SimClient::poll_socket),
             SimEvent::Marker if !self.is_healing => {
                 if !self.has_unreplicated_standalone_data() {
                     self.create_marker_znode();

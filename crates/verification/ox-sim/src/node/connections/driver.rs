@@ -7,7 +7,8 @@ use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
     AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _, ConnectionFlow,
-    CoreInput, DatabaseAccess, EstimateSource, PauseReason, ReadBatch, ReadContext, ReadStopReason,
+    CoreInput, DatabaseAccess, EstimateSource, MemoryWait, PauseReason, ReadBatch, ReadContext,
+    ReadStopReason,
 };
 
 use super::checks;
@@ -82,6 +83,12 @@ impl FlowDriver {
             if matches!(action, ConnectionAction::Close) {
                 return Ok(());
             }
+            state.ledger.on_action(
+                &state.protocol,
+                state.in_core,
+                state.pause_reason.is_some(),
+                &action,
+            );
             self.wait = self.perform(cx, state, action)?;
         }
         self.poll_checks(cx, state);
@@ -103,8 +110,17 @@ impl FlowDriver {
                 }
                 return;
             }
+            if std::mem::take(&mut state.ledger.has_read)
+                && state.is_writing()
+                && self.may_be_unable_to_ping(cx, state)
+            {
+                cx.env.sessions.on_request(cx.env.now, self.session);
+            }
             let active_ms = state.active_ms;
             self.flow.on_check_due(state);
+            if state.is_evicted {
+                return;
+            }
             if state.is_closing {
                 return cx.count(CodePath::SilentClient);
             }
@@ -112,6 +128,12 @@ impl FlowDriver {
                 cx.count(CodePath::UnreadInput);
             }
         }
+    }
+
+    /// Returns whether the client's reading counts as activity, because it is busy with a response or
+    /// cannot send.
+    fn may_be_unable_to_ping(&self, cx: &TaskContext<'_>, state: &SharedState) -> bool {
+        self.is_downloading || state.unread_bytes() >= cx.limits.free_input_bytes
     }
 
     fn reader<'a>(&self, cx: &TaskContext<'a>, state: &SharedState) -> ReadContext<'a> {
@@ -140,10 +162,13 @@ impl FlowDriver {
             ConnectionAction::ReceiveDeferred(limit) => {
                 let bytes = state.socket.read(limit).ok();
                 cx.env.sessions.on_request(cx.env.now, self.session);
+                cx.count(CodePath::DeferredInput);
+                state.ledger.deferred_bytes += bytes.as_ref().map_or(0, Vec::len);
                 self.flow.on_deferred(state, bytes.as_deref());
                 None
             }
             ConnectionAction::Decode(bytes) => {
+                state.ledger.deferred_bytes -= bytes.len();
                 decode_with_rate_limit(cx, state, &bytes)?;
                 None
             }
@@ -194,8 +219,13 @@ impl FlowDriver {
                 for_input,
                 for_memory,
             } => {
-                if for_memory.is_some() {
-                    cx.count(CodePath::Memory);
+                if let Some(memory) = for_memory {
+                    cx.count(match memory {
+                        MemoryWait::Response => CodePath::ResponseWait,
+                        MemoryWait::DeferredInput => CodePath::DeferredInputWait,
+                        MemoryWait::Upload => CodePath::UploadWait,
+                        MemoryWait::LargeReads => CodePath::LargeReadWait,
+                    });
                 } else if state.pause_reason == Some(PauseReason::Predecessor) {
                     cx.count(CodePath::Predecessor);
                 }
@@ -304,12 +334,10 @@ impl FlowDriver {
         } else if state.is_writing() {
             cx.count(CodePath::SocketFull);
         }
-        let was_downloading =
-            std::mem::replace(&mut self.is_downloading, state.outbox.response_bytes() > 0);
-        if count > 0 && (was_downloading || state.unread_bytes() >= cx.limits.free_input_bytes) {
-            // The client may be unable to send, so its reading counts instead.
+        if count > 0 && self.may_be_unable_to_ping(cx, state) {
             cx.env.sessions.on_request(cx.env.now, self.session);
         }
+        self.is_downloading = state.outbox.response_bytes() > 0;
         self.flow.on_sent(state, count);
         if count > 0
             && !std::mem::replace(&mut self.has_responded, true)
@@ -363,6 +391,7 @@ fn decode(cx: &TaskContext<'_>, state: &mut SharedState, bytes: &[u8]) -> Result
     let decoded = state
         .protocol
         .decode_received_bytes(bytes, cx.env.now, cx.auth, identify);
+    state.ledger.on_decoded(&state.protocol);
     decoded.map(drop).map_err(|_| Disconnect)
 }
 

@@ -1,26 +1,28 @@
-//! A server's accounts for client memory, and the wake-ups and evictions that they cause.
+//! A server's accounts for client memory, and the wake-ups that they cause.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
-use ox_proto::time::MonotonicMs;
-use ox_replica::{
-    AccountLimits, ClientMemory, ConnectionDriver as _, Eviction, Evictor, FlowLimits, Holding,
-    OutputCharge, OutputHolders,
-};
+use ox_replica::{AccountLimits, AccountUsage, ClientMemory, Evictor, FlowLimits, OutputCharge};
 use ox_session::ClientId;
 
-use super::{ClientConnections, MAX_FRAME_BYTES};
+use super::MAX_FRAME_BYTES;
+use crate::env::SimEnv;
+use crate::paths::CodePath;
+use crate::queue::ProcessId;
 
 type WokenClients = Arc<Mutex<BTreeSet<ClientId>>>;
 
 pub(super) struct SimMemory {
     pub(super) accounts: Arc<ClientMemory>,
-    limits: AccountLimits,
-    evictor: Evictor,
+    pub(super) limits: AccountLimits,
+    pub(super) evictor: Evictor,
     /// The output of imaginary clients, while a fault exhausts the memory.
     pub(super) pressure: Option<OutputCharge>,
+    /// When the output was last at its ceiling.
+    pub(super) full_at: Option<i64>,
+    is_full: bool,
     woken: WokenClients,
 }
 
@@ -36,19 +38,29 @@ impl Wake for ClientWaker {
 }
 
 impl SimMemory {
-    pub(super) fn new(flow_limits: &'static FlowLimits) -> Self {
-        let limits = AccountLimits::for_memory(0, 0, MAX_FRAME_BYTES);
+    pub(super) fn new(flow_limits: &'static FlowLimits, accounts: Option<(usize, usize)>) -> Self {
+        let limits = match accounts {
+            Some((output, input)) => AccountLimits { output, input },
+            None => AccountLimits::for_memory(0, 0, MAX_FRAME_BYTES),
+        };
         Self {
             accounts: ClientMemory::new(flow_limits, limits),
             limits,
             evictor: Evictor::default(),
             pressure: None,
+            full_at: None,
+            is_full: false,
             woken: WokenClients::default(),
         }
     }
 
     pub(super) fn waker(&self, client: ClientId) -> Waker {
         Arc::new(ClientWaker(client, Arc::clone(&self.woken))).into()
+    }
+
+    /// Returns the connections for which there may be room since the last call.
+    pub(super) fn take_woken(&self) -> BTreeSet<ClientId> {
+        std::mem::take(&mut *self.woken.lock().expect("no thread has panicked"))
     }
 
     /// Fills or frees both accounts.
@@ -63,35 +75,25 @@ impl SimMemory {
                 has_pressure.then(|| OutputCharge::new(&self.accounts, self.limits.output));
         }
     }
-}
 
-impl ClientConnections {
-    /// Evicts as the server's memory monitor does, and wakes the connections for which there may be room.
-    pub(super) fn poll_memory(&mut self, now_ms: MonotonicMs) {
-        let accounts = Arc::clone(&self.memory.accounts);
-        let mut evictor = std::mem::take(&mut self.memory.evictor);
-        evictor.poll(&accounts, now_ms, self);
-        self.memory.evictor = evictor;
-        let woken = std::mem::take(&mut *self.memory.woken.lock().expect("no thread has panicked"));
-        for client in woken {
-            self.wake(client);
+    /// Returns the use of the accounts without the imaginary clients.
+    pub(super) fn usage_by_clients(&self) -> AccountUsage {
+        let mut usage = self.accounts.usage();
+        if self.pressure.is_some() {
+            usage.output -= self.limits.output;
         }
-    }
-}
-
-impl OutputHolders for ClientConnections {
-    type Connection = ClientId;
-
-    fn holdings(&mut self) -> Vec<(ClientId, Holding)> {
-        let states = self.open_connections().map(|connection| &connection.state);
-        states
-            .filter_map(|state| Some((state.client, state.outbox.holding()?)))
-            .collect()
+        usage
     }
 
-    fn evict(&mut self, client: ClientId, eviction: Eviction) {
-        if let Some(state) = self.wake(client) {
-            state.evict(eviction);
+    /// Records whether the output is at its ceiling.
+    pub(super) fn observe(&mut self, env: &mut SimEnv, process: ProcessId) {
+        let is_full = self.accounts.usage().output >= self.limits.output;
+        let was_full = std::mem::replace(&mut self.is_full, is_full);
+        if is_full || was_full {
+            self.full_at = Some(env.now);
+        }
+        if is_full && !was_full && self.pressure.is_none() {
+            env.count_path(process.node_index, CodePath::Ceiling);
         }
     }
 }

@@ -1,8 +1,11 @@
 //! A server's client connections. The production `ConnectionFlow` makes their decisions, and this module
 //! connects it to the simulated sockets and to the core.
 
+mod account_checks;
 mod checks;
 mod driver;
+mod evictions;
+mod ledger;
 mod memory;
 mod socket;
 mod state;
@@ -30,6 +33,7 @@ use self::task::{Task, TaskContext};
 use crate::clock::SimClock;
 use crate::env::SimEnv;
 use crate::net::{ConnId, TcpSegment};
+use crate::paths::CodePath;
 use crate::preset::LOW_FLOW_LIMITS;
 use crate::queue::ProcessId;
 
@@ -93,7 +97,7 @@ impl ClientConnections {
             auth: settings.auth.clone(),
             clickhouse: settings.clickhouse.clone(),
             limits,
-            memory: SimMemory::new(limits),
+            memory: SimMemory::new(limits, env.setup.account_limits),
             process,
             clock,
             no_memory_until: 0,
@@ -183,6 +187,7 @@ impl ClientConnections {
                 env.sessions.on_closing(env.now, conn);
             }
             state.socket.on_segment(segment);
+            state.socket.report_unread_bytes(env);
         }
     }
 
@@ -206,14 +211,13 @@ impl ClientConnections {
         is_core_busy: bool,
         inputs: &mut Vec<CoreInput>,
     ) {
-        let now_ms = self.clock.read_at(env.now).monotonic_ms;
         self.memory.set_pressure(env.now < self.no_memory_until);
-        self.poll_memory(now_ms);
+        self.poll_memory(env);
         loop {
             self.poll_ready_tasks(env, database, is_core_busy, inputs);
-            self.poll_memory(now_ms);
+            self.poll_memory(env);
             if self.ready.is_empty() {
-                return;
+                return self.check_accounts(env);
             }
         }
     }
@@ -243,6 +247,9 @@ impl ClientConnections {
                 now_ms,
                 unacknowledged_bytes: env.net.bytes_to_client(state.socket.conn),
             };
+            state
+                .ledger
+                .observe_send_queue(env.now, state.conditions.unacknowledged_bytes);
             let mut cx = TaskContext {
                 has_rate_limit: env.now < self.rate_limit_until,
                 env,
@@ -257,6 +264,7 @@ impl ClientConnections {
                 is_core_busy,
             };
             let result = task.poll(&mut cx, state);
+            state.socket.report_unread_bytes(cx.env);
             if std::mem::take(&mut state.is_renewed)
                 && let Some(session) = state.session
             {
@@ -265,6 +273,10 @@ impl ClientConnections {
                 self.has_urgent_activity |=
                     state.lease().is_some_and(|lease| lease.is_urgent(now_ms));
             }
+            if let Some(eviction) = state.unchecked_eviction.take() {
+                self.on_eviction(env, client, eviction);
+            }
+            self.memory.observe(env, self.process);
             if result.is_err() {
                 inputs.extend(self.remove(env, client));
             }
@@ -302,18 +314,41 @@ impl ClientConnections {
         self.memory.accounts.output_room()
     }
 
-    /// Queues responses, or watch events if `response_count` is 0.
+    pub(crate) fn accounts(&self) -> Arc<ClientMemory> {
+        Arc::clone(&self.memory.accounts)
+    }
+
     pub(crate) fn send(&mut self, client: ClientId, frames: &[u8], response_count: usize) {
         self.queue_output(client, response_count, |outbox, memory| {
-            if response_count == 0 {
-                outbox.push_events(frames, &mut EventCache::new(memory));
-            } else {
-                outbox.write_responses(memory, |out, _| out.extend_from_slice(frames));
-            }
+            outbox.write_responses(memory, |out, _| out.extend_from_slice(frames));
         });
     }
 
-    pub(crate) fn send_shared(&mut self, client: ClientId, frame: &[u8], splice: Splice) {
+    pub(crate) fn send_events(
+        &mut self,
+        client: ClientId,
+        frames: &[u8],
+        cache: &mut EventCache<'_>,
+    ) {
+        self.queue_output(client, 0, |outbox, _| outbox.push_events(frames, cache));
+    }
+
+    pub(crate) fn send_shared(
+        &mut self,
+        env: &mut SimEnv,
+        client: ClientId,
+        frame: &[u8],
+        splice: Splice,
+    ) {
+        let end = splice.copy.bytes().as_ptr_range().end;
+        let mut parts = self
+            .open_connections()
+            .flat_map(|connection| connection.state.outbox.parts());
+        let is_held = parts.any(|part| part.as_ptr_range().end == end);
+        drop(parts);
+        if is_held {
+            env.count_path(self.process.node_index, CodePath::CoreSharedCopy);
+        }
         self.queue_output(client, 1, |outbox, memory| {
             outbox.push_shared_response(memory, frame, splice);
         });
@@ -325,7 +360,7 @@ impl ClientConnections {
         response_count: usize,
         push: impl FnOnce(&mut Outbox, &Arc<ClientMemory>),
     ) {
-        let memory = Arc::clone(&self.memory.accounts);
+        let memory = self.accounts();
         if let Some(state) = self.wake(client) {
             if !state.is_closing {
                 push(&mut state.outbox, &memory);
@@ -343,9 +378,7 @@ impl ClientConnections {
         timeout_ms: i32,
         frame: &[u8],
     ) -> Option<i64> {
-        self.queue_output(client, 0, |outbox, memory| {
-            outbox.write_responses(memory, |out, _| out.extend_from_slice(frame));
-        });
+        self.send(client, frame, 0);
         let server = self.process;
         let state = self.wake(client)?;
         env.sessions

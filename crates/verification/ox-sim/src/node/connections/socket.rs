@@ -55,6 +55,13 @@ impl SimSocket {
         self.input.len()
     }
 
+    /// Tells the network how much of the client's buffer the unread bytes take.
+    pub(super) fn report_unread_bytes(&self, env: &mut SimEnv) {
+        if env.setup.bounded_uploads {
+            env.set_unread_bytes(self.conn, 1, self.input.len());
+        }
+    }
+
     pub(super) fn is_readable(&self) -> bool {
         !self.input.is_empty() || !self.has_client()
     }

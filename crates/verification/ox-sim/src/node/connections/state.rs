@@ -9,6 +9,7 @@ use ox_replica::{
 };
 use ox_session::ClientId;
 
+use super::ledger::Ledger;
 use super::socket::SimSocket;
 
 /// The server's time and the socket's send queue while a task runs.
@@ -28,8 +29,10 @@ pub(super) struct SharedState {
     pub(super) in_core: usize,
     pub(super) outbox: Outbox,
     waker: Waker,
-    /// Why the connection is reset for memory, if it is.
-    pub(super) eviction: Option<Eviction>,
+    pub(super) ledger: Ledger,
+    pub(super) is_evicted: bool,
+    /// The eviction that the connection's own task has decided, until its cause is checked.
+    pub(super) unchecked_eviction: Option<Eviction>,
     /// The copies in the latest responses that had any. Other readers can join them.
     pub(super) splices: Vec<Splice>,
     pub(super) is_woken: bool,
@@ -70,7 +73,9 @@ impl SharedState {
             in_core: 0,
             outbox: Outbox::default(),
             waker,
-            eviction: None,
+            ledger: Ledger::default(),
+            is_evicted: false,
+            unchecked_eviction: None,
             splices: Vec::new(),
             is_woken: false,
             is_closing: false,
@@ -83,6 +88,13 @@ impl SharedState {
             requested_at: None,
             uncounted_since: None,
         }
+    }
+
+    /// Drops the output, and makes the task reset the connection.
+    pub(super) fn discard_and_reset(&mut self) {
+        self.outbox = Outbox::default();
+        self.is_evicted = true;
+        self.is_closing = true;
     }
 
     pub(super) fn unsent_bytes(&self) -> usize {
@@ -166,9 +178,8 @@ impl ConnectionDriver for SharedState {
     }
 
     fn evict(&mut self, eviction: Eviction) {
-        self.eviction.get_or_insert(eviction);
-        self.outbox = Outbox::default();
-        self.is_closing = true;
+        self.unchecked_eviction = Some(eviction);
+        self.discard_and_reset();
     }
 
     fn renew_session(&mut self) {

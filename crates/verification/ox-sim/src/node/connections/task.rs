@@ -62,6 +62,10 @@ impl TaskContext<'_> {
             .socket
             .write(self.env, &mut state.outbox, self.memory)?;
         state.conditions.unacknowledged_bytes = self.env.net.bytes_to_client(state.socket.conn);
+        let send_queue = state.conditions.unacknowledged_bytes;
+        state
+            .ledger
+            .on_write(self.env.now, &state.outbox, count, send_queue);
         Ok(count)
     }
 
@@ -104,12 +108,19 @@ impl Task {
     ) -> Result<(), Disconnect> {
         loop {
             match self {
+                _ if state.is_evicted => {
+                    cx.env
+                        .net
+                        .reset_client(cx.env.now, state.socket.conn, &mut cx.env.queue);
+                    return Err(Disconnect);
+                }
                 &mut Self::Closing {
                     deadline,
                     leased_linger,
                 } => return send_last_output(cx, state, deadline, leased_linger),
                 _ if state.is_closing => {
                     state.outbox.discard_from_gap();
+                    state.ledger.on_closing();
                     *self = begin_closing(cx, state)?;
                 }
                 Self::ReadingHandshake => {
@@ -153,11 +164,6 @@ fn buffer_early_input(state: &mut SharedState) -> Result<(), Disconnect> {
 
 fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Task, Disconnect> {
     cx.env.sessions.on_closing(cx.env.now, state.socket.conn);
-    if state.eviction.is_some() {
-        let reset = ProcessEvent::Linger(state.socket.conn);
-        cx.process.schedule(&mut cx.env.queue, cx.env.now, reset);
-        return Err(Disconnect);
-    }
     if state.is_aborted && state.withholds_output() {
         cx.count(CodePath::DroppedOutput);
         state.outbox = Outbox::default();

@@ -1,5 +1,7 @@
 //! Runs fixed seeds and the stored plans, and checks that a seed determines its run.
 
+mod pipelines;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;

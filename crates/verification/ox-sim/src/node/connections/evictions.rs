@@ -1,0 +1,154 @@
+//! Evicts clients as the server does, and checks the cause of each eviction (C9).
+//!
+//! Nobody is evicted for output below the ceiling, for stalling while it reads, for events that it does
+//! not have, or for an upload that delays nobody.
+
+use ox_replica::{Eviction, EvictionReason, Evictor, Holding, MemoryWait, OutputHolders};
+use ox_session::ClientId;
+
+use super::state::SharedState;
+use super::{ClientConnections, slot_for_client};
+use crate::env::SimEnv;
+use crate::paths::CodePath;
+
+/// The connections, as the [`Evictor`] sees them.
+struct Holders<'a> {
+    connections: &'a mut ClientConnections,
+    env: &'a mut SimEnv,
+    is_overflow: bool,
+}
+
+impl OutputHolders for Holders<'_> {
+    type Connection = ClientId;
+
+    fn holdings(&mut self) -> Vec<(ClientId, Holding)> {
+        let states = self
+            .connections
+            .open_connections()
+            .map(|connection| &connection.state);
+        states
+            .filter_map(|state| Some((state.client, state.outbox.holding()?)))
+            .collect()
+    }
+
+    fn evict(&mut self, client: ClientId, eviction: Eviction) {
+        if self.is_overflow {
+            self.env
+                .count_path(self.connections.process.node_index, CodePath::EventOverflow);
+        }
+        self.connections
+            .evict(self.env, client, eviction, !self.is_overflow);
+    }
+}
+
+impl ClientConnections {
+    /// Evicts as the server's core task and memory monitor do, and wakes the connections for which there
+    /// may be room.
+    pub(super) fn poll_memory(&mut self, env: &mut SimEnv) {
+        self.memory.observe(env, self.process);
+        let now_ms = self.clock.read_at(env.now).monotonic_ms;
+        let accounts = self.accounts();
+        let mut evictor = std::mem::take(&mut self.memory.evictor);
+        let mut holders = Holders {
+            connections: self,
+            env,
+            is_overflow: true,
+        };
+        Evictor::relieve_overflow(&accounts, &mut holders);
+        holders.is_overflow = false;
+        evictor.poll(&accounts, now_ms, &mut holders);
+        self.memory.evictor = evictor;
+        for client in self.memory.take_woken() {
+            self.wake(client);
+        }
+    }
+
+    /// Evicts a client for whose response the core has had no room.
+    pub(crate) fn on_response_too_large(
+        &mut self,
+        env: &mut SimEnv,
+        client: ClientId,
+        bytes: usize,
+    ) {
+        self.memory.observe(env, self.process);
+        let reason = EvictionReason::GrownResponse;
+        self.evict(env, client, Eviction { reason, bytes }, true);
+    }
+
+    fn evict(&mut self, env: &mut SimEnv, client: ClientId, eviction: Eviction, is_counted: bool) {
+        if is_counted {
+            self.on_eviction(env, client, eviction);
+        } else {
+            self.check_eviction(env, client, eviction);
+        }
+        if let Some(state) = self.wake(client) {
+            state.discard_and_reset();
+        }
+    }
+
+    /// Counts and checks an eviction.
+    pub(super) fn on_eviction(&self, env: &mut SimEnv, client: ClientId, eviction: Eviction) {
+        let path = match eviction.reason {
+            EvictionReason::StalledReader => CodePath::StalledReader,
+            EvictionReason::SlowWatcher => CodePath::SlowWatcher,
+            EvictionReason::GrownResponse => CodePath::GrownResponse,
+            EvictionReason::StalledUpload => CodePath::StalledUpload,
+            EvictionReason::Starved => CodePath::Starved,
+        };
+        env.count_path(self.process.node_index, path);
+        self.check_eviction(env, client, eviction);
+    }
+
+    fn check_eviction(&self, env: &mut SimEnv, client: ClientId, eviction: Eviction) {
+        if let Some(Some(connection)) = self.connections.get(slot_for_client(client))
+            && let Some(violation) = self.find_missing_cause(env.now, &connection.state, eviction)
+        {
+            let (client, server) = (client.0, self.process.node_index);
+            env.invariants.record_failure(format!(
+                "C9: {violation} (connection {client} of server {server}: {eviction})"
+            ));
+        }
+    }
+
+    fn find_missing_cause(
+        &self,
+        now: i64,
+        state: &SharedState,
+        eviction: Eviction,
+    ) -> Option<&'static str> {
+        // The fraction allows for clock drift and for whole milliseconds.
+        let stall_time = self.limits.stall_timeout_ms * 1000 * 19 / 20;
+        let is_full = self.memory.full_at == Some(now);
+        let would_be_full =
+            self.memory.accounts.usage().output + eviction.bytes >= self.memory.limits.output;
+        let mut others = self
+            .open_connections()
+            .filter(|other| other.state.client != state.client);
+        match eviction.reason {
+            EvictionReason::StalledReader | EvictionReason::SlowWatcher if !is_full => {
+                Some("evicts below the ceiling")
+            }
+            EvictionReason::GrownResponse if !is_full && !would_be_full => {
+                Some("evicts below the ceiling")
+            }
+            EvictionReason::StalledReader if now - state.ledger.progressed_at < stall_time => {
+                Some("evicts a client that reads")
+            }
+            EvictionReason::SlowWatcher
+                if state.unsent_bytes() == state.outbox.response_bytes() =>
+            {
+                Some("evicts a client without unsent events")
+            }
+            EvictionReason::StalledUpload
+                if !others
+                    .any(|other| other.state.ledger.awaited_memory == Some(MemoryWait::Upload)) =>
+            {
+                Some("evicts an upload that delays nobody")
+            }
+            EvictionReason::Starved if state.ledger.awaited_memory.is_none() => {
+                Some("evicts a client that does not wait for memory")
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The simulator's own record of what a connection holds and waits for. The checks compare it with the
+//! server's accounts and evictions.
+
+use ox_replica::{ClientRequest, ConnectionAction, ConnectionState, MemoryWait, Outbox};
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// The size of the input that has been received, but not decoded.
+    pub(super) deferred_bytes: usize,
+    /// The most that the requests have taken since their charge was last brought up to date.
+    peak_request_bytes: usize,
+    /// Whether the connection sleeps at the end of a round, so that its charges are up to date.
+    is_settled: bool,
+    /// Whether the core has had requests since the connection last slept without any.
+    pub(super) may_have_window: bool,
+    /// The memory for which the connection waited at the end of its last round.
+    pub(super) awaited_memory: Option<MemoryWait>,
+    /// The number of bytes that have been sent since the outbox last held nothing. A buffer is freed only
+    /// when all of it has been sent.
+    pub(super) sent_from_backlog: usize,
+    send_queue_bytes: usize,
+    /// Whether the client has read something since the last activity check.
+    pub(super) has_read: bool,
+    /// When the client last read something, or had nothing to read.
+    pub(super) progressed_at: i64,
+}
+
+impl Ledger {
+    fn request_bytes(&self, protocol: &ConnectionState) -> usize {
+        let queued = protocol
+            .newest_requests(0)
+            .map(|request| request.size + size_of::<ClientRequest>());
+        self.deferred_bytes + protocol.partial_packet().len() + queued.sum::<usize>()
+    }
+
+    /// Returns the least and the most that may be charged for the requests. Up to `free_bytes` need not be.
+    pub(super) fn request_charge(&self, free_bytes: usize) -> (usize, usize) {
+        let most = self.peak_request_bytes;
+        let is_exact = self.is_settled && most > free_bytes;
+        (if is_exact { most } else { 0 }, most)
+    }
+
+    pub(super) fn on_decoded(&mut self, protocol: &ConnectionState) {
+        self.peak_request_bytes = self.peak_request_bytes.max(self.request_bytes(protocol));
+    }
+
+    pub(super) fn on_action(
+        &mut self,
+        protocol: &ConnectionState,
+        in_core: usize,
+        is_paused: bool,
+        action: &ConnectionAction,
+    ) {
+        self.on_decoded(protocol);
+        self.is_settled = false;
+        match *action {
+            ConnectionAction::AwaitActivity { for_memory, .. } if !is_paused => {
+                self.is_settled = true;
+                self.peak_request_bytes = self.request_bytes(protocol);
+                self.may_have_window = in_core > 0;
+                self.awaited_memory = for_memory;
+            }
+            ConnectionAction::Submit(_) | ConnectionAction::EstimateAndSubmit => {
+                self.may_have_window = true;
+            }
+            _ => {}
+        }
+    }
+
+    /// Records that the connection has given up its flow, and with it most of its charges.
+    pub(super) fn on_closing(&mut self) {
+        self.is_settled = false;
+        self.may_have_window = false;
+        self.awaited_memory = None;
+    }
+
+    pub(super) fn observe_send_queue(&mut self, now: i64, bytes: usize) {
+        let has_shrunk = bytes < std::mem::replace(&mut self.send_queue_bytes, bytes);
+        self.has_read |= has_shrunk;
+        if bytes == 0 || has_shrunk {
+            self.progressed_at = now;
+        }
+    }
+
+    /// Records that the socket has accepted `count` bytes from `outbox`.
+    pub(super) fn on_write(&mut self, now: i64, outbox: &Outbox, count: usize, send_queue: usize) {
+        self.sent_from_backlog = match outbox.holding() {
+            Some(_) => self.sent_from_backlog + count,
+            None => 0,
+        };
+        if count > 0 {
+            self.progressed_at = now;
+        }
+        self.send_queue_bytes = send_queue;
+    }
+}
