@@ -121,15 +121,12 @@ impl Episode<'_> {
         let burst = (period.start..)
             .step_by(10_000)
             .take(4 + self.ceiling() / EVENT_BYTES);
-        for at in burst.chain(period.clone().step_by(150_000)) {
+        for at in burst.chain(period.step_by(150_000)) {
             self.add_op(at + 50_000, self.other, set("/d1", 1));
-        }
-        for at in period.step_by(100_000) {
-            self.add_op(at, self.client, ClientOp::Ping);
         }
         let fault = InjectedFault::SlowLink {
             machine: self.plan.setup.server_count() + self.client,
-            bytes_per_second: *self.random.choose(&[100, 300]),
+            bytes_per_second: *self.random.choose(&[60, 120]),
         };
         self.add_fault(fault);
     }

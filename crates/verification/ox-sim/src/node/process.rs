@@ -152,8 +152,10 @@ impl ServerProcess {
         self.run_core(env);
         loop {
             let (mut answers, mut inputs) = (Vec::new(), Vec::new());
+            // The core drops its events with its last output.
+            let events = self.core.take_events();
             self.execute_outputs(env, &mut answers, &mut inputs);
-            for event in self.core.take_events().into_iter().flatten() {
+            for event in events.into_iter().flatten() {
                 if let CoreEvent::ResponseTooLarge { client, bytes } = event {
                     self.connections.on_response_too_large(env, client, bytes);
                 }
