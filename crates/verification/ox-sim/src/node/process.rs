@@ -157,7 +157,8 @@ impl ServerProcess {
             self.execute_outputs(env, &mut answers, &mut inputs);
             for event in events.into_iter().flatten() {
                 if let CoreEvent::ResponseTooLarge { client, bytes } = event {
-                    self.connections.on_response_too_large(env, client, bytes);
+                    self.connections
+                        .on_response_too_large(env, client, bytes, self.mode.is_none());
                 }
             }
             env.invariants

@@ -32,12 +32,25 @@ impl OutputHolders for Holders<'_> {
     }
 
     fn evict(&mut self, client: ClientId, eviction: Eviction) {
-        if self.is_overflow {
-            self.env
-                .count_path(self.connections.process.node_index, CodePath::EventOverflow);
-        }
-        self.connections
-            .evict(self.env, client, eviction, !self.is_overflow);
+        let path = if self.is_overflow {
+            CodePath::EventOverflow
+        } else {
+            path_for(eviction)
+        };
+        self.env
+            .count_path(self.connections.process.node_index, path);
+        self.connections.check_eviction(self.env, client, eviction);
+        self.connections.reset(client);
+    }
+}
+
+fn path_for(eviction: Eviction) -> CodePath {
+    match eviction.reason {
+        EvictionReason::StalledReader => CodePath::StalledReader,
+        EvictionReason::SlowWatcher => CodePath::SlowWatcher,
+        EvictionReason::GrownResponse => CodePath::GrownResponse,
+        EvictionReason::StalledUpload => CodePath::StalledUpload,
+        EvictionReason::Starved => CodePath::Starved,
     }
 }
 
@@ -63,39 +76,33 @@ impl ClientConnections {
         }
     }
 
-    /// Evicts a client for whose response the core has had no room.
+    /// Evicts a client for whose response the core has had no room. Between two leaders, the core
+    /// `holds_output`, which uses up that room without appearing in the account.
     pub(crate) fn on_response_too_large(
         &mut self,
         env: &mut SimEnv,
         client: ClientId,
         bytes: usize,
+        holds_output: bool,
     ) {
         self.memory.observe(env, self.process);
-        let reason = EvictionReason::GrownResponse;
-        self.evict(env, client, Eviction { reason, bytes }, true);
+        env.count_path(self.process.node_index, CodePath::GrownResponse);
+        if !holds_output {
+            let reason = EvictionReason::GrownResponse;
+            self.check_eviction(env, client, Eviction { reason, bytes });
+        }
+        self.reset(client);
     }
 
-    fn evict(&mut self, env: &mut SimEnv, client: ClientId, eviction: Eviction, is_counted: bool) {
-        if is_counted {
-            self.on_eviction(env, client, eviction);
-        } else {
-            self.check_eviction(env, client, eviction);
-        }
+    fn reset(&mut self, client: ClientId) {
         if let Some(state) = self.wake(client) {
             state.discard_and_reset();
         }
     }
 
-    /// Counts and checks an eviction.
+    /// Counts and checks an eviction that a connection's task has decided.
     pub(super) fn on_eviction(&self, env: &mut SimEnv, client: ClientId, eviction: Eviction) {
-        let path = match eviction.reason {
-            EvictionReason::StalledReader => CodePath::StalledReader,
-            EvictionReason::SlowWatcher => CodePath::SlowWatcher,
-            EvictionReason::GrownResponse => CodePath::GrownResponse,
-            EvictionReason::StalledUpload => CodePath::StalledUpload,
-            EvictionReason::Starved => CodePath::Starved,
-        };
-        env.count_path(self.process.node_index, path);
+        env.count_path(self.process.node_index, path_for(eviction));
         self.check_eviction(env, client, eviction);
     }
 

@@ -180,8 +180,15 @@ impl ClientConnections {
     pub(crate) fn on_segment(&mut self, env: &mut SimEnv, conn: ConnId, segment: TcpSegment) {
         if let Some(state) = self.notify(self.by_conn[&conn]) {
             // The socket discards bytes that arrive after a reset.
-            if matches!(segment, TcpSegment::Bytes(_)) && state.socket.has_client() {
-                env.sessions.on_arrival(env.now, conn);
+            if let TcpSegment::Bytes(bytes) = &segment
+                && state.socket.has_client()
+            {
+                if state.socket.track_packets(bytes) {
+                    env.sessions.on_arrival(env.now, conn);
+                } else if let Some(session) = state.session {
+                    // A part of a packet may renew the session, but as in Apache ZooKeeper it need not.
+                    env.sessions.on_request(env.now, session);
+                }
                 state.uncounted_since.get_or_insert(env.now);
             } else {
                 env.sessions.on_closing(env.now, conn);

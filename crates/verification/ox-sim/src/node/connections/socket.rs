@@ -3,8 +3,10 @@
 use std::io::Write as _;
 use std::sync::Arc;
 
+use ox_jute::FrameSplitter;
 use ox_replica::{ClientMemory, Outbox};
 
+use super::MAX_FRAME_BYTES;
 use crate::env::SimEnv;
 use crate::net::{ConnId, TcpSegment};
 use crate::preset::LOW_SOCKET_BUFFER_BYTES;
@@ -24,6 +26,8 @@ pub(super) struct SimSocket {
     remote: RemoteState,
     /// The bytes that have arrived, and that the server has not read.
     input: Vec<u8>,
+    /// The bytes that have arrived since the last complete packet.
+    incomplete_packet: Vec<u8>,
     /// Whether the last write has left output that the network has not accepted.
     pub(super) is_writing: bool,
 }
@@ -34,8 +38,19 @@ impl SimSocket {
             conn,
             remote: RemoteState::Open,
             input: Vec::new(),
+            incomplete_packet: Vec::new(),
             is_writing: false,
         }
+    }
+
+    /// Records that `bytes` have arrived, and returns whether they complete a packet.
+    pub(super) fn track_packets(&mut self, bytes: &[u8]) -> bool {
+        self.incomplete_packet.extend_from_slice(bytes);
+        let mut frames = FrameSplitter::new(&self.incomplete_packet, MAX_FRAME_BYTES);
+        while let Ok(Some(_)) = frames.next_frame() {}
+        let complete = self.incomplete_packet.len() - frames.remaining().len();
+        self.incomplete_packet.drain(..complete);
+        complete > 0
     }
 
     pub(super) fn on_segment(&mut self, segment: TcpSegment) {
