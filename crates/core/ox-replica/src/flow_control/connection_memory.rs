@@ -103,7 +103,9 @@ impl ConnectionMemory {
     pub(crate) fn has_room_for_response(&self) -> bool {
         match self.response_ticket {
             None => !self.shared.is_output_full(),
-            Some(ticket) => self.shared.is_below_ceiling() && self.shared.output.is_oldest(ticket),
+            Some(ticket) => {
+                self.shared.has_room_for_oldest_waiter() && self.shared.output.is_oldest(ticket)
+            }
         }
     }
 
@@ -145,7 +147,10 @@ impl ConnectionMemory {
         let blocked = if waits_for_output { bytes } else { 0 };
         let before = std::mem::replace(&mut self.input_bytes, bytes - blocked);
         self.shared.input.update_used(before, self.input_bytes);
-        if std::mem::replace(&mut self.blocked_input_bytes, blocked) != blocked {
+        let before = std::mem::replace(&mut self.blocked_input_bytes, blocked);
+        if before != blocked {
+            let total = &self.shared.blocked_request_bytes;
+            total.fetch_add(blocked.wrapping_sub(before), SeqCst);
             with_outbox(&|outbox| outbox.set_request_bytes(&self.shared, blocked));
         }
     }
@@ -269,6 +274,8 @@ impl ConnectionMemory {
 impl Drop for ConnectionMemory {
     fn drop(&mut self) {
         self.shared.input.update_used(self.input_bytes, 0);
+        let blocked = &self.shared.blocked_request_bytes;
+        blocked.fetch_sub(self.blocked_input_bytes, SeqCst);
         self.set_expected_bytes(0);
         self.stop_waiting_for_response_room();
         self.end_upload();

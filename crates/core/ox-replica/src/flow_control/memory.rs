@@ -22,6 +22,8 @@ pub struct ClientMemory {
     pub(super) input: Account,
     /// The part of the output account that holds watch events.
     event_bytes: AtomicUsize,
+    /// The part of the output account that holds requests.
+    pub(super) blocked_request_bytes: AtomicUsize,
     /// The room that uploads have been given, until they reach the core.
     pub(super) admitted_bytes: AtomicUsize,
     next_ticket: AtomicU64,
@@ -73,6 +75,7 @@ impl ClientMemory {
             output: Account::default(),
             input: Account::default(),
             event_bytes: AtomicUsize::new(0),
+            blocked_request_bytes: AtomicUsize::new(0),
             admitted_bytes: AtomicUsize::new(0),
             next_ticket: AtomicU64::new(0),
         };
@@ -109,6 +112,15 @@ impl ClientMemory {
     #[inline]
     pub fn is_below_ceiling(&self) -> bool {
         self.output.used() < self.output.limit()
+    }
+
+    /// Returns whether the oldest waiting read may build its response.
+    ///
+    /// The requests in the account are released only by running. If they fill it, responses therefore
+    /// get a quarter of the ceiling on top.
+    pub fn has_room_for_oldest_waiter(&self) -> bool {
+        let (used, ceiling) = (self.output.used(), self.output.limit());
+        used < ceiling || used.saturating_sub(self.blocked_request_bytes.load(SeqCst)) < ceiling / 4
     }
 
     /// Returns whether new large responses must wait, because of the ceiling or of earlier waiters.

@@ -64,7 +64,7 @@ impl ClientConnection {
         // Other responses may have used up the memory meanwhile.
         let (Some(session), true) = (
             self.client.session_id(),
-            context.clients.memory.is_below_ceiling(),
+            context.clients.memory.has_room_for_oldest_waiter(),
         ) else {
             return Ok(());
         };

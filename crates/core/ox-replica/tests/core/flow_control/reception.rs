@@ -123,6 +123,22 @@ fn large_responses_wait_at_the_ceiling_in_order_but_requests_do_not() {
 }
 
 #[test]
+fn requests_that_fill_the_output_account_still_run() {
+    const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
+    let (memory, database) = (memory_with(50_000, MB), database());
+    let full = OutputCharge::new(&memory, 50_000);
+    let mut client = Client::new(&memory);
+    let wait = client.send(&database, &[read(0), PING.repeat(1000)].concat());
+    assert_eq!(wait, Wait::Memory(MemoryWait::Response));
+
+    drop(full);
+    assert!(!memory.is_below_ceiling());
+    client.driver.socket_room = usize::MAX;
+    assert_eq!(client.send(&database, &[]), Wait::Input);
+    assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
 fn announced_uploads_take_no_room() {
     let (memory, database) = (memory_with(MB, 4 * MB), database());
     let upload = write(MB);

@@ -104,7 +104,7 @@ impl SteppedRead {
                         }
                     }
                 }
-                Stage::Queued if !cx.memory.is_below_ceiling() => return Ok(true),
+                Stage::Queued if !cx.memory.has_room_for_oldest_waiter() => return Ok(true),
                 Stage::Queued => {
                     let request = state.protocol.next_request().expect("the read is queued");
                     let Some(read) =
