@@ -13,8 +13,8 @@ use crate::env::SimEnv;
 /// The most that an unsent part of an outbox costs besides its bytes: its owner and its queue entries.
 const PART_OVERHEAD_BYTES: usize = 256;
 
-/// The most that the queue and the tail of an outbox with a backlog cost while they are empty.
-const BACKLOG_OVERHEAD_BYTES: usize = 1024;
+/// The most that the queue and the tail of an outbox with a backlog keep in reserve.
+const BACKLOG_OVERHEAD_BYTES: usize = 2048;
 
 /// The most that the queue of an outbox keeps for each byte that has been sent from it.
 const RETAINED_PER_SENT_BYTE: usize = 16;
