@@ -69,6 +69,8 @@ pub(crate) struct SimClient {
     password: Bytes,
     granted_ms: i64,
     last_zxid: Zxid,
+    /// The zxid in the latest response on this connection.
+    response_zxid: Zxid,
     xid: i32,
     sent: VecDeque<InFlightRequest>,
     waiting: VecDeque<Request>,
@@ -114,6 +116,7 @@ impl SimClient {
             password: Bytes::from_static(&[0; 16]),
             granted_ms: i64::from(timeout_ms),
             last_zxid: Zxid::ZERO,
+            response_zxid: Zxid::ZERO,
             xid: 0,
             sent: VecDeque::new(),
             waiting: VecDeque::new(),
@@ -221,6 +224,7 @@ impl SimClient {
         };
         self.state = ClientState::Handshaking(conn);
         self.arrived.clear();
+        self.response_zxid = Zxid::ZERO;
         self.socket = ClientSocket::default();
         let mut out = Vec::new();
         let start = start_frame(&mut out);
@@ -476,6 +480,7 @@ impl SimClient {
                 header.xid.0
             ));
         };
+        self.check_response_order(&sent.request, &header)?;
         let outcome = match header.err {
             0 => {
                 RequestOutcome::Ok(codec::decode_response(&sent.request, &mut input).map_err(text)?)
@@ -517,6 +522,26 @@ impl SimClient {
         if sent.request == Request::CloseSession && header.err == 0 {
             self.forget_session(env);
             self.drop_connection(env, history);
+        }
+        Ok(())
+    }
+
+    /// Checks that no earlier response has reflected this write (C10).
+    fn check_response_order(
+        &mut self,
+        request: &Request,
+        header: &ReplyHeader,
+    ) -> Result<(), String> {
+        let earlier = std::mem::replace(&mut self.response_zxid, header.zxid);
+        let changes_znode = matches!(
+            request,
+            Request::Create { .. } | Request::SetData { .. } | Request::Delete { .. }
+        );
+        if changes_znode && header.err == 0 && earlier >= header.zxid {
+            return Err(format!(
+                "C10: a request was served at {earlier}, after the later write {}",
+                header.zxid
+            ));
         }
         Ok(())
     }
