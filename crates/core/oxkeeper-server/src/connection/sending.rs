@@ -1,7 +1,7 @@
 //! Passes a connection's outbox to its socket.
 //!
 //! A client that keeps up has only a tail, which is sent without a lock. A backlog is sent under the
-//! outbox's lock, in short writes, so that an eviction frees all of it at once.
+//! outbox's lock, so that an eviction frees all of it at once.
 
 use std::io::{self, ErrorKind, IoSlice};
 
@@ -13,8 +13,9 @@ use crate::pipeline::latency;
 /// How much of a very large response is sent before other connections get their turn.
 const MAX_BYTES_PER_SEND: usize = 2 << 20;
 
-/// How much is sent under one acquisition of the lock, for which the core may be waiting.
-const MAX_BYTES_PER_WRITE: usize = 256 << 10;
+/// How much is sent under one acquisition of the lock, for which the core may be waiting. Dividing a
+/// value of the default maximum size would cost a tenth more CPU time.
+const MAX_BYTES_PER_WRITE: usize = (1 << 20) + (64 << 10);
 
 impl ClientConnection {
     /// Sends as much queued output as the socket accepts, and returns the number of bytes.

@@ -269,6 +269,10 @@ impl TlsSocket {
             return Err(ErrorKind::WouldBlock.into());
         }
         let taken = self.tls.writer().write_vectored(parts)?;
+        if taken < parts.iter().map(|part| part.len()).sum() {
+            // An error recurs in the flush below.
+            let _ = self.tls.write_tls(&mut CoalescingWriter(&self.tcp));
+        }
         self.flush()?;
         match taken {
             0 => Err(ErrorKind::WouldBlock.into()),
@@ -303,6 +307,29 @@ struct SocketReader<'a>(&'a TcpStream);
 impl io::Read for SocketReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         read_available(self.0, buffer)
+    }
+}
+
+/// Writes a record that others follow at once. The kernel then fills its segments, as it would with one
+/// large write.
+struct CoalescingWriter<'a>(&'a TcpStream);
+
+impl io::Write for CoalescingWriter<'_> {
+    #[cfg(target_os = "linux")]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let flags = rustix::net::SendFlags::NOSIGNAL | rustix::net::SendFlags::MORE;
+        self.0.try_io(Interest::WRITABLE, || {
+            Ok(rustix::net::send(self.0, bytes, flags)?)
+        })
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        send_available(self.0, bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
