@@ -4,6 +4,7 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 
+use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{
@@ -18,11 +19,14 @@ const BLOCK_HEADER_BYTES: usize = 25;
 const MAX_BLOCK_BYTES: usize = 1 << 20;
 
 fn start_server(home: &Path, extensions: bool) -> Result<Server, SkipReason> {
+    setup(home, extensions).start()
+}
+
+fn setup(home: &Path, extensions: bool) -> ServerSetup {
     ServerSetup::new(ServerKind::Oxkeeper, home)
         .with_config(EXTENSIONS_KEY, &extensions.to_string())
         .with_config("maxSessionTimeout", "600000")
         .with_property("jute.maxbuffer", "2000000")
-        .start()
 }
 
 /// Sends a connect request as ClickHouse does. Returns the version and the session in the response.
@@ -237,7 +241,8 @@ pub(crate) fn malformed_streams_close_the_connection() -> Result<(), SkipReason>
 /// Clients that announce a large block and then stall are disconnected once memory runs short.
 pub(crate) fn incomplete_blocks_count_against_the_memory_limit() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let server = start_server(home.path(), true)?;
+    let cgroup = MockCgroup::new(512)?;
+    let server = cgroup.confine(setup(home.path(), true)).start()?;
     let size = u32::try_from(MAX_BLOCK_BYTES)
         .expect("a size")
         .to_le_bytes();
@@ -251,6 +256,6 @@ pub(crate) fn incomplete_blocks_count_against_the_memory_limit() -> Result<(), S
     let mut client = ExtendedClient::connect(&server, COMPRESSED);
     client.send(1, op::GET_DATA, &get_data("/", false));
     client.receive(1);
-    server.wait_for_log("disconnecting a stalled client");
+    server.wait_for_log("a large request has stalled");
     Ok(())
 }

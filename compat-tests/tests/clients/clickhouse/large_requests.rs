@@ -173,7 +173,7 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
     client.receive(2);
     client.send(3, op::MULTI_READ, &padded_multi_read(1, 2));
     client.receive(3);
-    assert!(!server.read_log().contains("stalled client"));
+    assert!(!server.read_log().contains("(output_limit)"));
 
     // Two reservations fill the budget, and single bytes do not keep them.
     for mut stalled in [first, stall()] {
@@ -185,7 +185,7 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
     }
     client.send(4, op::MULTI_READ, &padded_multi_read(1, 2));
     client.receive(4);
-    server.wait_for_log("disconnecting a stalled client");
+    server.wait_for_log("a large request has stalled");
     Ok(())
 }
 
@@ -214,10 +214,10 @@ pub(crate) fn unread_large_reads_are_bounded_and_block_no_bystander() -> Result<
     bystander.receive(3);
     bystander.send(4, op::MULTI_READ, &padded_multi_read(3, 0));
     bystander.receive(4);
-    assert!(!server.read_log().contains("stalled client"));
+    assert!(!server.read_log().contains("(output_limit)"));
     // The fourth response has no room until a reader is disconnected.
     readers.extend([start_read(), start_read(), start_read()]);
-    server.wait_for_log("disconnecting a stalled client");
+    server.wait_for_log("the client has stopped reading");
     drop(readers);
     Ok(())
 }
