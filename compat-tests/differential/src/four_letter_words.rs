@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 
+use compat_tests::apache::ApacheVersion;
 use compat_tests::server::ServerKind;
 
 use crate::clusters::uses_clickhouse_extensions;
@@ -234,6 +235,12 @@ fn normalize_report<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<String> {
 
 /// Normalizes a line of `srvr`, `stat` or `wchs`.
 fn normalize_report_line(line: &str) -> String {
+    // Older releases also count the connections whose watches have all fired.
+    if ApacheVersion::reference() < ApacheVersion::V3_9_7
+        && let Some((_, paths)) = line.split_once(" connections watching ")
+    {
+        return paths.to_owned();
+    }
     let complete = ["Mode: ", "Node count: ", "Total watches:"];
     if complete.iter().any(|start| line.starts_with(start)) || line.contains(" watching ") {
         return line.to_owned();

@@ -63,7 +63,7 @@ pub enum AclSource {
 /// Counts of the data watches, as `wchs` reports them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchCounts {
-    /// The number of clients that have set a watch, including clients whose watches have all fired.
+    /// The number of clients that have at least one watch.
     pub clients: usize,
     pub paths: usize,
     /// The number of watches, counted as distinct (client, path) pairs.
@@ -368,7 +368,7 @@ impl WatchManager {
     }
 
     /// Iterates over the clients in the data watch table, each with the paths that it watches. A
-    /// client whose watches have all fired is listed without paths.
+    /// client whose watches have all fired or been removed is omitted.
     pub fn data_watches_by_client(
         &self,
     ) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &str>)> {

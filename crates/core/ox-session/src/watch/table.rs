@@ -279,7 +279,7 @@ impl WatchTable {
         id.map_or(&[], |id| &self.paths[id.as_index()].clients)
     }
 
-    /// Iterates over all clients that ever had a watch in this table, with their paths.
+    /// Iterates over the clients that have a watch in this table, with their paths.
     pub(super) fn watches_by_client(
         &self,
     ) -> impl Iterator<Item = (ClientId, impl Iterator<Item = &str>)> {
@@ -288,7 +288,8 @@ impl WatchTable {
             .zip(&self.clients)
             .filter_map(|(client, entries)| {
                 let paths = entries
-                    .as_ref()?
+                    .as_ref()
+                    .filter(|entries| !entries.is_empty())?
                     .iter()
                     .map(|entries| &*self.paths[entries.path().as_index()].path);
                 Some((client, paths))

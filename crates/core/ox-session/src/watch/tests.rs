@@ -399,11 +399,11 @@ fn child_watches_are_in_the_total_count_but_not_in_reports() {
     ]);
     fire_and_collect_events(&mut watches, DataChanged, "/c");
     assert_eq!(watches.watch_count(), 5);
-    // Client 4 has set a watch, though it has fired; client 3 has none in the data table.
+    // The watch of client 4 has fired, and client 3 has none in the data table.
     assert_eq!(
         watches.data_watch_counts(),
         WatchCounts {
-            clients: 3,
+            clients: 2,
             paths: 2,
             watches: 3
         }
@@ -423,7 +423,6 @@ fn child_watches_are_in_the_total_count_but_not_in_reports() {
     let expected = [
         (1, BTreeSet::from(["/a"])),
         (2, BTreeSet::from(["/a", "/b"])),
-        (4, BTreeSet::new()),
     ];
     assert_eq!(by_client, BTreeMap::from(expected));
 }
@@ -600,7 +599,7 @@ fn assert_fired_events_match_model(
     assert_eq!(events.next(), None);
 }
 
-fn assert_contents_match_model(watches: &WatchManager, model: &WatchModel, seen: &BTreeSet<u32>) {
+fn assert_contents_match_model(watches: &WatchManager, model: &WatchModel) {
     watches.assert_invariants();
     assert_eq!(watches.watch_count(), model.data.len() + model.child.len());
     let mut by_path = BTreeSet::new();
@@ -614,9 +613,10 @@ fn assert_contents_match_model(watches: &WatchManager, model: &WatchModel, seen:
         by_client.extend(paths.map(|path| (path.to_owned(), client.0)));
     }
     let expected: BTreeSet<_> = model.data.keys().cloned().collect();
+    let watching: BTreeSet<_> = expected.iter().map(|(_, client)| *client).collect();
     assert_eq!(
         (&by_path, &by_client, &clients),
-        (&expected, &expected, seen)
+        (&expected, &expected, &watching)
     );
     let paths = expected
         .iter()
@@ -624,7 +624,7 @@ fn assert_contents_match_model(watches: &WatchManager, model: &WatchModel, seen:
         .collect::<BTreeSet<_>>()
         .len();
     let counts = WatchCounts {
-        clients: seen.len(),
+        clients: watching.len(),
         paths,
         watches: expected.len(),
     };
@@ -636,15 +636,11 @@ proptest! {
     fn tables_match_the_reference_model(steps in prop::collection::vec(arbitrary_operation(), 1..80)) {
         let mut watches = WatchManager::new(1);
         let mut model = WatchModel::default();
-        let mut seen = BTreeSet::new();
         for step in steps {
             match step {
                 WatchOperation::Add(client, path, kind) => {
                     watches.add_watch(ClientId(client), path, kind);
                     model.add_watch(client, path, kind);
-                    if kind != Child {
-                        seen.insert(client);
-                    }
                 }
                 WatchOperation::Remove(client, path, which) => {
                     let removed = model.remove(client, path, which);
@@ -654,11 +650,10 @@ proptest! {
                 WatchOperation::RemoveClient(client) => {
                     watches.remove_client(ClientId(client));
                     model.remove_client(client);
-                    seen.remove(&client);
                 }
                 WatchOperation::Fire(trigger, path) => assert_fired_events_match_model(&mut watches, &mut model, trigger, path),
             }
-            assert_contents_match_model(&watches, &model, &seen);
+            assert_contents_match_model(&watches, &model);
         }
     }
 }
