@@ -170,6 +170,92 @@ fn stand_in_is_usable_by_others_under_a_strict_umask() {
 }
 
 #[test]
+fn copy_works_at_another_path_with_a_java_home_that_appears_later() {
+    let place = Installation::new();
+    symlink(OXKEEPER, place.path("oxkeeper")).unwrap();
+    let mut shell = Command::new("sh");
+    let script = "umask 077; exec ./oxkeeper java-stand-in volume --copy --java-home later";
+    expect(shell.args(["-c", script]).current_dir(&place.0), 0, "");
+
+    // The main container has other files, and another mount path.
+    fs::remove_file(place.path("oxkeeper")).unwrap();
+    fs::rename(place.path("volume"), place.path("mount")).unwrap();
+    let java = place.path("mount/bin/java").canonicalize().unwrap();
+    assert!(java.ends_with("mount/bin/oxkeeper"), "{}", java.display());
+    assert_eq!(java.metadata().unwrap().permissions().mode() & 0o777, 0o755);
+    place.expect(
+        "mount/bin/java",
+        "-version",
+        127,
+        "later/bin/java is unusable",
+    );
+
+    place.create_java_home("later", "keytool");
+    place.expect("mount/bin/java", "-version", 7, "later|-version|");
+    place.expect("mount/bin/keytool", "-list", 7, "|-list|");
+    assert_eq!(fs::read(place.path("mount/release")).unwrap(), b"later");
+    place.expect("mount/bin/java", "CLASS", 2, "Invalid number of arguments");
+    place.expect("mount/bin/oxkeeper", "rollback-check --help", 0, "zoo.cfg");
+}
+
+#[test]
+fn copy_is_repeatable_after_an_interruption_and_under_a_running_server() {
+    let place = Installation::new();
+    place.write_config("");
+    // With `exec`, the leftovers have the command's own PID, as in a restarted container.
+    let script = "touch home/bin/oxkeeper.$$ home/bin/java.$$ home/real-home.$$; \
+                  exec \"$0\" java-stand-in home --copy --java-home unseen";
+    let restart = || {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script, OXKEEPER]).current_dir(&place.0);
+        expect(&mut shell, 0, "/home/bin/oxkeeper, and other commands run");
+    };
+    restart();
+    let mut command = place.command("home/bin/java", "CLASS zoo.cfg");
+    let mut server = Process::spawn(&mut command, &place.path("log")).unwrap();
+    server.wait_while_running("the port", |log| log.find("binding to port"));
+    restart();
+    place.create_java_home("unseen", "keytool");
+    place.expect("home/bin/java", "-version", 7, "unseen|-version|");
+}
+
+#[test]
+fn copy_checks_a_java_home_that_it_can_see() {
+    let place = Installation::new();
+    for (line, expected) in [
+        ("new --copy --java-home home", "is a stand-in"),
+        ("new --copy --java-home new", "contains bin/java"),
+        ("real --copy", "neither empty nor a stand-in"),
+    ] {
+        place.expect(OXKEEPER, &format!("java-stand-in {line}"), 1, expected);
+    }
+    place.create_java_home("other", "unusual");
+    place.expect(
+        OXKEEPER,
+        "java-stand-in new --copy --java-home other",
+        0,
+        "",
+    );
+    place.expect("new/bin/unusual", "-x", 7, "|-x|");
+}
+
+#[test]
+fn link_in_a_pod_causes_a_warning() {
+    let place = Installation::new();
+    for (line, in_pod, warns) in [
+        ("java-stand-in home", true, true),
+        ("java-stand-in home", false, false),
+        ("java-stand-in home --copy", true, false),
+    ] {
+        let mut command = place.command(OXKEEPER, line);
+        command.env_remove("KUBERNETES_SERVICE_HOST");
+        command.envs(in_pod.then_some(("KUBERNETES_SERVICE_HOST", "127.0.0.1")));
+        let text = expect(&mut command, 0, "JAVA_HOME=");
+        assert_eq!(text.contains("pass --copy"), warns, "{line}: {text}");
+    }
+}
+
+#[test]
 fn server_that_would_be_wrong_is_refused() {
     let place = Installation::new();
     place.write_config("");

@@ -1,7 +1,8 @@
 //! The directory of a `java` stand-in.
 //!
 //! It has a marker file, `bin/java`, which is a link to Oxkeeper, and possibly `real-home`, a link
-//! to the real Java home. Every other link leads through `real-home`.
+//! to the real Java home. Every other link leads through `real-home`. A self-contained stand-in also
+//! has its own copy of Oxkeeper, `bin/oxkeeper`.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
