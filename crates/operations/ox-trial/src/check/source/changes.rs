@@ -98,11 +98,13 @@ const CHANGES: &[Change] = &[
         setting: None,
     },
     Change {
-        releases: &[(3, 6, 0)..(3, 10, 0)],
+        releases: &[(3, 6, 0)..(3, 8, 8), (3, 9, 0)..(3, 9, 7)],
         applies: |config| is_unset(config, "multiRead.maxResponseBytes"),
-        what: "Apache ZooKeeper 3.6 to 3.9 do not limit the response to a multi of reads, but \
-               Oxkeeper returns BadArguments above 64 MiB",
-        remedy: "if clients read that much in one request, set multiRead.maxResponseBytes=0",
+        what: "Apache ZooKeeper before 3.8.8 and 3.9.7 does not limit the response to a multi of \
+               reads, but Oxkeeper returns BadArguments above 64 MiB",
+        remedy: "multiRead.maxResponseBytes=0 keeps the behaviour of those releases, but gives up the \
+                 protection against CVE-2026-100302: one small request can make the server build a \
+                 response of up to 2 GiB. Omit it unless clients read over 64 MiB in one request",
         setting: Some(("multiRead.maxResponseBytes", "0")),
     },
     Change {
@@ -238,6 +240,10 @@ mod tests {
                 "container",
                 false,
             ),
+            ((3, 8, 7), "", "multi of reads", true),
+            ((3, 8, 8), "", "multi of reads", false),
+            ((3, 9, 6), "", "multi of reads", true),
+            ((3, 9, 7), "", "multi of reads", false),
             ((3, 8, 3), "dataLogDir=/logs", "size of dataDir", true),
             ((3, 8, 4), "dataLogDir=/logs", "size of dataDir", false),
             ((3, 8, 3), "", "size of dataDir", false),
@@ -252,5 +258,27 @@ mod tests {
                 .any(|change| change.what.contains(topic));
             assert_eq!(is_listed, expected, "{release:?} {setting} {topic}");
         }
+    }
+
+    #[test]
+    fn multi_read_limit_is_lifted_only_for_an_older_source_and_with_its_risk() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("dataDir={}\nclientPort=2181", dir.path().display());
+        let config = Config::from_text(&text).unwrap();
+        for (release, expected) in [
+            (Some((3, 9, 6)), true),
+            (Some((3, 9, 7)), false),
+            (None, false),
+        ] {
+            let mut report = Report::default();
+            report_changes(&config, release, &mut report);
+            let is_lifted = report
+                .settings
+                .iter()
+                .any(|line| line.contains("multiRead"));
+            assert_eq!(is_lifted, expected, "{release:?}");
+        }
+        let mut changes = find_changes(Some(&config), Some((3, 9, 6)), true);
+        assert!(changes.any(|change| change.remedy.contains("CVE-2026-100302")));
     }
 }
