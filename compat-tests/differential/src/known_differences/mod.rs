@@ -137,7 +137,7 @@ pub const INTENTIONAL_DIFFERENCES: &[IntentionalDifference] = &[
     },
     IntentionalDifference {
         name: "a write after a setACL",
-        reason: "Apache checks it against the old ACL until the new one is applied",
+        reason: "Apache before 3.9.7 checks it against the old ACL until the new one is applied",
         reference: ReferenceBehavior::Nondeterministic,
         at: TargetServer::Follower,
         requests: &[

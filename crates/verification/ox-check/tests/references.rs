@@ -6,7 +6,7 @@
 //! (`decision 0019`). Markdown pages use links.
 //!
 //! Each row of `docs/reference/differences.md` must name the tests that demonstrate the difference,
-//! or state that there is no test.
+//! or state that there is no test. The vulnerabilities in `docs/SECURITY.md` name theirs in the same way.
 
 #![expect(clippy::unwrap_used, reason = "a panic is a test failure")]
 
@@ -56,12 +56,14 @@ fn every_markdown_link_resolves() {
 }
 
 #[test]
-fn every_documented_difference_cites_an_existing_test() {
+fn every_documented_difference_and_vulnerability_cites_an_existing_test() {
     let repository = Repository::open();
     let sources = repository.find_files(|path| ["rs", "txt"].contains(&file_extension(path)));
     let page = fs::read_to_string(repository.root.join("docs/reference/differences.md")).unwrap();
+    let security = fs::read_to_string(repository.root.join("docs/SECURITY.md")).unwrap();
     let rows = page
         .lines()
+        .chain(security.lines().filter(|line| line.starts_with("| CVE-")))
         .filter(|line| line.starts_with("| ") && !line.starts_with("| ---"))
         .filter_map(|line| line.trim_end_matches(" |").rsplit_once(" | "))
         .filter(|(_, cell)| !["test", "no test", "the same"].contains(cell));
