@@ -21,18 +21,37 @@ def import_oxkeeper(tag, binary):
     """Imports an image with the layout of the minimal image, plus the binary's shared libraries."""
     links = {f"/usr/local/bin/{name}": "/oxkeeper" for name in ("oxkeeper", "zkServer.sh", "zkCli.sh")}
     variables = ["ZOO_CONF_DIR=/conf", "ZOOCFGDIR=/conf", "ZOO_DATA_DIR=/data", "ZOO_DATA_LOG_DIR=/datalog"]
-    import_image(f"oxkeeper:{tag}", with_libraries({"/oxkeeper": binary}), links, {"Env": variables})
+    config = {"Env": variables, "User": "1000:1000"}
+    import_image(f"oxkeeper:{tag}", with_libraries({"/oxkeeper": binary}), links, config)
 
 
 def import_apache(jars):
     """Imports an image with a shell, this machine's Java runtime, and the jars of a release."""
     home = Path(shutil.which("java")).resolve().parent.parent
-    runtime = (path for name in ("bin", "conf", "lib") for path in (home / name).rglob("*"))
-    files = {str(path): path for path in runtime if path.is_file() and path.suffix != ".zip"}
+    files = {str(path): path for path in java_runtime(home)}
     files |= {f"/jars/{jar.name}": jar for jar in jars.glob("*.jar")}
     programs = {f"/bin/{name}": shutil.which(name) for name in ("sh", "mkdir")}
     programs |= {name: files[name] for name in files if name.endswith(("/bin/java", "/libjvm.so"))}
     import_image("apache:test", files | with_libraries(programs), config={"Env": [f"JAVA_HOME={home}"]})
+
+
+def import_launcher(jars: Path, scripts: Path) -> None:
+    """Imports an image with a JDK at the official image's path, Apache's jars and scripts, and a shell."""
+    home, target = Path(shutil.which("java")).resolve().parent.parent, "/opt/java/openjdk"
+    files = {f"{target}/{path.relative_to(home)}": path for path in java_runtime(home)}
+    files |= {f"/zookeeper/lib/{jar.name}": jar for jar in jars.glob("*.jar")}
+    files |= {f"/zookeeper/bin/{script.name}": script for script in scripts.glob("*.sh")}
+    names = ("bash", "cat", "chmod", "dirname", "env", "grep", "ls", "mkdir", "sed", "sh", "uname")
+    programs = {f"/usr/bin/{name}": shutil.which(name) for name in names}
+    programs |= {name: files[name] for name in files if name.endswith(("/bin/java", "/libjvm.so"))}
+    # With java on the PATH, the scripts fall back to Apache if the stand-in is broken.
+    variables = [f"JAVA_HOME={target}", f"PATH={target}/bin:/usr/bin"]
+    import_image("launcher:test", files | with_libraries(programs), config={"Env": variables})
+
+
+def java_runtime(home: Path) -> list[Path]:
+    paths = (path for name in ("bin", "conf", "lib") for path in (home / name).rglob("*"))
+    return [path for path in paths if path.is_file() and path.suffix != ".zip"]
 
 
 def with_libraries(programs):

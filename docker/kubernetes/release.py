@@ -143,7 +143,7 @@ class Namespace:
         # Unlike Path.glob, this tolerates directories that disappear.
         for log in map(Path, glob(f"/var/log/pods/{self.name}_*/*/*.log")):
             _, pod, uid = log.parent.parent.name.split("_")
-            link = Path("/var/log/kept", self.name, f"{pod}_{uid}_{log.name}")
+            link = Path("/var/log/kept", self.name, f"{pod}_{uid}_{log.parent.name}_{log.name}")
             link.parent.mkdir(parents=True, exist_ok=True)
             try:
                 link.hardlink_to(log)

@@ -23,6 +23,7 @@ from pathlib import Path
 
 import images
 from cert_manager import CertManager, define_resources
+from other_charts import provide_binary, switch_under_another_chart
 from release import (
     CHART,
     TIMEOUT_SECONDS,
@@ -40,6 +41,7 @@ from workload import CLIENT_COUNT, Workload, member_count, session
 
 HERE = Path(__file__).resolve().parent
 APACHE_JARS = Path(os.environ["OX_CACHE"], "jars-3.9.5")
+APACHE_SCRIPTS = Path(os.environ["OX_CACHE"], "apache-scripts/bin")
 PREVIOUS_SOURCE = Path("/var/lib/previous")
 POD_CONFIG = "/opt/bitnami/zookeeper/conf/zoo.cfg"
 DNS_CACHE_SECONDS = 30
@@ -628,6 +630,7 @@ def migration_from_apache(release, workload):
 
 # The longest come first, so that parallel jobs end together.
 SCENARIOS = [
+    switch_under_another_chart,
     upgrade_and_rollback,
     scaling,
     tls_and_sasl,
@@ -683,6 +686,11 @@ def run_scenario(scenario, arguments):
             if not (shutil.which("java") and APACHE_JARS.exists()):
                 return "skipped", "requires Java and the jars of make fetch"
             images.import_apache(APACHE_JARS)
+        if scenario is switch_under_another_chart:
+            if not (shutil.which("java") and APACHE_JARS.exists() and APACHE_SCRIPTS.exists()):
+                return "skipped", "requires Java, and the jars and scripts of make fetch"
+            images.import_launcher(APACHE_JARS, APACHE_SCRIPTS)
+            provide_binary(arguments.binary)
         namespace = Namespace(f"{scenario.__name__.replace('_', '-')}-{os.getpid()}", logs)
         note = scenario(Release(namespace), workload)
         report = workload.verify(may_lose_sessions=scenario in WITHOUT_QUORUM)
