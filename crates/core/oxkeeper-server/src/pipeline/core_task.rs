@@ -5,35 +5,32 @@
 //! loop processes a batch of inputs. Invariant: an iteration's client output is queued before the
 //! database lock is released, so watch events precede any response that reflects the new state.
 
+mod dispatch;
+
 use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::{Duration, Instant};
 
-use ox_metrics::CompletedRequest;
 use ox_proto::time::MonotonicMs;
-use ox_proto::{OpCode, PeerState, Zxid};
-use ox_replica::{
-    Core, CoreEvent, CoreInput, CoreOutput, CurrentTime, EventCache, Evictor, ServerMode,
-};
+use ox_proto::{PeerState, Zxid};
+use ox_replica::{Core, CoreInput, CurrentTime, ServerMode};
 use ox_session::ClientId;
 use ox_store::{CompletedDiskRequest, ReplacementSnapshot};
 use ox_tree::{PrefetchRange, TtlNodeCounters};
-use ox_zab::{DiskCompletion, DiskRequest, QuarantinePolicy, TransferTarget};
+use ox_zab::{DiskCompletion, TransferTarget};
 use parking_lot::RwLockWriteGuard;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
 use crate::clients::client::ClientHandle;
 use crate::clients::message::{CoreMessage, TransferResult};
-use crate::clients::table::{OpenConnections, slot_index};
+use crate::clients::table::slot_index;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
-use crate::pipeline::delivery::{deliver_events, deliver_responses, split_responses};
 use crate::pipeline::latency::WriteLatencyTracker;
-use crate::pipeline::reporter::{EventReporter, RoleCircumstances};
-use crate::pipeline::response_counter::ResponseCounter;
+use crate::pipeline::reporter::EventReporter;
 use crate::pipeline::transfer::PendingTransfer;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
 use crate::status::ServerStatus;
@@ -590,228 +587,6 @@ impl CoreTask {
         is_partial
     }
 
-    /// Dispatches the outputs of the core.
-    fn dispatch_outputs(&mut self) {
-        let context = Arc::clone(&self.context);
-        let now = context.clock.elapsed_micros();
-        self.write_audit_entries();
-        if let Some(events) = self.core.take_events() {
-            self.report_events(events, now);
-        }
-        let mut count = ResponseCounter::new(&context.metrics);
-        let memory = &context.clients.memory;
-        let mut copies = EventCache::new(memory);
-        let mut next_eviction_bytes = 0;
-        let mut logged = None;
-        while let Some(output) = self.core.poll_output() {
-            self.latency.on_output(&output);
-            match output {
-                CoreOutput::Append(batch) => {
-                    let batch = Arc::new(batch);
-                    logged = batch.last().map(|(zxid, _)| zxid);
-                    let bytes = batch.last().map_or(0, |(_, payload)| payload.len());
-                    context.storage.log_progress.on_queued(bytes);
-                    self.log.push(Arc::clone(&batch));
-                    self.latency.on_proposed(&batch);
-                }
-                CoreOutput::Send {
-                    client: id,
-                    frames,
-                    answers: responses,
-                } => {
-                    if let Some(client) = &self.clients[slot_index(id)] {
-                        if responses.is_empty() {
-                            deliver_events(&context.metrics, client, frames, now, &mut copies);
-                            if memory.has_event_overflow()
-                                && memory.usage().output > next_eviction_bytes
-                            {
-                                Evictor::relieve_overflow(
-                                    memory,
-                                    &mut OpenConnections(&context.clients.table),
-                                );
-                                // The cache may pin the excess, and each attempt visits all connections.
-                                next_eviction_bytes =
-                                    memory.usage().output + memory.account_limits().output / 16;
-                            }
-                        } else {
-                            for (responses, frame) in split_responses(frames, responses) {
-                                self.latency.on_response(client, responses, frame, now);
-                            }
-                            deliver_responses(
-                                client,
-                                frames,
-                                responses,
-                                now,
-                                &mut count,
-                                |outbox| {
-                                    outbox.write_responses(memory, |out, _| {
-                                        out.extend_from_slice(frames)
-                                    })
-                                },
-                            );
-                            context.throttles.release_request_slots(responses.len());
-                        }
-                        schedule_client_wakeup(&mut self.to_wake, id);
-                    }
-                }
-                CoreOutput::SendShared {
-                    client: id,
-                    frame,
-                    answer,
-                    splice,
-                } => {
-                    if let Some(client) = &self.clients[slot_index(id)] {
-                        self.latency.on_response(client, &answer, frame, now);
-                        let responses = [(answer, frame.len())];
-                        deliver_responses(client, frame, &responses, now, &mut count, |outbox| {
-                            outbox.push_shared_response(memory, frame, splice);
-                        });
-                        context.throttles.release_request_slots(1);
-                        schedule_client_wakeup(&mut self.to_wake, id);
-                    }
-                }
-                CoreOutput::Established {
-                    client: id,
-                    session,
-                    timeout_ms,
-                    created,
-                    frame,
-                } => {
-                    if let Some(client) = &self.clients[slot_index(id)] {
-                        self.context.metrics.packets_sent.add(1);
-                        if created.is_some() {
-                            count.record_new_session(now - client.connect_time());
-                        }
-                        client.write_to_send_queue(memory, |out, stats| {
-                            out.extend_from_slice(frame);
-                            stats.record_sent(1);
-                            if let Some(zxid) = created {
-                                stats.record_completed(connect_request_stats(client, zxid, now));
-                            }
-                        });
-                        self.reporter.on_established(
-                            client,
-                            session,
-                            timeout_ms,
-                            created.is_some(),
-                        );
-                        client.set_session(session, timeout_ms);
-                        schedule_client_wakeup(&mut self.to_wake, id);
-                    }
-                }
-                CoreOutput::Pause { client: id, reason } => {
-                    if let Some(client) = &self.clients[slot_index(id)] {
-                        client.set_pause_reason(reason);
-                        schedule_client_wakeup(&mut self.to_wake, id);
-                    }
-                }
-                CoreOutput::Confirmed { client, at_ms } => {
-                    if let Some(client) = &self.clients[slot_index(client)] {
-                        client.on_confirmed(at_ms);
-                    }
-                }
-                CoreOutput::Aborted { client } => {
-                    if let Some(client) = &self.clients[slot_index(client)] {
-                        client.mark_aborted();
-                    }
-                }
-                CoreOutput::Close { client: id } => {
-                    if let Some(client) = &self.clients[slot_index(id)] {
-                        client.close();
-                        schedule_client_wakeup(&mut self.to_wake, id);
-                    }
-                }
-                CoreOutput::Release { client } => {
-                    if let Some(client) = self.clients[slot_index(client)].take() {
-                        // Release the throttle slots of requests that will never get a response.
-                        context
-                            .throttles
-                            .release_request_slots(client.outstanding_requests());
-                    }
-                    context.clients.table.release_id(client);
-                }
-                CoreOutput::Mode { mode, epoch } => {
-                    if let Some(quorum) = &mut self.quorum {
-                        quorum.set_following(mode == Some(ServerMode::Follower));
-                    }
-                    set_mode(&self.context, mode, epoch);
-                    // Connections that were kept across a leader change resume their reads.
-                    let clients = self.clients.iter().flatten();
-                    self.to_wake.extend(clients.map(|client| client.id));
-                }
-                CoreOutput::Disk(request) => {
-                    self.is_replacing_tree |=
-                        *request == DiskRequest::Install(QuarantinePolicy::All);
-                    self.log.push_disk_request(*request);
-                }
-                CoreOutput::State { link, begin, image } => {
-                    if let Some(quorum) = &self.quorum {
-                        quorum.send_snapshot(link, &begin, *image);
-                    }
-                }
-                CoreOutput::Network(output) => {
-                    if let Some(quorum) = &mut self.quorum {
-                        quorum.execute_network_action(output);
-                    }
-                }
-            }
-        }
-        drop(copies);
-        if next_eviction_bytes > 0 {
-            Evictor::relieve_overflow(memory, &mut OpenConnections(&context.clients.table));
-        }
-        count.flush_to_metrics();
-        // Send each peer's packets from this iteration in one write.
-        if let Some(quorum) = &mut self.quorum {
-            quorum.flush();
-        }
-        // Requests count against the intake limit until they are durable here or on a quorum.
-        self.permits_in_log.extend(logged.zip(self.permit.take()));
-        let history = self.core.peer().history();
-        let durable = history.flushed_zxid().max(history.committed_zxid());
-        let is_released =
-            |(zxid, _): &mut (Zxid, _)| *zxid <= durable || history.last_zxid() < *zxid;
-        while self.permits_in_log.pop_front_if(is_released).is_some() {}
-        self.latency.on_iteration_end();
-    }
-
-    /// Must be called before the outputs that close or release the events' connections.
-    #[cold]
-    fn report_events(&mut self, events: Vec<CoreEvent>, now: i64) {
-        let target = self.transfer.as_ref().map(|transfer| transfer.target);
-        let circumstances = RoleCircumstances {
-            link_failure: self
-                .quorum
-                .as_ref()
-                .and_then(QuorumTransport::upstream_failure),
-            is_stopping: target == Some(TransferTarget::AnyBeforeShutdown),
-        };
-        for event in events {
-            if let CoreEvent::MultiReadRejected { client, ops } = event
-                && let Some(client) = &self.clients[slot_index(client)]
-            {
-                let log = &self.context.diagnostics.multi_read_log;
-                log.record_rejection(&self.context, client, ops);
-            }
-            self.reporter
-                .on_core_event(event, &self.clients, circumstances, now);
-        }
-    }
-
-    /// Passes pending audit entries to the audit log. This must be called while the clients that
-    /// the entries refer to are still registered.
-    fn write_audit_entries(&mut self) {
-        let Some(audit) = &self.context.security.audit else {
-            return;
-        };
-        for audited in self.core.take_audit_entries() {
-            let by = audited.by.as_ref();
-            let client = by.and_then(|by| self.clients[slot_index(by.client)].as_ref());
-            let address = client.map(|client| client.address.ip());
-            audit.record_client_operation(audited, address);
-        }
-    }
-
     fn register_client(&mut self, client: Arc<ClientHandle>) {
         let slot = slot_index(client.id);
         if self.clients.len() <= slot {
@@ -836,35 +611,6 @@ async fn next_peer_input(peer_receivers: &mut Option<PeerReceivers>) -> PeerInpu
     }
 }
 
-/// Starts or stops serving clients. The caller holds the database lock.
-fn set_mode(context: &ServerContext, mode: Option<ServerMode>, epoch: u32) {
-    let mut status = context.status.lock();
-    status.mode = mode;
-    status.serves =
-        mode.is_some() && (mode != Some(ServerMode::Leader) || leader_serves_clients(context));
-    status.since = context.clock.elapsed_micros();
-    status.epoch = epoch;
-    drop(status);
-    context.status.notify_mode_change();
-    context.metrics.proposal_size.reset();
-    if mode.is_some_and(|mode| mode != ServerMode::Standalone) {
-        context.metrics.on_role_started();
-    }
-    match mode {
-        Some(ServerMode::ReadOnly) => {
-            tracing::info!("Read-only server started: there is no leader")
-        }
-        // The core reports this as an event.
-        Some(_) => {}
-        None => tracing::info!("not serving clients: there is no leader"),
-    }
-}
-
-fn leader_serves_clients(context: &ServerContext) -> bool {
-    let ensemble = context.config.ensemble.as_ref();
-    ensemble.is_none_or(|own| own.settings.leader.serves_clients)
-}
-
 /// Records the number and duration of elections.
 fn record_election(context: &ServerContext, status: &mut ServerStatus, state: PeerState) {
     let now = context.clock.elapsed_micros();
@@ -882,24 +628,5 @@ fn record_election(context: &ServerContext, status: &mut ServerStatus, state: Pe
         }
         (PeerState::Looking, Some(_))
         | (PeerState::Leading | PeerState::Following | PeerState::Observing, None) => {}
-    }
-}
-
-/// Schedules a wake-up of the client's connection task, coalescing consecutive wake-ups for the
-/// same client.
-fn schedule_client_wakeup(pending_wakeups: &mut Vec<ClientId>, client: ClientId) {
-    if pending_wakeups.last() != Some(&client) {
-        pending_wakeups.push(client);
-    }
-}
-
-/// Returns the statistics entry for the connect request of a connection.
-fn connect_request_stats(client: &ClientHandle, zxid: Zxid, now: i64) -> CompletedRequest {
-    CompletedRequest {
-        op: OpCode::CreateSession,
-        cxid: 0,
-        zxid,
-        at_ms: ms_from_micros(now),
-        latency_ms: ms_from_micros(now - client.connect_time()),
     }
 }
