@@ -14,6 +14,13 @@ use super::memory::ClientMemory;
 use super::outbox::Outbox;
 use super::stalls::StallTimer;
 
+/// The input account keeps one part in this many for uploads that pass older ones.
+const RESERVE_DIVISOR: usize = 8;
+
+/// An upload may take one part in this many of what remains of that reserve. Stalled uploads therefore
+/// always leave room for somewhat smaller ones.
+const RESERVE_SHARE_DIVISOR: usize = 4;
+
 #[derive(Debug)]
 pub(crate) struct ConnectionMemory {
     shared: Arc<ClientMemory>,
@@ -47,7 +54,17 @@ enum UploadState {
     Admitted {
         room: usize,
         promised: usize,
+        source: RoomSource,
     },
+}
+
+/// Where an admitted upload's room comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum RoomSource {
+    /// The upload was the oldest waiter.
+    Queue,
+    /// The upload was small enough for the reserve.
+    Reserve,
 }
 
 impl ConnectionMemory {
@@ -190,7 +207,8 @@ impl ConnectionMemory {
     /// connection is woken when it should ask again.
     ///
     /// An upload takes no room until its bytes arrive. Once half of the account is in use, the rest goes
-    /// to the oldest uploads, enough for each to finish.
+    /// to the oldest uploads, enough for each to finish. A reserve lets smaller uploads pass, because
+    /// each group of stalled ones ahead of them would cost a stall timeout.
     pub(crate) fn admit_upload(&mut self, missing: usize, waker: impl FnOnce() -> Waker) -> bool {
         let (memory, input) = (&self.shared, &self.shared.input);
         let Some(upload) = &mut self.upload else {
@@ -208,18 +226,30 @@ impl ConnectionMemory {
         }
         // The first bytes of thousands of waiting uploads must not reduce the others to one at a time.
         let admitted = memory.admitted_bytes.load(SeqCst);
-        let has_room =
-            missing <= input.free() || admitted + missing <= input.limit() / 2 || admitted == 0;
-        if !has_room || !input.is_oldest(upload.ticket) {
+        let reserve = input.limit() / RESERVE_DIVISOR;
+        let has_room = missing + reserve <= input.free()
+            || admitted + missing <= input.limit() / 2
+            || admitted == 0;
+        let take_share = |taken: usize| {
+            let share = reserve.saturating_sub(taken) / RESERVE_SHARE_DIVISOR;
+            (missing <= share).then_some(taken + missing)
+        };
+        let taken = &memory.taken_reserve_bytes;
+        let source = if has_room && input.is_oldest(upload.ticket) {
+            memory.admitted_bytes.fetch_add(missing, SeqCst);
+            RoomSource::Queue
+        } else if taken.fetch_update(SeqCst, SeqCst, take_share).is_ok() {
+            RoomSource::Reserve
+        } else {
             upload.state = UploadState::Waiting;
             upload.has_waited = true;
             return false;
-        }
+        };
         upload.state = UploadState::Admitted {
             room: missing,
             promised: missing,
+            source,
         };
-        memory.admitted_bytes.fetch_add(missing, SeqCst);
         input.update_promised(0, missing);
         input.leave(upload.ticket);
         true
@@ -262,9 +292,17 @@ impl ConnectionMemory {
         match upload.state {
             UploadState::Unrestricted => {}
             UploadState::Waiting => input.leave(upload.ticket),
-            UploadState::Admitted { room, promised } => {
+            UploadState::Admitted {
+                room,
+                promised,
+                source,
+            } => {
                 input.update_promised(promised, 0);
-                self.shared.admitted_bytes.fetch_sub(room, SeqCst);
+                let total = match source {
+                    RoomSource::Queue => &self.shared.admitted_bytes,
+                    RoomSource::Reserve => &self.shared.taken_reserve_bytes,
+                };
+                total.fetch_sub(room, SeqCst);
                 input.wake_oldest();
             }
         }

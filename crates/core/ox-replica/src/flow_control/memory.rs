@@ -24,8 +24,10 @@ pub struct ClientMemory {
     event_bytes: AtomicUsize,
     /// The part of the output account that holds requests.
     pub(super) blocked_request_bytes: AtomicUsize,
-    /// The room that uploads have been given, until they reach the core.
+    /// The room that the oldest uploads have been given, until they reach the core.
     pub(super) admitted_bytes: AtomicUsize,
+    /// The room that smaller uploads have taken from the reserve, until they reach the core.
+    pub(super) taken_reserve_bytes: AtomicUsize,
     next_ticket: AtomicU64,
 }
 
@@ -77,6 +79,7 @@ impl ClientMemory {
             event_bytes: AtomicUsize::new(0),
             blocked_request_bytes: AtomicUsize::new(0),
             admitted_bytes: AtomicUsize::new(0),
+            taken_reserve_bytes: AtomicUsize::new(0),
             next_ticket: AtomicU64::new(0),
         };
         memory.set_limits(accounts);

@@ -199,6 +199,26 @@ fn first_bytes_of_many_uploads_leave_room_for_several() {
 }
 
 #[test]
+fn smaller_uploads_pass_a_queue_of_stalled_ones() {
+    let database = database();
+    for stalled_size in [300_000, 900_000] {
+        let memory = memory_with(MB, 16 * MB);
+        let upload = write(stalled_size);
+        let mut stalled = Vec::from_iter((0..200).map(|_| Client::new(&memory)));
+        let send_most = |client: &mut Client| client.send(&database, &upload[..stalled_size - 100]);
+        let waits = Vec::from_iter(stalled.iter_mut().map(send_most));
+        assert_eq!(waits.last(), Some(&Wait::Memory(MemoryWait::Upload)));
+
+        // More than the reserve passes, one write at a time.
+        let mut writer = Client::new(&memory);
+        for count in 1..=20 {
+            writer.send(&database, &write(200_000));
+            assert_eq!(writer.driver.in_flight, count, "{stalled_size}");
+        }
+    }
+}
+
+#[test]
 fn upload_renews_its_session_only_after_the_server_has_delayed_it() {
     let (memory, database) = (memory_with(MB, MB / 2), database());
     let upload = write(MB);
