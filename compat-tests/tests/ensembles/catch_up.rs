@@ -4,7 +4,8 @@
 
 use std::path::PathBuf;
 
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::ServerKind;
@@ -22,6 +23,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         "apache_follower" => check_catch_up(with_follower(ServerKind::reference())),
         released_follower,
         slow_log_search_ends_with_a_snapshot,
+        "slow_snapshot_with_an_oxkeeper_voter_waiting" => check_slow_snapshot(OXKEEPER),
+        "slow_snapshot_with_an_apache_voter_waiting" => check_slow_snapshot(ServerKind::reference()),
         "oxkeeper_behind_an_observer_master" => check_observer(OXKEEPER),
         "apache_behind_an_observer_master" => check_observer(ServerKind::reference()),
     ]
@@ -118,6 +121,45 @@ fn slow_log_search_ends_with_a_snapshot() -> Result<(), SkipReason> {
     );
     drop(tracer);
     ensemble.assert_members_consistent();
+    Ok(())
+}
+
+/// Forms a quorum of three out of five, although one snapshot takes twice as long as `initLimit`.
+fn check_slow_snapshot(waiting_voter: ServerKind) -> Result<(), SkipReason> {
+    let kinds = [OXKEEPER, OXKEEPER, OXKEEPER, waiting_voter, OXKEEPER];
+    let mut ensemble = EnsembleBuilder::with_voters(&kinds)
+        .with_config("initLimit", "8")
+        .with_config("snapshotSizeFactor", "-1")
+        .build_on_network()?;
+    let router = PacketRouter::start(ensemble.network(), 0)?;
+    for sid in [5, 4, 2, LEARNER] {
+        ensemble.start(sid)?;
+    }
+    ensemble.wait_until_all_serving();
+    ensemble.wait_for_cluster_id();
+    ensemble.stop(LEARNER);
+    let mut client = Client::connect(ensemble.client_address(5));
+    for n in 0..20 {
+        client.create(&format!("/{n}"), &vec![1; 1_000_000], 0);
+    }
+    client.close();
+    ensemble.wait_for_same_zxid();
+    ensemble.stop(2);
+    wait_for("the loss of the quorum", || {
+        ensemble.find_leader().is_none().then_some(())
+    });
+
+    let slow_link = LinkConditions {
+        megabits: Some(20),
+        ..LinkConditions::default()
+    };
+    router.set_conditions(&[LEARNER], slow_link);
+    ensemble.start(LEARNER)?;
+    ensemble.wait_until_all_serving();
+    assert_eq!(
+        sync_methods_since_startup(&ensemble, LEARNER),
+        [SyncMethod::Snap]
+    );
     Ok(())
 }
 

@@ -4,19 +4,17 @@
 
 use ox_proto::{Acl, Txn, TxnRecord};
 
-/// The most memory that a DIFF from the on-disk log may take on a learner.
-pub(crate) const LEARNER_BUDGET_BYTES: usize = 64 << 20;
-
 /// A record's packets and its entries in the learner's queues, with their spare capacity.
 const BYTES_PER_RECORD: usize = 768;
 
 /// A payload is in the receive buffer, and in the queue of the log until it is written.
 const PAYLOAD_COPIES: usize = 2;
 
-/// Returns the memory that a learner needs for the record `payload`.
-pub(crate) fn learner_bytes(payload: &[u8]) -> usize {
+/// Returns the memory that a learner needs for the record `payload`, or any amount above `limit` if it
+/// needs more.
+pub(crate) fn learner_bytes(payload: &[u8], limit: usize) -> usize {
     let encoded = BYTES_PER_RECORD + PAYLOAD_COPIES * payload.len();
-    if LEARNER_BUDGET_BYTES < encoded {
+    if encoded > limit {
         return encoded;
     }
     let record = TxnRecord::decode(payload, payload.len());

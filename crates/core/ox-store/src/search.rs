@@ -8,7 +8,7 @@ use ox_proto::Zxid;
 use ox_txnlog::{DataDirs, IoFailure, LogCursor, LogPosition};
 use ox_zab::LogSearchResult;
 
-use crate::learner_memory::{LEARNER_BUDGET_BYTES, learner_bytes};
+use crate::learner_memory::learner_bytes;
 use crate::settings::StoreSettings;
 
 /// A learner closes its client connections if its leader is silent for 4 s during the
@@ -34,9 +34,9 @@ pub enum SnapshotReason {
     SizeFactor,
     #[error(
         "the missed transactions would take more than {} MiB of the learner's memory",
-        LEARNER_BUDGET_BYTES >> 20
+        limit_bytes >> 20
     )]
-    LearnerMemory,
+    LearnerMemory { limit_bytes: usize },
     #[error("the search of the transaction log timed out")]
     TimedOut,
     #[error("cannot read the transaction log: {0}")]
@@ -63,10 +63,10 @@ pub fn search_log(
     snapshot_bytes: u64,
     is_cancelled: &dyn Fn() -> bool,
 ) -> Result<LogMatch, SnapshotReason> {
-    let factor = settings
-        .member
-        .and_then(|member| member.snapshot_size_factor);
-    let factor = factor.ok_or(SnapshotReason::Disabled)?;
+    let member = settings.member.ok_or(SnapshotReason::Disabled)?;
+    let factor = member
+        .snapshot_size_factor
+        .ok_or(SnapshotReason::Disabled)?;
     let cursor = LogCursor::open_for_learner(dirs, zxid, settings.max_record, is_cancelled)?;
     let Some(mut cursor) = cursor else {
         return Err(if is_cancelled() {
@@ -77,7 +77,7 @@ pub fn search_log(
     };
     let start = cursor.position();
     let (before, _) = cursor.next_record()?.ok_or(SnapshotReason::Missing)?;
-    let mut budget = DiffBudget::new(snapshot_bytes, factor);
+    let mut budget = DiffBudget::new(snapshot_bytes, factor, member.max_diff_memory);
     let mut first = None;
     let mut last = before;
     // The in-memory history is part of the same DIFF, so the search continues to the end of the log.
@@ -104,6 +104,7 @@ pub fn search_log(
 struct DiffBudget {
     disk_bytes: usize,
     learner_bytes: usize,
+    max_learner_bytes: usize,
 }
 
 impl DiffBudget {
@@ -114,10 +115,11 @@ impl DiffBudget {
         clippy::cast_sign_loss,
         reason = "sizes are compared approximately, and the factor is not negative"
     )]
-    fn new(snapshot_bytes: u64, size_factor: f64) -> Option<Self> {
+    fn new(snapshot_bytes: u64, size_factor: f64, max_learner_bytes: usize) -> Option<Self> {
         (size_factor != 0.0).then_some(Self {
             disk_bytes: (snapshot_bytes as f64 * size_factor) as usize,
-            learner_bytes: LEARNER_BUDGET_BYTES,
+            learner_bytes: max_learner_bytes,
+            max_learner_bytes,
         })
     }
 
@@ -126,8 +128,11 @@ impl DiffBudget {
             let left = self.disk_bytes.checked_sub(payload.len());
             self.disk_bytes = left.ok_or(SnapshotReason::SizeFactor)?;
         }
-        let left = self.learner_bytes.checked_sub(learner_bytes(payload));
-        self.learner_bytes = left.ok_or(SnapshotReason::LearnerMemory)?;
+        let limit_bytes = self.max_learner_bytes;
+        let left = self
+            .learner_bytes
+            .checked_sub(learner_bytes(payload, limit_bytes));
+        self.learner_bytes = left.ok_or(SnapshotReason::LearnerMemory { limit_bytes })?;
         Ok(())
     }
 }

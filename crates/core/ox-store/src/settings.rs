@@ -38,6 +38,8 @@ pub struct MemberSettings {
     /// the snapshot size (`snapshotSizeFactor`). If it is `None`, learners are never synchronized
     /// from the on-disk log.
     pub snapshot_size_factor: Option<f64>,
+    /// The most memory that such records may take on the learner, in bytes.
+    pub max_diff_memory: usize,
     /// Allows a server with an empty directory to start with an empty tree (`db.autocreate`).
     pub may_start_empty: bool,
     /// Whether to quarantine unusable data and replace it with the leader's data
@@ -51,6 +53,7 @@ impl Default for MemberSettings {
         Self {
             commit_log_count: 500,
             snapshot_size_factor: Some(0.33),
+            max_diff_memory: 64 << 20,
             may_start_empty: true,
             repairs: false,
         }

@@ -165,10 +165,19 @@ fn learner_memory_is_limited_for_every_kind_of_transaction() {
         // The records after the second are in memory, but the learner must hold them too.
         let found = log.search(1, 2, LARGE_TREE_BYTES);
         assert!(
-            matches!(found, Err(SnapshotReason::LearnerMemory)),
+            matches!(found, Err(SnapshotReason::LearnerMemory { .. })),
             "{op:?}: {found:?}"
         );
     }
+}
+
+#[test]
+fn learner_memory_limit_follows_the_settings() {
+    let mut log = TestLog::write(10, set_data(200_000));
+    log.search(1, 10, LARGE_TREE_BYTES).unwrap();
+    log.settings.member.as_mut().unwrap().max_diff_memory = 2 << 20;
+    let reason = log.search(1, 10, LARGE_TREE_BYTES).unwrap_err();
+    assert!(reason.to_string().contains("than 2 MiB"), "{reason}");
 }
 
 #[test]

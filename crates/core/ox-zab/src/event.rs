@@ -61,6 +61,15 @@ pub enum PeerInput {
     Receiving {
         link: LinkId,
     },
+    /// The connection has accepted another part of a snapshot or of the on-disk log.
+    Sending {
+        link: LinkId,
+    },
+    /// The connection's read timeout has expired, or a write has been blocked for as long.
+    /// [`Self::Closed`] follows.
+    TimedOut {
+        link: LinkId,
+    },
     /// The snapshot after a SNAP packet has been fully received and has replaced the in-memory
     /// database.
     SnapshotReceived {

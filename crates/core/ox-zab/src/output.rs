@@ -192,7 +192,7 @@ pub enum NetworkAction {
         /// The last zxid to send.
         to: Zxid,
     },
-    /// Set the connection's read timeout.
+    /// Set the connection's read timeout, and restart it.
     ReadTimeout {
         link: LinkId,
         after_ms: i64,

@@ -392,6 +392,8 @@ impl Peer {
             | PeerInput::Closed { .. }
             | PeerInput::Received { .. }
             | PeerInput::Receiving { .. }
+            | PeerInput::Sending { .. }
+            | PeerInput::TimedOut { .. }
             | PeerInput::LogSearched { .. }
             | PeerInput::Timeout { .. } => {}
         }

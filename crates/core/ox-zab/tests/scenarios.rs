@@ -55,12 +55,14 @@ scenarios! {
     leader_bootstrap,
     leader_lost_before_uptodate,
     leader_restarted_with_foreign_data_is_rejected,
+    leader_steps_down_when_a_timeout_removes_its_quorum,
     leader_synchronizes_late_learners,
     leader_that_exits_during_the_dial_is_abandoned,
     leader_yields_only_after_a_new_vote,
     leader_yields_to_one_of_two_members,
     leader_yields_to_higher_accepted_epoch,
     learner_disconnects_on_protocol_violation,
+    new_leader_waits_for_a_progressing_transfer,
     no_proposals_before_newleader_quorum,
     non_member_does_not_affect_leader,
     observer_applies_reconfig_as_transaction,
@@ -337,6 +339,12 @@ impl ScenarioRunner {
             },
             ["closed", show_link] => PeerInput::Closed {
                 link: parse_link_id(show_link),
+            },
+            ["sending", link] => PeerInput::Sending {
+                link: parse_link_id(link),
+            },
+            ["timed", "out", link] => PeerInput::TimedOut {
+                link: parse_link_id(link),
             },
             ["dialed", server, ref show_link @ ..] => PeerInput::Dialed {
                 server: ServerId(parse_number(server)),

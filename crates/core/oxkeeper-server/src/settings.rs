@@ -58,6 +58,7 @@ pub(crate) fn store_settings(config: &Config, hash_seed: u64) -> StoreSettings {
         member: config.ensemble.as_ref().map(|own| MemberSettings {
             commit_log_count: own.settings.leader.commit_log_count,
             snapshot_size_factor: own.settings.leader.snapshot_size_factor,
+            max_diff_memory: learner_queue_limit(config),
             may_start_empty: own.settings.create_database,
             repairs: config.repair_from_peers,
         }),

@@ -67,6 +67,9 @@ pub enum LinkEvent {
     },
     /// A packet is arriving slowly. This is reported at most every 100 ms.
     Receiving { link: LinkId },
+    /// The socket has accepted another part of a [`Source`](super::Source). This is reported at most
+    /// every 100 ms.
+    Sending { link: LinkId },
     /// The snapshot that follows a SNAP packet has been fully received.
     Snapshot {
         link: LinkId,

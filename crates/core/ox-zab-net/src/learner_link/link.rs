@@ -32,9 +32,8 @@ pub(super) struct SharedLinkState {
     pub(super) has_negotiated: AtomicBool,
     /// The read and write timeout, in milliseconds.
     read_timeout: AtomicU64,
-    /// The time at which data from a streaming [`Source`], such as a snapshot, was last written to
-    /// the socket.
-    streamed: Mutex<Option<Instant>>,
+    /// When the read timeout was last restarted, by the owner or by the progress of a [`Source`].
+    restarted_at: Mutex<Option<Instant>>,
     /// The token that is cancelled when the connection's handle is dropped or the transport shuts
     /// down.
     pub(super) dropped: CancellationToken,
@@ -47,7 +46,7 @@ impl SharedLinkState {
             outbound: SendQueue::new(settings.max_queued_bytes),
             has_negotiated: AtomicBool::new(false),
             read_timeout: AtomicU64::new(0),
-            streamed: Mutex::new(None),
+            restarted_at: Mutex::new(None),
             dropped,
         };
         shared.set_read_timeout(settings.read_timeout);
@@ -58,16 +57,13 @@ impl SharedLinkState {
         Duration::from_millis(self.read_timeout.load(Ordering::Relaxed))
     }
 
-    /// Records that data from a streaming [`Source`], such as a snapshot, was just written to the
-    /// socket.
-    pub(super) fn on_source_written(&self) {
-        *self.streamed.lock() = Some(Instant::now());
+    pub(super) fn restart_read_timeout(&self) {
+        *self.restarted_at.lock() = Some(Instant::now());
     }
 
-    /// Returns the time at which data from a streaming [`Source`] was last written to the socket,
-    /// if that time is later than `earlier`.
-    pub(super) fn last_source_write_time_after(&self, earlier: Instant) -> Option<Instant> {
-        self.streamed.lock().filter(|&last| earlier < last)
+    /// Returns when the read timeout was last restarted, if that is later than `earlier`.
+    pub(super) fn read_timeout_restart_after(&self, earlier: Instant) -> Option<Instant> {
+        self.restarted_at.lock().filter(|&last| earlier < last)
     }
 
     fn set_read_timeout(&self, timeout: Duration) {
@@ -157,9 +153,11 @@ impl QuorumLink {
         self.shared.outbound.queued_packets()
     }
 
-    /// Sets the read and write timeout, effective from the next read or write.
+    /// Sets the read and write timeout, and restarts the read timeout. A read or write that is already
+    /// waiting does not end earlier.
     pub fn set_read_timeout(&self, timeout: Duration) {
         self.shared.set_read_timeout(timeout);
+        self.shared.restart_read_timeout();
     }
 }
 

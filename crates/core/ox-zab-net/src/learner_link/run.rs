@@ -38,7 +38,7 @@ const MAX_IDLE_CAPACITY: usize = 1 << 20;
 /// The number of bytes read from a streaming source for each socket write.
 const SOURCE_CHUNK_BYTES: usize = 256 << 10;
 
-/// The minimum interval between reports that a packet is still arriving.
+/// The minimum interval between reports that a packet is still arriving, or a source still being sent.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The state shared by the tasks that serve leader-learner connections.
@@ -59,12 +59,16 @@ pub(super) async fn run_quorum_connection<E: From<LinkEvent>>(
     // The halves of a TLS stream do not expose their socket.
     let socket = stream.tcp_stream().as_fd().try_clone_to_owned().ok();
     let (reader, writer) = stream.into_split();
+    // A report is dropped if the owner is behind, because the next one replaces it.
+    let report_progress = || {
+        let _ = events.try_send(LinkEvent::Sending { link: shared.id }.into());
+    };
     tokio::select! {
         ended = run_receive_loop(shared, reader, decoder, events) => match ended {
             Ok(never) => match never {},
             Err(reason) => reason,
         },
-        ended = run_send_loop(shared, writer, socket) => match ended {
+        ended = run_send_loop(shared, writer, socket, report_progress) => match ended {
             Ok(never) => match never {},
             Err(reason) => reason,
         },
@@ -176,7 +180,7 @@ async fn read_with_timeout(
     loop {
         match timeout_at(from + shared.read_timeout(), reader.read_buf(buffer)).await {
             Ok(read) => return read.map_err(CloseReason::Broken),
-            Err(_) => match shared.last_source_write_time_after(from) {
+            Err(_) => match shared.read_timeout_restart_after(from) {
                 Some(later) => from = later,
                 None => return Err(CloseReason::ReadTimeout),
             },
@@ -201,10 +205,12 @@ async fn run_decode_step(
 }
 
 /// Writes the queued data. `socket` is used once, to limit its buffer when overtaking is turned on.
+/// `report_progress` is called while a source is being written.
 pub(super) async fn run_send_loop(
     shared: &SharedLinkState,
     writer: impl AsyncWrite,
     mut socket: Option<OwnedFd>,
+    report_progress: impl Fn(),
 ) -> Result<Never, CloseReason> {
     let mut writer = pin!(writer);
     loop {
@@ -218,7 +224,9 @@ pub(super) async fn run_send_loop(
                 write_all_with_timeout(shared, &mut writer, &chunk.bytes, || {}).await?;
                 shared.outbound.on_written(chunk);
             }
-            LinkWrite::Source(source) => write_source(shared, &mut writer, source).await?,
+            LinkWrite::Source(source) => {
+                write_source(shared, &mut writer, source, &report_progress).await?
+            }
         }
     }
 }
@@ -228,7 +236,7 @@ async fn write_all_with_timeout(
     shared: &SharedLinkState,
     writer: &mut (impl AsyncWrite + Unpin),
     mut bytes: &[u8],
-    on_progress: impl Fn(),
+    mut on_progress: impl FnMut(),
 ) -> Result<(), CloseReason> {
     while !bytes.is_empty() {
         match timeout(shared.read_timeout(), writer.write(bytes)).await {
@@ -252,7 +260,16 @@ async fn write_source(
     shared: &SharedLinkState,
     writer: &mut (impl AsyncWrite + Unpin),
     mut source: Box<dyn Source>,
+    report_progress: impl Fn(),
 ) -> Result<(), CloseReason> {
+    let mut reported_at = Instant::now();
+    let mut on_progress = || {
+        shared.restart_read_timeout();
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            reported_at = Instant::now();
+            report_progress();
+        }
+    };
     let mut chunk = Vec::new();
     loop {
         let produced;
@@ -262,7 +279,7 @@ async fn write_source(
         })
         .await;
         let more = produced.map_err(CloseReason::Source)?;
-        write_all_with_timeout(shared, writer, &chunk, || shared.on_source_written()).await?;
+        write_all_with_timeout(shared, writer, &chunk, &mut on_progress).await?;
         if !more {
             return Ok(());
         }

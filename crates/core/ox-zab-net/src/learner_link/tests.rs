@@ -127,7 +127,7 @@ async fn receive_packets(
                 assert!(!packets.is_empty());
                 all.extend(packets);
             }
-            LinkEvent::Receiving { .. } => {}
+            LinkEvent::Receiving { .. } | LinkEvent::Sending { .. } => {}
             other => panic!("{other:?}"),
         }
     }

@@ -13,7 +13,7 @@
 
 use std::sync::Arc;
 
-use ox_proto::{EnsembleConfig, QuorumPacket, ServerId, Zxid};
+use ox_proto::{EnsembleConfig, PacketType, QuorumPacket, ServerId, Zxid};
 
 use super::{BeaconSchedule, Leader, LeaderStage};
 use crate::broadcast::BroadcastState;
@@ -22,7 +22,7 @@ use crate::epochs::PersistedEpochs;
 use crate::event::{DiskCompletion, DiskRequest, LinkId, LogSearchResult};
 use crate::handshake::EpochAck;
 use crate::learner_handler::{HandlerState, LearnerHandler, LearnerRegistration};
-use crate::output::{CoreAction, ServingRole};
+use crate::output::{CoreAction, NetworkAction, ServingRole};
 use crate::quorum::{AckTracker, RequiredQuorums};
 use crate::recovery::min_recovery_epoch;
 use crate::resumption::EpochSummary;
@@ -258,6 +258,30 @@ impl Leader {
         }
     }
 
+    /// Renews the deadline of the last barrier, because a transfer to a voter has made progress. A new
+    /// election would only start that transfer again.
+    pub(super) fn on_sync_progress(&mut self, cx: &mut RoleContext<'_>, link: LinkId) {
+        let is_awaited = self.handlers.get(link).is_some_and(|handler| {
+            handler.state == HandlerState::AwaitingNewLeaderAck
+                && self.quorums.is_voter(handler.server)
+        });
+        if self.stage != LeaderStage::History || !is_awaited {
+            return;
+        }
+        let after_ms = cx.settings.init_timeout_ms();
+        self.deadline = cx.now.saturating_add(after_ms);
+        if cx.now < self.next_heartbeat {
+            return;
+        }
+        // The learners that are ready would time out otherwise. They answer no ping before UPTODATE.
+        self.next_heartbeat = cx.now.saturating_add(cx.settings.tick_ms / 2);
+        let waits = |handler: &LearnerHandler| handler.state == HandlerState::AwaitingUpToDate;
+        for link in self.handlers.links_matching(waits) {
+            cx.push_output(NetworkAction::ReadTimeout { link, after_ms });
+            cx.send_without_data(link, PacketType::Ping, cx.history.last_zxid());
+        }
+    }
+
     /// Handles a completed disk request.
     pub(super) fn on_disk_completion(
         &mut self,
@@ -360,6 +384,7 @@ impl Leader {
         });
         let server = self.handler_mut(link).server;
         self.reports.on_joined(server, cx.now);
+        self.outrun_learners.remove(&server);
         self.handlers.send_uptodate(cx, link, zxid, summary);
         if self.sends_beacons() {
             self.send_beacon(cx, link);

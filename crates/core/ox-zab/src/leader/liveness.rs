@@ -170,9 +170,7 @@ impl Leader {
         }
         self.record_stall(cx, silence_ms);
         if let Err(reason) = self.check_disk_and_quorum(cx.now, cx.now - timeout) {
-            return Err(self
-                .stall
-                .map_or(reason, |(ms, _)| StepDownReason::Stalled(ms)));
+            return Err(self.stall_or(reason));
         }
         for link in self.handlers.links_matching(|_| true) {
             if self.handler_mut(link).is_lagging(cx.now - timeout) {
@@ -183,6 +181,30 @@ impl Leader {
         }
         self.transfer_before_rollover(cx);
         Ok(())
+    }
+
+    /// Steps down at once if the follower that has timed out was needed for the quorum. Until the next
+    /// tick, this server would only keep its clients waiting.
+    pub(super) fn on_read_timeout(
+        &mut self,
+        cx: &mut RoleContext<'_>,
+        link: LinkId,
+    ) -> Result<(), StepDownReason> {
+        let had_quorum = self.is_serving() && self.has_live_quorum(MonotonicMs::START);
+        self.handlers.on_closed(link);
+        if !had_quorum || self.has_live_quorum(MonotonicMs::START) {
+            return Ok(());
+        }
+        self.check_handover()?;
+        let silence_ms = (cx.now - self.next_heartbeat).saturating_add(cx.settings.tick_ms / 2);
+        self.record_stall(cx, silence_ms);
+        Err(self.stall_or(StepDownReason::QuorumLost))
+    }
+
+    /// Returns this server's own recent stall as the reason to step down, or else `reason`.
+    fn stall_or(&self, reason: StepDownReason) -> StepDownReason {
+        self.stall
+            .map_or(reason, |(ms, _)| StepDownReason::Stalled(ms))
     }
 
     /// Reports a gap between heartbeats that can make the followers leave. It is remembered, because the

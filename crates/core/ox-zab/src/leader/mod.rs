@@ -25,6 +25,7 @@ mod relayed_reports;
 mod step_down;
 mod transfer;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use ox_proto::time::MonotonicMs;
@@ -122,6 +123,8 @@ pub(crate) struct Leader {
     transfer: Option<Transfer>,
     /// Whether any voter has registered with this leader.
     was_reached: bool,
+    /// The learners whose synchronization the writes have outrun, until they join.
+    outrun_learners: BTreeSet<ServerId>,
 }
 
 impl Leader {
@@ -155,6 +158,7 @@ impl Leader {
             reports: RelayedReports::default(),
             transfer: None,
             was_reached: false,
+            outrun_learners: BTreeSet::new(),
             quorums,
         };
         // The local log becomes the history of the new epoch, so its uncommitted tail can be
@@ -206,6 +210,7 @@ impl Leader {
             reports: RelayedReports::default(),
             transfer: None,
             was_reached: false,
+            outrun_learners: BTreeSet::new(),
             quorums,
         }
     }
@@ -249,6 +254,8 @@ impl Leader {
                 self.handlers.on_closed(link);
                 return self.check_quorum_possible(cx);
             }
+            PeerInput::TimedOut { link } => return self.on_read_timeout(cx, link),
+            PeerInput::Sending { link } => self.on_sync_progress(cx, link),
             PeerInput::Received { link, packet } => self.on_packet(cx, link, packet),
             PeerInput::Receiving { .. } | PeerInput::Relay { .. } => {}
             PeerInput::LogSearched { link, found } => self.on_log_searched(cx, link, found),

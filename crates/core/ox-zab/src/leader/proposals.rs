@@ -137,6 +137,16 @@ impl Leader {
             return;
         }
         for link in self.handlers.links_matching(is_lagging) {
+            let server = self.handler_mut(link).server;
+            if self.outrun_learners.insert(server) {
+                tracing::warn!(
+                    sid = server.0,
+                    "writes outrun the synchronization of a learner: more than {} MiB arrived \
+                     before it finished. The learner retries, but cannot join at this write rate; \
+                     pause or throttle the writers until it has joined",
+                    limit >> 20
+                );
+            }
             self.drop_link(
                 cx,
                 link,

@@ -60,6 +60,8 @@ impl Peer {
             | PeerInput::Relay { .. }
             | PeerInput::PeerDisconnected { .. }
             | PeerInput::Receiving { .. }
+            | PeerInput::Sending { .. }
+            | PeerInput::TimedOut { .. }
             | PeerInput::LogSearched { .. } => {}
         }
     }

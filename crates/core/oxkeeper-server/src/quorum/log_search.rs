@@ -66,7 +66,7 @@ fn log_snapshot_reason(zxid: Zxid, reason: &SnapshotReason, time_limit: Duration
         SnapshotReason::Disabled
         | SnapshotReason::Missing
         | SnapshotReason::SizeFactor
-        | SnapshotReason::LearnerMemory => tracing::info!("{message}"),
+        | SnapshotReason::LearnerMemory { .. } => tracing::info!("{message}"),
     }
 }
 

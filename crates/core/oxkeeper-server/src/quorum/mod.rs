@@ -400,6 +400,10 @@ impl QuorumTransport {
                 let link = LinkId(link.0);
                 inputs.push(CoreInput::Peer(ox_zab::PeerInput::Receiving { link }));
             }
+            LinkEvent::Sending { link } => {
+                let link = LinkId(link.0);
+                inputs.push(CoreInput::Peer(ox_zab::PeerInput::Sending { link }));
+            }
             LinkEvent::Snapshot { link, zxid, sink } => {
                 let link = LinkId(link.0);
                 if self.links.contains_key(&link) {
@@ -430,6 +434,9 @@ impl QuorumTransport {
                     }
                     None => {
                         tracing::info!(link = link.0, "quorum connection closed: {reason}");
+                        if matches!(reason, CloseReason::ReadTimeout | CloseReason::WriteTimeout) {
+                            inputs.push(CoreInput::Peer(ox_zab::PeerInput::TimedOut { link }));
+                        }
                         inputs.push(CoreInput::Peer(ox_zab::PeerInput::Closed { link }));
                     }
                 }

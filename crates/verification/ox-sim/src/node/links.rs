@@ -292,6 +292,7 @@ impl QuorumLinks {
             env.trace.record_line(env.now, || {
                 format!("server {server}: read timed out after {timeout_ms} ms")
             });
+            inputs.push(CoreInput::Peer(ox_zab::PeerInput::TimedOut { link }));
             self.close_and_notify(env, link, inputs)
         }
     }
@@ -299,6 +300,7 @@ impl QuorumLinks {
     pub(crate) fn set_read_timeout(&mut self, env: &mut SimEnv, link: LinkId, timeout_ms: i64) {
         if let Some(it) = self.links.get_mut(&link) {
             it.read_timeout_ms = timeout_ms;
+            it.last_activity = env.now;
             if it.conn.is_some() {
                 self.schedule_read_timeout(env, link);
             }
@@ -617,6 +619,7 @@ impl QuorumLinks {
         match goes_on {
             Ok(true) => {
                 it.writing = Some(LinkWrite::Source(source));
+                inputs.push(CoreInput::Peer(ox_zab::PeerInput::Sending { link }));
                 let at = env.now + env.net.sample_latency();
                 self.id
                     .schedule(&mut env.queue, at, ProcessEvent::Pull(link));

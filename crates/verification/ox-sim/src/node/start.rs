@@ -327,6 +327,7 @@ pub(crate) fn store_settings(env: &SimEnv, node: &SimNode) -> StoreSettings {
             snapshot_size_factor: setup.snapshot_factor,
             may_start_empty: setup.autocreate,
             repairs: setup.repairs || node.repairs,
+            ..MemberSettings::default()
         }),
         config_files: setup
             .reconfig

@@ -56,6 +56,19 @@ async fn read_timeout_can_be_changed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn setting_the_read_timeout_restarts_it() {
+    let (peer, _ours) = duplex(100);
+    let shared = new_shared_state();
+    let link = QuorumLink::new(Arc::clone(&shared));
+    let restart = async {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        link.set_read_timeout(Duration::from_secs(10));
+    };
+    let ((_, after), ()) = tokio::join!(receive_until_closed(&shared, peer), restart);
+    assert_eq!(after.as_secs(), 15);
+}
+
+#[tokio::test(start_paused = true)]
 async fn read_timeout_starts_after_source_is_sent() {
     let (silent, _ours) = duplex(10);
     let (peer, mut ours) = duplex(10);
@@ -74,9 +87,10 @@ async fn read_timeout_starts_after_source_is_sent() {
         }
         std::future::pending::<()>().await
     };
+    let reports = std::cell::Cell::new(0);
     let (reason, after) = tokio::select! {
         receive_until_closed = receive_until_closed(&shared, silent) => receive_until_closed,
-        ended = run_send_loop(&shared, peer, None) => match ended {
+        ended = run_send_loop(&shared, peer, None, || reports.set(reports.get() + 1)) => match ended {
             Ok(never) => match never {},
             Err(reason) => panic!("{reason}"),
         },
@@ -86,6 +100,7 @@ async fn read_timeout_starts_after_source_is_sent() {
     // The source's last bytes are written at the fourth read. Writing the packet after it does not
     // extend the timeout.
     assert_eq!(after.as_secs(), 4 * 6 + 10);
+    assert_eq!(reports.get(), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -105,7 +120,7 @@ async fn write_times_out_only_without_progress() {
         std::future::pending::<()>().await
     };
     let reason = tokio::select! {
-        ended = run_send_loop(&shared, peer, None) => {
+        ended = run_send_loop(&shared, peer, None, || {}) => {
             let Err(reason) = ended;
             reason
         }
@@ -121,7 +136,7 @@ async fn idle_writer_does_not_time_out() {
     let shared = new_shared_state();
     let sending = timeout(
         Duration::from_secs(1000),
-        run_send_loop(&shared, peer, None),
+        run_send_loop(&shared, peer, None, || {}),
     );
     assert!(sending.await.is_err());
 }
@@ -136,7 +151,7 @@ async fn dropped_link_does_not_wait_for_a_stalled_peer() {
     link.flush();
     drop(link);
     let sending = async {
-        let Err(reason) = run_send_loop(&shared, peer, None).await;
+        let Err(reason) = run_send_loop(&shared, peer, None, || {}).await;
         reason
     };
     let closing = run_until_closed(Arc::clone(&shared), &events, sending);

@@ -140,6 +140,7 @@ impl ModelState {
         let index = end.index;
         end.is_closed = true;
         self.push(link, 1 - side, InFlightMessage::End);
+        self.handle_input(index, PeerInput::TimedOut { link });
         self.handle_input(index, PeerInput::Closed { link });
     }
 
