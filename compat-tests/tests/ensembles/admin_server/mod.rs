@@ -4,6 +4,7 @@
 
 mod fields;
 mod https;
+mod large_reports;
 pub(crate) mod snapshots;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         https::https_and_port_unification_match_apache,
         https::x509_identity_needs_the_client_trust_store,
         https::certificates_are_renewed,
+        large_reports::paused_readers_block_nobody_and_get_each_lasting_entry_once,
         snapshots::snapshots_are_interchangeable_with_apache,
         snapshots::snapshot_rejections_match_apache,
         snapshots::restore_is_durable_and_visible_to_clients,

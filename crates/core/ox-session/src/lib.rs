@@ -12,8 +12,8 @@ pub use credentials::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, RECONFI
 pub use id::{derive_session_password, first_session_id};
 pub use tracker::SessionTracker;
 pub use watch::{
-    AclSource, ClientId, FiredWatchStats, FiredWatchStatsByEvent, WatchCounts, WatchKind,
-    WatchManager, WatchTrigger,
+    AclSource, ClientId, FiredWatchStats, FiredWatchStatsByEvent, WatchCounts, WatchCursor,
+    WatchKind, WatchManager, WatchTrigger,
 };
 
 /// The local session mode. A local session is known only to the server that created it.

@@ -2,6 +2,8 @@
 //!
 //! Source: operations.md 3 and 4.
 
+pub(crate) mod stepped;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -187,8 +189,17 @@ pub fn data_directory_sizes(context: &ServerContext) -> DirectorySizes {
     }
 }
 
-/// Returns the sessions with their ephemeral nodes and connections.
-pub(crate) async fn dump_sessions(
+/// Returns the ephemeral paths of each session, all at once.
+pub(crate) fn ephemerals_by_session(context: &ServerContext) -> Vec<(SessionId, Vec<String>)> {
+    let tree = &context.storage.database.read().tree;
+    let owners = tree.sessions_with_ephemerals();
+    owners
+        .map(|session| (session, tree.ephemeral_paths(session).collect()))
+        .collect()
+}
+
+/// Returns the sessions and connections, without the ephemeral znodes.
+pub(crate) async fn list_sessions(
     context: &ServerContext,
     core_tx: &mpsc::Sender<CoreMessage>,
 ) -> SessionDump {
@@ -206,18 +217,9 @@ pub(crate) async fn dump_sessions(
             .map(|(at, ids)| (now + (at - since_start), ids))
             .collect()
     };
-    let (ephemerals, global) = {
-        let database = context.storage.database.read();
-        let tree = &database.tree;
-        let owners = tree.sessions_with_ephemerals();
-        let ephemerals = owners
-            .map(|session| (session, tree.ephemeral_paths(session).collect()))
-            .collect();
-        let global = match sessions.global {
-            Some(buckets) => GlobalSessions::ByExpiry(by_date(buckets)),
-            None => GlobalSessions::ByTimeout(database.sessions.clone()),
-        };
-        (ephemerals, global)
+    let global = match sessions.global {
+        Some(buckets) => GlobalSessions::ByExpiry(by_date(buckets)),
+        None => GlobalSessions::ByTimeout(context.storage.database.read().sessions.clone()),
     };
     let mut connections: BTreeMap<i64, Vec<_>> = BTreeMap::new();
     let tick_ms = i64::try_from(context.config.sessions.tick.as_millis()).unwrap_or(i64::MAX);
@@ -237,12 +239,12 @@ pub(crate) async fn dump_sessions(
     SessionDump {
         local: sessions.local.map(by_date),
         global,
-        ephemerals,
+        ephemerals: Vec::new(),
         connections,
     }
 }
 
-/// Returns the watched paths of each session.
+/// Returns the watched paths of each session, all at once.
 pub fn watches_by_session(context: &ServerContext) -> Vec<(SessionId, Vec<String>)> {
     let sessions = sessions_by_client(context);
     let database = context.storage.database.read();
@@ -255,7 +257,7 @@ pub fn watches_by_session(context: &ServerContext) -> Vec<(SessionId, Vec<String
         .collect()
 }
 
-/// Returns the sessions that watch each path.
+/// Returns the sessions that watch each path, all at once.
 pub fn watches_by_path(context: &ServerContext) -> Vec<(String, Vec<SessionId>)> {
     let sessions = sessions_by_client(context);
     let database = context.storage.database.read();

@@ -112,7 +112,7 @@ async fn close_session(server: &ServiceContext, session: SessionId) -> MemberRes
 }
 
 async fn list_sessions(server: &ServiceContext) -> Vec<i64> {
-    let local = server.core.dump_sessions().await.local.unwrap_or_default();
+    let local = server.core.list_sessions().await.local.unwrap_or_default();
     let database = server.context.storage.database.read();
     let sessions = database.sessions.keys().chain(local.values().flatten());
     sessions.map(|session| session.0).collect()

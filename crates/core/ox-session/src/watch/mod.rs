@@ -20,6 +20,8 @@ use ox_proto::{EventType, WatcherType, path};
 
 use self::{modes::WatchModes, table::WatchTable};
 
+pub use table::WatchCursor;
+
 /// Identifies a client connection in the watch tables. IDs must be small and dense, because they
 /// are used as array indexes. An ID can be reused after [`WatchManager::remove_client`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,11 +7,15 @@
 //!
 //! Invariants: a client is in a path's list if and only if the path is in the client's table with
 //! at least one mode. A path without clients is removed. Recursive watchers come first in a path's
-//! list. Memory shrinks with the watches, so a removal may change the ID of any path.
+//! list. Memory shrinks with the watches, so a removal may change the ID of any path, unless a
+//! [`WatchCursor`] exists.
+
+mod cursor;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::hash::BuildHasher;
+use std::sync::Arc;
 
 use foldhash::{SharedSeed, fast::SeedableRandomState};
 use hashbrown::hash_table::{Entry, HashTable};
@@ -20,12 +24,17 @@ use smallvec::SmallVec;
 
 use super::{ClientId, NotifiedClientSet, modes::WatchModes};
 
+pub use cursor::WatchCursor;
+
 /// The number of unused path IDs that are always kept, so that watches which fire and are set again
 /// do not resize anything.
 const RETAINED_PATHS: usize = 4096;
 
 /// The same, for the size in bytes of a client's table and of a path's list.
 const RETAINED_BYTES: usize = 4096;
+
+/// The most path IDs that are released for each removed watch.
+const MAX_RELEASES_PER_REMOVAL: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct WatchTable {
@@ -44,6 +53,8 @@ pub(super) struct WatchTable {
     watches: usize,
     /// The number of recursive watches.
     recursive: usize,
+    /// Each cursor holds a reference, which keeps the path IDs stable.
+    cursors: Arc<()>,
 }
 
 /// The ID of a watched path.
@@ -79,6 +90,7 @@ impl WatchTable {
             clients: Vec::new(),
             watches: 0,
             recursive: 0,
+            cursors: Arc::default(),
         }
     }
 
@@ -135,7 +147,7 @@ impl WatchTable {
             *found.get_mut() = WatchEntry::new(id, left, before.position);
         }
         self.remove_modes(before, left);
-        self.compact();
+        self.compact(1);
         left != before.modes()
     }
 
@@ -155,6 +167,7 @@ impl WatchTable {
 
     /// Removes the client and all its watches.
     pub(super) fn remove_client(&mut self, client: ClientId) {
+        let count = self.client_watch_count(client);
         let entries = self
             .clients
             .get_mut(client.as_index())
@@ -162,7 +175,7 @@ impl WatchTable {
         for entry in entries.into_iter().flatten() {
             self.remove_modes(entry, WatchModes::NONE);
         }
-        self.compact();
+        self.compact(count);
     }
 
     /// Removes the client's watches on up to `max_paths` paths.
@@ -171,10 +184,11 @@ impl WatchTable {
             return;
         };
         let removed: Vec<_> = entries.extract_if(|_| true).take(max_paths).collect();
+        let count = removed.len();
         for entry in removed {
             self.remove_modes(entry, WatchModes::NONE);
         }
-        self.compact();
+        self.compact(count);
     }
 
     /// Calls `deliver` for each client that has a watch on `path` or a recursive watch on an
@@ -248,7 +262,7 @@ impl WatchTable {
             true
         });
         self.release_unused(id);
-        self.compact();
+        self.compact(1);
     }
 
     pub(super) fn watch_count(&self) -> usize {
@@ -434,11 +448,14 @@ impl WatchTable {
         RETAINED_PATHS.max(self.paths.len() / 4) < self.paths.len() - self.numbers.len()
     }
 
-    /// Releases the highest path IDs. Every removal calls this, so it moves about one path for each
-    /// that was removed.
+    /// Releases the highest path IDs after the removal of `removed` watches. That moves about one path
+    /// for each, and a few more to catch up after a cursor.
     #[inline]
-    fn compact(&mut self) {
-        while self.is_sparse() {
+    fn compact(&mut self, removed: usize) {
+        for _ in 0..removed * MAX_RELEASES_PER_REMOVAL {
+            if !self.is_sparse() || Arc::strong_count(&self.cursors) > 1 {
+                return;
+            }
             self.release_highest_id();
         }
     }

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ox_proto::SessionId;
 use ox_replica::{Eviction, Holding, OutputHolders};
 use ox_session::ClientId;
 use parking_lot::Mutex;
@@ -160,6 +161,12 @@ impl ConnectionTable {
     /// Frees the ID of a closed connection.
     pub(crate) fn release_id(&self, id: ClientId) {
         self.table.lock().slots.remove(slot_index(id));
+    }
+
+    /// Returns the session of an open connection.
+    pub(crate) fn session_of(&self, id: ClientId) -> Option<SessionId> {
+        let table = self.table.lock();
+        table.slots.get(slot_index(id))?.as_ref()?.session_id()
     }
 
     /// Returns all open connections, ordered by connection ID.

@@ -30,10 +30,7 @@ impl ClientConnection {
         let response =
             clickhouse::execute_command(&self.context, extensions, &self.core, address, command)
                 .await;
-        self.client
-            .write_to_send_queue(&self.context.clients.memory, |out, _| {
-                out.extend_from_slice(response.as_bytes())
-            });
+        self.queue_text(&response);
     }
 
     /// Reads an extended handshake and installs its codec. Returns `None`, without consuming any

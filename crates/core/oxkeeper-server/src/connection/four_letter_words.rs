@@ -14,27 +14,54 @@ use crate::clickhouse;
 use crate::clients::client::ClientHandle;
 use crate::clients::message::CoreMessage;
 use crate::context::ServerContext;
-use crate::four_letter;
-use crate::reports;
+use crate::four_letter::{self, GroupedText};
+use crate::reports::{self, stepped::SteppedReport};
+
+/// The response to a four-letter word.
+pub(super) enum CommandResponse {
+    Text(String),
+    Stepped(SteppedResponse),
+}
+
+/// A response that is built while it is sent.
+pub(super) struct SteppedResponse {
+    /// What has been built and not sent.
+    pub(super) output: GroupedText,
+    pub(super) report: SteppedReport,
+    /// What follows the report.
+    pub(super) end: String,
+}
+
+impl CommandResponse {
+    fn list_watches(report: SteppedReport) -> Self {
+        Self::Stepped(SteppedResponse {
+            output: GroupedText::for_watches(),
+            report,
+            end: four_letter::WATCH_LIST_END.to_owned(),
+        })
+    }
+}
 
 /// Returns the response to a four-letter word from `client`. `argument` is the mask for `stmk`.
-pub(crate) async fn execute_command(
+pub(super) async fn execute_command(
     context: &ServerContext,
     core_tx: &mpsc::Sender<CoreMessage>,
     client: &ClientHandle,
     four_letter_command: FourLetterCommand,
     argument: Option<i64>,
-) -> String {
+) -> CommandResponse {
     tracing::debug!(client = %client.address, "Processing {} command", four_letter_command.name());
     if !context
         .current_config()
         .four_letter_words
         .is_whitelisted(four_letter_command.name())
     {
-        return four_letter_command.not_whitelisted_response();
+        return CommandResponse::Text(four_letter_command.not_whitelisted_response());
     }
     let response = build_response(context, core_tx, four_letter_command, argument).await;
-    response.unwrap_or_else(|NotServing| four_letter_command.not_serving_response().to_owned())
+    response.unwrap_or_else(|NotServing| {
+        CommandResponse::Text(four_letter_command.not_serving_response().to_owned())
+    })
 }
 
 /// The command is unavailable because the server is not serving clients.
@@ -47,11 +74,11 @@ async fn build_response(
     core_tx: &mpsc::Sender<CoreMessage>,
     four_letter_command: FourLetterCommand,
     argument: Option<i64>,
-) -> Result<String, NotServing> {
+) -> Result<CommandResponse, NotServing> {
     let status = context.status.lock().clone();
     let mode = status.serving_mode();
     let serving = mode.ok_or(NotServing);
-    Ok(match four_letter_command {
+    let text = match four_letter_command {
         FourLetterCommand::Ruok => four_letter_word::RUOK_RESPONSE.to_owned(),
         FourLetterCommand::Isro => match mode {
             None => four_letter_word::ISRO_NOT_SERVING.to_owned(),
@@ -146,10 +173,14 @@ async fn build_response(
         FourLetterCommand::Dump => {
             serving?;
             let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-            four_letter::format_dump_response(
-                &reports::dump_sessions(context, core_tx).await,
-                &zone,
-            )
+            let sessions = reports::list_sessions(context, core_tx).await;
+            let (report, owner_count) = SteppedReport::ephemerals(context);
+            let start = four_letter::format_dump_start(&sessions, owner_count, &zone);
+            return Ok(CommandResponse::Stepped(SteppedResponse {
+                output: GroupedText::for_ephemerals(start),
+                report,
+                end: four_letter::format_dump_end(&sessions, &zone),
+            }));
         }
         FourLetterCommand::Wchs => {
             serving?;
@@ -159,12 +190,14 @@ async fn build_response(
         }
         FourLetterCommand::Wchc => {
             serving?;
-            let sessions = reports::watches_by_session(context);
-            four_letter::format_wchc_response(&sessions)
+            let report = SteppedReport::watches_by_session(context);
+            return Ok(CommandResponse::list_watches(report));
         }
         FourLetterCommand::Wchp => {
             serving?;
-            four_letter::format_wchp_response(&reports::watches_by_path(context))
+            let report = SteppedReport::watches_by_path(context);
+            return Ok(CommandResponse::list_watches(report));
         }
-    })
+    };
+    Ok(CommandResponse::Text(text))
 }

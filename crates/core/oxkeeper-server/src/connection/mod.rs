@@ -55,6 +55,7 @@ use crate::clients::resumes::Ticket;
 use crate::context::ServerContext;
 use crate::requests::RequestRecord;
 use authentication::Authenticator;
+use first_packet::FirstPacket;
 use reservations::LargeReadShare;
 use shutdown::ShutdownSignal;
 use stream::ClientStream;
@@ -200,7 +201,7 @@ impl ClientConnection {
     /// Returns the connect request, or serves the command that the client has sent instead.
     async fn serve_first_packet(&mut self) -> Result<Option<Box<ConnectRequest>>, CloseReason> {
         let time_limit = self.context.config.limits.sessionless_timeout;
-        let Ok(request) = timeout(time_limit, self.read_first_packet()).await else {
+        let Ok(packet) = timeout(time_limit, self.read_first_packet()).await else {
             self.context.metrics.sessionless_connections_expired.add(1);
             if self.protocol.partial_packet().is_empty() {
                 // A port probe is not a refused client.
@@ -210,12 +211,20 @@ impl ClientConnection {
                 "timed out waiting for the connect request".into(),
             ));
         };
-        let request = request?;
-        if request.is_none() {
-            self.serve_keeper_command().await;
-            self.serve_control_request().await?;
+        match packet? {
+            FirstPacket::Connect(request) => return Ok(Some(Box::new(request))),
+            FirstPacket::FourLetterWord(response) => {
+                let client = Arc::clone(&self.client);
+                let respond = pin!(self.respond(response));
+                let responded = client.run_until_closed(respond);
+                responded.await.unwrap_or(Ok(()))?;
+            }
+            FirstPacket::OtherCommand => {
+                self.serve_keeper_command().await;
+                self.serve_control_request().await?;
+            }
         }
-        Ok(request.map(Box::new))
+        Ok(None)
     }
 
     async fn establish_session(&mut self, request: ConnectRequest) -> Result<(), CloseReason> {

@@ -8,6 +8,8 @@ use jiff::tz::TimeZone;
 use ox_metrics::java_text;
 use ox_proto::{SessionId, Zxid};
 
+use super::GroupedText;
+
 /// The sessions, ephemeral nodes and connections that the `dump` command reports. Times are in
 /// milliseconds since the Unix epoch.
 #[derive(Clone, Debug)]
@@ -34,6 +36,18 @@ pub enum GlobalSessions {
 
 /// Formats the response to the `dump` command, showing times in the time zone `zone`.
 pub fn format_dump_response(report: &SessionDump, zone: &TimeZone) -> String {
+    let start = format_dump_start(report, report.ephemerals.len(), zone);
+    let mut out = GroupedText::for_ephemerals(start);
+    out.add_sessions(&report.ephemerals);
+    out.text + &format_dump_end(report, zone)
+}
+
+/// Formats what precedes the ephemeral znodes, which belong to `owner_count` sessions.
+pub(crate) fn format_dump_start(
+    report: &SessionDump,
+    owner_count: usize,
+    zone: &TimeZone,
+) -> String {
     let mut out = "SessionTracker dump:\n".to_owned();
     if let Some(local) = &report.local {
         out += "Local ";
@@ -55,15 +69,12 @@ pub fn format_dump_response(report: &SessionDump, zone: &TimeZone) -> String {
     }
 
     out += "ephemeral nodes dump:\n";
-    out += &format!("Sessions with Ephemerals ({}):\n", report.ephemerals.len());
-    for (session, paths) in &report.ephemerals {
-        out += &format!("{session}:\n");
-        for path in paths {
-            out += &format!("\t{path}\n");
-        }
-    }
+    out + &format!("Sessions with Ephemerals ({owner_count}):\n")
+}
 
-    out += "Connections dump:\n";
+/// Formats what follows the ephemeral znodes.
+pub(crate) fn format_dump_end(report: &SessionDump, zone: &TimeZone) -> String {
+    let mut out = "Connections dump:\n".to_owned();
     let buckets = &report.connections;
     out += &format!(
         "Connections Sets ({})/({}):\n",

@@ -8,6 +8,7 @@ mod conf;
 mod connections;
 mod dump;
 mod environment;
+mod groups;
 mod server;
 mod watches;
 
@@ -16,6 +17,9 @@ pub use conf::{
 };
 pub use connections::{ConnectionReport, SessionReport, format_cons_response, opcode_abbreviation};
 pub use dump::{GlobalSessions, SessionDump, format_dump_response, format_hash_response};
+pub(crate) use dump::{format_dump_end, format_dump_start};
 pub use environment::{RuntimeEnvironment, format_envi_response};
+pub(crate) use groups::GroupedText;
 pub use server::{format_srvr_response, format_stat_response};
+pub(crate) use watches::WATCH_LIST_END;
 pub use watches::{format_wchc_response, format_wchp_response, format_wchs_response};

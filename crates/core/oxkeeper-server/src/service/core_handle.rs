@@ -64,7 +64,17 @@ impl CoreHandle {
 
     /// Returns the sessions with their expiry times, ephemeral znodes and connections.
     pub async fn dump_sessions(&self) -> SessionDump {
-        reports::dump_sessions(&self.context, &self.core).await
+        let sessions = self.list_sessions().await;
+        SessionDump {
+            ephemerals: reports::ephemerals_by_session(&self.context),
+            ..sessions
+        }
+    }
+
+    /// Like [`Self::dump_sessions`], without the ephemeral znodes.
+    #[doc(hidden)]
+    pub async fn list_sessions(&self) -> SessionDump {
+        reports::list_sessions(&self.context, &self.core).await
     }
 
     /// Returns the observers that replicate from this server.

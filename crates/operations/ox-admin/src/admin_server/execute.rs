@@ -11,6 +11,7 @@ use hyper::header::HeaderMap;
 use ox_metrics::{ConnectionStats, data_state};
 use ox_replica::ServerMode;
 use ox_server::four_letter::RuntimeEnvironment;
+use ox_server::service::reports::SteppedReport;
 use ox_server::service::{ServerContext, ServerStatus, reports};
 use ox_txnlog::list_snapshots;
 use serde_json::{Value, json as value};
@@ -39,18 +40,35 @@ fn require_serving(status: &ServerStatus) -> Result<ServerMode, CommandError> {
         .ok_or_else(|| CommandError::with_ok_status(error))
 }
 
-/// Executes a command and returns the fields of its response.
+/// The result of a command.
+pub(super) struct CommandOutput {
+    pub(super) fields: ResponseFields,
+    /// The value of the last field, if it is written in steps.
+    pub(super) report: Option<SteppedReport>,
+}
+
+impl CommandOutput {
+    fn with_report(mut fields: ResponseFields, name: &str, report: SteppedReport) -> Self {
+        fields.push_field(name, value!({}));
+        Self {
+            fields,
+            report: Some(report),
+        }
+    }
+}
+
+/// Executes a command.
 pub(super) async fn execute_command(
     server: &AdminServer,
     command: Command,
     remote_client: &RemoteClient,
     request: Request<Incoming>,
-) -> Result<ResponseFields, CommandError> {
+) -> Result<CommandOutput, CommandError> {
     let context = &*server.context;
     let status = context.status.lock().clone();
     let serving = || require_serving(&status);
     let metrics = &context.metrics;
-    Ok(match command {
+    let fields = match command {
         Command::Configuration => {
             json::configuration_json(&reports::config_report(context, &status, serving()?))
         }
@@ -72,7 +90,11 @@ pub(super) async fn execute_command(
         }
         Command::Dump => {
             serving()?;
-            json::session_dump_json(&server.core.dump_sessions().await)
+            return Ok(CommandOutput::with_report(
+                json::session_expiries_json(&server.core.list_sessions().await),
+                "session_id_to_ephemeral_paths",
+                SteppedReport::ephemerals(context).0,
+            ));
         }
         Command::Environment => json::environment_json(&RuntimeEnvironment::current()),
         Command::GetTraceMask => trace_mask_response(context),
@@ -184,11 +206,19 @@ pub(super) async fn execute_command(
         }
         Command::Watches => {
             serving()?;
-            json::watches_by_session_json(reports::watches_by_session(context))
+            return Ok(CommandOutput::with_report(
+                ResponseFields::default(),
+                "session_id_to_watched_paths",
+                SteppedReport::watches_by_session(context),
+            ));
         }
         Command::WatchesByPath => {
             serving()?;
-            json::watches_by_path_json(reports::watches_by_path(context))
+            return Ok(CommandOutput::with_report(
+                ResponseFields::default(),
+                "path_to_session_ids",
+                SteppedReport::watches_by_path(context),
+            ));
         }
         Command::Zabstate => {
             let mode = status
@@ -200,6 +230,10 @@ pub(super) async fn execute_command(
             let last = context.storage.database.read().tree.last_zxid();
             json::zab_state_json(own, mode == Some(ServerMode::Leader), last)
         }
+    };
+    Ok(CommandOutput {
+        fields,
+        report: None,
     })
 }
 

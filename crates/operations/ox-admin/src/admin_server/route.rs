@@ -3,6 +3,9 @@
 //! Requests for which Apache ZooKeeper returns an internal error page get a specific status code
 //! here. Source: `JettyAdminServer.CommandServlet`; operations.md 4.1.
 
+use std::sync::Arc;
+use std::{io, iter};
+
 use hyper::body::Incoming;
 use hyper::{Method, Request, StatusCode};
 use ox_config::ConsoleAccess;
@@ -10,14 +13,15 @@ use serde_json::Value;
 
 use super::command::Command;
 use super::error::CommandError;
-use super::execute;
+use super::execute::{self, CommandOutput};
 use super::{AdminServer, snapshot};
 use crate::console;
 use crate::health::{Probe, handle_probe};
-use crate::http::{HttpResponse, HttpService, RemoteClient, RouteTable};
-use crate::json::{self, ResponseFields};
+use crate::http::{HttpResponse, HttpService, RemoteClient, ResponseContent, RouteTable};
+use crate::json::{self, ResponseFields, SteppedJson};
 
 const ALLOWED_METHODS: &str = "GET, HEAD, OPTIONS, POST";
+const JSON_CONTENT_TYPE: &str = "application/json";
 const HTML_CONTENT_TYPE: &str = "text/html; charset=utf-8";
 
 #[derive(Clone, Copy)]
@@ -114,7 +118,7 @@ async fn handle_command(
         }
         _ => {
             let result = execute::execute_command(server, command, remote_client, request).await;
-            result.map(|fields| build_json_response(command.name(), Ok(fields)))
+            result.and_then(|output| build_command_response(server, command, output))
         }
     };
     result.unwrap_or_else(|refused| {
@@ -154,6 +158,39 @@ fn render_command_list(url: &str) -> String {
     Command::ALL.iter().map(link).collect()
 }
 
+fn build_command_response(
+    server: &AdminServer,
+    command: Command,
+    output: CommandOutput,
+) -> Result<HttpResponse, CommandError> {
+    let mut fields = output.fields;
+    let Some(report) = output.report else {
+        return Ok(build_json_response(command.name(), Ok(fields)));
+    };
+    add_outcome(&mut fields, command.name(), Value::Null);
+    let mut steps = SteppedJson::new(Arc::clone(&server.context), &fields, report);
+    let start = steps
+        .step()
+        .map_err(|error| CommandError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
+    let content = if steps.has_ended() {
+        ResponseContent::Text(start)
+    } else {
+        let rest = iter::from_fn(move || {
+            (!steps.has_ended()).then(|| steps.step().map_err(io::Error::other))
+        });
+        ResponseContent::Steps(Box::new(iter::once(Ok(start)).chain(rest)))
+    };
+    Ok(HttpResponse {
+        content,
+        ..HttpResponse::new(StatusCode::OK, JSON_CONTENT_TYPE, "")
+    })
+}
+
+fn add_outcome(fields: &mut ResponseFields, command: &str, error: Value) {
+    fields.push_field("command", command);
+    fields.push_field("error", error);
+}
+
 fn build_json_response(
     command: &str,
     result: Result<ResponseFields, CommandError>,
@@ -164,7 +201,6 @@ fn build_json_response(
             (status, ResponseFields::default(), Value::String(error))
         }
     };
-    fields.push_field("command", command);
-    fields.push_field("error", error);
-    HttpResponse::new(status, "application/json", json::to_json_string(&fields))
+    add_outcome(&mut fields, command, error);
+    HttpResponse::new(status, JSON_CONTENT_TYPE, json::to_json_string(&fields))
 }

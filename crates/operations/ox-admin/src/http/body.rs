@@ -1,5 +1,6 @@
 //! Response bodies, sent in chunks. A large body holds a semaphore permit until it has been sent.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _};
 use std::pin::Pin;
@@ -15,31 +16,49 @@ use tokio::task::spawn_blocking;
 /// memory budget for large responses.
 const CHUNK_SIZE: usize = 64 << 10;
 
+/// The parts of a text of unknown length. Each is built when the previous one has been sent.
+type TextSteps = Box<dyn Iterator<Item = io::Result<String>> + Send + Sync>;
+
 /// The content of a response.
-#[derive(Debug)]
 pub(crate) enum ResponseContent {
     Text(String),
     /// A file to stream, with the semaphore permit that limits concurrent downloads.
     File(File, OwnedSemaphorePermit),
+    Steps(TextSteps),
+}
+
+impl fmt::Debug for ResponseContent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => text.fmt(f),
+            Self::File(file, _) => file.fmt(f),
+            Self::Steps(_) => f.write_str("Steps"),
+        }
+    }
 }
 
 pub(crate) struct ResponseBody {
     source: BodySource,
-    /// The number of bytes left to send.
-    length: u64,
+    /// The number of bytes left to send, if it is known.
+    length: Option<u64>,
     permit: Option<OwnedSemaphorePermit>,
 }
 
 enum BodySource {
     Text(Bytes),
     File(mpsc::Receiver<io::Result<Bytes>>),
+    Steps {
+        steps: TextSteps,
+        /// Whether other tasks have had a turn since the last step.
+        has_yielded: bool,
+    },
 }
 
 impl ResponseBody {
     pub(super) fn from_short_text(text: impl Into<Bytes>) -> Self {
         let text = text.into();
         Self {
-            length: text.len() as u64,
+            length: Some(text.len() as u64),
             source: BodySource::Text(text),
             permit: None,
         }
@@ -55,6 +74,7 @@ impl ResponseBody {
         let text = match content {
             ResponseContent::Text(text) => text,
             ResponseContent::File(file, permit) => return Some(Self::from_file(file, permit)),
+            ResponseContent::Steps(steps) => return Some(Self::from_steps(steps)),
         };
         let permit = if text.len() <= CHUNK_SIZE {
             None
@@ -68,6 +88,17 @@ impl ResponseBody {
             permit,
             ..Self::from_short_text(text)
         })
+    }
+
+    fn from_steps(steps: TextSteps) -> Self {
+        Self {
+            source: BodySource::Steps {
+                steps,
+                has_yielded: true,
+            },
+            length: None,
+            permit: None,
+        }
     }
 
     /// Streams a file from a blocking thread that reads one chunk ahead.
@@ -87,7 +118,7 @@ impl ResponseBody {
         });
         Self {
             source: BodySource::File(source),
-            length,
+            length: Some(length),
             permit: Some(permit),
         }
     }
@@ -101,7 +132,7 @@ impl Body for ResponseBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        if self.length == 0 {
+        if self.is_end_stream() {
             return Poll::Ready(None);
         }
         let chunk = match &mut self.source {
@@ -114,19 +145,30 @@ impl Body for ResponseBody {
                     return Poll::Ready(Some(Err(ErrorKind::UnexpectedEof.into())));
                 }
             },
+            BodySource::Steps { steps, has_yielded } => {
+                *has_yielded = !*has_yielded;
+                if *has_yielded {
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
+                let frame = |text: String| Frame::data(text.into());
+                return Poll::Ready(steps.next().map(|step| step.map(frame)));
+            }
         };
-        self.length = self.length.saturating_sub(chunk.len() as u64);
-        if self.length == 0 {
+        self.length = self
+            .length
+            .map(|length| length.saturating_sub(chunk.len() as u64));
+        if self.is_end_stream() {
             self.permit = None;
         }
         Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.length == 0
+        self.length == Some(0)
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.length)
+        self.length.map_or_else(SizeHint::new, SizeHint::with_exact)
     }
 }

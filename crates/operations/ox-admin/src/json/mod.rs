@@ -8,6 +8,7 @@ mod ensemble;
 mod format;
 mod server;
 mod sessions;
+mod stepped;
 
 use serde::Serialize;
 use serde_json::Value;
@@ -18,10 +19,8 @@ pub(crate) use format::to_json_string;
 pub(crate) use server::{
     configuration_json, environment_json, monitor_json, server_stats_json, stats_json,
 };
-pub(crate) use sessions::{
-    digests_json, session_dump_json, watch_summary_json, watches_by_path_json,
-    watches_by_session_json,
-};
+pub(crate) use sessions::{digests_json, session_expiries_json, watch_summary_json};
+pub(crate) use stepped::SteppedJson;
 
 /// The fields of a response, in output order.
 #[derive(Debug, Default)]

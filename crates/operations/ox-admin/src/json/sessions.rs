@@ -1,15 +1,15 @@
-//! JSON output of `dump`, `hash` and the watch commands.
+//! JSON output of `dump`, `hash` and `watch_summary`.
 
-use ox_proto::{SessionId, Zxid};
+use ox_proto::Zxid;
 use ox_server::four_letter::{GlobalSessions, SessionDump};
 use ox_session::WatchCounts;
 use serde_json::{Value, json};
 
 use super::ResponseFields;
 
-/// Returns the sessions by expiry time (Unix milliseconds) and each session's ephemeral znodes.
-/// Only a leader or a standalone server knows the expiry times.
-pub(crate) fn session_dump_json(dump: &SessionDump) -> ResponseFields {
+/// Returns the sessions by expiry time (Unix milliseconds), which only a leader or a standalone server
+/// knows.
+pub(crate) fn session_expiries_json(dump: &SessionDump) -> ResponseFields {
     let expiries = match &dump.global {
         GlobalSessions::ByExpiry(buckets) => Value::from_iter(buckets.iter().map(|(at, ids)| {
             let ids = ids.iter().map(|id| id.0);
@@ -17,15 +17,7 @@ pub(crate) fn session_dump_json(dump: &SessionDump) -> ResponseFields {
         })),
         GlobalSessions::ByTimeout(_) => json!({}),
     };
-    let ephemerals = dump.ephemerals.iter();
-    let ephemerals = ephemerals.map(|(id, paths)| (id.0.to_string(), json!(paths)));
-    ResponseFields::from([
-        ("expiry_time_to_session_ids", expiries),
-        (
-            "session_id_to_ephemeral_paths",
-            Value::from_iter(ephemerals),
-        ),
-    ])
+    ResponseFields::from([("expiry_time_to_session_ids", expiries)])
 }
 
 /// Formats recorded tree digests with their zxids.
@@ -41,22 +33,4 @@ pub(crate) fn watch_summary_json(counts: WatchCounts) -> ResponseFields {
         ("num_paths", counts.paths),
         ("num_total_watches", counts.watches),
     ])
-}
-
-/// Formats the watched paths of each session.
-pub(crate) fn watches_by_session_json(
-    sessions: impl IntoIterator<Item = (SessionId, Vec<String>)>,
-) -> ResponseFields {
-    let sessions = sessions.into_iter();
-    let sessions = sessions.map(|(id, paths)| (id.0.to_string(), json!(paths)));
-    ResponseFields::from([("session_id_to_watched_paths", Value::from_iter(sessions))])
-}
-
-/// Formats the sessions that watch each path.
-pub(crate) fn watches_by_path_json(
-    paths: impl IntoIterator<Item = (String, Vec<SessionId>)>,
-) -> ResponseFields {
-    let paths = paths.into_iter();
-    let paths = paths.map(|(path, ids)| (path, Value::from_iter(ids.iter().map(|id| id.0))));
-    ResponseFields::from([("path_to_session_ids", Value::from_iter(paths))])
 }

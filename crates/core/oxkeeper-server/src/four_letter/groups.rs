@@ -1,0 +1,57 @@
+//! The layout of `wchc`, `wchp` and the ephemeral znodes of `dump`: headings with indented entries.
+
+use std::fmt::Write as _;
+
+use ox_proto::SessionId;
+
+use crate::reports::stepped::{ReportValue, ReportWriter};
+
+/// The text of a report, or of its next step.
+pub(crate) struct GroupedText {
+    pub(crate) text: String,
+    heading_end: &'static str,
+}
+
+impl GroupedText {
+    pub(crate) fn for_watches() -> Self {
+        Self {
+            text: String::new(),
+            heading_end: "\n",
+        }
+    }
+
+    /// Continues the text `start`.
+    pub(crate) fn for_ephemerals(start: String) -> Self {
+        Self {
+            text: start,
+            heading_end: ":\n",
+        }
+    }
+
+    pub(super) fn add_sessions(&mut self, sessions: &[(SessionId, Vec<String>)]) {
+        for (session, paths) in sessions {
+            self.begin_group(ReportValue::Session(*session));
+            for path in paths {
+                self.add_entry(ReportValue::Path(path));
+            }
+        }
+    }
+
+    fn add_line(&mut self, start: &str, value: ReportValue<'_>, end: &str) {
+        // Writing to a string cannot fail.
+        let _ = match value {
+            ReportValue::Session(session) => write!(self.text, "{start}{session}{end}"),
+            ReportValue::Path(path) => write!(self.text, "{start}{path}{end}"),
+        };
+    }
+}
+
+impl ReportWriter for GroupedText {
+    fn begin_group(&mut self, heading: ReportValue<'_>) {
+        self.add_line("", heading, self.heading_end);
+    }
+
+    fn add_entry(&mut self, entry: ReportValue<'_>) {
+        self.add_line("\t", entry, "\n");
+    }
+}
