@@ -132,12 +132,12 @@ fn check_slow_snapshot(waiting_voter: ServerKind) -> Result<(), SkipReason> {
         .with_config("snapshotSizeFactor", "-1")
         .build_on_network()?;
     let router = PacketRouter::start(ensemble.network(), 0)?;
-    for sid in [5, 4, 2, LEARNER] {
-        ensemble.start(sid)?;
-    }
-    ensemble.wait_until_all_serving();
-    ensemble.wait_for_cluster_id();
+    ensemble.start_all()?;
+    Client::connect(ensemble.client_address(5)).close();
+    ensemble.wait_for_same_zxid();
     ensemble.stop(LEARNER);
+    ensemble.stop(1);
+    ensemble.wait_until_all_serving();
     let mut client = Client::connect(ensemble.client_address(5));
     for n in 0..20 {
         client.create(&format!("/{n}"), &vec![1; 1_000_000], 0);

@@ -570,14 +570,21 @@ impl Peer {
         }
         let end = match reason {
             StepDownReason::Transferred => RoleEnd::Handover,
-            StepDownReason::QuorumLost => RoleEnd::QuorumLost,
+            StepDownReason::QuorumLost | StepDownReason::QuorumTimedOut { .. } => {
+                RoleEnd::QuorumLost
+            }
             StepDownReason::Stalled(_) => RoleEnd::Stalled,
             StepDownReason::SlowDisk => RoleEnd::SlowDisk,
             StepDownReason::HandedOver => RoleEnd::Reconfigured,
             _ => RoleEnd::Other,
         };
         self.report_role_end(now, end, &reason.to_string());
-        self.end_role(now);
+        match *reason {
+            // The followers are electing right now. If this server can send but not receive, its vote
+            // would win them over to a leader that they cannot reach.
+            StepDownReason::QuorumTimedOut { next_tick } => self.end_role_and_wait(now, next_tick),
+            _ => self.end_role(now),
+        }
     }
 
     /// Ends the role because of the state of the data, which the recovery machine has logged.

@@ -196,9 +196,14 @@ impl Leader {
             return Ok(());
         }
         self.check_handover()?;
-        let silence_ms = (cx.now - self.next_heartbeat).saturating_add(cx.settings.tick_ms / 2);
-        self.record_stall(cx, silence_ms);
-        Err(self.stall_or(StepDownReason::QuorumLost))
+        let half_tick = cx.settings.tick_ms / 2;
+        self.record_stall(cx, (cx.now - self.next_heartbeat).saturating_add(half_tick));
+        let next_tick = if self.heartbeats.is_multiple_of(2) {
+            self.next_heartbeat.saturating_add(half_tick)
+        } else {
+            self.next_heartbeat
+        };
+        Err(self.stall_or(StepDownReason::QuorumTimedOut { next_tick }))
     }
 
     /// Returns this server's own recent stall as the reason to step down, or else `reason`.

@@ -1,5 +1,7 @@
 //! The reasons for which a leader steps down.
 
+use ox_proto::time::MonotonicMs;
+
 /// The reason why a leader steps down.
 #[derive(Clone, Copy, Debug, Hash, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum StepDownReason {
@@ -20,6 +22,9 @@ pub(crate) enum StepDownReason {
     EpochWaitExceeded,
     #[error("lost the quorum: too few followers responded within syncLimit")]
     QuorumLost,
+    /// Like [`Self::QuorumLost`], but noticed before the quorum check at `next_tick`.
+    #[error("{}", Self::QuorumLost)]
+    QuorumTimedOut { next_tick: MonotonicMs },
     #[error("a reconfiguration designated another leader")]
     HandedOver,
     #[error("leadership was transferred")]

@@ -78,6 +78,11 @@ impl Peer {
 
     /// Stops acting as leader or learner, and starts an election once the disk is idle.
     pub(super) fn end_role(&mut self, now: MonotonicMs) {
+        self.end_role_and_wait(now, now);
+    }
+
+    /// Like [`Self::end_role`], but starts no election before `not_before`.
+    pub(super) fn end_role_and_wait(&mut self, now: MonotonicMs, not_before: MonotonicMs) {
         self.propagate_configs();
         if let RoleState::Leading(leader) = &self.state
             && let Some(successor) = leader.successor()
@@ -121,7 +126,7 @@ impl Peer {
         if is_passed_over {
             wait += UNREACHABLE_BACKOFF_MS;
         }
-        self.election_at = now.saturating_add(wait);
+        self.election_at = now.saturating_add(wait).max(not_before);
         if served {
             self.held = held;
             self.silent_leader = held.map(|it| it.leader);
