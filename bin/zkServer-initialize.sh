@@ -56,9 +56,13 @@ if [ -z "$data_dir" ]; then
   exit 1
 fi
 
-# A running Oxkeeper server holds this lock, and its data must not be deleted.
+# A running Oxkeeper server holds these locks, and its data must not be deleted.
 in_use() {
   local lock="$1/version-2/oxkeeper.lock"
+  # A cleaner may have deleted the lock file. Only exit code 1 means that the directory is locked.
+  if [ -d "$1/version-2" ] && command -v flock > /dev/null; then
+    flock -n -s "$1/version-2" true 2> /dev/null || [ $? -ne 1 ] || return 0
+  fi
   [ -e "$lock" ] || return 1
   if command -v flock > /dev/null; then
     ! flock -n "$lock" true

@@ -150,6 +150,17 @@ pub fn start_store_with_stats(
     dirs: &DataDirs,
     settings: &StoreSettings,
 ) -> Result<(StartedStore, LoadStats), StartError> {
+    let started = load_or_repair(dirs, settings)?;
+    if let Err(error) = meta::prepare_shutdown_record(dirs) {
+        tracing::warn!("the next clean shutdown will not be recorded: {error}");
+    }
+    Ok(started)
+}
+
+fn load_or_repair(
+    dirs: &DataDirs,
+    settings: &StoreSettings,
+) -> Result<(StartedStore, LoadStats), StartError> {
     let survey = DataDirInspection::inspect(dirs)?;
     if let Some(corruption) = &survey.stored.corruption {
         tracing::error!("corrupt metadata: {corruption} (oxkeeper doctor explain ID-1)");

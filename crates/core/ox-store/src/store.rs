@@ -158,7 +158,7 @@ impl DiskStore {
     fn record_shutdown(&self) -> Result<(), IoFailure> {
         let metadata = meta::read(&self.dirs)?.record.metadata;
         if metadata.state.is_complete() && detect_missing_log(&self.dirs)?.is_none() {
-            meta::write(&self.dirs, metadata, self.last)
+            meta::record_shutdown(&self.dirs, metadata, self.last)
         } else {
             Ok(())
         }

@@ -253,6 +253,34 @@ mod tests {
     }
 
     #[test]
+    fn lock_excludes_a_second_server_after_the_lock_file_is_deleted() {
+        let root = tempdir().unwrap();
+        let dirs = DataDirs::open(&root.path().join("d"), &root.path().join("l"), true).unwrap();
+        let _lock = dirs.lock_and_clean_up().unwrap();
+        for dir in dirs.distinct_dirs() {
+            fs::remove_file(dir.join(LOCK_FILE_NAME)).unwrap();
+        }
+        let other = DataDirs::open(&root.path().join("e"), &root.path().join("l"), true).unwrap();
+        for second in [dirs, other] {
+            let refused = second.lock_and_clean_up().unwrap_err();
+            assert!(matches!(refused, DirError::Locked(_)));
+            assert!(RealDisk.list(&second.snap).unwrap().is_empty());
+        }
+    }
+
+    #[test]
+    fn lock_file_excludes_earlier_releases_and_is_respected() {
+        let root = tempdir().unwrap();
+        let dirs = DataDirs::open(root.path(), root.path(), true).unwrap();
+        let lock_file = || RealDisk.lock(&dirs.snap.join(LOCK_FILE_NAME)).unwrap();
+        let earlier = lock_file().unwrap();
+        assert!(matches!(dirs.lock_and_clean_up(), Err(DirError::Locked(_))));
+        drop(earlier);
+        let _lock = dirs.lock_and_clean_up().unwrap();
+        assert!(lock_file().is_none());
+    }
+
+    #[test]
     fn lock_removes_only_temporary_files() {
         let root = tempdir().unwrap();
         let dirs = DataDirs::open(root.path(), root.path(), true).unwrap();

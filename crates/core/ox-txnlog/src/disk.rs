@@ -26,6 +26,14 @@ pub enum OpenMode {
     Replace,
 }
 
+/// Whether other processes may hold a lock at the same time.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockMode {
+    Shared,
+    Exclusive,
+}
+
 /// An abstraction over file system operations.
 pub trait Disk: Debug + Send + Sync + 'static {
     /// Returns the names in a directory, in unspecified order.
@@ -86,6 +94,14 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// one warning and always succeeds.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn Any + Send + Sync>>>;
 
+    /// Like [`Self::lock`], for a directory. Succeeds without a lock if the file system cannot lock
+    /// a directory.
+    #[doc(hidden)]
+    fn lock_dir(&self, dir: &Path, mode: LockMode) -> Option<Box<dyn Any + Send + Sync>> {
+        let _ = (dir, mode);
+        Some(Box::new(()))
+    }
+
     /// Returns whether a running server may append to the logs while they are replayed. This is
     /// false for the server itself, which owns its directories.
     #[doc(hidden)]
@@ -104,6 +120,12 @@ pub trait Disk: Debug + Send + Sync + 'static {
 /// An open file.
 pub trait DiskFile: Debug + Send {
     fn length(&self) -> io::Result<u64>;
+
+    /// Like [`Self::length`], but cheap enough for every write.
+    #[doc(hidden)]
+    fn seek_length(&self) -> io::Result<u64> {
+        self.length()
+    }
 
     /// Returns an ID that is stable for the file's lifetime. Where the file system allows it, a
     /// copy of the file has a different ID.

@@ -53,7 +53,7 @@ pub use config_files::{
 };
 pub use cursor::{LogCursor, LogPosition};
 pub use dirs::{DataDirs, DirError, RESTORE_MARKER_FILE};
-pub use disk::{Disk, DiskFile, FileReader, OpenMode, Window};
+pub use disk::{Disk, DiskFile, FileReader, LockMode, OpenMode, Window};
 pub use epoch::{EpochError, EpochFiles, EpochKind, StoredEpochs};
 pub use error::{IoContext, IoFailure, error_chain};
 pub use format::{

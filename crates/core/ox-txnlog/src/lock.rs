@@ -1,11 +1,14 @@
 //! The lock that gives one server exclusive use of the data directories.
+//!
+//! Both the directories and a file in each are locked. Cleaners delete the file, which is never
+//! modified. It is the only lock that Oxkeeper 0.6 and earlier take, and that NFS supports.
 
 use std::any::Any;
 use std::io;
 use std::path::Path;
 
 use crate::dirs::{DataDirs, DirError, has_any_prefix};
-use crate::disk::Disk;
+use crate::disk::{Disk, LockMode};
 use crate::error::IoContext;
 use crate::format::list_matching_files;
 use crate::{epoch, segment, snapshot};
@@ -24,6 +27,15 @@ impl DataDirs {
     /// interrupted snapshot installation.
     pub fn lock_and_clean_up(&self) -> Result<DirLock, DirError> {
         let mut files = Vec::new();
+        // The directories come first, so that a refused start does not even create a lock file.
+        for dir in self.distinct_dirs() {
+            let lock = self.disk.lock_dir(dir, LockMode::Exclusive);
+            files.push(lock.ok_or_else(|| DirError::Locked(dir.to_path_buf()))?);
+        }
+        // systemd-tmpfiles skips a locked directory, so this protects `myid`.
+        if let Some(data_dir) = self.snap.parent() {
+            files.extend(self.disk.lock_dir(data_dir, LockMode::Shared));
+        }
         for dir in self.distinct_dirs() {
             let path = dir.join(LOCK_FILE_NAME);
             match self.disk.lock(&path).io_context("lock", &path)? {

@@ -59,8 +59,10 @@ impl Window for MappedRange {
         // does not overlap it. The mapping is writable, there are no references into it (`MmapRaw`
         // exposes none), and `&mut self` excludes concurrent writes. The pages stay backed: they
         // were allocated before being mapped, on a file system that overwrites in place
-        // (`supports_mapped_writes`); the file is truncated only after the window is dropped; and `DirLock`
-        // excludes other servers. `[u8; 4]` has no alignment requirement.
+        // (`supports_mapped_writes`); this process truncates the file only after the window is
+        // dropped; `DirLock` excludes other servers; and the caller has just checked the file's
+        // length. A truncation after that check raises SIGBUS. `[u8; 4]` has no alignment
+        // requirement.
         unsafe {
             let to = self.map.as_mut_ptr().add(place);
             ptr::copy_nonoverlapping(checksum.as_ptr(), to, checksum.len());

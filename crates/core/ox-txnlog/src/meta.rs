@@ -26,6 +26,9 @@ pub use terms::{read_terms, write_terms};
 
 pub const METADATA_FILE_NAME: &str = "oxkeeper.meta";
 
+/// An empty file that a clean shutdown fills and renames to [`METADATA_FILE_NAME`].
+const SHUTDOWN_FILE_NAME: &str = "oxkeeper.shutdown";
+
 const METADATA_HEADER_LINE: &str = "oxkeeper-meta 1";
 
 /// The maximum number of bytes read from a metadata or marker file.
@@ -105,6 +108,42 @@ pub fn write_record(
         legacy::write_cluster_file(dirs, record.metadata)?;
     }
     legacy::write_legacy_marker_files(dirs, state)
+}
+
+/// Creates the file that [`record_shutdown`] needs.
+pub fn prepare_shutdown_record(dirs: &DataDirs) -> Result<(), IoFailure> {
+    let path = dirs.snap.join(SHUTDOWN_FILE_NAME);
+    let created = dirs.disk().open(&path, OpenMode::Replace);
+    created.map(drop).io_context("create", &path)
+}
+
+/// Like [`write()`], but adds no name to the directory, which would make a concurrent `rm -r` fail.
+/// Does nothing if the files that it needs have been deleted.
+pub fn record_shutdown(
+    dirs: &DataDirs,
+    metadata: DataDirMetadata,
+    stopped_at: Option<Zxid>,
+) -> Result<(), IoFailure> {
+    let record = MetadataRecord {
+        metadata,
+        epoch: EpochFiles::open(dirs).highest_stored_epoch()?,
+        stopped_at,
+    };
+    let (disk, path) = (dirs.disk(), dirs.snap.join(METADATA_FILE_NAME));
+    let prepared = dirs.snap.join(SHUTDOWN_FILE_NAME);
+    let write = || {
+        let file = disk.open(&prepared, OpenMode::Write)?;
+        file.write_at([record.to_file_content().as_bytes(), &[]], 0)?;
+        file.sync_all()?;
+        // The rename must replace a file, and the sync may have taken a while.
+        disk.length(&path)?;
+        disk.rename(&prepared, &path)?;
+        disk.sync_dir(&dirs.snap)
+    };
+    match write() {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        written => written.io_context("write", &path),
+    }
 }
 
 impl MetadataRecord {

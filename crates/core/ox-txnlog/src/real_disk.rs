@@ -8,11 +8,11 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fc
 use std::path::Path;
 use std::time::UNIX_EPOCH;
 
-use rustix::fs::{Mode, OFlags, fstatvfs, openat};
+use rustix::fs::{Mode, OFlags, SeekFrom, fstatvfs, openat, seek};
 use rustix::io::{pwritev, retry_on_intr};
 
 use self::unsupported::{DIRECTORY_SYNC, FILE_LOCK_SYSCALL, MODE_CHANGE, PREALLOCATION_SYSCALL};
-use crate::disk::{Disk, DiskFile, OpenMode, Window};
+use crate::disk::{Disk, DiskFile, LockMode, OpenMode, Window};
 use crate::mapped::MappedRange;
 use crate::zero_fill::DirectFile;
 
@@ -144,6 +144,22 @@ impl Disk for RealDisk {
         }
     }
 
+    fn lock_dir(&self, dir: &Path, mode: LockMode) -> Option<Box<dyn Any + Send + Sync>> {
+        let Ok(file) = File::open(dir) else {
+            return Some(Box::new(()));
+        };
+        let locked = match mode {
+            LockMode::Shared => file.try_lock_shared(),
+            LockMode::Exclusive => file.try_lock(),
+        };
+        match locked {
+            Ok(()) => Some(Box::new(file)),
+            Err(TryLockError::WouldBlock) => None,
+            // NFS locks only what is open for writing, which a directory cannot be.
+            Err(TryLockError::Error(_)) => Some(Box::new(())),
+        }
+    }
+
     fn open_direct(&self, path: &Path) -> Option<DirectFile> {
         DirectFile::open(path)
     }
@@ -175,6 +191,12 @@ fn mode_for_new_file(mode: u32, group_preserved: bool) -> u32 {
 impl DiskFile for File {
     fn length(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
+    }
+
+    fn seek_length(&self) -> io::Result<u64> {
+        // `fstat` makes recent kernels update the timestamps at the next write. Reads and writes
+        // are positional, so the file offset is unused.
+        Ok(seek(self, SeekFrom::End(0))?)
     }
 
     fn file_id(&self) -> io::Result<u64> {

@@ -173,6 +173,11 @@ impl LogSegment {
     /// Memory-maps the range `written..end` if it is not mapped yet. Returns false if it cannot be
     /// mapped.
     fn map_window(&mut self, end: u64) -> bool {
+        // Another program may have truncated the file, and a store beyond its end raises SIGBUS.
+        if self.options.mapped && !self.file.seek_length().is_ok_and(|length| length >= end) {
+            self.window = None;
+            self.options.mapped = false;
+        }
         let covered = |window: &dyn Window| window.covers(self.written, end);
         if self.options.mapped && !self.window.as_deref().is_some_and(covered) {
             let start = self.written - self.written % PAGE_BYTES;

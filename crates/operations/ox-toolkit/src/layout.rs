@@ -11,8 +11,9 @@ pub const LOCK_FILE_NAME: &str = "oxkeeper.lock";
 
 /// Returns whether an Oxkeeper server holds the lock on a `version-2` directory.
 pub fn is_locked(dir: &Path) -> bool {
-    File::open(dir.join(LOCK_FILE_NAME)).is_ok_and(|file| {
+    [&dir.join(LOCK_FILE_NAME), dir].into_iter().any(|path| {
         // The lock is released immediately.
-        matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))
+        File::open(path)
+            .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     })
 }

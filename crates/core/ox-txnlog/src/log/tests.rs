@@ -69,6 +69,22 @@ fn synced_records_are_recovered() {
     assert_records_are_recovered(unsynced, &batches, 150);
 }
 
+/// A store through the mapping would end the process with SIGBUS.
+#[test]
+fn writes_continue_after_another_program_truncates_the_log() {
+    let test_dir = TestDir::new();
+    let mut log = TxnLog::create(&test_dir.dirs, small_config());
+    let path = test_dir.dirs.log.join("log.1");
+    for zxid in 1..=6 {
+        if zxid == 4 {
+            fs::write(&path, "").unwrap();
+        }
+        append_records(&mut log, [zxid], 100);
+        assert_eq!(log.sync().unwrap().last, Some(Zxid(zxid)));
+    }
+    log.close().unwrap();
+}
+
 #[test]
 fn records_larger_than_a_page_or_preallocation_step_are_recovered() {
     assert_records_are_recovered(small_config(), &[1, 3, 1, 1], 9_000);

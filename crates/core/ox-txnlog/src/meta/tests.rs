@@ -37,6 +37,26 @@ fn read_data_state(test_dir: &TestDir) -> DataState {
 const LEGACY_CLUSTER_FILE_CONTENT: &str = "ensemble=00000000000000aa\nbranch=0000000000000000\n";
 
 #[test]
+fn shutdown_is_recorded_without_adding_a_name_to_the_directory() {
+    let metadata = DataDirMetadata::default();
+    let both = [METADATA_FILE_NAME, SHUTDOWN_FILE_NAME];
+    for deleted in [&[][..], &both[..1], &both[1..], &both] {
+        let TestDir { dirs, .. } = &TestDir::new();
+        write(dirs, metadata, None).unwrap();
+        prepare_shutdown_record(dirs).unwrap();
+        for name in deleted {
+            fs::remove_file(dirs.snap.join(name)).unwrap();
+        }
+        let before = dirs.disk().list(&dirs.snap).unwrap();
+        record_shutdown(dirs, metadata, Some(Zxid(7))).unwrap();
+        let after = dirs.disk().list(&dirs.snap).unwrap();
+        assert!(after.iter().all(|name| before.contains(name)), "{after:?}");
+        let stopped_at = read(dirs).unwrap().record.stopped_at;
+        assert_eq!(stopped_at, deleted.is_empty().then_some(Zxid(7)));
+    }
+}
+
+#[test]
 fn every_state_round_trips_with_the_markers_that_it_needs() {
     for state in DataState::ALL.into_iter().filter(|&it| it != CORRUPT_STATE) {
         let test_dir = TestDir::new();

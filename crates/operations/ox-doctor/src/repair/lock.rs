@@ -4,7 +4,7 @@ use std::any::Any;
 use std::fs;
 use std::path::PathBuf;
 
-use ox_txnlog::{Disk, IoContext, RealDisk};
+use ox_txnlog::{Disk, IoContext, LockMode, RealDisk};
 
 use super::changes;
 use super::plan::RepairError;
@@ -40,6 +40,16 @@ impl DirectoryLock {
         };
         for dir in server_dirs.distinct_dirs() {
             let directory = dir.join(ox_toolkit::logs::VERSION_DIR_NAME);
+            let in_use = |by: String| {
+                RepairError::Manual(format!(
+                    "{} is in use{by}; stop the server first. Nothing was changed.",
+                    directory.display()
+                ))
+            };
+            let lock = RealDisk.lock_dir(&directory, LockMode::Exclusive);
+            reserved
+                .files
+                .push(lock.ok_or_else(|| in_use(String::new()))?);
             let path = directory.join(LOCK_FILE_NAME);
             let is_new = !path.exists();
             let file = RealDisk.lock(&path).io_context("lock", &path)?;
@@ -47,12 +57,6 @@ impl DirectoryLock {
                 changes::copy_owner(&path, &directory);
                 reserved.created.push(path);
             }
-            let in_use = |by: String| {
-                RepairError::Manual(format!(
-                    "{} is in use{by}; stop the server first. Nothing was changed.",
-                    directory.display()
-                ))
-            };
             reserved
                 .files
                 .push(file.ok_or_else(|| in_use(String::new()))?);
