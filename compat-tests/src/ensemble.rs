@@ -11,6 +11,7 @@ mod state;
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -47,6 +48,8 @@ pub enum MemberRole {
 pub struct Ensemble {
     members: Vec<EnsembleMember>,
     base_dir: PathBuf,
+    /// Whether the test changes the files of running members.
+    expects_files_alarm: bool,
     // These fields are last, so that they are removed after the servers have been killed.
     network: Option<VirtualNetwork>,
     temp_dir: Option<TempDir>,
@@ -76,6 +79,27 @@ impl Ensemble {
             dir.disable_cleanup(true);
         }
         &self.base_dir
+    }
+
+    /// Declares that the test changes the files of running members. Otherwise, a files alarm in any
+    /// member's log fails the test when the ensemble is dropped.
+    pub fn expect_files_alarm(&mut self) {
+        self.expects_files_alarm = true;
+    }
+
+    /// Returns the first files alarm in the logs of all runs.
+    fn find_files_alarm(&self) -> Option<String> {
+        let homes = self.members.iter().map(|member| member.setup.home_dir());
+        let files = homes.flat_map(fs::read_dir).flatten().flatten();
+        let mut logs = files.map(|file| file.path()).filter(|path| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.starts_with("server") && name.ends_with(".log") && path.is_file()
+        });
+        logs.find_map(|path| {
+            let lines = BufReader::new(fs::File::open(path).ok()?).split(b'\n');
+            let mut lines = lines.map_while(Result::ok).map(String::from_utf8);
+            lines.find_map(|line| line.ok().filter(|line| line.contains(FILES_ALARM_MESSAGE)))
+        })
     }
 
     /// Returns the network that [`EnsembleBuilder::build_on_network`] has created.
@@ -641,13 +665,21 @@ fn find_digest_mismatch(kind: ServerKind, log: &str) -> Option<String> {
 /// The message that both implementations log for a digest mismatch.
 pub const DIGEST_MISMATCH_MESSAGE: &str = "Digests are not matching";
 
+/// The message that Oxkeeper logs when a file that a restart needs is lost.
+pub const FILES_ALARM_MESSAGE: &str = "files alarm raised";
+
 impl Drop for Ensemble {
     /// Prints the logs of the stopped members if the test has failed. Running ones print their own.
+    /// Otherwise, checks that no member has raised a false files alarm.
     fn drop(&mut self) {
         if std::thread::panicking() {
             for member in self.members.iter().filter(|it| it.server.is_none()) {
                 ox_launch::print_log_tail(&member.setup.home_dir().join("server.log"));
             }
+        } else if !self.expects_files_alarm
+            && let Some(line) = self.find_files_alarm()
+        {
+            panic!("false alarm: {line}");
         }
     }
 }

@@ -142,6 +142,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} is low on disk space: see oxkeeper doctor explain DISK-1"
+      - alert: ZooKeeperFilesLost
+        expr: zk_ext_files_alarm{job="zookeeper"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has lost files that a restart needs. Do not restart it: see oxkeeper doctor explain LOG-5"
       - alert: ZooKeeperSessionLimitReached
         expr: increase(zk_ext_limit_rejections_total{job="zookeeper",limit!="memory"}[10m]) > 0
         labels: {severity: warning}

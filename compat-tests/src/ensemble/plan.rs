@@ -274,6 +274,7 @@ impl EnsembleBuilder {
         Ensemble {
             members: members.collect(),
             base_dir: base_dir.to_owned(),
+            expects_files_alarm: false,
             network: None,
             temp_dir: None,
         }

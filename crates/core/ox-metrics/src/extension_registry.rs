@@ -26,6 +26,8 @@ metrics! {
         ext_anonymous_memory_bytes: Gauge,
         /// 1 if anonymous resident memory is close to the limit of the host or cgroup, otherwise 0.
         ext_resident_memory_alarm: Gauge,
+        /// 1 if a file that a restart needs is missing, replaced or damaged, otherwise 0.
+        ext_files_alarm: Gauge,
         /// Unsent responses and watch events of all clients, and the requests that wait behind them, in bytes.
         ext_client_output_bytes: Gauge,
         /// The ceiling for that output in bytes. At the ceiling, large responses wait and slow clients are disconnected.

@@ -42,12 +42,14 @@ pub enum LoadError {
     TtlNodes(String),
 }
 
-/// The work that loading a database took.
+/// What loading a database took and found.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LoadStats {
     pub snapshot_time: Duration,
     pub replay_time: Duration,
     pub replayed_txns: u64,
+    /// The zxid at which the server last stopped, if its startup has found that the data ends earlier.
+    pub stopped_beyond_data: Option<Zxid>,
 }
 
 pub struct LoadedDatabase {
@@ -191,6 +193,7 @@ pub fn load_database(
             snapshot_time,
             replay_time: started.elapsed().saturating_sub(snapshot_time),
             replayed_txns: replayed.records,
+            stopped_beyond_data: None,
         },
         state: DatabaseState {
             tree,

@@ -208,6 +208,7 @@ fn start_standalone(
         found => found?,
     };
     let facts = survey.build_observations_from_database(&found);
+    found.stats.stopped_beyond_data = find_stop_beyond_data(&facts);
     let metadata = assign_new_cluster_id_if_restored(classify_data_dir(&facts), survey, settings);
     if !metadata.state.is_complete() {
         return Err(refusal(metadata.state));
@@ -252,12 +253,14 @@ fn start_member(
         }
         found => found?,
     };
-    let classified = classify_data_dir(&survey.build_observations_from_database(&found));
+    let loaded = survey.build_observations_from_database(&found);
+    let classified = classify_data_dir(&loaded);
     if let (DataState::Forked, Some(fork)) = (classified.state, classified.lineage.fork)
         && truncate_session_only_txns(dirs, settings, fork.since, fork.tip.zxid)?
     {
         found = load_database(dirs, settings)?;
     }
+    found.stats.stopped_beyond_data = find_stop_beyond_data(&loaded);
     let facts = survey.build_observations_from_database(&found);
     let metadata = assign_new_cluster_id_if_restored(classify_data_dir(&facts), &survey, settings);
     if member.repairs && metadata.state == DataState::Recovering(DataLossKind::Log) {
@@ -299,6 +302,15 @@ fn start_member(
         may_begin,
         data,
     ))
+}
+
+/// Returns the zxid of the last clean shutdown if the data ends earlier, and nothing else explains or
+/// reports that.
+fn find_stop_beyond_data(facts: &DataDirObservations) -> Option<Zxid> {
+    let is_unexplained = classify_data_dir(facts).state.is_complete() && !facts.is_stale();
+    facts
+        .stopped_at
+        .filter(|&zxid| is_unexplained && zxid > facts.tip.zxid)
 }
 
 /// Returns whether a member with this metadata must have a snapshot, because it has joined an

@@ -216,11 +216,12 @@ impl DiskStore {
         request: DiskRequest,
         database: &impl ReadDatabase,
     ) -> Result<CompletedDiskRequest, DiskError> {
+        let _change =
+            Self::needs_exclusive_access(&request).then(|| self.dirs.inventory().begin_change());
         let done = match request {
             DiskRequest::AcceptEpoch(epoch) => {
                 self.record_epoch(epoch).map_err(DiskError::Metadata)?;
-                let stored = self.epochs.store_epoch(EpochKind::Accepted, epoch);
-                stored.map_err(DiskError::Epoch)?;
+                self.store_epoch(EpochKind::Accepted, epoch)?;
                 DiskCompletion::EpochAccepted(epoch)
             }
             DiskRequest::AnnounceEpoch(epoch) => {
@@ -229,8 +230,7 @@ impl DiskStore {
                 DiskCompletion::EpochAnnounced(epoch)
             }
             DiskRequest::StoreCurrentEpoch(epoch) => {
-                let stored = self.epochs.store_epoch(EpochKind::Current, epoch);
-                stored.map_err(DiskError::Epoch)?;
+                self.store_epoch(EpochKind::Current, epoch)?;
                 DiskCompletion::CurrentEpochStored(epoch)
             }
             DiskRequest::Truncate {
@@ -242,6 +242,7 @@ impl DiskStore {
                     return Ok(CompletedDiskRequest::Done(DiskCompletion::NotTruncated));
                 };
                 self.last = Some(last);
+                self.dirs.inventory().rescan(last, last);
                 let done = DiskCompletion::Truncated { last };
                 if reload {
                     return self.reload_database(done);
@@ -271,8 +272,7 @@ impl DiskStore {
                 DiskCompletion::MetadataStored
             }
             DiskRequest::ResetEpoch => {
-                let stored = self.epochs.store_epoch(EpochKind::Current, 0);
-                stored.map_err(DiskError::Epoch)?;
+                self.store_epoch(EpochKind::Current, 0)?;
                 // The in-memory tree still reports the start of the epoch that this server led.
                 return self.reload_database(DiskCompletion::EpochReset);
             }
@@ -314,6 +314,7 @@ impl DiskStore {
         replacement: ReplacementSnapshot,
         zxid: Zxid,
     ) -> Result<Box<DatabaseState>, DiskError> {
+        let _change = self.dirs.inventory().begin_change();
         self.close_log()?;
         quarantine::preserve_all_files(&self.dirs, QuarantineReason::Restore)
             .map_err(DiskError::Quarantine)?;
@@ -326,7 +327,18 @@ impl DiskStore {
             self.store_metadata(metadata).map_err(DiskError::Metadata)?;
         }
         self.last = Some(zxid);
-        Ok(replacement.install(zxid)?)
+        let state = replacement.install(zxid)?;
+        self.dirs.inventory().rescan(zxid, zxid);
+        Ok(state)
+    }
+
+    fn store_epoch(&self, kind: EpochKind, epoch: u32) -> Result<(), DiskError> {
+        let inventory = self.dirs.inventory();
+        let _change = inventory.begin_change();
+        let stored = self.epochs.store_epoch(kind, epoch);
+        stored.map_err(DiskError::Epoch)?;
+        inventory.on_epoch_stored(kind, epoch);
+        Ok(())
     }
 
     fn store_metadata(&self, metadata: DataDirMetadata) -> Result<(), IoFailure> {
@@ -450,7 +462,11 @@ impl DiskStore {
                 .with_database(|database| image.serialize_next_chunk(database, ZNODES_PER_CHUNK))
             {
                 SnapshotProgress::More => {}
-                SnapshotProgress::Complete => return Ok(image.install()?.zxid),
+                SnapshotProgress::Complete => {
+                    let zxid = image.install()?.zxid;
+                    self.dirs.inventory().rescan(zxid, zxid);
+                    return Ok(zxid);
+                }
                 SnapshotProgress::Replaced => {
                     unreachable!("the database cannot be replaced during a disk request")
                 }
@@ -467,6 +483,8 @@ impl DiskStore {
         let found = load_database(&self.dirs, &self.settings)?;
         let last = found.state.tree.last_zxid();
         self.last = Some(last);
+        let snapshot = found.snapshot.unwrap_or(Zxid::ZERO);
+        self.dirs.inventory().rescan(snapshot, last);
         let completion = match completion {
             DiskCompletion::Reloaded { .. } => DiskCompletion::Reloaded { last },
             completion => completion,

@@ -66,7 +66,8 @@ impl LogCursor {
     }
 
     /// Like [`Self::open`], but the cursor also stops at an epoch boundary that may hide a gap.
-    /// Calls `is_cancelled` before it reads each record, and returns `None` once that is true.
+    /// Calls `is_cancelled` before it reads each record, and returns `None` once that is true. It also
+    /// returns `None` while the files alarm is raised.
     ///
     /// Apache ZooKeeper keeps its logs when it receives a snapshot, so any boundary next to one of its
     /// records may. Oxkeeper does not, but a snapshot or a term can show that a log was removed.
@@ -76,6 +77,10 @@ impl LogCursor {
         max_record_len: usize,
         is_cancelled: &dyn Fn() -> bool,
     ) -> Result<Option<Self>, IoFailure> {
+        // The files that would reveal a gap may be lost too.
+        if dirs.inventory().alarm().is_some() {
+            return Ok(None);
+        }
         let cursor = Self::search(dirs, start_zxid, max_record_len, is_cancelled)?;
         cursor.map(|cursor| cursor.for_learner(dirs)).transpose()
     }

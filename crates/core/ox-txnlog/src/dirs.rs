@@ -5,11 +5,12 @@
 use std::ffi::OsStr;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use crate::disk::Disk;
 use crate::error::{IoContext, IoFailure};
 use crate::format::list_matching_files;
+use crate::inventory::InventoryState;
 use crate::real_disk::RealDisk;
 
 /// The name of the marker file that a restore writes next to its snapshot. The file contains the
@@ -30,6 +31,7 @@ pub struct DataDirs {
     /// Holds the transaction logs.
     pub log: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) inventory: Arc<Mutex<InventoryState>>,
 }
 
 /// An error opening or locking the data directories.
@@ -85,6 +87,7 @@ impl DataDirs {
             snap: data_dir.join(VERSION_DIR_NAME),
             log: data_log_dir.join(VERSION_DIR_NAME),
             disk,
+            inventory: Arc::default(),
         };
         for dir in dirs.distinct_dirs() {
             if !dirs.disk.is_dir(dir) {

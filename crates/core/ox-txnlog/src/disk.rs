@@ -131,6 +131,12 @@ pub trait DiskFile: Debug + Send {
     /// copy of the file has a different ID.
     fn file_id(&self) -> io::Result<u64>;
 
+    /// Returns the device and inode numbers, which tell whether two open files are the same.
+    #[doc(hidden)]
+    fn inode(&self) -> io::Result<(u64, u64)> {
+        Ok((0, self.file_id()?))
+    }
+
     /// Reads at `offset`. Short reads are possible even before the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 

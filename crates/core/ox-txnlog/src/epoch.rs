@@ -43,7 +43,7 @@ pub enum EpochKind {
 }
 
 impl EpochKind {
-    fn file_name(self) -> &'static str {
+    pub(crate) fn file_name(self) -> &'static str {
         match self {
             Self::Accepted => "acceptedEpoch",
             Self::Current => "currentEpoch",

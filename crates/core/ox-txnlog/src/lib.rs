@@ -24,6 +24,7 @@ mod epoch;
 mod error;
 mod foreign_file;
 mod format;
+mod inventory;
 mod lock;
 mod log;
 mod log_file;
@@ -60,6 +61,8 @@ pub use format::{
     SnapshotCompression, list_log_files, log_name, parse_log_name, parse_snapshot_name, push_entry,
     snapshot_name,
 };
+#[doc(hidden)]
+pub use inventory::{ChangeGuard, FileFault, FileInventory};
 pub use lock::DirLock;
 pub use log::{LogConfig, LogError, SyncReport, TxnLog};
 pub use log_file::{LogFile, SkippedRegion};

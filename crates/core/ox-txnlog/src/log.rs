@@ -6,15 +6,14 @@
 //! 3.2, 3.3 and 13.
 
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ox_proto::Zxid;
 
 use crate::DataDirs;
-use crate::disk::Disk;
 use crate::error::{IoContext, IoFailure};
 use crate::format::{ENTRY_OVERHEAD, LENGTH_OFFSET, MAX_BATCH_BYTES, push_entry};
+use crate::inventory::LoggedRecord;
 use crate::segment::{LogSegment, SegmentOptions};
 use crate::sync_marker::{MarkerFile, SyncMarker};
 
@@ -93,13 +92,27 @@ struct RecordBatch {
     records: usize,
     /// The first and last zxid; `None` if there are no records.
     span: Option<(Zxid, Zxid)>,
+    /// The offset of the last record in `bytes`.
+    last_start: usize,
 }
 
 impl RecordBatch {
     fn push(&mut self, zxid: Zxid, payload: &[u8]) {
+        self.last_start = self.bytes.len();
         push_entry(payload, &mut self.bytes);
         self.records += 1;
         self.span = Some((self.span.map_or(zxid, |(first, _)| first), zxid));
+    }
+
+    /// Describes the last record, once the batch has been appended to `segment`.
+    fn last_record(&self, segment: &LogSegment) -> LoggedRecord {
+        let entry = &self.bytes[self.last_start..];
+        LoggedRecord {
+            zxid: self.span.expect("the batch is not empty").1,
+            start: segment.end_offset() - entry.len() as u64,
+            end: segment.end_offset(),
+            checksum: first_record_checksum(entry),
+        }
     }
 
     fn clear(&mut self) {
@@ -111,8 +124,7 @@ impl RecordBatch {
 }
 
 pub struct TxnLog {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
+    dirs: DataDirs,
     /// The snapshot directory, if it is separate from the log directory. A second `oxkeeper.synced`
     /// file, which records how much of the log was fsynced, is kept there so that the loss of the
     /// log directory can be detected.
@@ -146,8 +158,7 @@ impl TxnLog {
             mapped: config.preallocate > 0,
         };
         Self {
-            disk: Arc::clone(&dirs.disk),
-            dir: dirs.log.clone(),
+            dirs: dirs.clone(),
             snapshots: dirs.are_separate().then(|| dirs.snap.clone()),
             config,
             segment_options,
@@ -209,6 +220,7 @@ impl TxnLog {
             if let Some(mut segment) = log.segment.take() {
                 log.finished_size += segment.file_size();
                 segment.finish_writing()?;
+                log.dirs.inventory().on_log_closed();
                 log.retired.push(segment);
             }
             Ok(())
@@ -224,7 +236,7 @@ impl TxnLog {
             };
             marker
                 .sync()
-                .io_context("sync the sync marker in", &log.dir)
+                .io_context("sync the sync marker in", &log.dirs.log)
         })
     }
 
@@ -236,7 +248,7 @@ impl TxnLog {
         self.run_unless_failed(|log| match log.marker.take() {
             Some(marker) => marker
                 .close()
-                .io_context("sync the sync marker in", &log.dir),
+                .io_context("sync the sync marker in", &log.dirs.log),
             None => Ok(()),
         })
     }
@@ -304,7 +316,11 @@ impl TxnLog {
             return Ok(());
         };
         match &mut self.segment {
-            Some(segment) => segment.write(&self.batch.bytes)?,
+            Some(segment) => {
+                segment.write(&self.batch.bytes)?;
+                let record = self.batch.last_record(segment);
+                self.dirs.inventory().on_logged(record);
+            }
             None => self.begin_segment(first)?,
         }
         self.report.last = Some(last);
@@ -319,31 +335,33 @@ impl TxnLog {
         // leaving a gap.
         self.sync_rolled_segments()?;
         if self.marker.is_none() && self.config.force_sync {
-            let marker = MarkerFile::open(&*self.disk, &self.dir);
-            self.marker = Some(marker.io_context("open the sync marker in", &self.dir)?);
+            let marker = MarkerFile::open(&*self.dirs.disk, &self.dirs.log);
+            self.marker = Some(marker.io_context("open the sync marker in", &self.dirs.log)?);
         }
         let started = Instant::now();
         let bytes = &self.batch.bytes;
         let segment = LogSegment::create(
-            &self.disk,
-            &self.dir,
+            &self.dirs.disk,
+            &self.dirs.log,
             first_zxid,
             bytes,
             self.segment_options,
         )?;
         self.report.took += started.elapsed();
         tracing::info!(path = %segment.path().display(), "created a new transaction log");
+        let (inventory, record) = (self.dirs.inventory(), self.batch.last_record(&segment));
+        inventory.on_log_created(segment.path(), first_zxid, record);
         self.first_checksum = first_record_checksum(bytes);
         self.segment = Some(segment);
         self.update_marker()?;
         if let Some(marker) = &mut self.marker {
             marker
                 .sync()
-                .io_context("sync the sync marker in", &self.dir)?;
+                .io_context("sync the sync marker in", &self.dirs.log)?;
         }
         match (&self.snapshots, self.current_marker()) {
             (Some(dir), Some(marker)) if self.config.force_sync => marker
-                .write_to_snapshot_dir(&*self.disk, dir)
+                .write_to_snapshot_dir(&*self.dirs.disk, dir)
                 .io_context("write the sync marker in", dir),
             _ => Ok(()),
         }
@@ -369,7 +387,7 @@ impl TxnLog {
         };
         marker
             .write_marker(&durable)
-            .io_context("write the sync marker in", &self.dir)
+            .io_context("write the sync marker in", &self.dirs.log)
     }
 }
 

@@ -209,6 +209,11 @@ impl DiskFile for File {
         Ok(made.unwrap_or_else(|| metadata.ino()))
     }
 
+    fn inode(&self) -> io::Result<(u64, u64)> {
+        let metadata = self.metadata()?;
+        Ok((metadata.dev(), metadata.ino()))
+    }
+
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         FileExt::read_at(self, buffer, offset)
     }

@@ -18,6 +18,7 @@ use crate::events::{Event, EventKind, EventRecord, SlownessMonitor};
 use crate::memory::spawn_memory_monitor;
 use crate::monitor_thread::MonitorThread;
 use crate::resources::{MIB, fullest_volume};
+use crate::storage::file_monitor::spawn_file_monitor;
 
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -27,21 +28,20 @@ const MIN_PAUSE: Duration = Duration::from_secs(1);
 /// The number of monitor intervals after which the cgroup's limit is read again.
 const INTERVALS_PER_LIMIT_CHECK: u64 = 5;
 
-/// Starts this monitor and that of the memory. They run until `stop` is cancelled, which the returned
-/// task waits for, or until that task is dropped.
+/// Starts this monitor and those of the memory and the files. They run until `stop` is cancelled, which
+/// the returned task waits for, or until that task is dropped.
 pub(crate) fn start_monitors(
     context: Arc<ServerContext>,
     stop: CancellationToken,
 ) -> io::Result<impl Future<Output = ()>> {
-    let (resources, memory) = (
-        spawn_resource_monitor(&context)?,
-        spawn_memory_monitor(&context)?,
-    );
+    let resources = spawn_resource_monitor(&context)?;
+    let memory = spawn_memory_monitor(&context)?;
+    let files = spawn_file_monitor(&context)?;
     Ok(async move {
         while let Some(()) = stop.run_until_cancelled(context.tree_growth.wait()).await {
             memory.wake();
         }
-        tokio::join!(resources.stop(), memory.stop());
+        tokio::join!(resources.stop(), memory.stop(), files.stop());
     })
 }
 

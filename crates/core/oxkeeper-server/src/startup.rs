@@ -38,7 +38,9 @@ use crate::security::{SecurityContext, tls_reload};
 use crate::service::{CoreHandle, Service, ServiceContext};
 use crate::status::StatusCell;
 use crate::storage::log::{LogQueue, LogWriter};
-use crate::storage::{ServerStorage, foreign_server, purge, repair_request, snapshot};
+use crate::storage::{
+    ServerStorage, file_monitor, foreign_server, purge, repair_request, snapshot,
+};
 use crate::supervisor::{LifecycleSignals, ServerSupervisor, ThreadSpawner};
 use crate::throttle::ServerThrottles;
 use crate::tree_growth::GrowthTrigger;
@@ -160,6 +162,15 @@ impl LoadedState {
         metrics.startup_txns_loaded.record(load.replayed_txns);
         let last = found.state.tree.last_zxid();
         let events = EventRecord::load(&config, found.epochs.and_then(|epochs| epochs.current));
+        if let Some(stopped_at) = load.stopped_beyond_data {
+            file_monitor::report_rollback(&events, last, stopped_at);
+        }
+        let my_id = config
+            .ensemble
+            .is_some()
+            .then(|| config.data_dir.join("myid"));
+        let snapshot = found.snapshot.unwrap_or_default();
+        dirs.inventory().start(snapshot, last, my_id);
         let security = SecurityContext::load(&config, settings::auth_settings(&config), audit)?;
         let mut database = Database::new(found.state, hash_seed);
         let available_memory = AvailableMemory::new();

@@ -167,7 +167,10 @@ impl SnapshotWriter {
             from: closed.temporary.path.clone(),
             to: closed.target.path.clone(),
         };
+        let inventory = closed.dirs.inventory();
+        let _change = inventory.begin_change();
         rename.execute_durably(&*closed.dirs.disk)?;
+        inventory.on_snapshot_written(&closed.target, closed.length);
         remove_other_compressions(&closed.dirs, &closed.target)?;
         Ok(closed.target)
     }
@@ -224,6 +227,7 @@ impl SnapshotWriter {
             .io_context("write", temporary)?;
         file.sync_all().io_context("sync", temporary)?;
         Ok(ClosedSnapshot {
+            length: file.length().io_context("read", temporary)?,
             dirs: self.dirs,
             target: self.target,
             temporary: self.temporary,
@@ -233,6 +237,7 @@ impl SnapshotWriter {
 
 /// A snapshot that is complete and durable, but does not have its final name yet.
 pub(super) struct ClosedSnapshot {
+    length: u64,
     dirs: DataDirs,
     target: SnapshotFile,
     temporary: TemporaryFile,

@@ -1,7 +1,8 @@
 //! Decides what the status reveals to a caller who is not privileged.
 //!
 //! Invariant: such a caller gets the membership only if it may read `/zookeeper/config`. Of each
-//! member it gets the health and what `srvr` reveals, and more only if the whitelist allows it.
+//! member it gets the health and what `srvr` reveals, and more only if the whitelist allows it. The
+//! files alarm is shown without the file's name, because the token may be among the lost files.
 
 use ox_proto::{Acl, Id, path};
 use ox_server::service::ServerContext;
@@ -12,6 +13,9 @@ use crate::caller::is_superuser;
 
 /// Replaces hidden problems, so that a health check without credentials still fails.
 const HIDDEN_PROBLEM: &str = "needs attention; the details require the token or a superuser";
+
+/// Replaces the path of a lost file.
+const HIDDEN_FILE: &str = "a file that a restart needs is missing or damaged";
 
 /// The parts of a member's status that a four-letter word whitelist denies.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +46,8 @@ impl HiddenFields {
     /// Removes the hidden parts from the status that a member has reported.
     pub(super) fn redact(self, mut member: MemberStatus) -> MemberStatus {
         let hides_divergence = self.digest && member.digest_agrees.take() == Some(false);
-        let hides_problems = self.metrics && !member.problems.is_empty();
+        let has_files_alarm = member.lost_file.is_some();
+        let hides_problems = self.metrics && member.problems.len() > usize::from(has_files_alarm);
         if self.metrics {
             // A field that is not listed here is hidden.
             member = MemberStatus {
@@ -60,6 +65,9 @@ impl HiddenFields {
                 connections: member.connections,
                 ..MemberStatus::default()
             };
+            if has_files_alarm {
+                member.add_files_alarm(HIDDEN_FILE);
+            }
         }
         if hides_divergence || hides_problems {
             member.problems.push(HIDDEN_PROBLEM.to_owned());
@@ -87,6 +95,23 @@ pub(crate) fn may_read_membership(context: &ServerContext, ids: &[Id]) -> Option
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn files_alarm_is_shown_without_the_path() {
+        let hidden = HiddenFields {
+            metrics: true,
+            digest: true,
+        };
+        let mut member = MemberStatus::default();
+        member.alarms.push("disk".to_owned());
+        member.problems.push("disk alarm".to_owned());
+        member.add_files_alarm("/data/version-2/log.1 is missing");
+        let member = hidden.redact(member);
+        assert_eq!(member.alarms, ["files"]);
+        assert_eq!(member.problems.last().unwrap(), HIDDEN_PROBLEM);
+        let json = serde_json::to_string(&member).unwrap();
+        assert!(!json.contains("/data") && !json.contains("disk alarm"));
+    }
 
     #[test]
     fn hidden_divergence_remains_a_problem() {

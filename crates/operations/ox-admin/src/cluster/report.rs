@@ -189,6 +189,7 @@ impl ClusterService {
         status.connections = Some(sessions.count() as u64);
         status.memory_bytes = process::memory_used();
         self.report_addresses(&mut status);
+        self.report_files(&mut status);
         self.report_resources(&mut status);
         let (state, reason) = (server.data.state, server.data.reason);
         if matches!(state, "recovering" | "fenced") {
@@ -299,6 +300,12 @@ impl ClusterService {
             status.problems.push(format!(
                 "{name} alarm: {detail}; see 'oxkeeper doctor explain {id}'"
             ));
+        }
+    }
+
+    fn report_files(&self, status: &mut MemberStatus) {
+        if let Some(fault) = self.context.storage.dirs.inventory().alarm() {
+            status.add_files_alarm(&fault.to_string());
         }
     }
 

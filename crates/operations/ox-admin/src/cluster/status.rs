@@ -17,6 +17,9 @@ const MAX_HEALTHY_LAG: i64 = 10_000;
 const UNINITIALIZED: &str = "has no data, and cannot vote because db.autocreate is false. \
     Check its volume. Only for a new ensemble, create the file \"initialize\" in dataDir and restart";
 
+/// The name of the alarm that a server raises if a file that a restart needs is lost.
+const FILES_ALARM: &str = "files";
+
 /// The health of a member or of the ensemble.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -97,6 +100,9 @@ pub struct MemberStatus {
     /// Read it with [`Self::is_uninitialized`], which also covers older members.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uninitialized: bool,
+    /// What has raised the files alarm, if it is active.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_file: Option<String>,
 }
 
 /// The data state of a member that is fenced or recovering.
@@ -191,6 +197,14 @@ impl MemberStatus {
         let mut problems = self.problems.iter();
         let older = || problems.find_map(|problem| DataFault::from_older_member(problem));
         self.data_fault.clone().or_else(older)
+    }
+
+    pub(super) fn add_files_alarm(&mut self, fault: &str) {
+        self.alarms.push(FILES_ALARM.to_owned());
+        self.problems.push(format!(
+            "{FILES_ALARM} alarm: {fault}; see 'oxkeeper doctor explain LOG-5'"
+        ));
+        self.lost_file = Some(fault.to_owned());
     }
 
     pub(super) fn mark_as_uninitialized(&mut self) {

@@ -99,6 +99,22 @@ impl SimDisk {
         self.image.lock().delete_files(should_delete);
     }
 
+    /// Calls `action` while the file at `path` is deleted.
+    pub(crate) fn without_file<T>(&self, path: &Path, action: impl FnOnce() -> T) -> T {
+        let entry = self.image.lock().names.remove_entry(path.as_os_str());
+        let result = action();
+        self.image.lock().names.extend(entry);
+        result
+    }
+
+    /// Calls `action`, whose reads neither fail nor count towards an injected read error.
+    pub(crate) fn without_read_errors<T>(&self, action: impl FnOnce() -> T) -> T {
+        let pending = self.image.lock().reads_before_error.take();
+        let result = action();
+        self.image.lock().reads_before_error = pending;
+        result
+    }
+
     /// Returns a copy of all data files.
     pub(crate) fn copy_data_files(&self) -> DataFiles {
         let mut content = DataFiles::new();

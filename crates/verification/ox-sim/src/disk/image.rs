@@ -77,7 +77,7 @@ pub(super) struct DiskImage {
     pub(super) fault_counts: BTreeMap<&'static str, u64>,
     next_inode: u64,
     fails_next_sync: bool,
-    reads_before_error: Option<u32>,
+    pub(super) reads_before_error: Option<u32>,
     pub(super) skipped_syncs: Option<SkippedSyncs>,
     pub(super) is_full: bool,
     is_config_read_only: bool,

@@ -67,6 +67,8 @@ pub(crate) struct SimNode {
     pub(crate) has_peer_data: bool,
     /// The startup error, if the server refuses to start because its data is corrupt.
     pub(crate) startup_error: Option<String>,
+    /// The incarnation whose files were last checked, and the time of its next check.
+    pub(crate) next_file_check: (u64, i64),
 }
 
 impl SimNode {
@@ -83,6 +85,7 @@ impl SimNode {
             repairs: false,
             has_peer_data: false,
             startup_error: None,
+            next_file_check: (0, 0),
         }
     }
 

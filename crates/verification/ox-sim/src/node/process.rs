@@ -98,6 +98,10 @@ impl ServerProcess {
         &self.database
     }
 
+    pub(crate) fn dirs(&self) -> &DataDirs {
+        &self.dirs
+    }
+
     pub(crate) fn fatal_error(&self) -> Option<&str> {
         self.fatal_error.as_deref()
     }

@@ -1,6 +1,7 @@
 //! The ensemble simulation: an ensemble and its clients in virtual time.
 
 mod faults;
+mod file_checks;
 mod final_checks;
 mod leader_discovery;
 mod markers;
@@ -277,6 +278,7 @@ impl Simulation {
         self.repair_members()?;
         self.check_marker_znodes_exist_on_servers(self.markers.acknowledged_paths())?;
         self.check_history()?;
+        (0..self.nodes.len()).try_for_each(|index| self.check_deletion_is_noticed(index))?;
         self.run_restore()?;
         self.run_recovery_scenario()?;
         self.check_disks()?;
@@ -345,6 +347,7 @@ impl Simulation {
         self.env.trace.update_hash(u64::try_from(at).unwrap_or(0));
         self.dispatch_event(event);
         self.check_session_lifetimes();
+        self.check_files()?;
         match self.env.invariants.first_violation() {
             Some(what) => Err(format!("at {} us: {what}", self.env.now)),
             None => self.check_serving_restrictions(),
