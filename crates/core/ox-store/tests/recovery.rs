@@ -41,6 +41,7 @@ impl TestServer {
             DiskRequest::AcceptEpoch(1),
             DiskRequest::StoreCurrentEpoch(1),
         ]);
+        server.start().unwrap();
         let mut store = server.open_store();
         store.append_record(FIRST_ZXID, record).unwrap();
         store.sync().unwrap();

@@ -91,7 +91,7 @@ impl TestMember {
         let entries = fs::read_dir(self.root.path().join("version-2")).unwrap();
         let mut names: Vec<_> = entries
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
-            .filter(|name| name != "oxkeeper.lock")
+            .filter(|name| name != "oxkeeper.lock" && name != "oxkeeper.shutdown")
             .collect();
         names.sort();
         names

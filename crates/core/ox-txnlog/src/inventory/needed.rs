@@ -13,11 +13,12 @@ use super::fault::{FaultKind, FileFault};
 use crate::disk::{Disk, DiskFile, FileReader, OpenMode, read_file};
 use crate::error::{IoContext, IoFailure};
 use crate::format::{
-    ENTRY_OVERHEAD, LOG_MAGIC, PREFIX_LENGTH, SnapshotCompression, list_log_files, snapshot_name,
+    ENTRY_OVERHEAD, LENGTH_OFFSET, LOG_MAGIC, PREFIX_LENGTH, SnapshotCompression, list_log_files,
+    read_i32_at, snapshot_name,
 };
 use crate::{DataDirs, EpochFiles, EpochKind, SnapshotFile, list_snapshot_files};
 
-/// The most bytes of a record that are in memory while it is read back.
+/// The most bytes of a log that are in memory during a check.
 const READ_BUFFER_BYTES: u64 = 64 << 10;
 
 type SharedFile = Arc<Mutex<Box<dyn DiskFile>>>;
@@ -276,9 +277,11 @@ impl NeededLog {
             return Err(FaultKind::Damaged);
         }
         let mut reader = FileReader::new(file);
-        if !last.reads_back(&mut reader)?
-            || previous != last && !previous.reads_back(&mut reader)?
-        {
+        let is_intact = last.reads_back(&mut reader)?
+            && (previous == last
+                || previous.reads_back(&mut reader)?
+                    && is_free_of_holes(&mut reader, previous.end, last.end)?);
+        if !is_intact {
             return Err(FaultKind::Damaged);
         }
         self.records = matches!(self.state, LogState::Open(_)).then_some([last; 2]);
@@ -304,6 +307,23 @@ impl LoggedRecord {
         }
         Ok(checksum.finish() == self.checksum)
     }
+}
+
+/// Follows the length fields of the first records from the offset `start` on. An old copy that has
+/// overwritten the log leaves zeros where it ends, which may be after the previous check's record.
+fn is_free_of_holes(reader: &mut FileReader, start: u64, end: u64) -> io::Result<bool> {
+    let limit = (end - start).min(READ_BUFFER_BYTES);
+    let mut bytes = Vec::with_capacity(usize::try_from(limit).expect("at most 64 KiB"));
+    reader.seek(SeekFrom::Start(start))?;
+    reader.take(limit).read_to_end(&mut bytes)?;
+    let mut rest = bytes.as_slice();
+    while rest.len() >= PREFIX_LENGTH {
+        let Ok(length @ 1..) = usize::try_from(read_i32_at(rest, LENGTH_OFFSET)) else {
+            return Ok(false);
+        };
+        rest = rest.get(length + ENTRY_OVERHEAD..).unwrap_or_default();
+    }
+    Ok(true)
 }
 
 fn compare_length(found: u64, written: u64) -> Result<(), FaultKind> {

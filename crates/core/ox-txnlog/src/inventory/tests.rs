@@ -115,6 +115,17 @@ fn truncation_is_noticed_although_later_writes_restore_the_length() {
 }
 
 #[test]
+fn old_copy_is_noticed_although_it_has_the_record_of_the_previous_check() {
+    let mut writer = Writer::new();
+    writer.write(2);
+    let old = fs::read(writer.path("log.1")).unwrap();
+    writer.write(2);
+    fs::write(writer.path("log.1"), old).unwrap();
+    writer.write(2);
+    writer.assert_alarm("log.1 was truncated or overwritten");
+}
+
+#[test]
 fn damaged_log_stays_damaged() {
     let mut writer = Writer::new();
     let intact = fs::read(writer.path("log.1")).unwrap();
