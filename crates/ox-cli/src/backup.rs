@@ -27,6 +27,8 @@ use ox_txnlog::shell_quote;
 use serde_json::json;
 
 use crate::access::{ClientOptions, ServerTarget, TargetKind};
+use crate::cluster::lost_files::{fetch_statuses, own_member};
+use crate::cluster::target::{Target, TargetArgs};
 use crate::doctor::load_server_config;
 use crate::init_supervisor::supervise_if_init;
 use crate::output::{ignore_broken_pipe, print_warnings};
@@ -123,10 +125,27 @@ struct BackupRequest<'a> {
     now_ms: i64,
 }
 
+/// What a backup was read from.
+enum Origin {
+    Files,
+    /// The files of a server that has raised its files alarm.
+    FilesWithAlarm,
+    Leader(String),
+}
+
+impl Origin {
+    fn describe(&self) -> Option<String> {
+        match self {
+            Self::Files | Self::FilesWithAlarm => None,
+            Self::Leader(leader) => Some(format!("Read from the leader, {leader}.")),
+        }
+    }
+}
+
 impl BackupRequest<'_> {
     fn write_to_file(&self, out: &mut BufferedStdout) -> Result<ToolOutcome, ToolError> {
         let (outcome, origin) = self.take(BackupDestination::File(self.file))?;
-        let lines = describe_backup(&outcome, origin, self.file);
+        let lines = describe_backup(&outcome, &origin, self.file);
         self.print_result(self.file, &outcome.manifest, &lines, out)?;
         Ok(report_warnings(&outcome.warnings))
     }
@@ -143,7 +162,7 @@ impl BackupRequest<'_> {
             return Ok(ToolOutcome::Bad);
         }
         output.send(&spool)?;
-        let lines = describe_backup(&outcome, origin, Path::new("The backup"));
+        let lines = describe_backup(&outcome, &origin, Path::new("The backup"));
         self.print_result(self.file, &outcome.manifest, &lines, &mut io::stderr())?;
         Ok(ToolOutcome::Good)
     }
@@ -154,9 +173,14 @@ impl BackupRequest<'_> {
         out: &mut BufferedStdout,
     ) -> Result<ToolOutcome, ToolError> {
         let series = BackupSeries::new(self.file)?;
-        let (outcome, origin) = self.take(BackupDestination::File(
+        let (mut outcome, origin) = self.take(BackupDestination::File(
             &series.unverified_path(self.now_ms),
         ))?;
+        let has_alarm = matches!(origin, Origin::FilesWithAlarm);
+        if has_alarm {
+            // The series discards a backup with warnings, but these files may be lost at any time.
+            print_warnings(&std::mem::take(&mut outcome.warnings));
+        }
         let progress = ProgressIndicator::show("verifying");
         let added = series.add(outcome);
         drop(progress);
@@ -169,8 +193,13 @@ impl BackupRequest<'_> {
         };
         let (path, manifest) = (newest.backup.path.display(), &newest.backup.manifest);
         let mut lines = vec![format!("{path} is verified and contains {manifest}.")];
-        lines.extend(origin);
+        lines.extend(origin.describe());
         let (file, manifest) = (newest.backup.path.clone(), manifest.clone());
+        if has_alarm {
+            lines.push("No backups were deleted.".to_owned());
+            self.print_result(&file, &manifest, &lines, out)?;
+            return Ok(ToolOutcome::Bad);
+        }
         let mut warnings = Vec::new();
         let deleted = newest.delete_expired(keep, &mut |event| match event {
             RetentionEvent::Deleted(path) => lines.push(format!("Deleted {}.", path.display())),
@@ -209,11 +238,10 @@ impl BackupRequest<'_> {
         ignore_broken_pipe(write_json_line(out, &result))
     }
 
-    /// Takes the backup. For an ensemble, also returns a line that names the member that was read.
     fn take(
         &self,
         destination: BackupDestination<'_>,
-    ) -> Result<(BackupOutcome, Option<String>), ToolError> {
+    ) -> Result<(BackupOutcome, Origin), ToolError> {
         let Self {
             arguments,
             source,
@@ -237,7 +265,7 @@ impl BackupRequest<'_> {
             };
             Ok((
                 source.write_backup(destination, since.as_ref(), now_ms)?,
-                None,
+                Origin::Files,
             ))
         };
         let of_ensemble = |mut ensemble: SourceEnsemble| {
@@ -247,7 +275,7 @@ impl BackupRequest<'_> {
             }
             let (outcome, leader) =
                 server::back_up_ensemble(ensemble, destination, since.as_ref(), now_ms)?;
-            Ok((outcome, Some(format!("Read from the leader, {leader}."))))
+            Ok((outcome, Origin::Leader(leader.to_string())))
         };
         match source.to_str() {
             Some(server) if TargetKind::of(server) == TargetKind::Servers => {
@@ -262,12 +290,32 @@ impl BackupRequest<'_> {
                 match SourceEnsemble::from_config(source, &config)? {
                     Some(ensemble) => of_ensemble(ensemble)
                         .map_err(|error| suggest_directory(error, &config, file)),
-                    None => of_files(&config.data_dir, Some(&config.data_log_dir)),
+                    None => {
+                        let alarm = describe_files_alarm(source, &arguments.client);
+                        let taken = of_files(&config.data_dir, Some(&config.data_log_dir));
+                        let Some(alarm) = alarm else { return taken };
+                        let (mut outcome, _) =
+                            taken.map_err(|error| format!("{error}; {alarm}"))?;
+                        outcome.warnings.push(alarm);
+                        Ok((outcome, Origin::FilesWithAlarm))
+                    }
                 }
             }
             _ => of_files(source, None),
         }
     }
+}
+
+/// Returns a warning if the server of this `zoo.cfg` can be asked, and has raised its files alarm.
+fn describe_files_alarm(config: &Path, options: &ClientOptions) -> Option<String> {
+    let arguments = TargetArgs::new(config.display().to_string(), options.clone());
+    let mut status = fetch_statuses(vec![Target::resolve(&arguments).ok()?]).pop()??;
+    let fault = own_member(&mut status)?.lost_file.take()?;
+    Some(format!(
+        "the server has raised its files alarm ({fault}), so its files may lack acknowledged writes. \
+         Do not stop it; 'oxkeeper cluster status {}' shows how to save its tree",
+        shell_quote(config)
+    ))
 }
 
 /// Appends the command that backs up the member's own files, if `error` is the lack of a leader.
@@ -320,12 +368,12 @@ fn read_base_manifest(base: &PathBuf) -> Result<BackupManifest, ToolError> {
     manifest.map_err(|error| inputs.name_streams_in_error(error.into()))
 }
 
-fn describe_backup(outcome: &BackupOutcome, origin: Option<String>, name: &Path) -> Vec<String> {
+fn describe_backup(outcome: &BackupOutcome, origin: &Origin, name: &Path) -> Vec<String> {
     let instead = outcome.instead.iter();
     instead
         .map(|why| format!("This is a full backup, because {why}."))
         .chain([format!("{} contains {}.", name.display(), outcome.manifest)])
-        .chain(origin)
+        .chain(origin.describe())
         .collect()
 }
 

@@ -2,6 +2,7 @@
 
 mod client_details;
 mod events;
+pub(crate) mod lost_files;
 mod path_users;
 mod survey;
 mod tables;

@@ -1,5 +1,6 @@
 //! `oxkeeper doctor`: diagnoses, explains and repairs faults.
 
+mod lost_files;
 mod network;
 mod online;
 
@@ -119,6 +120,7 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
             report
                 .findings
                 .extend(found.iter().filter_map(check_stand_in));
+            lost_files::check_running_servers(&found, client, &mut report);
             report.unchecked.splice(..0, unknown);
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))

@@ -151,6 +151,17 @@ fn describe_cause(cause: Cause) -> (&'static str, &'static str, RangeInclusive<u
             "Its clients read stale data, and the ensemble does not receive their writes (split brain).",
             3..=4,
         ),
+        Cause::RunningWithoutFiles => (
+            "a running server has lost files",
+            "The server still has all its data in memory, but a restart can lose acknowledged writes.",
+            1..=1,
+        ),
+        Cause::UnrelatedHistories => (
+            "unrelated histories",
+            "These members cannot form one ensemble. Only one history can be kept, and the others are \
+             quarantined.",
+            6..=7,
+        ),
         Cause::OversizedRequest => (
             "request too large",
             "The server closed the connection and stored nothing, so the client gets `ConnectionLoss`.",

@@ -24,6 +24,8 @@ pub(crate) enum Cause {
     FormerMember,
     OversizedRequest,
     OversizedResponse,
+    RunningWithoutFiles,
+    UnrelatedHistories,
 }
 
 /// A single occurrence of a fault, detected by a diagnostic check.
@@ -58,6 +60,9 @@ pub struct Finding {
         serialize_with = "serialize_utc_time"
     )]
     pub since: Option<i64>,
+    /// Numbered steps that replace the fault's general resolution.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) resolution: Option<String>,
     /// Whether the fault prevents a server from loading its snapshots and transaction logs.
     #[serde(skip)]
     pub(crate) is_fatal: bool,
@@ -77,6 +82,24 @@ impl Finding {
         Self::new(id, Severity::Warning, description.into())
     }
 
+    /// Reports that a running server has the `fault` in its files. `steps` save its tree.
+    #[doc(hidden)]
+    pub fn new_running_without_files(fault: &str, steps: &str) -> Self {
+        Self {
+            resolution: Some(steps.to_owned()),
+            ..Self::new_problem(Id::Log5, fault).with_cause(Cause::RunningWithoutFiles)
+        }
+    }
+
+    /// Returns whether acknowledged transactions may be missing from the files.
+    pub(crate) fn is_data_loss(&self) -> bool {
+        self.severity == Severity::Problem
+            && matches!(
+                self.id,
+                Id::Log2 | Id::Log3 | Id::Log4 | Id::Log5 | Id::Epoch1 | Id::Dir1 | Id::Disk3
+            )
+    }
+
     fn new(id: Id, severity: Severity, what: String) -> Self {
         Self {
             id,
@@ -87,6 +110,7 @@ impl Finding {
             server: None,
             zxid: None,
             since: None,
+            resolution: None,
             is_fatal: false,
             required_max_buffer: None,
             cause: None,

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::text::is_unsafe_to_display;
 use ox_toolkit::time::format_local_time;
 
 use crate::explanation::FaultExplanation;
-use crate::finding::{Cause, Finding, Severity};
-use crate::id::Id;
+use crate::finding::{Finding, Severity};
 
 /// The results of an `oxkeeper doctor check` run.
 #[derive(Debug, Default)]
@@ -24,6 +24,8 @@ pub struct DiagnosticReport {
     pub notes: Vec<String>,
     /// Whether a running member was seen to have a leader.
     pub has_leader: bool,
+    /// Each `dataDir` that has missing or corrupt files, and that a running Oxkeeper server has locked.
+    pub damaged_in_use: Vec<PathBuf>,
 }
 
 impl DiagnosticReport {
@@ -50,14 +52,21 @@ impl DiagnosticReport {
     pub fn print_text(&self, out: &mut impl Write) -> io::Result<()> {
         /// The maximum number of findings printed per fault.
         const MAX_FINDINGS_PER_FAULT: usize = 20;
-        let mut groups: BTreeMap<(Severity, Id, Option<Cause>), Vec<&Finding>> = BTreeMap::new();
+        let mut groups: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
         for found in &self.findings {
-            let group = groups
-                .entry((found.severity, found.id, found.cause))
-                .or_default();
-            group.push(found);
+            // The steps that save a running server's tree come before any that would stop it.
+            let steps = found.resolution.as_deref();
+            let key = (
+                steps.is_none(),
+                found.severity,
+                found.id,
+                found.cause,
+                steps,
+            );
+            groups.entry(key).or_default().push(found);
         }
-        for (at, ((severity, id, cause), found)) in groups.into_iter().enumerate() {
+        let must_save_first = self.findings.iter().any(|found| found.resolution.is_some());
+        for (at, ((_, severity, id, cause, steps), found)) in groups.into_iter().enumerate() {
             if at > 0 {
                 writeln!(out)?;
             }
@@ -80,7 +89,15 @@ impl DiagnosticReport {
                 writeln!(out, "  and {more} more; use --json to list all")?;
             }
             writeln!(out, "Impact: {}", explained.impact)?;
-            writeln!(out, "Resolution:\n{}", explained.resolution)?;
+            let resolution = match steps {
+                Some(steps) => steps,
+                None if must_save_first && found.iter().any(|it| it.is_data_loss()) => &format!(
+                    "Follow the steps under the first finding before you stop a server. If this \
+                         fault remains, see `oxkeeper doctor explain {id}`."
+                ),
+                None => &explained.resolution,
+            };
+            writeln!(out, "Resolution:\n{resolution}")?;
         }
         Ok(())
     }
@@ -103,6 +120,7 @@ mod tests {
     use ox_proto::Zxid;
 
     use super::*;
+    use crate::id::Id;
 
     fn render_report(report: &DiagnosticReport) -> String {
         let mut out = Vec::new();
@@ -134,6 +152,25 @@ mod tests {
         assert!(text.starts_with("LOG-2 (problem): corrupt transaction log\n  a record\\u{1b}[2J"));
         assert!(text.contains("\n\nPURGE-1 (warning)"));
         assert!(!text.contains(|c| c != '\n' && is_unsafe_to_display(c)));
+    }
+
+    #[test]
+    fn saving_a_running_servers_tree_comes_before_all_other_advice() {
+        let report = DiagnosticReport {
+            findings: vec![
+                Finding::new_problem(Id::Dir1, "no directory"),
+                Finding::new_problem(Id::Log5, "no log"),
+                Finding::new_running_without_files("log.1 is missing", "1. Save."),
+            ],
+            ..DiagnosticReport::default()
+        };
+        let text = render_report(&report);
+        assert!(text.starts_with("LOG-5 (problem): a running server has lost files\n"));
+        assert!(text.contains("Resolution:\n1. Save.\n\nDIR-1"), "{text}");
+        assert!(
+            text.contains("no log") && !text.contains("recover"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -79,6 +79,9 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
             text += &format!("{name}: {}\n", escape_for_display(problem));
         }
     }
+    if let Some(steps) = super::lost_files::describe_rescue(status) {
+        text += &format!("To save the data:\n{steps}\n");
+    }
     if status.redacted {
         text += "Some details are hidden. Pass a running member's zoo.cfg on its machine, or a \
                  superuser's credentials.\n";

@@ -50,11 +50,15 @@ pub(crate) struct TargetArgs {
 
 impl TargetArgs {
     pub(super) fn for_config(zoo_cfg: &Path) -> Self {
+        Self::new(zoo_cfg.display().to_string(), ClientOptions::default())
+    }
+
+    pub(crate) fn new(member: String, client: ClientOptions) -> Self {
         Self {
-            member: zoo_cfg.display().to_string(),
+            member,
             json: false,
             data_dir: None,
-            client: ClientOptions::default(),
+            client,
         }
     }
 }
@@ -80,7 +84,7 @@ pub(super) struct CallFailure {
 }
 
 impl Target {
-    pub(super) fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
+    pub(crate) fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
         let member = &arguments.member;
         let options = &arguments.client;
         let is_config_file = Path::new(member).is_file();

@@ -6,7 +6,9 @@ use ox_config::Config;
 use ox_proto::{DataDirMetadata, DataState, LastZxidAndDigest, Zxid};
 use ox_store::recover_command;
 use ox_toolkit::directory::DataDirListing;
-use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure, LogSpan};
+use ox_toolkit::directory_in_use::is_locked;
+use ox_toolkit::logs::VERSION_DIR_NAME;
+use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure, LogSpan, meta};
 
 use super::summary::{DirectorySummary, report_io_error};
 use super::{
@@ -14,8 +16,7 @@ use super::{
     state, tree,
 };
 use crate::dry_run_disk::DryRunDisk;
-use crate::finding::{Finding, Severity};
-use crate::id::Id;
+use crate::finding::Finding;
 use crate::progress;
 use crate::recover;
 use crate::report::DiagnosticReport;
@@ -45,20 +46,28 @@ pub(super) fn check_data_directory(
         report_io_error(report, &failure);
     }
     progress::clear();
-    // Each of these means that acknowledged transactions may be missing.
-    let is_data_loss = |found: &&Finding| {
-        found.severity == Severity::Problem
-            && matches!(
-                found.id,
-                Id::Log2 | Id::Log3 | Id::Log4 | Id::Log5 | Id::Epoch1 | Id::Dir1 | Id::Disk3
-            )
-    };
     let state = summary.metadata.state;
-    let data_loss = report.findings[before..].iter().find(is_data_loss);
+    let data_loss = report.findings[before..]
+        .iter()
+        .find(|it| it.is_data_loss());
     let unusable = (!state.is_complete()).then(|| startup_errors::state_fault_id(state));
     summary.data_loss = data_loss.map(|found| found.id).or(unusable);
     summary.is_intact = summary.last.is_some() && summary.data_loss.is_none();
+    if summary.data_loss.is_some() && may_be_serving(&summary.place) {
+        report.damaged_in_use.push(summary.place.data_dir.clone());
+    }
     summary
+}
+
+/// Returns whether an Oxkeeper server runs on these directories, and has not recorded that it is fenced
+/// or recovering.
+fn may_be_serving(server_dirs: &ServerDirs) -> bool {
+    let data_dir = &server_dirs.data_dir;
+    let is_excluded = || {
+        let dirs = DataDirs::open_on_disk(Arc::new(DryRunDisk), data_dir, data_dir, false).ok()?;
+        Some(!meta::read(&dirs).ok()?.record.metadata.state.is_complete())
+    };
+    is_locked(&data_dir.join(VERSION_DIR_NAME)) && is_excluded() != Some(true)
 }
 
 /// Opens a server's data directories. Returns `None` if they do not exist, or if server startup would
@@ -121,7 +130,7 @@ fn inspect_directories(
         return Ok(());
     };
     let mut named = own.clone();
-    named.log = place.data_log_dir.join(ox_toolkit::logs::VERSION_DIR_NAME);
+    named.log = place.data_log_dir.join(VERSION_DIR_NAME);
     summary.recover = recover_command(&named);
     ownership::check_ownership(place, &own, report)?;
     quarantine::report_quarantined_files(&own, report)?;

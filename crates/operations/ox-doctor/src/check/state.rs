@@ -7,6 +7,7 @@ use ox_store::{
     describe_former_member, describe_lost_snapshots, has_lost_snapshots, last_replicated_zxid,
     recover_command, standalone_metadata,
 };
+use ox_toolkit::directory_in_use::is_locked;
 use ox_txnlog::{DataDirs, IoFailure};
 use ox_zab::recovery::{DataDirObservations, classify_data_dir};
 
@@ -99,7 +100,9 @@ pub(super) fn check_recovery_state(
         what += ". First check that the log volume is mounted and that dataLogDir is correct";
     }
     let recover = recover_command(dirs);
-    if is_standalone {
+    if is_standalone && is_locked(&dirs.snap) {
+        what += ". The server is running: save its tree before you stop it";
+    } else if is_standalone {
         what += &format!(". To continue with this data, stop the server and run: {recover}");
     } else {
         what += &format!(". {}", advise_incomplete_member(dirs));

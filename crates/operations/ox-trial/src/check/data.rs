@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ox_command::faults::fault_id;
 use ox_config::Config;
-use ox_doctor::DryRunDisk;
+use ox_doctor::{DryRunDisk, Id};
 use ox_proto::{DataState, Zxid, path};
 use ox_server::ServeError;
 use ox_store::{LATER_EPOCH_ADVICE, LoadError, StartError, StartedStore, describe_data_state};
@@ -22,6 +22,9 @@ use super::report::{DataSummary, Report};
 use super::source::Progress;
 
 const TTL_REMEDY: &str = "set extendedTypesEnabled=true in zoo.cfg";
+
+const SAVE_TREE_REMEDY: &str = "do not stop the running server, whose memory may hold the only copy; \
+    save its tree first, as 'oxkeeper doctor explain LOG-5' describes";
 
 /// The time allowed for a server to log the transactions that it has already applied.
 const FLUSH_TIME: Duration = Duration::from_secs(1);
@@ -65,13 +68,26 @@ pub(super) fn check(
     let started = match started {
         Ok(started) => started,
         Err(error) => {
-            report.add_blocker(error.format_with_causes(), startup_remedy(config, &error));
+            let mut remedy = startup_remedy(config, &error);
+            let is_lost = matches!(
+                fault_id(&error),
+                Id::Log2 | Id::Log3 | Id::Log4 | Id::Log5 | Id::Epoch1
+            );
+            if is_lost && progress.is_some() {
+                remedy = format!("{SAVE_TREE_REMEDY}. Afterwards, {remedy}");
+            }
+            report.add_blocker(error.format_with_causes(), remedy);
             return Ok(());
         }
     };
     let (tree, state) = (&started.state.tree, started.data.metadata.state);
     if !state.is_complete() {
-        report.add_blocker(describe_data_state(state), &started.data.advice);
+        let advice = &started.data.advice;
+        let remedy = match progress {
+            Some(_) => format!("{SAVE_TREE_REMEDY}. {advice}"),
+            None => advice.to_string(),
+        };
+        report.add_blocker(describe_data_state(state), remedy);
     } else if state == DataState::Unverified && config.ensemble.is_some() {
         report.add_warning(
             "the tree contradicts the leader's digests in the log, so Oxkeeper will replace it with \
@@ -152,7 +168,10 @@ fn report_missing_transactions(
     } else {
         report.add_blocker(
             what,
-            "set dataDir and dataLogDir to the running server's directories",
+            format!(
+                "set dataDir and dataLogDir to the running server's directories. If they are correct, \
+                 {SAVE_TREE_REMEDY}"
+            ),
         )
     }
 }
