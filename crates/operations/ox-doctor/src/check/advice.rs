@@ -21,18 +21,16 @@ pub(super) enum Majority {
 /// transactions.
 ///
 /// A directory that the operator has already declared authoritative is preferred. Otherwise, the
-/// directories are grouped by cluster ID, and the one with the highest zxid in the largest group is
-/// chosen.
+/// one with the highest zxid is chosen.
 pub(super) fn select_authoritative_directory(
     summaries: &[DirectorySummary],
 ) -> Option<&DirectorySummary> {
-    let usable = || summaries.iter().filter(|one| one.last.is_some());
-    usable().max_by_key(|one| {
+    let usable = summaries.iter().filter(|one| one.last.is_some());
+    usable.max_by_key(|one| {
         let state = one.metadata.state;
         (
             state == DataState::Authoritative(RecoveryCommand::Recover),
             state == DataState::Authoritative(RecoveryCommand::Restore),
-            usable().filter(|other| !one.conflicts_with(other)).count(),
             one.last.map(|(zxid, _)| zxid),
             one.is_intact,
         )
@@ -65,15 +63,6 @@ pub(super) fn recovery_instructions(
             let (place, command) = (&other.place, &other.recover);
             let _ = write!(alternatives, " ; to keep {place} instead, run: {command}");
         }
-    }
-    if others
-        .iter()
-        .any(|(other, _)| other.last.is_some() && best.conflicts_with(other))
-    {
-        text += ". Caution: the directories have different cluster IDs, and this choice only follows \
-                 the majority. If that majority was wiped and restarted, it is a new cluster and \
-                 the minority holds your data; compare the znode counts that 'oxkeeper recover' \
-                 prints without --yes";
     }
     let condition = match majority {
         Majority::Serving => {

@@ -4,6 +4,7 @@
 //! Invariant: only provable faults are reported. A lagging member is healthy, and so is a leader
 //! whose last transaction was not replicated. Memory: one record from each of two directories.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -16,6 +17,7 @@ use ox_txnlog::IoFailure;
 
 use super::advice::{self, Majority};
 use super::summary::{DirectorySummary, ExtraTransactions, LogComparison, report_io_error};
+use super::unrelated::report_histories;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
@@ -34,6 +36,14 @@ pub(super) fn compare_directories(
     else {
         return;
     };
+    // An operator who has recovered or restored a directory has already chosen.
+    if !matches!(best.metadata.state, DataState::Authoritative(_)) {
+        match group_by_history(summaries) {
+            Ok(histories) if histories.len() > 1 => return report_histories(&histories, report),
+            Ok(_) => {}
+            Err(failure) => return report_io_error(report, &failure),
+        }
+    }
     let before = report.findings.len();
     let intact = summaries.iter().filter(|one| one.is_intact).count();
     // An ensemble normally has an odd number of voters.
@@ -82,6 +92,45 @@ pub(super) fn compare_directories(
         let what = advice::recovery_instructions(best, &others, majority);
         let found = Finding::new_problem(id, what).with_path(&best.place.data_dir);
         report.findings.push(found.with_zxid(last));
+    }
+}
+
+/// Groups the directories that have transactions, so that no group has two unrelated ones. The groups
+/// are in the order of the targets, and each starts with its best directory.
+fn group_by_history(
+    summaries: &[DirectorySummary],
+) -> Result<Vec<Vec<&DirectorySummary>>, IoFailure> {
+    let mut histories: Vec<Vec<&DirectorySummary>> = Vec::new();
+    'directories: for summary in summaries.iter().filter(|one| one.last.is_some()) {
+        'histories: for history in &mut histories {
+            for other in &*history {
+                if are_unrelated(summary, other)? {
+                    continue 'histories;
+                }
+            }
+            history.push(summary);
+            continue 'directories;
+        }
+        histories.push(vec![summary]);
+    }
+    for history in &mut histories {
+        history.sort_by_key(|one| Reverse((one.last.map(|(zxid, _)| zxid), one.is_intact)));
+    }
+    Ok(histories)
+}
+
+/// Returns whether the servers would refuse each other, and have no transaction in common.
+fn are_unrelated(one: &DirectorySummary, other: &DirectorySummary) -> Result<bool, IoFailure> {
+    if one.conflicts_with(other) {
+        return Ok(true);
+    }
+    let is_forked = one.is_forked_from_the_start() || other.is_forked_from_the_start();
+    match one
+        .last
+        .filter(|_| is_forked && one.has_conflicting_fork(other))
+    {
+        Some((last, _)) => Ok(compare_logs(one, other, last)?.shared.is_none()),
+        None => Ok(false),
     }
 }
 
@@ -152,6 +201,12 @@ fn divergence_finding(
         Finding::new_problem(Id::Div1, what)
             .with_zxid(zxid)
             .with_last_healthy_time(Some(time))
+    } else if best.has_conflicting_fork(other) && !is_explained_by_logs(best, other, comparison) {
+        let what = format!(
+            "{kept} and {place} each have transactions that the other lacks, because one of them has \
+             unreplicated writes, such as those made in standalone mode"
+        );
+        Finding::new_problem(Id::Div1, what)
     } else {
         let ExtraTransactions { first, time, count } = comparison.skipped?;
         let what = format!(
@@ -166,6 +221,20 @@ fn divergence_finding(
         found.with_zxid(first).with_last_healthy_time(Some(time))
     };
     Some(found.with_path(&place.data_dir))
+}
+
+/// Returns whether the logs show that one history contains the other, or which unreplicated
+/// transactions `best` lacks.
+fn is_explained_by_logs(
+    best: &DirectorySummary,
+    other: &DirectorySummary,
+    comparison: &LogComparison,
+) -> bool {
+    if comparison.skipped.is_some() {
+        return other.metadata.state == DataState::Forked;
+    }
+    let ends = [best, other].map(|one| one.last.map(|(zxid, _)| zxid));
+    ends.contains(&comparison.shared)
 }
 
 /// Compares the transaction logs of two directories. `last_zxid` is the last zxid in `best`.

@@ -2,7 +2,8 @@
 //!
 //! Invariant: nothing is modified or locked. Each file is streamed once for the checks and once by
 //! the server's startup code. Memory: a few MiB regardless of data size, unless digests are
-//! requested or the tree is needed to rule out a gap between two epochs or to explain a divergence.
+//! requested or the tree is needed to rule out a gap between two epochs or to explain a divergence
+//! or unrelated histories.
 
 mod advice;
 mod compare;
@@ -23,6 +24,7 @@ mod stale_pzxid;
 mod state;
 mod summary;
 mod tree;
+mod unrelated;
 
 use std::path::Path;
 

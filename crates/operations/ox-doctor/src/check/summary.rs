@@ -1,7 +1,10 @@
 //! The results that the checks of single directories and their comparison share.
 
-use ox_proto::{DataDirMetadata, DataState, RecoveryCommand, Zxid};
+use ox_proto::{
+    DataDirMetadata, DataState, DataStatus, FenceReason, LastZxidAndDigest, RecoveryCommand, Zxid,
+};
 use ox_txnlog::IoFailure;
+use ox_zab::recovery::{PeerElectionStatus, RefusalReason, check_admission};
 
 use crate::finding::Finding;
 use crate::id::Id;
@@ -39,6 +42,44 @@ impl DirectorySummary {
         ours.lineage.cluster.conflicts_with(theirs.lineage.cluster)
             && !joins(ours, theirs)
             && !joins(theirs, ours)
+    }
+
+    /// Returns whether neither server would follow the other, because one has unreplicated writes.
+    pub(super) fn has_conflicting_fork(&self, other: &Self) -> bool {
+        let (Some(ours), Some(theirs)) = (self.data_status(), other.data_status()) else {
+            return false;
+        };
+        let refuses = |local: &DataStatus, peer: &DataStatus| {
+            let admission = check_admission(local, Some(peer), PeerElectionStatus::Elected);
+            matches!(
+                admission,
+                Err(RefusalReason::OurFork | RefusalReason::TheirFork)
+            )
+        };
+        refuses(&ours, &theirs) && refuses(&theirs, &ours)
+    }
+
+    /// Returns what a server would tell its peers, apart from faults that only concern itself.
+    fn data_status(&self) -> Option<DataStatus> {
+        let state = match self.metadata.state {
+            DataState::Fenced(FenceReason::IncompleteFork) => DataState::Forked,
+            DataState::Fenced(_) | DataState::Recovering(_) => DataState::Healthy,
+            state => state,
+        };
+        let (zxid, _) = self.last?;
+        Some(DataStatus {
+            lineage: self.metadata.lineage,
+            state,
+            tip: LastZxidAndDigest { zxid, digest: 0 },
+        })
+    }
+
+    /// Returns whether the data was written without this ensemble from its first transaction on.
+    pub(super) fn is_forked_from_the_start(&self) -> bool {
+        let status = self
+            .data_status()
+            .filter(|it| it.state == DataState::Forked);
+        status.is_some_and(|it| it.lineage.fork.is_some_and(|fork| fork.since == Zxid::ZERO))
     }
 }
 

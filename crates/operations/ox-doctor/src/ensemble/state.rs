@@ -24,6 +24,11 @@ pub(super) fn check_recovery_states(
         if let Some(cluster) = cluster.filter(|cluster| **cluster != data.cluster) {
             what += &format!(" (the leader's: {cluster})");
         }
+        if ["other_cluster", "unreplicated_writes"].contains(&data.reason.as_str()) {
+            what += ". This member may have the only real data, because empty members can form a \
+                     majority. Before any repair, compare the members' directories: oxkeeper doctor \
+                     check CFG1 CFG2";
+        }
         let found = Finding::new_problem(id, what);
         report
             .findings

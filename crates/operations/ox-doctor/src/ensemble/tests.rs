@@ -311,10 +311,9 @@ fn fenced_or_recovering_member_is_reported() {
         let found = report.findings.iter().find(|found| found.id == id).unwrap();
         let what =
             format!("Data state: {state}. Reason: {reason}. Cluster ID: bb (the leader's: aa)");
-        assert_eq!(
-            (&found.what, found.server.as_deref()),
-            (&what, Some("127.0.0.1:13"))
-        );
+        let caution = found.what.strip_prefix(&what).unwrap();
+        assert_eq!(caution.contains("only real data"), id == Id::Id1);
+        assert_eq!(found.server.as_deref(), Some("127.0.0.1:13"));
     }
 }
 

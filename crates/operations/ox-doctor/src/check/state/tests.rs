@@ -623,7 +623,7 @@ fn advice_is_given_only_if_there_is_a_problem() {
     let unreadable: DataDirMutation = ("unreadable", |it| {
         fs::create_dir(it.snapshot_path(99)).unwrap()
     });
-    let cases: [([&[DataDirMutation]; 3], Option<&str>); 7] = [
+    let cases: [([&[DataDirMutation]; 3], Option<&str>); 6] = [
         (
             [&[], &[NEWEST_LOG_DELETED], &[longer, unreadable]],
             Some("that data may be newer"),
@@ -642,10 +642,6 @@ fn advice_is_given_only_if_there_is_a_problem() {
             [&[longer], &[], &[forked]],
             Some("lose its transactions from 0x100000007 to 0x100000009"),
         ),
-        (
-            [&[], &[lagging], &[longer, OTHER_CLUSTER]],
-            Some("lose all its data (cluster ID 0000000000000063"),
-        ),
     ];
     for (mutations, advice) in cases {
         let all = mutations.map(|mutations| DataDirFixture::new(MEMBER_LAYOUT, mutations));
@@ -658,17 +654,34 @@ fn advice_is_given_only_if_there_is_a_problem() {
             continue;
         };
         let what = &report.findings.last().unwrap().what;
-        assert_eq!(
-            what.contains("Caution: "),
-            advice.contains("cluster ID"),
-            "{what}"
-        );
         let command = format!("run: {} ; then", ox_store::recover_command(&all[0].dirs));
         assert!(
             what.starts_with(&format!("Keep {},", all[0].place)),
             "{what}"
         );
         assert!(what.contains(advice) && what.contains(&command), "{what}");
+    }
+}
+
+#[test]
+fn majority_is_not_preferred_among_unrelated_histories() {
+    let all = [&[][..], &[OTHER_CLUSTER], &[]].map(|it| DataDirFixture::new(MEMBER_LAYOUT, it));
+    let targets = all
+        .each_ref()
+        .map(|it| CheckTarget::Directory(it.place.clone()));
+    let report = check_offline_targets(&targets, false, 0);
+    let [majority, minority] = &report.findings[..] else {
+        panic!("{:?}", report.findings);
+    };
+    let places = format!("is in {} and {}:", all[0].place, all[2].place);
+    assert!(majority.what.contains(&places), "{majority:?}");
+    for (found, data) in [(majority, &all[0]), (minority, &all[1])] {
+        let command = format!("run: {} ; then", ox_store::recover_command(&data.dirs));
+        let what = &found.what;
+        assert!(
+            what.contains(&command) && what.contains(" znodes"),
+            "{what}"
+        );
     }
 }
 
