@@ -4,10 +4,12 @@
 //! `files` uses the corrupt directories in `fixtures/datadirs`, and `offline_faults` injects the
 //! other on-disk faults. `ensembles` covers running servers, configurations and server logs, and
 //! `online_faults` injects faults into running servers. `advice` follows the printed remedies.
+//! `lost_files` changes the files of running servers.
 
 mod advice;
 mod ensembles;
 mod files;
+mod lost_files;
 mod offline_faults;
 mod online_faults;
 
@@ -22,6 +24,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     tests.extend(ensembles::tests());
     tests.extend(online_faults::tests());
     tests.extend(advice::tests());
+    tests.extend(lost_files::tests());
     tests
 }
 

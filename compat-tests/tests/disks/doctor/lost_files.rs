@@ -1,0 +1,444 @@
+//! Changes the files of running servers, and follows the advice that is then printed.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use compat_tests::advice::Advice;
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, FILES_ALARM_MESSAGE, ServerId, wait_for};
+use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::suite::{SkipReason, TestCase, check_latency, with_prefix};
+use compat_tests::test_cases;
+use compat_tests::wire::Client;
+use tempfile::{TempDir, tempdir};
+
+/// Shell commands that run next to `data`. `old` is a copy of it that lacks the latest writes, and
+/// `$open` and `$closed` are its newest and its oldest log.
+const FAULTS: &[(&str, &str)] = &[
+    ("open_log_deleted", "rm $open"),
+    ("all_logs_deleted", "rm data/version-2/log.*"),
+    ("older_log_deleted", "rm $closed"),
+    ("logs_compressed", "gzip data/version-2/log.*"),
+    ("snapshots_deleted", "rm data/version-2/snapshot.*"),
+    (
+        "old_files_deleted",
+        "find data -type f ! -path $open ! -name oxkeeper.synced -delete",
+    ),
+    ("version_2_emptied", "rm -r data/version-2/*"),
+    ("version_2_deleted", "rm -r data/version-2"),
+    ("data_dir_deleted", "rm -r data"),
+    (
+        "copied_and_linked",
+        "cp -a data new && rm -r data && ln -s new data",
+    ),
+    (
+        "replaced_by_old_copy",
+        "cp -a --remove-destination old/version-2/. data/version-2",
+    ),
+    (
+        "overwritten_by_old_copy",
+        "cp old/version-2/* data/version-2",
+    ),
+    ("open_log_truncated", ": > $open"),
+];
+
+/// A large write rolls the log without a snapshot.
+const SETTINGS: [(&str, &str); 2] = [("preAllocSize", "16"), ("txnLogSizeLimitInKb", "16")];
+
+const HEADING: &str = "LOG-5 (problem): a running server has lost files\n";
+
+pub(super) fn tests() -> Vec<TestCase> {
+    let mut tests = test_cases![
+        one_member_is_repaired_alone,
+        restart_loads_every_write_as_soon_as_the_alarm_clears,
+        routine_maintenance_raises_no_alarm,
+        backup_warns_and_deletes_nothing,
+        changed_byte_gets_the_same_advice,
+        start_below_the_last_shutdown_is_reported,
+        refused_start_changes_no_file,
+        standalone_history_is_not_outvoted_by_empty_members,
+    ];
+    for &(name, fault) in FAULTS {
+        let standalone = move || standalone_server_is_saved(fault);
+        tests.push(TestCase::new(format!("standalone_{name}"), standalone));
+        let ensemble = move || ensemble_is_saved(fault);
+        tests.push(TestCase::new(format!("ensemble_{name}"), ensemble));
+    }
+    with_prefix("lost_files::", tests)
+}
+
+/// The names of the znodes whose creation was acknowledged.
+#[derive(Default)]
+struct Writes(BTreeSet<String>);
+
+impl Writes {
+    fn add(&mut self, address: SocketAddr, count: usize, bytes: usize) {
+        let mut client = Client::connect(address);
+        for _ in 0..count {
+            let name = format!("n{}", self.0.len());
+            client.create(&format!("/{name}"), &vec![b'x'; bytes], 0);
+            self.0.insert(name);
+        }
+        client.close();
+    }
+
+    /// Leaves a closed and an open log, both of which a restart needs.
+    fn fill_two_logs(&mut self, address: SocketAddr) {
+        self.add(address, 1, 20_000);
+        self.add(address, 3, 10);
+    }
+
+    #[track_caller]
+    fn assert_served_by(&self, address: SocketAddr) {
+        let mut client = Client::connect(address);
+        let mut names = BTreeSet::from_iter(client.get_children("/"));
+        names.remove("zookeeper");
+        assert_eq!(names, self.0);
+        client.close();
+    }
+}
+
+/// A standalone server with the default whitelist.
+struct Standalone {
+    server: Server,
+    setup: ServerSetup,
+    writes: Writes,
+    home: TempDir,
+}
+
+impl Standalone {
+    fn start(settings: &[(&str, &str)]) -> Result<Self, SkipReason> {
+        let home = tempdir().expect("create a directory");
+        let mut setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+            .without_config("4lw.commands.whitelist");
+        for (key, value) in SETTINGS.iter().chain(settings) {
+            setup = setup.with_config(key, value);
+        }
+        let (server, mut writes) = (setup.start()?, Writes::default());
+        writes.fill_two_logs(server.address());
+        Ok(Self {
+            server,
+            setup,
+            writes,
+            home,
+        })
+    }
+
+    fn write(&mut self, count: usize) {
+        self.writes.add(self.server.address(), count, 10);
+    }
+
+    #[track_caller]
+    fn shell(&self, command: &str, code: i32) -> Advice {
+        shell(self.home.path(), command, code)
+    }
+}
+
+#[track_caller]
+fn shell(home: &Path, command: &str, code: i32) -> Advice {
+    let logs = "set -- data/version-2/log.*; closed=$1; for open; do :; done";
+    Advice::new("", home).execute(&format!("{logs}; {command}"), &[code])
+}
+
+/// Waits until `count` servers report the alarm, and returns the doctor's report.
+#[track_caller]
+fn diagnose(home: &Path, count: usize, since: Instant) -> String {
+    let shell = Advice::new("", home);
+    let status = wait_for("the alarm", || {
+        let status = shell.execute("oxkeeper cluster status zoo.cfg", &[0, 3]);
+        (status.text().matches(": files alarm: ").count() == count).then_some(status)
+    });
+    let report = shell.execute("oxkeeper doctor check zoo.cfg", &[3]);
+    check_latency("both reports", since.elapsed(), Duration::from_secs(5));
+    let report = report.text();
+    assert!(report.starts_with(HEADING), "{report}");
+    assert!(!report.contains("stop the server and run"), "{report}");
+    // The two commands may spell an address differently.
+    let (_, last_steps) = report.split_once("\n3. ").expect(report);
+    status.assert_contains("Health: degraded");
+    status.assert_contains(last_steps.lines().next().expect(report));
+    report.to_owned()
+}
+
+fn standalone_server_is_saved(fault: &str) -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    standalone.shell("cp -a data old", 0);
+    standalone.write(3);
+    let mut owner = Client::connect(standalone.server.address());
+    owner.create("/ephemeral", b"", 1);
+    let since = Instant::now();
+    standalone.shell(fault, 0);
+    standalone.write(3);
+    let home = standalone.home.path();
+    let report = diagnose(home, 1, since);
+    let report = report.replace("NEWDIR", "saved").replace("DATADIR", "data");
+    let advice = Advice::new(&report, home);
+
+    advice.assert_contains("The copy lacks sessions and ephemeral znodes");
+    advice.run("oxkeeper copy");
+    advice.assert_contains("stop the server. Move `version-2` out of dataDir");
+    standalone.server.terminate();
+    shell(
+        home,
+        "test ! -e data/version-2 || mv data/version-2 before",
+        0,
+    );
+    advice.run("mkdir -p");
+    let server = standalone.setup.start()?;
+    standalone.writes.assert_served_by(server.address());
+    shell(home, "oxkeeper cluster status zoo.cfg", 0);
+    Ok(())
+}
+
+fn start_ensemble() -> Result<(Ensemble, Writes), SkipReason> {
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).build();
+    for (key, value) in SETTINGS {
+        ensemble.set_config_on_all(key, value);
+    }
+    for sid in ensemble.server_ids() {
+        ensemble.update_setup(sid, |setup| setup.without_config("4lw.commands.whitelist"));
+    }
+    ensemble.expect_files_alarm();
+    ensemble.start_all()?;
+    let mut writes = Writes::default();
+    writes.add(ensemble.client_address(1), 1, 20_000);
+    // A slow member would otherwise log the later writes in the same batch.
+    wait_until_logged(&ensemble);
+    writes.add(ensemble.client_address(1), 3, 10);
+    wait_until_logged(&ensemble);
+    ensemble.wait_for_cluster_id();
+    Ok((ensemble, writes))
+}
+
+fn wait_until_logged(ensemble: &Ensemble) {
+    let zxid = ensemble.wait_for_same_zxid();
+    for sid in ensemble.server_ids() {
+        compat_tests::txnlog::wait_until_logged(&ensemble.data_dir(sid), zxid);
+    }
+}
+
+/// Follows the advice in `report`, and returns the members in the order of their restarts.
+fn rescue_ensemble(ensemble: &mut Ensemble, report: &str) -> Result<Vec<ServerId>, SkipReason> {
+    let file = ensemble.scratch_path("backup.tar").display().to_string();
+    let advice = Advice::new(report, ensemble.home_dir(1)).with_value("FILE", &file);
+    advice.run("oxkeeper backup");
+    let (_, order) = report.split_once("\n2. Repair ").expect(report);
+    let (order, _) = order.split_once('.').expect(report);
+    let order = order.split([' ', ',']).filter_map(|word| word.parse().ok());
+    let order: Vec<ServerId> = order.collect();
+    for &sid in &order {
+        let home = ensemble.home_dir(sid);
+        let text = report.replace("DATADIR", "data");
+        let advice = Advice::new(&text.replace("echo ID", &format!("echo {sid}")), home);
+        let status = advice.execute(&advice.command("oxkeeper cluster status"), &[3]);
+        status.assert_contains("tolerates 1 more failure");
+        if !home.join("data/myid").exists() {
+            advice.run("mkdir -p");
+        }
+        advice.run("oxkeeper repair-from-peers");
+        ensemble.stop(sid);
+        ensemble.start_all()?;
+    }
+    Ok(order)
+}
+
+/// Asserts that the files of each member hold all `writes`.
+fn assert_ensemble_is_durable(ensemble: &mut Ensemble, writes: &Writes) -> Result<(), SkipReason> {
+    shell(ensemble.home_dir(1), "oxkeeper cluster status zoo.cfg", 0);
+    for sid in ensemble.server_ids() {
+        ensemble.kill(sid);
+    }
+    ensemble.start_all()?;
+    for address in ensemble.client_addresses() {
+        writes.assert_served_by(address);
+    }
+    Ok(())
+}
+
+fn ensemble_is_saved(fault: &str) -> Result<(), SkipReason> {
+    let (mut ensemble, mut writes) = start_ensemble()?;
+    let leader = ensemble.wait_for_leader();
+    for sid in ensemble.server_ids() {
+        shell(ensemble.home_dir(sid), "cp -a data old", 0);
+    }
+    writes.add(ensemble.client_address(1), 3, 10);
+    wait_until_logged(&ensemble);
+    let since = Instant::now();
+    for sid in ensemble.server_ids() {
+        shell(ensemble.home_dir(sid), fault, 0);
+    }
+    writes.add(ensemble.client_address(1), 3, 10);
+    let report = diagnose(ensemble.home_dir(2), 3, since);
+    let order = rescue_ensemble(&mut ensemble, &report)?;
+    assert_eq!((order.len(), order[2]), (3, leader));
+    let verified = shell(
+        &ensemble.scratch_path(""),
+        "oxkeeper backup verify backup.tar",
+        0,
+    );
+    verified.assert_contains(&format!("Its tree has {} znodes", writes.0.len() + 4));
+    assert_ensemble_is_durable(&mut ensemble, &writes)
+}
+
+fn one_member_is_repaired_alone() -> Result<(), SkipReason> {
+    let (mut ensemble, mut writes) = start_ensemble()?;
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
+    let since = Instant::now();
+    shell(ensemble.home_dir(leader), "rm -r data/version-2", 0);
+    writes.add(ensemble.client_address(leader), 3, 10);
+    let report = diagnose(ensemble.home_dir(follower), 1, since);
+    assert_eq!(rescue_ensemble(&mut ensemble, &report)?, [leader]);
+    assert_ensemble_is_durable(&mut ensemble, &writes)
+}
+
+fn restart_loads_every_write_as_soon_as_the_alarm_clears() -> Result<(), SkipReason> {
+    for fault in ["rm $open", ": > $open", "rm -r data/version-2/*"] {
+        let settings = [("snapCount", "100"), ("4lw.commands.whitelist", "mntr")];
+        let mut standalone = Standalone::start(&settings)?;
+        let is_raised = |server: &Server| {
+            let mntr = server.four_letter_word("mntr").expect("send mntr");
+            mntr.contains("zk_ext_files_alarm\t1\n")
+        };
+        standalone.shell(fault, 0);
+        let log = standalone.server.wait_for_log(FILES_ALARM_MESSAGE);
+        assert!(log.contains("/data/version-2/") && log.contains("explain LOG-5"));
+        assert!(is_raised(&standalone.server));
+        wait_for("the alarm to clear", || {
+            standalone.write(1);
+            (!is_raised(&standalone.server)).then_some(())
+        });
+        standalone.server.kill();
+        let server = standalone.setup.start()?;
+        standalone.writes.assert_served_by(server.address());
+    }
+    Ok(())
+}
+
+fn routine_maintenance_raises_no_alarm() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[("snapCount", "20")])?;
+    standalone.write(100);
+    standalone.shell(
+        "oxkeeper purge zoo.cfg -n 3 && oxkeeper backup zoo.cfg backup.tar && \
+         mv data moved && ln -s moved data && \
+         rm data/version-2/oxkeeper.lock $(ls -t data/version-2/snapshot.* | tail -n 1)",
+        0,
+    );
+    // The other server's alarm shows that there has been time for two checks.
+    let witness = Standalone::start(&[])?;
+    witness.shell("rm $open", 0);
+    witness.server.wait_for_log(FILES_ALARM_MESSAGE);
+    standalone.shell("oxkeeper cluster status zoo.cfg", 0);
+    assert!(!standalone.server.read_log().contains(FILES_ALARM_MESSAGE));
+    Ok(())
+}
+
+fn backup_warns_and_deletes_nothing() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    let keep = "oxkeeper backup zoo.cfg series/zk.tar --keep 1";
+    standalone.shell(&format!("mkdir series && {keep}"), 0);
+    standalone.shell("cp -a data new && rm -r data && ln -s new data", 0);
+    standalone.write(3);
+    standalone.server.wait_for_log(FILES_ALARM_MESSAGE);
+    for command in [keep, "oxkeeper backup zoo.cfg single.tar"] {
+        let output = standalone.shell(command, 3);
+        output.assert_contains("the server has raised its files alarm");
+    }
+    let series = fs::read_dir(standalone.home.path().join("series")).expect("list the backups");
+    assert_eq!(series.count(), 2);
+    standalone.shell("oxkeeper backup verify single.tar", 0);
+    let check = Advice::new("", standalone.home.path());
+    let check = check.execute("oxkeeper trial check zoo.cfg", &[3]);
+    check.assert_contains("do not stop the running server");
+    standalone.server.kill();
+    shell(standalone.home.path(), keep, 0);
+    Ok(())
+}
+
+/// The server does not read its snapshot back, so only the doctor can find this.
+fn changed_byte_gets_the_same_advice() -> Result<(), SkipReason> {
+    let standalone = Standalone::start(&[])?;
+    let change = "printf xx | dd of=data/version-2/snapshot.0 bs=1 seek=40 conv=notrunc";
+    standalone.shell(change, 0);
+    for (target, step) in [
+        ("zoo.cfg", "`oxkeeper copy "),
+        ("data", "Run `oxkeeper doctor check zoo.cfg`"),
+    ] {
+        let report = standalone.shell(&format!("oxkeeper doctor check {target}"), 3);
+        assert!(report.text().starts_with(HEADING), "{}", report.text());
+        report.assert_contains(step);
+    }
+    Ok(())
+}
+
+fn start_below_the_last_shutdown_is_reported() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    let copied = standalone.server.last_zxid();
+    standalone.shell("cp -a data new && rm -r data && ln -s new data", 0);
+    standalone.write(3);
+    let stopped = standalone.server.last_zxid();
+    standalone.server.terminate();
+    let expected = format!("stopped at zxid {stopped:#x}, but its data ends at zxid {copied:#x}");
+    let server = standalone.setup.start()?;
+    let log = server.read_log();
+    let line = log.lines().find(|line| line.contains(&expected));
+    assert!(line.is_some_and(|line| line.contains("ERROR")), "{log}");
+    shell(standalone.home.path(), "oxkeeper cluster events zoo.cfg", 0).assert_contains(&expected);
+    server.terminate();
+    assert!(!standalone.setup.start()?.read_log().contains("ERROR"));
+    Ok(())
+}
+
+fn refused_start_changes_no_file() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    standalone.shell("rm data/version-2/oxkeeper.lock", 0);
+    let list = "find data -type f -printf '%p %i ' -exec cksum {} \\;";
+    let before = standalone.shell(list, 0);
+    let refusal = standalone.shell("oxkeeper serve zoo.cfg", 3);
+    refusal.assert_contains("another server is using");
+    assert_eq!(standalone.shell(list, 0).text(), before.text());
+    standalone.write(3);
+    standalone.server.terminate();
+    let server = standalone.setup.start()?;
+    standalone.writes.assert_served_by(server.address());
+    Ok(())
+}
+
+fn standalone_history_is_not_outvoted_by_empty_members() -> Result<(), SkipReason> {
+    let standalone = Standalone::start(&[])?;
+    standalone.server.terminate();
+    let mut ensemble = EnsembleBuilder::with_voters(&[ServerKind::Oxkeeper; 3]).build();
+    fs::rename(standalone.setup.snapshot_dir(), ensemble.data_dir(1)).expect("move the data");
+    ensemble.start(2)?;
+    ensemble.start(3)?;
+    ensemble.wait_until_all_serving();
+    Writes::default().add(ensemble.client_address(2), 1, 10);
+    ensemble.start(1)?;
+    let home = ensemble.home_dir(1).to_owned();
+    let warning = wait_for("member 1 to be fenced", || {
+        let report = Advice::new("", &home).execute("oxkeeper doctor check zoo.cfg", &[0, 3, 4]);
+        report.text().contains("fenced. Reason").then_some(report)
+    });
+    warning.assert_contains("This member may have the only real data");
+    ensemble.stop_all();
+
+    let check = "oxkeeper doctor check zoo.cfg ../server-2/zoo.cfg ../server-3/zoo.cfg";
+    let report = shell(&home, check, 3);
+    report.assert_contains("server-1/data: 8 znodes, written from ");
+    report.assert_contains("server-3/data: 5 znodes, written from ");
+    assert!(!report.text().contains("Keep /"), "{}", report.text());
+    report.run("oxkeeper recover");
+    for sid in [2, 3] {
+        shell(
+            ensemble.home_dir(sid),
+            &report.command("oxkeeper repair-from-peers"),
+            0,
+        );
+    }
+    ensemble.start_all()?;
+    for address in ensemble.client_addresses() {
+        standalone.writes.assert_served_by(address);
+    }
+    Ok(())
+}
