@@ -248,6 +248,22 @@ compat-flow: $(if $(BINARY),,build) test-programs ## test flow control with late
 	OX_FLOW=full OXKEEPER_BIN=$(abspath $(BINARY)) OX_BUDGET_BIN=$(abspath $(BINARY)) OX_BENCH_BIN=$(TARGET)/debug/ox-bench \
 	    $(RUN_SUITES) --suite flow $(ONLY)
 
+# One line for each compared group: the ratio of Oxkeeper's operations to Apache's.
+RATIOS := $(TARGET)/workload-ratios
+
+.PHONY: compat-workloads
+compat-workloads: SEEDS := 30
+compat-workloads: BINARY ?= $(QUICK)
+compat-workloads: OX_LANES ?= 2
+compat-workloads: $(if $(BINARY),,quick) test-programs
+compat-workloads: ## search for healthy workloads on which Apache is faster (needs root); SEEDS=30, FIRST=1, SEED=n, ONLY=plan_kazoo, BINARY=<file>
+	compat-tests/fetch.sh --basic
+	: >$(RATIOS)
+	trap 'compat-tests/quantiles.sh $(RATIOS)' EXIT; \
+	    OXKEEPER_BIN=$(abspath $(BINARY)) OX_WORKLOAD_RATIOS=$(RATIOS) \
+	    OX_WORKLOADS=$(if $(SEED),1,$(SEEDS)) OX_FIRST_WORKLOAD=$(or $(SEED),$(FIRST)) \
+	    $(RUN_SUITES) $(addprefix workloads::,$(if $(SEED),seed,$(or $(ONLY),plan_ $(if $(filter-out 0,$(SEEDS)),seed))))
+
 .PHONY: differential
 differential: SEEDS := 2000
 differential: test-programs fetch ## compare Oxkeeper with Apache on random requests; SEEDS=2000, SEED=n, MODE=ensemble, APACHE=3.10.0

@@ -134,6 +134,8 @@ mod toolkits;
 mod trial;
 #[path = "security/vulnerabilities.rs"]
 mod vulnerabilities;
+#[path = "limits/workloads/mod.rs"]
+mod workloads;
 
 fn main() -> ExitCode {
     pressure::take_over_if_requested();
@@ -208,5 +210,6 @@ fn main() -> ExitCode {
         ("toolkits", toolkits::tests()),
         ("trial", trial::tests()),
         ("vulnerabilities", vulnerabilities::tests()),
+        ("workloads", workloads::tests()),
     ])
 }

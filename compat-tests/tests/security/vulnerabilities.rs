@@ -1,7 +1,7 @@
 //! The access matrix, and the published vulnerabilities of Apache ZooKeeper that need only a
 //! standalone server. The others are in the suites of their features; `docs/SECURITY.md` lists all.
 
-mod access;
+pub(crate) mod access;
 
 use std::fs;
 use std::net::TcpStream;

@@ -9,7 +9,7 @@ mod client_credentials;
 mod configurations;
 mod route_rules;
 mod secrets;
-mod transport;
+pub(crate) mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

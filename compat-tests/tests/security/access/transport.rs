@@ -32,13 +32,13 @@ pub(super) enum TransportSecurity {
     OtherAuthority,
 }
 
-pub(super) struct TestCertificates {
+pub(crate) struct TestCertificates {
     directory: TempDir,
     configs: Vec<(TransportSecurity, Arc<ClientConfig>)>,
 }
 
 impl TestCertificates {
-    pub(super) fn generate() -> Result<Self, SkipReason> {
+    pub(crate) fn generate() -> Result<Self, SkipReason> {
         require_command("openssl")?;
         let mut all = Self {
             directory: tempfile::tempdir().expect("create a temporary directory"),
@@ -66,7 +66,7 @@ impl TestCertificates {
         Ok(all)
     }
 
-    pub(super) fn path(&self, name: &str) -> String {
+    pub(crate) fn path(&self, name: &str) -> String {
         self.directory.path().join(name).display().to_string()
     }
 
@@ -94,7 +94,7 @@ impl TestCertificates {
         fs::write(self.path(name), parts.concat()).expect("write the file");
     }
 
-    fn build_client_config(&self, client_cert_name: Option<&str>) -> Arc<ClientConfig> {
+    pub(crate) fn build_client_config(&self, client_cert_name: Option<&str>) -> Arc<ClientConfig> {
         let certificate = |name: &str| {
             CertificateDer::from_pem_file(self.path(&format!("{name}.crt"))).expect("valid PEM")
         };

@@ -1,0 +1,187 @@
+//! Decides whether a group fares worse than on Apache ZooKeeper.
+//!
+//! Invariant: an excuse allows only the time that its cause explains, and never a lost client.
+
+use std::time::Duration;
+
+use compat_tests::suite::{SkipReason, TestCase};
+use compat_tests::test_cases;
+
+use super::plan::{Group, Link, Operation, Plan, Watch};
+use super::run::Measures;
+
+const MIN_RATE_RATIO: f64 = 2.0 / 3.0;
+const MAX_LATENCY_RATIO: u32 = 2;
+const LATENCY_MARGIN: Duration = Duration::from_millis(50);
+
+/// For each group, the best results of the server under test, and the worst of Apache.
+pub(super) struct Comparison<'a> {
+    plan: &'a Plan,
+    groups: Vec<(Measures, Measures)>,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(plan: &'a Plan) -> Self {
+        Self {
+            plan,
+            groups: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_run(&mut self, subject: &[Measures], apache: &[Measures]) {
+        let results = subject.iter().zip(apache);
+        if self.groups.is_empty() {
+            self.groups = Vec::from_iter(subject.iter().cloned().zip(apache.iter().cloned()));
+        }
+        for ((best, worst), (ours, theirs)) in self.groups.iter_mut().zip(results) {
+            best.operations = best.operations.max(ours.operations);
+            best.p99 = best.p99.min(ours.p99);
+            best.event_p99 = best.event_p99.min(ours.event_p99);
+            best.lost_clients = best.lost_clients.min(ours.lost_clients);
+            worst.operations = worst.operations.min(theirs.operations);
+            worst.p99 = worst.p99.max(theirs.p99);
+            worst.event_p99 = worst.event_p99.max(theirs.event_p99);
+            worst.lost_clients = worst.lost_clients.max(theirs.lost_clients);
+        }
+    }
+
+    pub(super) fn failures(&self) -> Vec<String> {
+        self.differences(|group| excused_delay(self.plan, group))
+    }
+
+    /// Returns the differences that only an excuse keeps from failing.
+    pub(super) fn excused(&self) -> Vec<String> {
+        let failures = self.failures();
+        let mut differences = self.differences(|_| Duration::ZERO);
+        differences.retain(|difference| !failures.contains(difference));
+        differences
+    }
+
+    /// `delay` returns how much longer than on Apache each request of a group may take.
+    fn differences(&self, delay: impl Fn(&Group) -> Duration) -> Vec<String> {
+        let mut differences = Vec::new();
+        for (index, (best, worst)) in self.groups.iter().enumerate() {
+            let group = &self.plan.groups[index];
+            let mut report = |measure: &str, ours: &dyn ToString, theirs: &dyn ToString| {
+                let (ours, theirs) = (ours.to_string(), theirs.to_string());
+                differences.push(format!("group {index}: {measure} {ours}, Apache {theirs}"));
+            };
+            if best.lost_clients > worst.lost_clients {
+                report("lost clients", &best.lost_clients, &worst.lost_clients);
+            }
+            let expected = operations_with_delay(self.plan, group, worst.operations, delay(group));
+            if (best.operations as f64) < expected * MIN_RATE_RATIO {
+                report("operations", &best.operations, &worst.operations);
+            }
+            let event_delay = match group.watch {
+                Some(Watch::Recursive(source)) => delay(&self.plan.groups[source]),
+                _ => Duration::ZERO,
+            };
+            for (measure, ours, theirs, delay) in [
+                ("p99 (ms)", best.p99, worst.p99, delay(group)),
+                (
+                    "p99 of events (ms)",
+                    best.event_p99,
+                    worst.event_p99,
+                    event_delay,
+                ),
+            ] {
+                if ours > theirs * MAX_LATENCY_RATIO + LATENCY_MARGIN + delay {
+                    report(measure, &ours.as_millis(), &theirs.as_millis());
+                }
+            }
+        }
+        differences
+    }
+}
+
+/// Returns what would remain of Apache's `operations` if each took `delay` longer.
+fn operations_with_delay(plan: &Plan, group: &Group, operations: usize, delay: Duration) -> f64 {
+    let slots = (group.clients * group.depth) as f64;
+    let slot_seconds = slots * Duration::from_millis(plan.duration_ms).as_secs_f64();
+    let operations = operations as f64;
+    operations / (1.0 + operations * delay.as_secs_f64() / slot_seconds)
+}
+
+/// Returns the delay per request that a guarantee needs. The manual lists each cause.
+fn excused_delay(plan: &Plan, group: &Group) -> Duration {
+    // A linearizable sync needs a round trip from the leader to a quorum.
+    if plan.voters > 1 && group.operations.contains(&Operation::Sync) {
+        Duration::from_millis(plan.member_link.round_trip_ms)
+    } else {
+        Duration::ZERO
+    }
+}
+
+pub(super) fn tests() -> Vec<TestCase> {
+    test_cases![
+        each_measure_fails_beyond_its_margin,
+        best_run_is_compared_with_apaches_worst,
+        sync_is_excused_for_one_round_trip,
+    ]
+}
+
+fn example_plan(operation: Operation) -> Plan {
+    Plan {
+        voters: 3,
+        member_link: Link {
+            round_trip_ms: 80,
+            megabits: None,
+        },
+        groups: vec![Group {
+            operations: vec![operation],
+            ..Group::default()
+        }],
+        ..Plan::default()
+    }
+}
+
+fn example(operations: usize, p99_ms: u64, event_p99_ms: u64, lost_clients: usize) -> Measures {
+    Measures {
+        operations,
+        p99: Duration::from_millis(p99_ms),
+        event_p99: Duration::from_millis(event_p99_ms),
+        lost_clients,
+        first_loss: None,
+    }
+}
+
+fn failures_of(operation: Operation, runs: &[[Measures; 2]]) -> Vec<String> {
+    let plan = example_plan(operation);
+    let mut comparison = Comparison::new(&plan);
+    for run in runs {
+        comparison.add_run(&run[..1], &run[1..]);
+    }
+    comparison.failures()
+}
+
+fn each_measure_fails_beyond_its_margin() -> Result<(), SkipReason> {
+    let failures = |ours| failures_of(Operation::SetData, &[[ours, example(300, 10, 20, 0)]]);
+    assert!(failures(example(200, 70, 90, 0)).is_empty());
+    let expected = [
+        "group 0: lost clients 1, Apache 0",
+        "group 0: operations 199, Apache 300",
+        "group 0: p99 (ms) 71, Apache 10",
+        "group 0: p99 of events (ms) 91, Apache 20",
+    ];
+    assert_eq!(failures(example(199, 71, 91, 1)), expected);
+    Ok(())
+}
+
+fn best_run_is_compared_with_apaches_worst() -> Result<(), SkipReason> {
+    let good = || example(300, 10, 10, 0);
+    let bad = || example(100, 500, 500, 1);
+    let count = |second| failures_of(Operation::SetData, &[[bad(), good()], second]).len();
+    assert_eq!(count([bad(), good()]), 4);
+    assert_eq!(count([good(), good()]), 0);
+    assert_eq!(count([bad(), bad()]), 0);
+    Ok(())
+}
+
+fn sync_is_excused_for_one_round_trip() -> Result<(), SkipReason> {
+    let count = |operation, ours| failures_of(operation, &[[ours, example(300, 10, 0, 0)]]).len();
+    assert_eq!(count(Operation::Sync, example(33, 90, 0, 0)), 0);
+    assert_eq!(count(Operation::Sync, example(17, 170, 0, 1)), 3);
+    assert_eq!(count(Operation::GetData, example(33, 90, 0, 0)), 2);
+    Ok(())
+}
