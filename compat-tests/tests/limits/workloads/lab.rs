@@ -37,6 +37,7 @@ const SETUP_TIMEOUT: Duration = Duration::from_secs(40);
 const WARM_UP_CALLS: usize = 300;
 /// How long the plan itself runs before it is measured.
 const REHEARSAL: Duration = Duration::from_millis(700);
+const MAX_REHEARSING_CLIENTS: usize = 20;
 
 pub(super) struct Lab<'a> {
     plan: &'a Plan,
@@ -165,9 +166,7 @@ impl Deployment {
             .with_observers(&vec![kind; plan.observers])
             .with_sample_timing()
             .with_namespaces(hosts.to_vec())
-            .client_ports(ClientPorts::InClientPortKey)
-            // Apache's default would delay the clients, which all connect at once.
-            .with_config("clientPortListenBacklog", "2000");
+            .client_ports(ClientPorts::InClientPortKey);
         let mut ensemble = with_tls(builder, plan, certificates).write_configs(dir);
         let sync = SlowSync::new(dir)?;
         for sid in ensemble.server_ids() {
@@ -249,6 +248,10 @@ impl Deployment {
             let repeat = |request: &Request| vec![request.clone(); WARM_UP_CALLS];
             let all = requests.iter().flat_map(repeat);
             self.open_session(member).pipeline(all).expect("warm up");
+        }
+        let plan = &mut plan.clone();
+        for group in &mut plan.groups {
+            group.clients = group.clients.min(MAX_REHEARSING_CLIENTS);
         }
         let subtree = Subtree { plan, run: 0 };
         self.create(subtree);

@@ -11,6 +11,8 @@ use super::lab::Deployment;
 use super::plan::{Group, Watch};
 use super::requests::{Requests, Subtree};
 
+/// More would overflow Apache's listen backlog, or time out its TLS handshakes.
+const CONCURRENT_HANDSHAKES: usize = 40;
 /// The time for all threads to learn the timetable.
 const LEAD_TIME: Duration = Duration::from_millis(100);
 /// How long responses and events count after the last request.
@@ -50,29 +52,32 @@ pub(super) fn run(
     before_start: impl FnOnce(),
 ) -> Vec<Measures> {
     let groups = &subtree.plan.groups;
+    let mut clients = Vec::new();
+    for (index, group) in groups.iter().enumerate() {
+        clients.extend((0..group.clients).map(|number| (index, number)));
+    }
     let (records, times) = thread::scope(|scope| {
-        let (connecting, all_connected) = channel();
         let mut starters = Vec::new();
         let mut threads = Vec::new();
-        for (index, group) in groups.iter().enumerate() {
-            let spawn = |number| {
+        for wave in clients.chunks(CONCURRENT_HANDSHAKES) {
+            let (connecting, all_connected) = channel();
+            for &(index, number) in wave {
                 let (starter, start) = channel();
                 starters.push(starter);
                 let connecting = connecting.clone();
-                scope.spawn(move || {
+                threads.push(scope.spawn(move || {
                     let requests = Requests::new(subtree, index, number);
-                    let offset = start_offset(group, number);
+                    let offset = start_offset(&groups[index], number);
                     let record = run_client(deployment, requests, offset, connecting, &start);
                     record.unwrap_or_else(|error| Record {
                         loss: Some(format!("before the start: {error}")),
                         ..Record::default()
                     })
-                })
-            };
-            threads.push(Vec::from_iter((0..group.clients).map(spawn)));
+                }));
+            }
+            drop(connecting);
+            all_connected.recv().expect_err("nothing is sent");
         }
-        drop(connecting);
-        all_connected.recv().expect_err("nothing is sent");
         before_start();
         let start = Instant::now() + LEAD_TIME;
         let times = Timetable {
@@ -84,11 +89,11 @@ pub(super) fn run(
             // A client that has failed reports that in its record.
             let _ = starter.send(times);
         }
-        let records = threads.into_iter().map(|clients| {
-            let joined = clients.into_iter().map(|client| client.join());
-            Vec::from_iter(joined.map(|record| record.expect("no client has panicked")))
-        });
-        (Vec::from_iter(records), times)
+        let mut records = Vec::from_iter(groups.iter().map(|_| Vec::new()));
+        for (&(index, _), thread) in clients.iter().zip(threads) {
+            records[index].push(thread.join().expect("no client has panicked"));
+        }
+        (records, times)
     });
     let measure = |(group, own): (&Group, &Vec<Record>)| {
         let losses = own.iter().filter_map(|record| record.loss.clone());
