@@ -23,6 +23,11 @@ use crate::suite::SkipReason;
 /// The transmission time that a paced link buffers before it drops packets.
 const BUFFER_TIME: Duration = Duration::from_millis(100);
 
+const ETHERNET_MTU: usize = 1500;
+const JUMBO_MTU: usize = 9000;
+/// The nice value of the threads of [`PacketRouter::start_low_overhead`].
+const RAISED_PRIORITY: i32 = -10;
+
 /// The ID of the test process and its children. Hosts are numbered from 1.
 const CLIENTS: ServerId = 0;
 
@@ -60,25 +65,30 @@ pub struct PacketRouter {
 impl PacketRouter {
     /// Takes over the traffic between the hosts. `seed` determines which packets are lost.
     pub fn start(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
-        Self::start_between(&host_endpoints(network), seed)
+        Self::start_between(&host_endpoints(network), seed, ETHERNET_MTU)
     }
 
     /// Like [`Self::start`], but also takes over the traffic between the hosts and the clients, which
     /// are the test process and its children. All clients share one link to each host.
     pub fn start_with_clients(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
-        let mut endpoints = host_endpoints(network);
-        endpoints.push(Endpoint {
-            id: CLIENTS,
-            address: network.bridge_address(),
-            namespace: None,
-        });
-        Self::start_between(&endpoints, seed)
+        Self::start_between(&all_endpoints(network), seed, ETHERNET_MTU)
     }
 
-    fn start_between(endpoints: &[Endpoint], seed: u64) -> Result<Self, SkipReason> {
+    /// Like [`Self::start_with_clients`], but keeps the delays accurate on a busy machine: the links
+    /// carry jumbo frames, and the router's threads get a higher priority if that is permitted.
+    pub fn start_low_overhead(network: &VirtualNetwork, seed: u64) -> Result<Self, SkipReason> {
+        // On Linux, the priority belongs to a thread, and the threads that it spawns inherit it.
+        let start = || {
+            let _ = rustix::process::setpriority_process(None, RAISED_PRIORITY);
+            Self::start_between(&all_endpoints(network), seed, JUMBO_MTU)
+        };
+        thread::scope(|scope| scope.spawn(start).join()).expect("start the router")
+    }
+
+    fn start_between(endpoints: &[Endpoint], seed: u64, mtu: usize) -> Result<Self, SkipReason> {
         let devices = endpoints
             .iter()
-            .map(|endpoint| create_device(endpoint, endpoints));
+            .map(|endpoint| create_device(endpoint, endpoints, mtu));
         let devices: Vec<_> = devices
             .collect::<Result<_, _>>()
             .map_err(|error| SkipReason(format!("cannot create a TUN device: {error}")))?;
@@ -120,6 +130,16 @@ impl PacketRouter {
     }
 }
 
+fn all_endpoints(network: &VirtualNetwork) -> Vec<Endpoint> {
+    let mut endpoints = host_endpoints(network);
+    endpoints.push(Endpoint {
+        id: CLIENTS,
+        address: network.bridge_address(),
+        namespace: None,
+    });
+    endpoints
+}
+
 fn host_endpoints(network: &VirtualNetwork) -> Vec<Endpoint> {
     let hosts = (1..).zip(network.host_namespaces());
     let endpoints = hosts.map(|(id, host)| Endpoint {
@@ -131,7 +151,7 @@ fn host_endpoints(network: &VirtualNetwork) -> Vec<Endpoint> {
 }
 
 /// Creates a device in an endpoint's namespace, and routes the other endpoints' addresses to it.
-fn create_device(endpoint: &Endpoint, all: &[Endpoint]) -> Result<Arc<Iface>, String> {
+fn create_device(endpoint: &Endpoint, all: &[Endpoint], mtu: usize) -> Result<Arc<Iface>, String> {
     let name = format!("oxt{}-{}", std::process::id(), endpoint.id);
     let device = Iface::without_packet_info(&name, Mode::Tun).map_err(|error| error.to_string())?;
     let mut ip = vec!["ip"];
@@ -140,7 +160,7 @@ fn create_device(endpoint: &Endpoint, all: &[Endpoint]) -> Result<Arc<Iface>, St
         ip.extend(["-n", namespace]);
     }
     let run_ip = |args: String| run(&Vec::from_iter(ip.iter().copied().chain(args.split(' '))));
-    run_ip(format!("link set {name} mtu 1500 txqueuelen 10000 up"))?;
+    run_ip(format!("link set {name} mtu {mtu} txqueuelen 10000 up"))?;
     for other in all.iter().filter(|other| other.id != endpoint.id) {
         run_ip(format!(
             "route add {}/32 dev {name} src {} congctl cubic",
@@ -160,7 +180,7 @@ fn forward(
     seed: u64,
 ) {
     let mut random = StdRng::seed_from_u64(seed ^ from as u64);
-    let mut buffer = [0; 2048];
+    let mut buffer = [0; JUMBO_MTU];
     while let Ok(length) = device.recv(&mut buffer) {
         let is_ipv4 = buffer[0] >> 4 == 4;
         let destination = Ipv4Addr::new(buffer[16], buffer[17], buffer[18], buffer[19]);

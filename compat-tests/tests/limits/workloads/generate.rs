@@ -17,16 +17,18 @@ use super::plan::{Group, Link, Member, Operation, Plan, Reading, Watch};
 /// The group whose dimensions are pushed. The others are ordinary clients, which it must not harm.
 const FOCUS: usize = 0;
 const FOCUS_LOAD_PER_SECOND: Load = Load {
-    messages: 900.0,
+    messages: 600.0,
     bytes: 2e6,
 };
 const OTHER_LOAD_PER_SECOND: Load = Load {
-    messages: 200.0,
+    messages: 150.0,
     bytes: 2e5,
 };
 
 /// Much more than the scheduling delay of a busy machine.
 const MIN_INTERVAL_MS: u64 = 10;
+/// Limits a burst, in which the CPU and the links are busy.
+const MAX_INTERVAL_MS: u64 = 2000;
 
 const MIXES: [&[Operation]; 10] = {
     use Operation::{Exists, GetChildren, GetData, Lock, Multi, MultiRead, SetData, Sync};
@@ -268,8 +270,8 @@ fn request_load(plan: &Plan, index: usize) -> Load {
     }
 }
 
-/// Lengthens a group's interval until it is within its load. If even one interval per run is too
-/// much, the group shrinks.
+/// Lengthens a group's interval until it is within its load. If the interval would be too long,
+/// the group shrinks.
 fn limit_load(plan: &mut Plan, index: usize) {
     let mut limit = if index == FOCUS {
         FOCUS_LOAD_PER_SECOND
@@ -290,7 +292,7 @@ fn limit_load(plan: &mut Plan, index: usize) {
         let interval = seconds * (group.clients * group.depth) as f64;
         let interval = Duration::from_secs_f64(interval).as_millis();
         let interval_ms = u64::try_from(interval).expect("the value is in range");
-        if interval_ms <= plan.duration_ms || group.clients * group.depth == 1 {
+        if interval_ms <= MAX_INTERVAL_MS || group.clients * group.depth == 1 {
             group.interval_ms = group.interval_ms.max(interval_ms);
             return;
         }

@@ -56,7 +56,7 @@ impl<'a> Lab<'a> {
         bulk::allow_connections(2 * plan.groups.iter().map(|group| group.clients).sum::<usize>())?;
         let members = plan.voters + plan.observers;
         let network = VirtualNetwork::create(u8::try_from(2 * members).expect("few members"))?;
-        let router = PacketRouter::start_with_clients(&network, 0)?;
+        let router = PacketRouter::start_low_overhead(&network, 0)?;
         let ids = Vec::from_iter(1..=2 * members);
         router.set_conditions(&ids, conditions(plan.member_link));
         router.set_client_conditions(conditions(plan.client_link));

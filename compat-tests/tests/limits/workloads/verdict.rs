@@ -14,6 +14,11 @@ const MIN_RATE_RATIO: f64 = 2.0 / 3.0;
 const MAX_LATENCY_RATIO: u32 = 2;
 const LATENCY_MARGIN: Duration = Duration::from_millis(50);
 
+/// The server's limit on the requests between its connections and its disk.
+const INTAKE_LIMIT_BYTES: f64 = 2.0 * 1024.0 * 1024.0;
+/// Writes up to this size do not queue behind larger ones.
+const SMALL_WRITE_BYTES: usize = 16 << 10;
+
 /// For each group, the best results of the server under test, and the worst of Apache.
 pub(super) struct Comparison<'a> {
     plan: &'a Plan,
@@ -103,14 +108,42 @@ fn operations_with_delay(plan: &Plan, group: &Group, operations: usize, delay: D
     operations / (1.0 + operations * delay.as_secs_f64() / slot_seconds)
 }
 
-/// Returns the delay per request that a guarantee needs. The manual lists each cause.
+/// Returns the delay per request that a guarantee or a memory bound needs. The manual lists each cause.
 fn excused_delay(plan: &Plan, group: &Group) -> Duration {
-    // A linearizable sync needs a round trip from the leader to a quorum.
-    if plan.voters > 1 && group.operations.contains(&Operation::Sync) {
-        Duration::from_millis(plan.member_link.round_trip_ms)
-    } else {
-        Duration::ZERO
+    let round_trip = Duration::from_millis(plan.member_link.round_trip_ms);
+    let mut delay = intake_delay(plan, group);
+    if group.operations.contains(&Operation::Sync) {
+        // A linearizable sync needs a round trip from the leader to a quorum.
+        delay += round_trip;
     }
+    delay
+}
+
+/// Above the intake limit, a member logs a burst of large writes at half that limit per sync. The disk
+/// is then busy for longer, so a small write first waits for the sync in progress.
+fn intake_delay(plan: &Plan, group: &Group) -> Duration {
+    let sync = Duration::from_millis(plan.sync_ms);
+    let on_same_member = plan
+        .groups
+        .iter()
+        .filter(|other| other.member == group.member);
+    let burst: f64 = on_same_member.map(large_write_bytes).sum();
+    if burst <= INTAKE_LIMIT_BYTES || !group.operations.iter().any(|kind| kind.is_write()) {
+        Duration::ZERO
+    } else if large_write_bytes(group) > 0.0 {
+        sync.mul_f64(burst / (INTAKE_LIMIT_BYTES / 2.0))
+    } else {
+        sync
+    }
+}
+
+/// Returns the bytes of large writes that a group can have in flight.
+fn large_write_bytes(group: &Group) -> f64 {
+    if group.write_bytes <= SMALL_WRITE_BYTES {
+        return 0.0;
+    }
+    (group.clients * group.depth * group.write_bytes) as f64
+        * group.share_of(Operation::writes_value)
 }
 
 pub(super) fn tests() -> Vec<TestCase> {
@@ -118,6 +151,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         each_measure_fails_beyond_its_margin,
         best_run_is_compared_with_apaches_worst,
         sync_is_excused_for_one_round_trip,
+        only_writes_beyond_the_intake_limit_are_excused,
     ]
 }
 
@@ -183,5 +217,30 @@ fn sync_is_excused_for_one_round_trip() -> Result<(), SkipReason> {
     assert_eq!(count(Operation::Sync, example(33, 90, 0, 0)), 0);
     assert_eq!(count(Operation::Sync, example(17, 170, 0, 1)), 3);
     assert_eq!(count(Operation::GetData, example(33, 90, 0, 0)), 2);
+    Ok(())
+}
+
+fn only_writes_beyond_the_intake_limit_are_excused() -> Result<(), SkipReason> {
+    let delays_ms = |clients| {
+        let group = |operation, clients, write_bytes| Group {
+            operations: vec![operation],
+            clients,
+            write_bytes,
+            ..Group::default()
+        };
+        let plan = Plan {
+            sync_ms: 100,
+            groups: vec![
+                group(Operation::SetData, clients, 1 << 20),
+                group(Operation::SetData, 1, 100),
+                group(Operation::GetData, 1, 100),
+            ],
+            ..Plan::default()
+        };
+        let delays = plan.groups.iter().map(|group| excused_delay(&plan, group));
+        Vec::from_iter(delays.map(|delay| delay.as_millis()))
+    };
+    assert_eq!(delays_ms(2), [0, 0, 0]);
+    assert_eq!(delays_ms(5), [500, 100, 0]);
     Ok(())
 }
