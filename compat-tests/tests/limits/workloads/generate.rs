@@ -9,7 +9,7 @@ use std::time::Duration;
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use rand::rngs::StdRng;
-use rand::seq::{IndexedRandom as _, SliceRandom as _};
+use rand::seq::IndexedRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 
 use super::plan::{Group, Link, Member, Operation, Plan, Reading, Watch};
@@ -96,11 +96,20 @@ struct Load {
 pub(super) fn generate(seed: u64) -> Plan {
     let random = &mut StdRng::seed_from_u64(seed);
     let mut plan = ordinary_plan(random);
-    for mut extremes in [ENVIRONMENT_EXTREMES.to_vec(), CLIENT_EXTREMES.to_vec()] {
-        extremes.shuffle(random);
-        for &extreme in &extremes[..2] {
-            push(&mut plan, extreme, random);
-        }
+    let mut extremes = Vec::from_iter(ENVIRONMENT_EXTREMES.sample(random, 2).copied());
+    // Two extremes of one group share its load, so each is less extreme than it is alone.
+    let count = random.random_range(1..=2);
+    extremes.extend(CLIENT_EXTREMES.sample(random, count));
+    for extreme in extremes {
+        push(&mut plan, extreme, random);
+    }
+    let focus = &mut plan.groups[FOCUS];
+    // A rate cannot be measured if a single operation takes the whole run.
+    if let Some(rate) = &mut focus.upload_bytes_per_second {
+        *rate = (*rate).max(2 * focus.write_bytes);
+    }
+    if let Reading::BytesPerSecond(rate) = &mut focus.reading {
+        *rate = (*rate).max(2 * focus.read_bytes);
     }
     for index in 0..plan.groups.len() {
         limit_load(&mut plan, index);
@@ -179,7 +188,7 @@ fn push(plan: &mut Plan, extreme: Extreme, random: &mut StdRng) {
         Extreme::DistantClients => plan.client_link.round_trip_ms = pick(random, &[20, 40, 80]),
         Extreme::NarrowLinks => {
             plan.member_link.megabits = Some(100);
-            plan.client_link.megabits = Some(50);
+            plan.client_link.megabits = Some(100);
         }
         Extreme::SmallBuffers => {
             plan.server_buffer_bytes = Some(128 << 10);
@@ -195,7 +204,10 @@ fn push(plan: &mut Plan, extreme: Extreme, random: &mut StdRng) {
                 group.session_timeout_ms = 4000;
             }
         }
-        Extreme::DeepPipeline => focus.depth = pick(random, &[64, 160, 400]),
+        Extreme::DeepPipeline => {
+            focus.clients = 1;
+            focus.depth = pick(random, &[64, 160, 400]);
+        }
         Extreme::ManyClients => {
             focus.clients = pick(random, &[30, 60, 120]);
             focus.simultaneous = random.random_bool(0.5);
@@ -222,35 +234,39 @@ fn push(plan: &mut Plan, extreme: Extreme, random: &mut StdRng) {
         Extreme::BlockingSender => {
             focus.reading = Reading::AfterSending;
             focus.depth = focus.depth.max(6);
-            focus.read_bytes = focus.read_bytes.max(300_000);
-            focus.write_bytes = focus.write_bytes.max(500_000);
+            focus.read_bytes = focus.read_bytes.max(400_000);
+            focus.write_bytes = focus.write_bytes.max(900_000);
             focus.operations = [vec![Operation::GetData; 5], vec![Operation::SetData]].concat();
         }
         Extreme::LaggingWatcher => add_lagging_watcher(plan, random),
     }
 }
 
-/// Adds a watcher that reads the focus group's events too slowly, and a client that watches its writes.
+/// Adds a source of large events, a watcher that reads them too slowly, and a client that watches the
+/// writes of that watcher.
 fn add_lagging_watcher(plan: &mut Plan, random: &mut StdRng) {
-    let focus = &mut plan.groups[FOCUS];
-    focus.name_bytes = 10_000;
-    focus.depth = focus.depth.max(64);
-    focus.operations.extend([Operation::Lock; 4]);
+    let source = Group {
+        member: pick_member(plan, random),
+        depth: 8,
+        operations: vec![Operation::Lock],
+        name_bytes: 50_000,
+        ..Group::default()
+    };
     let laggard = Group {
         member: pick_member(plan, random),
         interval_ms: 100,
         start_ms: plan.duration_ms * 2 / 3,
         operations: vec![Operation::Lock],
-        watch: Some(Watch::Recursive(FOCUS)),
+        watch: Some(Watch::Recursive(plan.groups.len())),
         reading: Reading::BytesPerSecond(pick(random, &[50_000, 200_000])),
         ..Group::default()
     };
     let witness = Group {
         member: pick_member(plan, random),
-        watch: Some(Watch::Recursive(plan.groups.len())),
+        watch: Some(Watch::Recursive(plan.groups.len() + 1)),
         ..Group::default()
     };
-    plan.groups.extend([laggard, witness]);
+    plan.groups.extend([source, laggard, witness]);
 }
 
 /// Returns the average load of one of a group's requests, including its replication and its events.
@@ -273,7 +289,8 @@ fn request_load(plan: &Plan, index: usize) -> Load {
 /// Lengthens a group's interval until it is within its load. If the interval would be too long,
 /// the group shrinks.
 fn limit_load(plan: &mut Plan, index: usize) {
-    let mut limit = if index == FOCUS {
+    let is_event_source = plan.groups[index].name_bytes > 0;
+    let mut limit = if index == FOCUS || is_event_source {
         FOCUS_LOAD_PER_SECOND
     } else {
         OTHER_LOAD_PER_SECOND
