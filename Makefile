@@ -343,6 +343,16 @@ bench-latency: $(if $(BINARY),,build) test-programs fetch ## check the latency b
 	    flood:: pressure:: console::slow_and_oversized tls::stalled_handshakes differential::sessions_expire \
 	    clients::idle_session metrics::paused_log_reader flow::dead_client
 
+.PHONY: bench-network
+bench-network: BINARY ?= $(RELEASE)
+bench-network: BENCH ?= $(TARGET)/release/ox-bench
+bench-network: ROUND_MS := 2000
+bench-network: test-programs ## compare five workloads with Apache, with 2 ms between members and 2 ms syncs (needs root); BINARY=<file>, BENCH=<ox-bench>, ROUND_MS=2000
+	compat-tests/fetch.sh --basic flow
+	$(if $(filter $(TARGET)/release/%,$(BINARY) $(BENCH)),cargo build --release $(BENCH_PACKAGES))
+	OX_FLOW=full OX_FIGURE_ROUND_MS=$(ROUND_MS) OXKEEPER_BIN=$(abspath $(BINARY)) OX_BENCH_BIN=$(abspath $(BENCH)) \
+	    $(RUN_SUITES) flow::long_figures
+
 .PHONY: bench-quick
 bench-quick: ## run one short round of the main benchmarks with the quick build (about 3 minutes)
 	compat-tests/fetch.sh failover

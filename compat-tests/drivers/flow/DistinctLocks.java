@@ -15,7 +15,7 @@ import org.apache.curator.retry.RetryNTimes;
 /**
  * 32 threads share one Curator session, and each acquires and releases its own lock. Reports the locks per second.
  *
- * <p>See tests/limits/flow/comparison.rs for the protocol.
+ * <p>See tests/limits/flow/driver.rs for the protocol.
  */
 public final class DistinctLocks {
     private static final int THREADS = 32;

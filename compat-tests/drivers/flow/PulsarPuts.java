@@ -12,7 +12,7 @@ import org.apache.pulsar.metadata.api.extended.MetadataStoreExtended;
 /**
  * Offers Pulsar's metadata store 400 puts and 400 gets per second, and reports the median put in milliseconds.
  *
- * <p>See tests/limits/flow/comparison.rs for the protocol.
+ * <p>See tests/limits/flow/driver.rs for the protocol.
  */
 public final class PulsarPuts {
     private static final long INTERVAL_NANOS = TimeUnit.SECONDS.toNanos(1) / 400;

@@ -1,20 +1,12 @@
 //! Compares clients that mix reads and writes on one session with Apache ZooKeeper, when a commit
 //! takes milliseconds. Both servers are warmed up, and then measured in alternating rounds.
-//!
-//! A driver takes a connect string. For each input line, it runs for that many milliseconds, and
-//! prints `RESULT VALUE`. It exits if a request fails or its session has an event.
 
-use std::process::Command;
-use std::sync::mpsc::Receiver;
 use std::time::Duration;
 
-use compat_tests::programs::{
-    ClientProgram, command_with_timeout, driver_source_path, java_command,
-};
 use compat_tests::server::ServerKind;
 use compat_tests::suite::{SkipReason, TestCase, print_line};
-use compat_tests::{cache, jvm};
 
+use super::driver::{Driver, Workload};
 use super::lab::{Deployment, Lab, Topology};
 
 const MEMBER_ROUND_TRIP: Duration = Duration::from_millis(3);
@@ -22,60 +14,9 @@ const STANDALONE_SYNC: Duration = Duration::from_millis(5);
 const WARM_UP: Duration = Duration::from_secs(6);
 const ROUND: Duration = Duration::from_secs(2);
 const ROUNDS: usize = 3;
-const DRIVER_TIMEOUT: Duration = Duration::from_secs(300);
 
 const MAX_LATENCY_RATIO: f64 = 1.2;
 const MIN_RATE_RATIO: f64 = 0.9;
-
-#[derive(Clone, Copy)]
-enum Workload {
-    /// Pulsar's metadata store does 400 puts and 400 gets per second.
-    Pulsar,
-    /// 32 threads of one Curator client each acquire and release their own lock.
-    Curator,
-    /// The ClickHouse mix of ox-bench, with this many requests in flight.
-    ClickHouse(usize),
-}
-
-impl Workload {
-    fn unit(self) -> &'static str {
-        match self {
-            Self::Pulsar => "ms per put",
-            Self::Curator => "locks/s",
-            Self::ClickHouse(_) => "requests/s",
-        }
-    }
-
-    fn accepts(self, ratio: f64) -> bool {
-        match self {
-            Self::Pulsar => ratio <= MAX_LATENCY_RATIO,
-            Self::Curator | Self::ClickHouse(_) => ratio >= MIN_RATE_RATIO,
-        }
-    }
-
-    fn driver(self) -> Result<Command, SkipReason> {
-        match self {
-            Self::Pulsar => java_driver("pulsar-metadata-3.0.7", "PulsarPuts"),
-            Self::Curator => java_driver("curator-5.9.0", "DistinctLocks"),
-            Self::ClickHouse(in_flight) => {
-                let bench = std::env::var_os("OX_BENCH_BIN")
-                    .ok_or_else(|| SkipReason("run make compat-flow".into()))?;
-                let mut command = command_with_timeout(DRIVER_TIMEOUT, bench);
-                command.args(["clickhouse-driver", &in_flight.to_string()]);
-                Ok(command)
-            }
-        }
-    }
-}
-
-fn java_driver(library: &str, class: &str) -> Result<Command, SkipReason> {
-    let jars = cache::client_jars(library)?;
-    let source = driver_source_path(&format!("flow/{class}.java"));
-    let options = ["--release", "17", "-proc:none", "-cp", &jars];
-    let classes = jvm::compile_once(&options, &[source])?;
-    let class_path = format!("{jars}:{}", classes.display());
-    Ok(java_command(DRIVER_TIMEOUT, &class_path, class))
-}
 
 pub(super) fn tests() -> Vec<TestCase> {
     let mut tests = Vec::new();
@@ -99,8 +40,7 @@ pub(super) fn tests() -> Vec<TestCase> {
 /// One kind of server with its own driver.
 struct Contender {
     kind: ServerKind,
-    driver: ClientProgram,
-    output: Receiver<String>,
+    driver: Driver,
     deployment: Deployment,
     results: Vec<f64>,
 }
@@ -112,14 +52,12 @@ impl Contender {
         workload: Workload,
         topology: Topology,
     ) -> Result<Self, SkipReason> {
-        let mut command = workload.driver()?;
+        let command = workload.command()?;
         let deployment = lab.deploy(kind, topology)?;
-        command.arg(deployment.server().connect_string());
-        let (driver, output) = ClientProgram::start(&mut command);
+        let driver = Driver::start(command, &deployment.server().connect_string());
         let mut contender = Self {
             kind,
             driver,
-            output,
             deployment,
             results: Vec::new(),
         };
@@ -132,15 +70,7 @@ impl Contender {
     }
 
     fn run(&mut self, duration: Duration) -> f64 {
-        self.driver.send_line(&duration.as_millis().to_string());
-        let mut log = Vec::new();
-        for line in &self.output {
-            match line.strip_prefix("RESULT ") {
-                Some(value) => return value.parse().expect("parse the result"),
-                None => log.push(line),
-            }
-        }
-        panic!("the driver of {} failed:\n{}", self.kind, log.join("\n"));
+        self.driver.run(duration, &self.kind.to_string())[0]
     }
 
     /// Prints the results, and returns their median.
@@ -168,6 +98,11 @@ fn compare(workload: Workload, topology: Topology) -> Result<(), SkipReason> {
     }
     let ratio = oxkeeper.report(workload.unit()) / apache.report(workload.unit());
     print_line(format!("   ratio: {ratio:.2}"));
-    assert!(workload.accepts(ratio), "the ratio to Apache is {ratio:.2}");
+    let is_accepted = if workload == Workload::Pulsar {
+        ratio <= MAX_LATENCY_RATIO
+    } else {
+        ratio >= MIN_RATE_RATIO
+    };
+    assert!(is_accepted, "the ratio to Apache is {ratio:.2}");
     Ok(())
 }

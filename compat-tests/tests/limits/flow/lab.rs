@@ -1,5 +1,6 @@
 //! Servers on a virtual network, whose members and clients all sit behind the packet router.
 
+use std::fmt;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -52,9 +53,25 @@ pub(super) struct Lab {
 impl Lab {
     /// Creates `hosts` hosts with this round trip between them.
     pub(super) fn create(hosts: u8, round_trip: Duration) -> Result<Self, SkipReason> {
+        Self::create_with(hosts, round_trip, PacketRouter::start_with_clients)
+    }
+
+    /// Like [`Self::create`], but the clients bypass the router, which would limit their rate.
+    pub(super) fn create_with_local_clients(
+        hosts: u8,
+        round_trip: Duration,
+    ) -> Result<Self, SkipReason> {
+        Self::create_with(hosts, round_trip, PacketRouter::start)
+    }
+
+    fn create_with(
+        hosts: u8,
+        round_trip: Duration,
+        start_router: fn(&VirtualNetwork, u64) -> Result<PacketRouter, SkipReason>,
+    ) -> Result<Self, SkipReason> {
         require_root_and_commands(&["nsenter", "ss"])?;
         let network = VirtualNetwork::create(hosts)?;
-        let router = PacketRouter::start_with_clients(&network, 0)?;
+        let router = start_router(&network, 0)?;
         router.set_conditions(&Vec::from_iter(1..=hosts.into()), link_with(round_trip));
         Ok(Self {
             router,
@@ -71,7 +88,7 @@ impl Lab {
     ) -> Result<Deployment, SkipReason> {
         match topology {
             Topology::Standalone => self.deploy_standalone(kind, Ok),
-            Topology::Ensemble => self.deploy_ensemble(kind),
+            Topology::Ensemble => self.deploy_ensemble(kind, |setup| setup),
         }
     }
 
@@ -97,7 +114,11 @@ impl Lab {
         })
     }
 
-    fn deploy_ensemble(&mut self, kind: ServerKind) -> Result<Deployment, SkipReason> {
+    pub(super) fn deploy_ensemble(
+        &mut self,
+        kind: ServerKind,
+        configure: impl Fn(ServerSetup) -> ServerSetup,
+    ) -> Result<Deployment, SkipReason> {
         let hosts = Vec::from_iter(self.unused_hosts.drain(..3));
         let (home, sync) = measured_syncs()?;
         let mut ensemble = EnsembleBuilder::with_voters(&[kind; 3])
@@ -105,7 +126,7 @@ impl Lab {
             .with_namespaces(hosts.clone())
             .build();
         for sid in ensemble.server_ids() {
-            ensemble.update_setup(sid, |setup| sync.preload(setup));
+            ensemble.update_setup(sid, |setup| configure(sync.preload(setup)));
         }
         ensemble.start_all()?;
         Ok(Deployment {
@@ -143,16 +164,54 @@ impl Deployment {
         }
     }
 
-    /// Describes the measured sync time and round trips.
-    pub(super) fn measure_conditions(&self) -> String {
-        let sync = self.sync.median_duration();
-        let client = median_connect_time(self.server().address());
-        let mut text = format!("sync {sync:.2?}, client round trip {client:.2?}");
-        if let Servers::Ensemble(ensemble, hosts) = &self.servers {
-            let members = quorum_round_trip_ms(ensemble, hosts);
-            text += &format!(", member round trip {members:.2}ms");
+    pub(super) fn all_servers(&self) -> Vec<&Server> {
+        match &self.servers {
+            Servers::Standalone(server) => vec![server],
+            Servers::Ensemble(ensemble, _) => {
+                let ids = ensemble.server_ids().into_iter();
+                ids.map(|sid| ensemble.server(sid)).collect()
+            }
         }
-        text
+    }
+
+    pub(super) fn measure_conditions(&self) -> Conditions {
+        Conditions {
+            sync: self.sync.median_duration(),
+            client_round_trip: median_connect_time(self.server().address()),
+            member_round_trip: match &self.servers {
+                Servers::Standalone(_) => None,
+                Servers::Ensemble(ensemble, hosts) => {
+                    let millis = quorum_round_trip_ms(ensemble, hosts);
+                    Some(Duration::from_secs_f64(millis / 1e3))
+                }
+            },
+        }
+    }
+}
+
+/// The measured sync time and round trips of a deployment.
+pub(super) struct Conditions {
+    sync: Duration,
+    client_round_trip: Duration,
+    member_round_trip: Option<Duration>,
+}
+
+impl Conditions {
+    /// Returns the least time for a write to [`Deployment::server`]. Through a follower, the request,
+    /// the proposal, the acknowledgment and the commit each cross a link.
+    pub(super) fn write_limit(&self) -> Duration {
+        self.client_round_trip + 2 * self.member_round_trip.unwrap_or_default() + self.sync
+    }
+}
+
+impl fmt::Display for Conditions {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (sync, client) = (self.sync, self.client_round_trip);
+        write!(formatter, "sync {sync:.2?}, client round trip {client:.2?}")?;
+        if let Some(members) = self.member_round_trip {
+            write!(formatter, ", member round trip {members:.2?}")?;
+        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,9 @@
 
 mod accounts;
 mod comparison;
+mod driver;
 mod event_feed;
+mod figures;
 mod fixture;
 mod kazoo;
 mod lab;
@@ -45,6 +47,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     ];
     let mut long = comparison::tests();
     long.extend(kazoo::tests());
+    long.extend(figures::tests());
     long.extend(test_cases![
         shared_link::shared_link_in_512_mib,
         shared_link::shared_link_in_512_mib_with_a_full_tree,

@@ -7,13 +7,13 @@
 //! line is `N passed, N failed, N skipped`.
 
 mod clickhouse;
-mod clickhouse_driver;
 mod cluster;
 mod compare;
 mod connection;
 mod contender;
 mod curator;
 mod delay;
+mod drivers;
 mod files;
 mod floor;
 mod frames;
@@ -120,6 +120,13 @@ enum HelperCommand {
         outstanding: usize,
         address: SocketAddr,
     },
+    /// Run writers on running servers, for `make bench-network`.
+    #[command(hide = true)]
+    WritersDriver {
+        clients: usize,
+        #[arg(value_delimiter = ',', required = true)]
+        addresses: Vec<SocketAddr>,
+    },
 }
 
 /// The servers that can be selected with `--against`.
@@ -213,7 +220,11 @@ fn run(arguments: Arguments) -> Result<BenchmarkReport, Error> {
         address,
     }) = arguments.role
     {
-        clickhouse_driver::run(address, outstanding)?;
+        drivers::run_clickhouse(address, outstanding)?;
+        return Ok(BenchmarkReport::default());
+    }
+    if let Some(HelperCommand::WritersDriver { clients, addresses }) = &arguments.role {
+        drivers::run_writers(addresses.clone(), *clients)?;
         return Ok(BenchmarkReport::default());
     }
     interrupt::install_handler().map_err(Error::io("installing the signal handlers"))?;
