@@ -193,6 +193,7 @@ async fn export_from_server(
             acl: znode.acl,
             kind,
             sequence: znode.sequence,
+            version: znode.version,
         })?;
     }
     let omissions = znodes.find_omissions().await?;

@@ -1,5 +1,6 @@
 //! `oxkeeper history`: lists the logged changes of a znode.
 
+mod listed;
 mod undo;
 
 use std::io::Write;
@@ -17,6 +18,7 @@ use crate::cluster::{describe_path_users, fetch_session_clients};
 use crate::data_files::DataFiles;
 use crate::output::{self, BufferedStdout};
 use crate::restore::parse_znode_path;
+use listed::{ListedChanges, RecordingSink};
 use undo::UndoAdvice;
 
 #[derive(clap::Args)]
@@ -84,7 +86,13 @@ fn print_history(
         unattributed: 0,
         is_complete: true,
     };
-    let remaining = read_znode_history(&directory, &scope, &mut printer)?;
+    let mut listed = ListedChanges::default();
+    let mut sink = RecordingSink {
+        printer: &mut printer,
+        path: &arguments.path,
+        listed: &mut listed,
+    };
+    let remaining = read_znode_history(&directory, &scope, &mut sink)?;
     let first = directory.logs.first().map_or(0, |(_, zxid)| zxid.0);
     let is_filtered = arguments.since.is_some() || !arguments.op.is_empty();
     if printer.events == 0 && !arguments.json {
@@ -125,11 +133,13 @@ fn print_history(
     if !arguments.json && (printer.events > 0 || !is_filtered) {
         printer.out.flush()?;
         let advice = UndoAdvice {
-            source: &arguments.data_dir,
-            data_log_dir: arguments.data_log_dir.as_deref(),
+            arguments,
+            scope: &scope,
+            directory: &directory,
             addresses: &addresses,
+            listed: &listed,
         };
-        for line in advice.describe(&directory, &arguments.path)? {
+        for line in advice.describe()? {
             eprintln!("{}", escape_message(&line));
         }
     }

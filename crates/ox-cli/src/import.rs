@@ -20,6 +20,9 @@ use crate::output::{self, BufferedStdout};
 use crate::remote_tree::{Destination, prefixed_path, reconcile_subtree};
 use crate::restore::parse_znode_path;
 
+const MOVE_NOTE: &str = "an import does not keep versions or zxids. If it moves an application to \
+    another ensemble, stop the application first";
+
 #[derive(clap::Args)]
 pub(crate) struct ImportArgs {
     /// A file written by `oxkeeper export`, or - for standard input
@@ -90,9 +93,11 @@ fn import_subtree(
         Ok(DesiredZnode { path, ..znode })
     });
     let wanted = above.into_iter().rev().chain(wanted);
+    let mut plan = RestorePlan::new(&top);
+    plan.note_for_new_subtree = (!arguments.json).then(|| MOVE_NOTE.into());
     reconcile_subtree(
         wanted,
-        RestorePlan::new(&top),
+        plan,
         &destination,
         arguments.yes,
         arguments.json,

@@ -98,7 +98,8 @@ enum Command {
     Backup(backup::BackupArgs),
     /// Restore a backup or an earlier state, to a new data directory or into a running ensemble
     ///
-    /// With --into, exits with 3 if a sequence counter cannot be restored, even in a preview.
+    /// With --into, exits with 3 if a sequence counter cannot be restored, even in a preview. With
+    /// --undo, also exits with 3 if it keeps a znode or warns about one.
     Restore(restore::RestoreArgs),
     /// Evaluate Oxkeeper against an existing installation, without changing it
     #[command(subcommand)]

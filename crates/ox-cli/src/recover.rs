@@ -26,7 +26,8 @@ const UNELECTABLE_WARNING: &str = "Warning: this member is an observer or has ze
     location, and replace them with copies of this member's.\n";
 
 const KEPT_SESSIONS_WARNING: &str = "Warning: the sessions in this data remain valid. If any writes \
-    are lost, restart all clients, or a lock can have two holders.\n";
+    are lost, restart all clients, or a lock can have two holders.\n\
+    Stop them before the servers start, because a running application can delete its own files.\n";
 
 #[derive(clap::Args)]
 pub(crate) struct RecoverArgs {

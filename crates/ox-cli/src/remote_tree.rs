@@ -5,6 +5,7 @@ mod counter_budget;
 mod destination;
 mod omissions;
 mod status_probe;
+mod undo;
 mod walk;
 
 use ox_client::Error;
@@ -18,6 +19,7 @@ pub(crate) use destination::Destination;
 pub(crate) use omissions::count_znodes;
 pub(crate) use ox_command::chroot::{ignore_chroot, prefixed_path, take_chroot};
 pub(crate) use ox_command::session::{background_runtime, open_session, with_session};
+pub(crate) use undo::undo_changes;
 pub(crate) use walk::{RemoteTreeWalker, read_znode};
 
 /// Rejects paths in the reserved `/zookeeper` subtree.

@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
-use ox_proto::{Zxid, path};
+use ox_proto::{SessionId, Zxid, path};
 use ox_toolkit::backup::{BackupManifest, check_chain};
 use ox_toolkit::directory::DataDirListing;
+use ox_toolkit::filter::parse_session_id;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::{
-    EndedSessions, RebuiltState, RestorePlan, RestorePoint, RestoreTarget, end_sessions,
-    iter_desired_znodes, parse_restore_point, retain_only_subtree,
+    EndedSessions, RebuiltState, RestorePlan, RestorePoint, RestoreTarget, UndoGoals,
+    UndoSelection, ZxidRange, end_sessions, iter_desired_znodes, parse_restore_point,
+    retain_only_subtree,
 };
 use ox_toolkit::text::{escape_message, format_count};
 use ox_toolkit::time::{format_local_time, format_utc_time};
@@ -30,6 +32,11 @@ const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore 
     this restore discards writes, restart all clients, or a lock can have two holders. To expire the \
     sessions instead, restore every server with --end-sessions";
 
+const STOP_APPLICATIONS_WARNING: &str = "Stop every application before the servers start with this \
+    data. Versions, epochs and ID counters go back, so a running application can delete its own files, \
+    and a restarted one can lose data. Check what was lost with oxkeeper compare before you start \
+    them; see \"Applications after a full restore\" in the manual.";
+
 #[derive(clap::Args)]
 #[command(group(clap::ArgGroup::new("target").required(true)))]
 pub(crate) struct RestoreArgs {
@@ -38,10 +45,17 @@ pub(crate) struct RestoreArgs {
     #[arg(value_name = "DATADIR|ZOO.CFG|BACKUP", required = true)]
     sources: Vec<PathBuf>,
     /// The restore point: the last zxid to include, such as 0x200000011, or a time, such as
-    /// 2026-11-22T10:00 (local) or 2026-11-22T10:00Z (UTC). Required for a dataDir; defaults to the
+    /// 2026-11-22T10:00 (local) or 2026-11-22T10:00Z (UTC). Required for a dataDir, except with --undo; defaults to the
     /// end of the backups
     #[arg(long, value_name = "ZXID|TIME", value_parser = parse_restore_point)]
     at: Option<RestorePoint>,
+    /// With --into, invert the changes in this inclusive range of zxids, and keep the znodes that have
+    /// been changed since. oxkeeper history prints the range. Separate several ranges with commas
+    #[arg(long, value_name = "FIRST..LAST", value_delimiter = ',', conflicts_with_all = ["at", "to", "only_missing", "end_sessions"])]
+    undo: Vec<ZxidRange>,
+    /// With --undo, invert only the changes of these sessions, separated by commas
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = parse_session_id, requires = "undo", conflicts_with_all = ["at", "to", "only_missing"])]
+    session: Vec<SessionId>,
     /// Restore only this subtree
     #[arg(long, value_name = "ZNODE", value_parser = parse_znode_path)]
     path: Option<String>,
@@ -114,6 +128,13 @@ fn run_restore(
     } else {
         Zxid::ZERO
     };
+    if let Some(server) = arguments
+        .into
+        .as_deref()
+        .filter(|_| !arguments.undo.is_empty())
+    {
+        return run_undo(arguments, server, inputs, &source, out);
+    }
     let progress = ProgressIndicator::show("reading");
     let mut past = match arguments.at {
         Some(at) => {
@@ -197,6 +218,31 @@ fn run_restore(
     Ok(ExitCode::SUCCESS)
 }
 
+fn run_undo(
+    arguments: &RestoreArgs,
+    server: &str,
+    inputs: &BackupInputs,
+    source: &DataDirListing,
+    out: &mut BufferedStdout,
+) -> Result<ExitCode, CallerError> {
+    let destination = Destination::resolve(server, &arguments.client)?;
+    let subtree = arguments.path.as_deref().unwrap_or(path::ROOT_PATH);
+    let mut selection = UndoSelection {
+        ranges: arguments.undo.clone(),
+        sessions: arguments.session.clone(),
+        subtree: prefixed_path(&destination.chroot, subtree),
+    };
+    selection.sessions.sort_unstable();
+    remote_tree::reject_reserved_path(&selection.subtree)?;
+    let progress = ProgressIndicator::show("reading");
+    let goals = UndoGoals::read(source, &selection)?;
+    drop(progress);
+    for warning in &goals.warnings {
+        eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
+    }
+    remote_tree::undo_changes(&goals, &destination, arguments.yes, arguments.json, out)
+}
+
 /// Describes the state that was restored at `zxid`, and the snapshot `file` if one was written.
 fn print_state(
     state: &RebuiltState,
@@ -243,6 +289,7 @@ fn print_state(
     if ended.is_none() {
         writeln!(out, "Warning: {KEPT_SESSIONS_WARNING}.")?;
     }
+    writeln!(out, "{STOP_APPLICATIONS_WARNING}")?;
     if zxid.epoch() > 0 {
         writeln!(
             out,

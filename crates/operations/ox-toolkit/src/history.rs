@@ -15,6 +15,7 @@ mod known_state;
 mod print;
 mod shortened_lists;
 mod stored_acls;
+mod undo_ranges;
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::RangeInclusive;
@@ -37,10 +38,12 @@ use shortened_lists::SuspectedLists;
 pub use addresses::SessionAddresses;
 pub use creators::RemainingZnodes;
 pub use deletion::{
-    RepeatedDeletions, SubtreeDeletion, find_enclosing_deletion, find_last_deletions,
+    MAX_PAUSE_BETWEEN_ATTEMPTS_MS, RepeatedDeletions, SubtreeDeletion, find_enclosing_deletion,
+    find_last_deletions, list_deletion_transactions,
 };
 pub use known_state::{KnownState, VersionedData};
 pub use print::HistoryPrinter;
+pub use undo_ranges::{ChangeFilter, RangeSearch, find_undo_ranges};
 
 /// How often one snapshot is read. Without a limit, every gap in a corrupt log would cost a read.
 const MAX_SNAPSHOT_READS: usize = 3;

@@ -15,6 +15,7 @@ mod subtree;
 mod target;
 #[cfg(test)]
 pub(crate) mod testing;
+mod undo;
 
 pub use desired::DesiredZnode;
 pub(crate) use identity::{build_metadata_files, highest_epoch};
@@ -28,3 +29,7 @@ pub use sessions::{EndedSessions, end_sessions};
 pub use state::{DigestMismatch, IncomingSnapshot, RebuiltState, RestoreError};
 pub use subtree::{NoSuchZnode, retain_only_subtree};
 pub use target::{RestoreTarget, TargetError};
+pub use undo::{
+    Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, UndoSelection, UpdateRequest,
+    ZnodeUpdate, ZxidRange,
+};

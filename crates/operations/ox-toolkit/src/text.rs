@@ -34,17 +34,47 @@ where
     format!("{count} {noun}{ending}")
 }
 
+/// The maximum number of characters of a value to print. Half as many bytes are printed in
+/// hexadecimal.
+const MAX_SHOWN_LEN: usize = 200;
+
 /// Formats data as a quoted string if it is UTF-8, and otherwise in hexadecimal. Long data is
 /// abbreviated and followed by its length.
 pub fn format_znode_data(data: Option<&[u8]>) -> impl fmt::Display {
-    /// Maximum number of characters or bytes to print.
-    const MAX_SHOWN_LEN: usize = 200;
+    format_data_from(data, 0)
+}
+
+/// Formats data like [`format_znode_data`]. If it or `other` is long, starts shortly before their
+/// first difference, so that the two can be told apart.
+pub fn format_changed_data(data: Option<&[u8]>, other: Option<&[u8]>) -> impl fmt::Display {
+    /// The number of equal bytes that are shown before the difference.
+    const CONTEXT_LEN: usize = 20;
+    let is_long = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+        Ok(text) => text.chars().nth(MAX_SHOWN_LEN).is_some(),
+        Err(_) => bytes.len() > MAX_SHOWN_LEN / 2,
+    };
+    let start = match data.zip(other) {
+        Some((data, other)) if data != other && (is_long(data) || is_long(other)) => {
+            let equal = data.iter().zip(other).take_while(|(a, b)| a == b).count();
+            equal.saturating_sub(CONTEXT_LEN)
+        }
+        _ => 0,
+    };
+    format_data_from(data, start)
+}
+
+/// Formats data from the character that contains the byte at `start`.
+fn format_data_from(data: Option<&[u8]>, start: usize) -> impl fmt::Display {
     fmt::from_fn(move |f| {
         let Some(data) = data else {
             return f.write_str("null");
         };
+        if start > 0 {
+            f.write_str("...")?;
+        }
         let is_long = match std::str::from_utf8(data) {
             Ok(text) => {
+                let text = &text[text.floor_char_boundary(start)..];
                 f.write_char('"')?;
                 for character in text.chars().take(MAX_SHOWN_LEN) {
                     match character {
@@ -57,13 +87,15 @@ pub fn format_znode_data(data: Option<&[u8]>) -> impl fmt::Display {
             }
             Err(_) => {
                 f.write_str("0x")?;
-                let mut shown = data.iter().take(MAX_SHOWN_LEN / 2);
+                let mut shown = data[start..].iter().take(MAX_SHOWN_LEN / 2);
                 shown.try_for_each(|byte| write!(f, "{byte:02x}"))?;
-                data.len() > MAX_SHOWN_LEN / 2
+                data.len() - start > MAX_SHOWN_LEN / 2
             }
         };
         if is_long {
             write!(f, "... ({} bytes)", data.len())
+        } else if start > 0 {
+            write!(f, " ({} bytes)", data.len())
         } else {
             Ok(())
         }
@@ -107,6 +139,21 @@ mod tests {
         assert_eq!(safe, "/a\\u{1b}[2J\\u{9b}1m\\n\\u{202e}b\\\\ü\\u{7f}");
         let lines = escape_message("a\\b:\n\t\u{1b}[2J").to_string();
         assert_eq!(lines, "a\\b:\n\t\\u{1b}[2J");
+    }
+
+    #[test]
+    fn long_values_are_shown_from_their_first_difference() {
+        let shown = |a: &[u8], b: &[u8]| format_changed_data(Some(a), Some(b)).to_string();
+        let [old, new] = ["a", "b"].map(|end| format!("{}{end}", "\u{20ac}".repeat(300)));
+        let expected = format!("...\"{}b\" (901 bytes)", "\u{20ac}".repeat(7));
+        assert_eq!(shown(new.as_bytes(), old.as_bytes()), expected);
+        let expected = format!("...0x{} (150 bytes)", "ff".repeat(20));
+        assert_eq!(shown(&[0xff; 150], &[0xff; 151]), expected);
+        let short = [b'x'; 50];
+        assert_eq!(
+            shown(&short, &short[1..]),
+            format!("\"{}\"", "x".repeat(50))
+        );
     }
 
     #[test]

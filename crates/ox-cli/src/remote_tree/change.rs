@@ -26,13 +26,16 @@ use crate::output::{BufferedStdout, ignore_broken_pipe};
 use crate::progress::ProgressIndicator;
 
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
-const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
+pub(super) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
 
 /// The exit code if everything but some sequence counters can be restored.
 const EXIT_COUNTERS_LOST: u8 = 3;
 
 /// Why a sequence counter cannot be raised under its znode's ACL.
 const NEEDS_PERMISSIONS: &str = "that needs the create and delete permissions";
+
+const DELETIONS_NOTE: &str =
+    "a running application may delete its own files when their znodes are deleted, as Solr does";
 
 /// The growth of the transaction log, in megabytes, above which the plan suggests another method.
 const LARGE_LOG_MEGABYTES: usize = 100;
@@ -81,6 +84,9 @@ pub(crate) fn reconcile_subtree(
             changes.deletions += 1;
             changes.queue_change(change).await?;
         }
+        if changes.deletions > 0 {
+            plan.notes.push(DELETIONS_NOTE.into());
+        }
         let probe = StatusProbe {
             server: client.host(),
             target: &destination.target,
@@ -91,7 +97,7 @@ pub(crate) fn reconcile_subtree(
 }
 
 /// Returns the operation's error if this operation caused the enclosing multi request to fail.
-fn multi_failure_cause(result: &OpResult) -> Option<Error> {
+pub(super) fn multi_failure_cause(result: &OpResult) -> Option<Error> {
     match result {
         OpResult::Error(ErrorCode::Ok | ErrorCode::RuntimeInconsistency) => None,
         OpResult::Error(code) => Some(Error::Server(*code)),

@@ -146,6 +146,7 @@ impl<R: BufRead> ExportReader<R> {
             },
             acl: body.acl.unwrap_or_else(|| vec![Acl::world(Acl::ALL)]),
             kind: body.kind.unwrap_or(OwnerKind::Persistent),
+            version: 0,
             sequence: body.sequence.unwrap_or(0),
         }))
     }

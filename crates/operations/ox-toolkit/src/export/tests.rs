@@ -184,6 +184,7 @@ fn arb_znode() -> impl Strategy<Value = DesiredZnode> {
     let sequence = prop_oneof![Just(0), 0..=i32::MAX];
     (data, acl, kind, sequence).prop_map(|(data, acl, kind, sequence)| DesiredZnode {
         sequence,
+        version: 0,
         path: String::new(),
         data: data.map(Bytes::from),
         acl,

@@ -22,13 +22,17 @@ const MAX_PAUSE_MS: i64 = 60_000;
 const MAX_PAUSE_BETWEEN_SESSIONS_MS: i64 = 5_000;
 
 /// The longest time between two deletions that count as repetitions.
-const MAX_PAUSE_BETWEEN_ATTEMPTS_MS: i64 = 3_600_000;
+pub const MAX_PAUSE_BETWEEN_ATTEMPTS_MS: i64 = 3_600_000;
 
 /// The transactions that deleted a znode and its descendants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SubtreeDeletion {
-    /// The last transaction before the deletion, which is the point to restore.
+    /// The last transaction before the deletion.
     pub before: Zxid,
+    /// The last transaction that deleted a znode.
+    pub last: Zxid,
+    /// The time of the first transaction, in milliseconds since the Unix epoch.
+    pub start_time: i64,
     /// The root of the smallest subtree that contains all deleted znodes.
     pub subtree: String,
     pub znodes: usize,
@@ -128,6 +132,27 @@ pub fn find_enclosing_deletion(
     Ok(found.map(|deletion| (ancestor, deletion)))
 }
 
+/// Returns the transactions of `deletions`, which were found within `root`, each with its session.
+pub fn list_deletion_transactions(
+    directory: &DataDirListing,
+    root: &str,
+    deletions: &[&SubtreeDeletion],
+) -> Result<BTreeMap<Zxid, SessionId>, IoFailure> {
+    let ends: HashMap<_, _> = deletions
+        .iter()
+        .map(|deletion| (deletion.before, deletion.last))
+        .collect();
+    let mut transactions = BTreeMap::new();
+    scan_deletions(directory, root, |zxid, deleted, deletion| {
+        if let Some(deletion) = deletion.filter(|_| !deleted.is_empty())
+            && ends.get(&deletion.before).is_some_and(|end| zxid <= *end)
+        {
+            transactions.insert(zxid, deletion.session);
+        }
+    })?;
+    Ok(transactions)
+}
+
 /// Calls `visit` for each transaction that deletes znodes within `root`, with its zxid, their paths,
 /// and the deletion so far if its start is known. A failure is visited without paths.
 fn scan_deletions(
@@ -181,17 +206,21 @@ fn scan_deletions(
             .as_ref()
             .map_or(deleted[0], |earlier| earlier.subtree.as_str());
         let subtree = common_ancestor(first, &deleted).to_owned();
-        let deletion = continued.map(|it| (it.before, it.znodes, it.transactions));
-        let deletion = deletion.or(before.map(|before| (before, 0, 0)));
-        let deletion = deletion.map(|(before, znodes, transactions)| SubtreeDeletion {
-            before,
-            subtree,
-            znodes: znodes + deleted.len(),
-            transactions: transactions + 1,
-            time: header.time,
-            session: header.client_id,
-            has_failed: false,
-        });
+        let deletion = continued.map(|it| (it.before, it.start_time, it.znodes, it.transactions));
+        let deletion = deletion.or(before.map(|before| (before, header.time, 0, 0)));
+        let deletion = deletion.map(
+            |(before, start_time, znodes, transactions)| SubtreeDeletion {
+                before,
+                last: header.zxid,
+                start_time,
+                subtree,
+                znodes: znodes + deleted.len(),
+                transactions: transactions + 1,
+                time: header.time,
+                session: header.client_id,
+                has_failed: false,
+            },
+        );
         visit(header.zxid, &deleted, deletion.as_ref());
         if !deleted.contains(&root) {
             in_progress.extend(deletion.map(|deletion| (header.client_id, deletion)));

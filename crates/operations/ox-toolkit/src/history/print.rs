@@ -14,7 +14,7 @@ use super::{
 use crate::json::{self, JsonAclEntry, JsonZnodeData};
 use crate::output::write_json_line;
 use crate::snapshot::OwnerKind;
-use crate::text::{escape_for_display, format_znode_data};
+use crate::text::{escape_for_display, format_changed_data};
 use crate::time::{format_local_time, format_utc_time};
 use crate::{acl, describe};
 
@@ -162,8 +162,8 @@ fn format_change(event: &ZnodeChangeEvent<'_>) -> impl fmt::Display {
             write!(
                 f,
                 "set to{}; previously{}",
-                format_versioned_data(new),
-                format_versioned_data(old)
+                format_versioned_data(new, old),
+                format_versioned_data(old, new)
             )
         }
         ChangeKind::AclSet => {
@@ -181,12 +181,17 @@ fn format_change(event: &ZnodeChangeEvent<'_>) -> impl fmt::Display {
     })
 }
 
-fn format_versioned_data(value: &Option<VersionedData>) -> impl fmt::Display {
+/// Formats `value`, so that it can be told apart from `other`.
+fn format_versioned_data(
+    value: &Option<VersionedData>,
+    other: &Option<VersionedData>,
+) -> impl fmt::Display {
+    let other = other.as_ref().and_then(|other| other.data.as_deref());
     fmt::from_fn(move |f| match value {
         Some(value) => write!(
             f,
             " {}, version {}",
-            format_znode_data(value.data.as_deref()),
+            format_changed_data(value.data.as_deref(), other),
             value.version
         ),
         None => f.write_str(" unknown"),
@@ -203,7 +208,7 @@ fn format_known_acl(known: &KnownState) -> impl fmt::Display {
 /// Formats a znode's data and ACL. The ACL is omitted if it is the default open ACL.
 fn format_state(known: &KnownState) -> impl fmt::Display {
     fmt::from_fn(move |f| {
-        write!(f, "{}", format_versioned_data(&known.value))?;
+        write!(f, "{}", format_versioned_data(&known.value, &None))?;
         let entries = known.acl.as_deref().unwrap_or_default();
         match entries {
             [] => Ok(()),

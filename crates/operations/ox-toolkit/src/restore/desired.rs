@@ -13,6 +13,8 @@ pub struct DesiredZnode {
     pub kind: OwnerKind,
     /// The lowest sequence number that the next sequential child may get.
     pub sequence: i32,
+    /// The data version that the znode had, or 0 if it is unknown. It is not restored.
+    pub version: i32,
 }
 
 impl DesiredZnode {
@@ -24,6 +26,7 @@ impl DesiredZnode {
             acl: vec![Acl::world(Acl::ALL)],
             kind: OwnerKind::Persistent,
             sequence: 0,
+            version: 0,
         }
     }
 }

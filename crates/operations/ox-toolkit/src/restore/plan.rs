@@ -18,7 +18,7 @@ use crate::acl::format_acl_entries;
 use crate::describe::format_acl_suffix;
 use crate::operation::is_within_subtree;
 use crate::snapshot::decode_owner_kind;
-use crate::text::{escape_for_display, format_count, format_znode_data};
+use crate::text::{escape_for_display, format_changed_data, format_count, format_znode_data};
 
 /// The current state of a znode in the running ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +97,7 @@ pub fn iter_desired_znodes<'a>(
                 acl: node.acl().to_vec(),
                 kind,
                 sequence: node.stat_persisted().cversion,
+                version: node.stat_persisted().version,
             });
         }
     })
@@ -112,6 +113,8 @@ pub struct RestorePlan {
     only_missing: bool,
     /// The number of existing znodes that differ, and are kept because of `only_missing`.
     kept: u64,
+    /// The number of znodes that get a lower version than they had, and a description of the first.
+    lowered_versions: Option<(u64, String)>,
     /// Existing znodes that are not in the desired state, including ephemeral znodes, in
     /// depth-first order.
     others: Vec<CurrentZnode>,
@@ -131,6 +134,8 @@ pub struct RestorePlan {
     pub acls: Vec<AclUpdate>,
     /// Messages for the user about differences that the restore cannot resolve.
     pub notes: Vec<String>,
+    /// A note that is added if the root of the subtree, or a child of `/`, is created.
+    pub note_for_new_subtree: Option<String>,
 }
 
 impl RestorePlan {
@@ -140,6 +145,7 @@ impl RestorePlan {
             top: top.to_owned(),
             only_missing: false,
             kept: 0,
+            lowered_versions: None,
             others: Vec::new(),
             blocking_ephemeral: None,
             ephemerals: 0,
@@ -148,6 +154,7 @@ impl RestorePlan {
             unreachable_counters: Vec::new(),
             acls: Vec::new(),
             notes: Vec::new(),
+            note_for_new_subtree: None,
         }
     }
 
@@ -218,6 +225,10 @@ impl RestorePlan {
             self.sequences.mark_as_container();
         }
         let Some(current) = current else {
+            self.check_version(&desired, 0);
+            if desired.path == self.top || path::parent_path(&desired.path) == path::ROOT_PATH {
+                self.notes.extend(self.note_for_new_subtree.take());
+            }
             return Some(ZnodeChange::Create(build_create_request(desired)));
         };
         if current.is_ephemeral {
@@ -234,9 +245,17 @@ impl RestorePlan {
             return None;
         }
         if self.only_missing {
-            self.kept += u64::from(current.data != desired.data || current.acl != desired.acl);
+            if current.data != desired.data || current.acl != desired.acl {
+                self.kept += 1;
+                let path = escape_for_display(&desired.path);
+                self.notes
+                    .push(format!("{path} is kept, although its data or ACL differs"));
+            }
+            self.check_version(&desired, current.version);
             return None;
         }
+        let writes = i32::from(current.data != desired.data);
+        self.check_version(&desired, current.version.saturating_add(writes));
         if current.acl != desired.acl {
             self.acls.push(AclUpdate {
                 path: desired.path.clone(),
@@ -252,6 +271,17 @@ impl RestorePlan {
             },
             now: current.data,
         })
+    }
+
+    /// Records that the znode will have `version` after the restore.
+    fn check_version(&mut self, desired: &DesiredZnode, version: i32) {
+        if (0..desired.version).contains(&version) {
+            let (count, _) = self.lowered_versions.get_or_insert_with(|| {
+                let path = escape_for_display(&desired.path);
+                (0, format!("{path} from {} to {version}", desired.version))
+            });
+            *count += 1;
+        }
     }
 
     /// Returns the znode deletions, ordered so that children precede their parents. Deletions are
@@ -287,6 +317,13 @@ impl RestorePlan {
             self.notes.push(format!(
                 "kept {} whose data or ACL has changed since the restore point",
                 format_count(self.kept, "znode")
+            ));
+        }
+        if let Some((count, first)) = self.lowered_versions.take() {
+            self.notes.push(format!(
+                "the version goes back for {}, such as {first}. Stop the applications that use \
+                 them first, or use --undo, which restores versions",
+                format_count(count, "znode")
             ));
         }
         if self.ephemerals > 0 {
@@ -378,8 +415,8 @@ impl fmt::Display for ZnodeChange {
                 f,
                 "set    {} {}, currently {}",
                 escape_for_display(&request.path),
-                format_znode_data(request.data.as_deref()),
-                format_znode_data(now.as_deref())
+                format_changed_data(request.data.as_deref(), now.as_deref()),
+                format_changed_data(now.as_deref(), request.data.as_deref())
             ),
             Self::Delete(request) => write!(f, "delete {}", escape_for_display(&request.path)),
         }

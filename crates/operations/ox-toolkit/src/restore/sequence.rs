@@ -32,6 +32,18 @@ pub struct SequenceCounterUpdate {
     is_empty_container: bool,
 }
 
+/// Returns the operations that raise the counter of `parent` by one, and their size in bytes.
+pub(super) fn build_counter_step(parent: &str) -> ([MultiOp; 2], usize) {
+    let path = path::join_child(parent, PLACEHOLDER_CHILD_NAME);
+    let step = [
+        MultiOp::Create(build_create_request(DesiredZnode::empty(path.clone()))),
+        MultiOp::Delete(DeleteRequest { path, version: -1 }),
+    ];
+    let mut bytes = Vec::new();
+    MultiOp::encode_all(&step, &mut bytes);
+    (step, bytes.len())
+}
+
 impl SequenceCounterUpdate {
     /// Describes the consequence of not applying this update, for the given reason.
     pub fn describe_failure(&self, reason: impl fmt::Display) -> String {
@@ -45,16 +57,8 @@ impl SequenceCounterUpdate {
         )
     }
 
-    /// Returns the operations that raise the counter by one, and their size in bytes.
     fn step(&self) -> ([MultiOp; 2], usize) {
-        let path = path::join_child(&self.path, PLACEHOLDER_CHILD_NAME);
-        let step = [
-            MultiOp::Create(build_create_request(DesiredZnode::empty(path.clone()))),
-            MultiOp::Delete(DeleteRequest { path, version: -1 }),
-        ];
-        let mut bytes = Vec::new();
-        MultiOp::encode_all(&step, &mut bytes);
-        (step, bytes.len())
+        build_counter_step(&self.path)
     }
 
     fn step_count(&self) -> usize {

@@ -7,6 +7,7 @@
 
 mod image;
 mod oldest;
+mod replay;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use crate::time::format_local_time;
 
 pub use image::IncomingSnapshot;
 use image::{TREE_OPTIONS, random_hash_seed};
+pub(super) use replay::StepwiseReplay;
 
 /// The data tree and sessions (with timeouts in milliseconds) rebuilt from a snapshot and
 /// transaction logs.

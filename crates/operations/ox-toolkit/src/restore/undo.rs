@@ -1,0 +1,20 @@
+//! Plans the inversion of selected transactions in a running ensemble.
+//!
+//! [`UndoGoals`] derives from the logs the state to which each znode returns, and [`UndoPlan`]
+//! compares that with the live znodes. Invariant: a conflict in the logs is permanent. A later run
+//! reads longer logs, so it can do less than an earlier preview, but never more.
+
+mod goal;
+mod plan;
+mod selection;
+mod tracker;
+mod update;
+
+pub use goal::{KeepReason, LiveZnode, UndoGoal};
+pub use plan::UndoPlan;
+pub use selection::{UndoSelection, ZxidRange};
+pub use tracker::UndoGoals;
+pub use update::{Increments, UpdateRequest, ZnodeUpdate};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,189 @@
+//! Previews and applies an undo in a running ensemble.
+//!
+//! Invariant: the whole plan is printed before anything is written, and nothing is written without
+//! confirmation.
+
+mod apply;
+mod report;
+
+use std::collections::{HashSet, VecDeque};
+use std::process::ExitCode;
+
+use ox_client::{Client, Error};
+use ox_proto::ErrorCode;
+use ox_proto::path::parent_path;
+use ox_toolkit::restore::{
+    Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate,
+};
+use ox_toolkit::text::escape_for_display;
+use ox_txnlog::CallerError;
+
+use super::change::MAX_REQUEST_BYTES;
+use super::counter_budget::CounterBudget;
+use super::status_probe::StatusProbe;
+use super::{Destination, operation_error, with_session};
+use crate::output::BufferedStdout;
+use crate::progress::ProgressIndicator;
+use apply::UndoApplier;
+use report::UndoReport;
+
+const APPLICATIONS_NOTE: &str = "applications that saw the deletion may need a restart, and files \
+    that they have deleted do not come back";
+
+/// The number of znodes that are read concurrently. Each can hold a megabyte of data.
+const PREFETCH_COUNT: usize = 32;
+
+/// The cost of the increments above which the preview states it.
+const NOTABLE_COST_BYTES: usize = 10_000_000;
+
+/// Prints the changes that take the znodes to their goals, and applies them if `confirmed` is set.
+pub(crate) fn undo_changes(
+    goals: &UndoGoals,
+    destination: &Destination,
+    confirmed: bool,
+    json: bool,
+    out: &mut BufferedStdout,
+) -> Result<ExitCode, CallerError> {
+    with_session(&destination.target, async |client: &Client| {
+        let mut plan = compare_with_live_znodes(client, &goals.goals).await?;
+        let mut report = UndoReport::new(out, confirmed, json);
+        for update in plan.updates.iter().filter(|update| !update.is_complete()) {
+            report.print_change(update)?;
+        }
+        for acl in &plan.acls {
+            report.print_change(acl)?;
+        }
+        for note in goals.notes.iter().chain(&plan.notes) {
+            report.print_note(note)?;
+        }
+        if plan.updates.iter().any(ZnodeUpdate::is_creation) {
+            report.print_note(APPLICATIONS_NOTE)?;
+        }
+        let mut budget = CounterBudget::new(StatusProbe {
+            server: client.host(),
+            target: &destination.target,
+            token: destination.token.clone(),
+        });
+        limit_increments(&mut plan.updates, &mut budget, &mut report).await?;
+        for update in &plan.updates {
+            if update.is_oversized(MAX_REQUEST_BYTES) {
+                report.warn_oversized(update.path())?;
+            }
+        }
+        for (path, reason) in &plan.kept {
+            report.print_kept(path, reason)?;
+        }
+        plan.updates.retain(|update| !update.is_complete());
+        let applier = UndoApplier::new(client, &goals.goals, budget, &mut report);
+        applier.apply(plan).await?;
+        Ok(report.finish()?)
+    })
+}
+
+async fn compare_with_live_znodes(
+    client: &Client,
+    goals: &[UndoGoal],
+) -> Result<UndoPlan, CallerError> {
+    let _progress = ProgressIndicator::show("comparing");
+    let mut plan = UndoPlan::default();
+    let mut unread = goals.iter();
+    let mut pending = VecDeque::new();
+    // The children of a missing znode need not be read.
+    let mut missing = HashSet::new();
+    loop {
+        for goal in unread.by_ref().take(PREFETCH_COUNT - pending.len()) {
+            let read = read_live_znode(client.clone(), goal.path().to_owned(), goal.needs_acl());
+            if missing.contains(parent_path(goal.path())) {
+                missing.insert(goal.path());
+                pending.push_back((goal, None));
+            } else {
+                pending.push_back((goal, Some(tokio::spawn(read))));
+            }
+        }
+        let (goal, live) = match pending.pop_front() {
+            Some((goal, Some(read))) => (goal, read.await?),
+            Some((goal, None)) => (goal, Ok(None)),
+            None => break,
+        };
+        match live {
+            Ok(live) => {
+                missing.extend(live.is_none().then(|| goal.path()));
+                plan.add(goal, live.as_ref());
+            }
+            Err(Error::Server(ErrorCode::NoAuth)) => {
+                plan.kept.push((goal.path().to_owned(), KeepReason::Denied));
+            }
+            Err(error) => {
+                let path = escape_for_display(goal.path()).to_string();
+                return Err(operation_error(&path, &error));
+            }
+        }
+    }
+    plan.finish(MAX_REQUEST_BYTES);
+    Ok(plan)
+}
+
+async fn read_live_znode(
+    client: Client,
+    path: String,
+    with_acl: bool,
+) -> Result<Option<LiveZnode>, Error> {
+    let read = async {
+        let znode = client.data(&path, false).await?;
+        let acl = if with_acl {
+            Some(client.acl(&path).await?.acl)
+        } else {
+            None
+        };
+        Ok(LiveZnode {
+            data: znode.data,
+            stat: znode.stat,
+            acl,
+        })
+    };
+    match read.await {
+        Err(Error::Server(ErrorCode::NoNode)) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Skips the versions and counters that exceed the budget.
+async fn limit_increments(
+    updates: &mut [ZnodeUpdate],
+    budget: &mut CounterBudget<'_>,
+    report: &mut UndoReport<'_>,
+) -> Result<(), CallerError> {
+    let mut costs = Vec::new();
+    for (index, update) in updates.iter().enumerate() {
+        for number in [Increments::Version, Increments::Counter] {
+            let cost = update.cost(number);
+            costs.extend((cost > 0).then_some((cost, index, number)));
+        }
+    }
+    if costs.is_empty() {
+        return Ok(());
+    }
+    budget.fit_to_disks().await;
+    // Starting with the cheapest preserves the most numbers.
+    costs.sort_by_key(|(cost, ..)| *cost);
+    let mut total = 0;
+    for (cost, index, number) in costs {
+        match budget.reserve(cost) {
+            Ok(()) => total += cost,
+            Err(why) => report.skip_increments(&mut updates[index], number, why)?,
+        }
+    }
+    if total > NOTABLE_COST_BYTES {
+        let unchecked = if budget.knows_all_disks() {
+            ""
+        } else {
+            ". Not every member reveals its free disk space, so check it first"
+        };
+        report.print_note(&format!(
+            "raising the versions and sequence counters adds up to about {} MB to each member's \
+             transaction log{unchecked}",
+            total.div_ceil(1_000_000)
+        ))?;
+    }
+    Ok(())
+}
