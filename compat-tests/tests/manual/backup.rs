@@ -50,10 +50,16 @@ fn restore_backups(page: &mut Page, site: &Site) {
         transfer(first, host);
         host.run(&restore);
         host.run(page.inline("mv /logs/version-2 /logs/before"));
-        host.run("rm -r /data/before /logs/before");
     }
     site.control_all("start");
     site.assert_serves("Tuesday");
+    let compare = page.block("oxkeeper compare");
+    let logs = page.inline("--data-log-dir /logs/before");
+    let differences = first.run(&format!("{compare} {logs} || [ $? = 3 ]"));
+    assert!(differences.contains("/app/config"), "{differences}");
+    for host in &site.members {
+        host.run("rm -r /data/before /logs/before");
+    }
 }
 
 fn make_copies(page: &mut Page, site: &Site) {
@@ -87,8 +93,23 @@ fn restore_points_in_time(page: &mut Page, site: &Site) {
         let output = first.run(&history);
         output.contains("deleted; previously \"b\"").then_some(())
     });
-    first.run(page.inline("oxkeeper history --recursive zoo.cfg /app"));
-    let preview = page.block("--into");
+    let advice = page.inline("oxkeeper history --recursive zoo.cfg /app");
+    let advice = first.run(&format!("{advice} 2>&1"));
+    let selection = |text: &str| {
+        let (_, rest) = text.split_once("--undo ").expect("a command");
+        rest.split_once(" --path").expect("a path").0.to_owned()
+    };
+    let undo = page.block("--undo");
+    let undo = undo.replace(&selection(&undo), &selection(&advice));
+    first.run(&undo);
+    first.run(&format!("{undo} {}", page.inline("--yes")));
+    site.assert_serves("b");
+    for fragment in ["delete /controller", "latest_producer_id_block"] {
+        page.omit(fragment, "make compat-apps runs it with Kafka");
+    }
+
+    first.run("oxkeeper shell -server localhost:2181 deleteall /app");
+    let preview = page.block("--only-missing");
     let preview = preview.replace("0x100000008", &format!("{zxid:#x}"));
     first.run(&preview);
     first.run(&format!("{preview} {}", page.inline("--yes")));
