@@ -35,7 +35,12 @@ use sessions::{
     apache_members_agree_if_only_some_end_sessions, members_agree_if_only_some_end_sessions,
     running_clients_expire_after_restore,
 };
+use undo::random::random_undos_keep_unselected_changes;
 use undo::repeated_deletion_is_attributed_and_undone;
+use undo::scenarios::{
+    bad_deployment_is_reverted_except_for_a_fix, undo_refuses_bad_ranges_and_missing_permissions,
+    undone_deletion_keeps_versions_and_counters, versions_beyond_a_limit_are_named,
+};
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -50,6 +55,11 @@ pub(crate) fn tests() -> Vec<TestCase> {
         members_agree_if_only_some_end_sessions,
         apache_members_agree_if_only_some_end_sessions,
         repeated_deletion_is_attributed_and_undone,
+        undone_deletion_keeps_versions_and_counters,
+        bad_deployment_is_reverted_except_for_a_fix,
+        versions_beyond_a_limit_are_named,
+        undo_refuses_bad_ranges_and_missing_permissions,
+        random_undos_keep_unselected_changes,
     ]
 }
 
@@ -254,7 +264,9 @@ fn subtree_is_restored_into_a_running_server() -> Result<(), SkipReason> {
     assert_eq!(read_app_subtree(&server), expected);
 
     let config = home.path().join("zoo.cfg").display().to_string();
-    let reported = expect_success(&["history", &config, "/app/c"]);
+    let reported = run_oxkeeper(&["history", &config, "/app/c"]);
+    assert!(reported.status.success(), "{reported:?}");
+    let reported = String::from_utf8_lossy(&reported.stdout);
     let lines: Vec<&str> = reported.lines().collect();
     assert_eq!(lines.len(), 3, "{reported}");
     assert!(lines[0].contains("created \"3\", version 0"), "{reported}");

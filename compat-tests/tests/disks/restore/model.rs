@@ -37,6 +37,10 @@ impl StateModel {
         self.nodes.clone()
     }
 
+    pub(crate) fn node(&self, path: &str) -> Option<&ZnodeState> {
+        self.nodes.get(path)
+    }
+
     pub(crate) fn session_ids(&self) -> Vec<i64> {
         self.sessions.iter().copied().collect()
     }

@@ -1,4 +1,8 @@
-//! Follows the output of `history` after a deletion.
+//! Follows the output of `history` after a deletion, and tests `restore --undo`.
+
+mod oracle;
+pub(super) mod random;
+pub(super) mod scenarios;
 
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
@@ -51,10 +55,10 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
         .lines()
         .filter(|line| line.contains("oxkeeper restore"))
     {
-        let options = line.split(' ').skip_while(|word| *word != "--at");
+        let options = line.split(' ').skip_while(|word| *word != "--undo");
         let mut command = vec!["restore", &config, "--yes"];
         command.extend(options.map(|word| if word == "HOST:PORT" { &config } else { word }));
-        expect_exit(&command, 0, &["Applied"]);
+        expect_exit(&command, 3, &["Applied", "keep   /jobs/a: "]);
     }
     for (name, value) in [
         ("a", "new"),

@@ -1,0 +1,269 @@
+//! Undoes deletions and overwrites with the commands that `history` prints.
+
+use compat_tests::server::{Server, ServerKind, ServerSetup};
+use compat_tests::suite::SkipReason;
+use compat_tests::wire::{Client, JuteWriter, create_request_body, op, set_data_body};
+use tempfile::TempDir;
+
+use crate::export::expect_exit;
+
+const EPHEMERAL: i32 = 1;
+const SEQUENTIAL: i32 = 2;
+
+struct Site {
+    server: Server,
+    config: String,
+    _home: TempDir,
+}
+
+impl Site {
+    fn start() -> Result<Self, SkipReason> {
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        let setup = ServerSetup::new(ServerKind::under_test(), home.path());
+        Ok(Self {
+            server: setup.with_property("zookeeper.forceSync", "no").start()?,
+            config: home.path().join("zoo.cfg").display().to_string(),
+            _home: home,
+        })
+    }
+
+    fn connect<const N: usize>(&self) -> [Client; N] {
+        [(); N].map(|()| Client::connect(self.server.address()))
+    }
+
+    /// Returns the output of `history`, and the options of the commands that it prints.
+    fn history(&self, options: &str) -> (String, Vec<String>) {
+        let mut command = vec!["history", &self.config];
+        command.extend(options.split(' '));
+        let text = expect_exit(&command, 0, &[]);
+        let commands = text.lines().filter_map(|line| {
+            let (_, options) = line.strip_prefix("  oxkeeper restore ")?.split_once(' ')?;
+            Some(options.replace(" --into HOST:PORT", ""))
+        });
+        let commands = commands.collect();
+        (text, commands)
+    }
+
+    #[track_caller]
+    fn restore(&self, options: &str, code: i32, fragments: &[&str]) -> String {
+        let mut command = vec!["restore", &self.config, "--into", &self.config];
+        command.extend(options.split(' '));
+        expect_exit(&command, code, fragments)
+    }
+}
+
+fn set(client: &mut Client, path: &str, value: &str) -> i64 {
+    let body = set_data_body(path, value.as_bytes(), -1);
+    client.call_expecting_success(op::SET_DATA, &body).zxid
+}
+
+fn delete(client: &mut Client, paths: &[&str]) {
+    for path in paths {
+        let body = JuteWriter::new().write_string(path).write_int(-1);
+        client.call_expecting_success(op::DELETE, &body);
+    }
+}
+
+fn read(client: &mut Client, path: &str) -> Option<(String, i32)> {
+    let (data, stat) = client.get(path)?;
+    let value = String::from_utf8(data.unwrap_or_default()).expect("text");
+    Some((value, stat.version))
+}
+
+pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut operator] = site.connect();
+    for path in ["/app", "/app/ids", "/app/offset", "/other", "/other/a"] {
+        app.create(path, b"old", 0);
+    }
+    app.create("/app/lock", b"", EPHEMERAL);
+    for _ in 0..5 {
+        let id = app.create("/app/ids/id-", b"", SEQUENTIAL);
+        delete(&mut app, &[&id]);
+    }
+    let before = set(&mut app, "/app/offset", "20");
+    delete(
+        &mut operator,
+        &["/other/a", "/other", "/app/lock", "/app/ids"],
+    );
+    set(&mut app, "/app/offset", "25");
+    delete(&mut operator, &["/app/offset", "/app"]);
+
+    let old = format!("--at {before:#x} --path /app --only-missing");
+    site.restore(
+        &old,
+        0,
+        &["goes back for 1 znode, such as /app/offset from 1 to 0"],
+    );
+    assert!(site.history("/app/lock").1.is_empty());
+    let (text, commands) = site.history("/app");
+    assert!(text.contains("also deleted /other. "), "{text}");
+    let [command] = &commands[..] else {
+        panic!("{text}");
+    };
+    site.restore(
+        command,
+        0,
+        &["create /app/offset \"25\", version 2\n", "add --yes"],
+    );
+    assert_eq!(read(&mut app, "/app"), None);
+
+    let (_, commands) = site.history("/app/offset");
+    site.restore(&format!("{} --yes", commands[1]), 0, &["Applied 2 changes"]);
+    // An application recreates its parent before the undo.
+    app.create("/app/ids", b"new", 0);
+    site.restore(&old, 0, &["# /app/ids is kept"]);
+    site.restore(&format!("{command} --yes"), 3, &["keep   /app/ids: "]);
+    assert_eq!(read(&mut app, "/app/offset"), Some(("25".into(), 2)));
+    assert_eq!(read(&mut app, "/app/ids"), Some(("new".into(), 0)));
+    assert_eq!(
+        app.create("/app/ids/id-", b"", SEQUENTIAL),
+        "/app/ids/id-0000000005"
+    );
+    assert_eq!(read(&mut app, "/app/lock"), None);
+    assert_eq!(read(&mut app, "/other"), None);
+
+    set(&mut app, "/app/offset", "bad");
+    let (text, commands) = site.history("/app/offset");
+    assert!(
+        text.contains("--op delete") && commands.len() == 1,
+        "{text}"
+    );
+    site.restore(
+        &commands[0],
+        0,
+        &["set    /app/offset \"25\"", "Planned 1 change"],
+    );
+    assert!(site.history("/app --op create").1.is_empty());
+    Ok(())
+}
+
+pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut deployment, mut operator] = site.connect();
+    let value = |end: &str| format!("{}{end}", "x".repeat(700));
+    let paths = Vec::from_iter((0..300).map(|index| format!("/app/{index}")));
+    app.create("/app", b"", 0);
+    for path in &paths {
+        app.create(path, value("good").as_bytes(), 0);
+    }
+    for path in &paths {
+        set(&mut deployment, path, &value("bad"));
+        if path == "/app/100" {
+            deployment.create("/app/created", b"", 0);
+            set(&mut deployment, "/app", "unlisted");
+        }
+    }
+    set(&mut operator, "/app/7", "fixed");
+
+    let (text, commands) = site.history("/app/8");
+    assert!(
+        text.contains("xbad\" (703 bytes), version 1; previously ...\""),
+        "{text}"
+    );
+    site.restore(
+        &commands[0],
+        0,
+        &["xgood\" (704 bytes), currently ...\"", "Planned 1 change "],
+    );
+    site.restore(&site.history("/app").1[0], 0, &["Planned 1 change "]);
+    let (text, commands) = site.history("/app --recursive");
+    assert_eq!(commands.len(), 2, "{text}");
+    let command = format!("{} --yes", commands[0]);
+    site.restore(
+        &command,
+        3,
+        &["keep   /app/7: ", "Applied 300 changes in 1 transaction"],
+    );
+    for path in &paths {
+        let expected = if path == "/app/7" {
+            "fixed".into()
+        } else {
+            value("good")
+        };
+        assert_eq!(read(&mut app, path), Some((expected, 2)), "{path}");
+    }
+    assert!(read(&mut app, "/app/created").is_some());
+    site.restore(&command, 3, &["Applied 0 changes"]);
+    Ok(())
+}
+
+pub(in crate::restore) fn versions_beyond_a_limit_are_named() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut operator] = site.connect();
+    let long = format!("/app/{}", "n".repeat(10_000));
+    for path in ["/app", "/app/large", &long] {
+        app.create(path, b"", 0);
+    }
+    for (path, batches, count) in [("/app/large", 1, 2500), (&long, 3, 100)] {
+        for _ in 0..batches {
+            let set = set_data_body(path, b"last", -1);
+            let add =
+                |multi: JuteWriter, _| multi.write_multi_header(op::SET_DATA).write_raw(&set.0);
+            let multi = (0..count).fold(JuteWriter::new(), add).write_multi_end();
+            app.call_expecting_success(op::MULTI, &multi);
+        }
+    }
+    let large = "x".repeat(900_000);
+    set(&mut app, "/app/large", &large);
+    delete(&mut operator, &["/app/large", &long, "/app"]);
+    let command = &site.history("/app").1[0];
+    let warnings = [
+        "cannot raise the version of /app/large from 0 to 2501: ",
+        "nnn needs several transactions",
+    ];
+    site.restore(command, 3, &warnings);
+    site.restore(&format!("{command} --yes"), 3, &warnings);
+    assert_eq!(read(&mut app, &long), Some(("last".into(), 300)));
+    assert!(read(&mut app, "/app/large") == Some((large, 0)));
+    Ok(())
+}
+
+pub(in crate::restore) fn undo_refuses_bad_ranges_and_missing_permissions() -> Result<(), SkipReason>
+{
+    let site = Site::start()?;
+    let [mut app] = site.connect();
+    let auth = JuteWriter::new().write_int(0).write_string("digest");
+    app.call_expecting_success(op::AUTH, &auth.write_buffer(Some(b"ann:secret")));
+    let secret = JuteWriter::new()
+        .write_string("/secret")
+        .write_buffer(Some(b"old"));
+    let secret = secret.write_acl(&[(31, "auth", ""), (1, "world", "anyone")]);
+    app.call_expecting_success(op::CREATE, &secret.write_int(0));
+    let open = create_request_body("/open", b"old", 0);
+    app.call_expecting_success(op::CREATE, &open);
+    let first = set(&mut app, "/secret", "new");
+    let last = set(&mut app, "/open", "new");
+    let range = format!("--undo {first:#x}..{last:#x}");
+    for (options, code, message) in [
+        (
+            format!("--undo {first:#x}..0xffffff --yes"),
+            1,
+            "beyond the end of the logs",
+        ),
+        (format!("--undo {last:#x}..{first:#x}"), 2, "is after"),
+        (format!("--undo {first:#x}"), 2, "expected two zxids"),
+        (format!("{range} --only-missing"), 2, "cannot be used with"),
+        (format!("--at {first:#x} --session 0x1"), 2, "--session"),
+        (format!("{range} --session 0x1"), 1, "changed nothing in /;"),
+        (format!("{range} --path /zookeeper/config"), 1, "reserved"),
+        (
+            format!("{range} --yes"),
+            3,
+            "keep   /secret: denied by an ACL",
+        ),
+    ] {
+        site.restore(&options, code, &[message]);
+    }
+    assert_eq!(read(&mut app, "/secret"), Some(("new".into(), 1)));
+    assert_eq!(read(&mut app, "/open"), Some(("old".into(), 2)));
+    let file = format!("{}.auth", site.config);
+    std::fs::write(&file, "ann:secret\n").expect("write the file");
+    site.restore(
+        &format!("{range} --yes --digest-auth-file {file}"),
+        0,
+        &["Applied 1 change "],
+    );
+    assert_eq!(read(&mut app, "/secret"), Some(("old".into(), 2)));
+    Ok(())
+}
