@@ -16,6 +16,7 @@ heading() { # table
     apps-follower) line="$apps | Stall (s): ZooKeeper leader killed | Job restarts | Checkpoints" ;;
     apps-moved) line="$apps | Stall (s): migration | Rollback | Written without loss" ;;
     apps-kraft) line="$apps | Stall (s): until KRaft leads | ZooKeeper leader killed | Finalization" ;;
+    apps-repairs) line="$apps | Written without loss" ;;
     app-suites) line="\`APP=\` | Version | Passed | Failed | Skipped | Failed tests" ;;
     *) line="Client | Version | Source | Oxkeeper: passed/failed/skipped | Apache ${APACHE:-3.10.0} | Failed tests" ;;
     esac
@@ -58,7 +59,7 @@ table() { # table
 }
 
 if [ -z "$file" ]; then
-    for name in apps apps-follower apps-moved apps-kraft; do
+    for name in apps apps-follower apps-moved apps-kraft apps-repairs; do
         [ ! -d "$results/$name" ] || printf '\n%s\n' "$(table $name)"
     done
     printf '\nPairs of figures are Oxkeeper/Apache.\n'
@@ -66,7 +67,7 @@ if [ -z "$file" ]; then
 fi
 
 [ -d "$results" ] || { echo "no results in $results: run 'make compat' or 'make compat-apps' first"; exit 1; }
-for name in matrix peers apps apps-follower apps-moved apps-kraft app-suites; do
+for name in matrix peers apps apps-follower apps-moved apps-kraft apps-repairs app-suites; do
     grep -qxF "<!-- begin $name -->" "$file" || continue
     [ -d "$results/$name" ] || { echo "no results for $name: its table is unchanged"; continue; }
     TABLE=$(table $name) awk -v name=$name '

@@ -40,6 +40,9 @@ public abstract class Driver {
     void connect() throws Exception {
     }
 
+    void disconnect() throws Exception {
+    }
+
     /** Throws unless all processes of the application have their places. */
     abstract void whole() throws Exception;
 
@@ -49,6 +52,11 @@ public abstract class Driver {
 
     /** One piece of the load. It is repeated until it is acknowledged. */
     abstract void work(int number) throws Exception;
+
+    /** Does one piece of the load without an earlier client's state, if the application has such state. */
+    void workAsNewClient(int number) throws Exception {
+        work(number);
+    }
 
     /** Makes something of this name for which the application needs ZooKeeper, and says what. */
     abstract String change(String name) throws Exception;
@@ -92,6 +100,12 @@ public abstract class Driver {
         check(wrong == null, wrong);
         switch (words[0]) {
             case "connect" -> connect();
+            case "disconnect" -> disconnect();
+            case "make" -> change(words[1]);
+            case "work" -> {
+                workAsNewClient(done());
+                acknowledged(0);
+            }
             case "whole" -> whole();
             case "prepare" -> prepare();
             case "begin" -> begin(load);

@@ -85,6 +85,13 @@ final class KafkaDriver extends Driver {
     }
 
     @Override
+    void workAsNewClient(int number) throws Exception {
+        try (var fresh = new KafkaProducer<>(settings, new IntegerSerializer(), new IntegerSerializer())) {
+            fresh.send(new ProducerRecord<>(LOAD, number % PARTITIONS, number, number)).get();
+        }
+    }
+
+    @Override
     String change(String name) throws Exception {
         short replicas = (short) admin.describeCluster().nodes().get().size();
         admin.createTopics(List.of(new NewTopic(name, 1, replicas))).all().get();

@@ -34,6 +34,11 @@ final class SolrDriver extends Driver {
     }
 
     @Override
+    void disconnect() throws Exception {
+        client.close();
+    }
+
+    @Override
     void whole() {
         ClusterState state = client.getClusterState();
         require(state.getLiveNodes().size() == 2, state.getLiveNodes());

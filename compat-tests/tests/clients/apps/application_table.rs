@@ -5,7 +5,7 @@ use compat_tests::server::ServerKind;
 use compat_tests::suite::SkipReason;
 
 use crate::apps::run::ScenarioRun;
-use crate::apps::{app_startup, elector, faults, kraft, rolling_migration, secured_apps};
+use crate::apps::{app_startup, elector, faults, kraft, repairs, rolling_migration, secured_apps};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     new_scenario(
@@ -88,10 +88,22 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         rolling_migration::migrate_to_oxkeeper_and_back,
     ),
     new_scenario(
+        "kafka-restore",
+        &KAFKA_APP,
+        ResultTable::Repairs,
+        repairs::restore_all_data_under_kafka,
+    ),
+    new_scenario(
         "kafka-tls",
         &KAFKA_APP,
         ResultTable::Faults,
         secured_apps::run_kafka_with_tls,
+    ),
+    new_scenario(
+        "kafka-undo",
+        &KAFKA_APP,
+        ResultTable::Repairs,
+        repairs::undo_kafka_topic_deletion,
     ),
     new_scenario(
         "pulsar",
@@ -110,6 +122,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         &SOLR_APP,
         ResultTable::Faults,
         faults::run_standard_faults,
+    ),
+    new_scenario(
+        "solr-restore",
+        &SOLR_APP,
+        ResultTable::Repairs,
+        repairs::restore_all_data_under_solr,
     ),
     new_scenario(
         "solr-sasl",
@@ -163,13 +181,14 @@ const fn new_scenario(
 
 impl Scenario {
     /// Returns the server implementations on which this scenario starts. Migration scenarios start
-    /// only on Apache ZooKeeper.
+    /// only on Apache ZooKeeper, and repairs only on Oxkeeper.
     pub(crate) fn initial_server_kinds(&self) -> Vec<ServerKind> {
         match self.table {
             ResultTable::Faults | ResultTable::Follower | ResultTable::Kraft => {
                 vec![ServerKind::Oxkeeper, ServerKind::reference()]
             }
             ResultTable::Moves => vec![ServerKind::reference()],
+            ResultTable::Repairs => vec![ServerKind::Oxkeeper],
         }
     }
 }
@@ -180,6 +199,7 @@ pub(crate) enum ResultTable {
     Follower,
     Moves,
     Kraft,
+    Repairs,
 }
 
 impl ResultTable {
@@ -190,7 +210,13 @@ impl ResultTable {
             Self::Follower => "apps-follower",
             Self::Moves => "apps-moved",
             Self::Kraft => "apps-kraft",
+            Self::Repairs => "apps-repairs",
         }
+    }
+
+    /// Returns the number of columns after the step count.
+    pub(crate) fn metric_columns(self) -> usize {
+        if self == Self::Repairs { 1 } else { 3 }
     }
 }
 

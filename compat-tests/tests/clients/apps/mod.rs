@@ -12,6 +12,7 @@ mod faults;
 mod kraft;
 mod namespace_setup;
 mod processes;
+mod repairs;
 mod rolling_migration;
 mod run;
 mod secured_apps;

@@ -248,15 +248,16 @@ impl ProcessManager {
         self.take_process(name).line.clone()
     }
 
-    /// Stops a process with SIGTERM.
+    /// Stops a process with SIGTERM, and returns its command line.
     #[track_caller]
-    pub(crate) fn stop(&mut self, name: &str) {
+    pub(crate) fn stop(&mut self, name: &str) -> String {
         let mut process = self.take_process(name);
         kill_process(Pid::from_child(&process.child), Signal::TERM)
             .expect("signal the child process");
         wait_for(&format!("{name} to exit"), || {
             process.child.try_wait().expect("poll the child process")
         });
+        process.line.clone()
     }
 
     #[track_caller]

@@ -100,6 +100,15 @@ impl ScenarioRun {
 
     /// Starts the application and the workload.
     pub(crate) fn start_application(&mut self) -> Result<(), SkipReason> {
+        self.start_idle_application()?;
+        self.retry_command("begin");
+        self.measure_stall();
+        self.steps.report_step("the workload is running");
+        Ok(())
+    }
+
+    /// Starts the application, and creates what the workload needs.
+    pub(crate) fn start_idle_application(&mut self) -> Result<(), SkipReason> {
         let class = self.application.driver;
         self.processes.compile_java_source(format!("{class}.java"));
         self.ensemble.start_all()?;
@@ -109,9 +118,6 @@ impl ScenarioRun {
         self.retry_command("whole");
         self.steps.report_step("the application has started");
         self.retry_command("prepare");
-        self.retry_command("begin");
-        self.measure_stall();
-        self.steps.report_step("the workload is running");
         Ok(())
     }
 

@@ -11,10 +11,6 @@ use compat_tests::suite::print_line;
 
 use crate::apps::application_table::{ResultTable, Scenario};
 
-/// The number of metric columns in each table of application test results. They come after the step
-/// count column.
-const METRIC_COLUMNS: usize = 3;
-
 pub(crate) struct StepReporter {
     row: &'static Scenario,
     kind: ServerKind,
@@ -74,7 +70,7 @@ impl StepReporter {
             format!("FAILED after {}", self.done)
         }];
         cells.extend(self.measurements.clone());
-        if *table == ResultTable::Moves {
+        if matches!(table, ResultTable::Moves | ResultTable::Repairs) {
             cells.push(self.work.clone());
         }
         let file = |kind| create_results_dir("apps-runs").join(format!("{name}-on-{kind}"));
@@ -88,7 +84,7 @@ impl StepReporter {
             .map(read)
             .collect();
         let mut row = format!("| `{name}` | {} |", application.title);
-        for column in 0..=METRIC_COLUMNS {
+        for column in 0..=table.metric_columns() {
             let cells: Vec<&str> = runs
                 .iter()
                 .map(|run| run.lines().nth(column).unwrap_or("-"))
