@@ -2,6 +2,7 @@
 //! standalone server. The others are in the suites of their features; `docs/SECURITY.md` lists all.
 
 pub(crate) mod access;
+mod advisories;
 
 use std::fs;
 use std::net::TcpStream;
@@ -25,7 +26,7 @@ const ALL_PERMISSIONS: i32 = 31;
 const CREATOR_ONLY_ACL: &[AclEntry<'_>] = &[(ALL_PERMISSIONS, "auth", "")];
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![
+    let mut tests = test_cases![
         access::access_matrix_leaks_no_secret,
         access::access_exceptions_are_in_the_threat_model,
         cve_2025_58457_snapshot_and_restore_need_every_permission,
@@ -34,7 +35,9 @@ pub(crate) fn tests() -> Vec<TestCase> {
         cve_2019_0201_acl_hashes_require_admin_permission,
         cve_2017_5637_watch_commands_are_disabled_by_default,
         cve_2016_5017_shell_accepts_a_long_command,
-    ]
+    ];
+    tests.extend(advisories::tests());
+    tests
 }
 
 fn start(change: impl FnOnce(ServerSetup) -> ServerSetup) -> Result<(TempDir, Server), SkipReason> {
