@@ -4,6 +4,7 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use jiff::Timestamp;
 use ox_proto::{SessionId, Zxid, path};
@@ -28,9 +29,12 @@ use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{self, Destination, prefixed_path};
 
+/// How long an undo waits for a lagging member to log the ensemble's last transaction.
+const LAGGING_MEMBER_DELAY: Duration = Duration::from_secs(2);
+
 const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore point remain valid. If \
-    this restore discards writes, restart all clients, or a lock can have two holders. To expire the \
-    sessions instead, restore every server with --end-sessions";
+    this restore discards writes, restart all clients, or a lock can have two holders. Stop them before \
+    the servers start. To expire the sessions instead, restore every server with --end-sessions";
 
 const STOP_APPLICATIONS_WARNING: &str = "Stop every application before the servers start with this \
     data. Versions, epochs and ID counters go back, so a running application can delete its own files, \
@@ -133,7 +137,7 @@ fn run_restore(
         .as_deref()
         .filter(|_| !arguments.undo.is_empty())
     {
-        return run_undo(arguments, server, inputs, &source, out);
+        return run_undo(arguments, server, inputs, &sources, out);
     }
     let progress = ProgressIndicator::show("reading");
     let mut past = match arguments.at {
@@ -222,7 +226,7 @@ fn run_undo(
     arguments: &RestoreArgs,
     server: &str,
     inputs: &BackupInputs,
-    source: &DataDirListing,
+    sources: &[PathBuf],
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
     let destination = Destination::resolve(server, &arguments.client)?;
@@ -234,13 +238,29 @@ fn run_undo(
     };
     selection.sessions.sort_unstable();
     remote_tree::reject_reserved_path(&selection.subtree)?;
-    let progress = ProgressIndicator::show("reading");
-    let goals = UndoGoals::read(source, &selection)?;
-    drop(progress);
+    // The logs are listed after this, so that those of a serving member reach it.
+    let committed = remote_tree::fetch_last_zxid(&destination)?;
+    let read_goals = || {
+        let _progress = ProgressIndicator::show("reading");
+        let source = DataDirListing::open_all(sources.iter().map(PathBuf::as_path))?;
+        UndoGoals::read(&source, &selection)
+    };
+    let mut goals = read_goals()?;
+    if goals.ends_before(committed) {
+        std::thread::sleep(LAGGING_MEMBER_DELAY);
+        goals = read_goals()?;
+    }
     for warning in &goals.warnings {
         eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
     }
-    remote_tree::undo_changes(&goals, &destination, arguments.yes, arguments.json, out)
+    remote_tree::undo_changes(
+        &goals,
+        committed,
+        &destination,
+        arguments.yes,
+        arguments.json,
+        out,
+    )
 }
 
 /// Describes the state that was restored at `zxid`, and the snapshot `file` if one was written.

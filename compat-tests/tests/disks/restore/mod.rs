@@ -38,7 +38,8 @@ use sessions::{
 use undo::random::random_undos_keep_unselected_changes;
 use undo::repeated_deletion_is_attributed_and_undone;
 use undo::scenarios::{
-    bad_deployment_is_reverted_except_for_a_fix, undo_refuses_bad_ranges_and_missing_permissions,
+    bad_deployment_is_reverted_except_for_a_fix, later_deletion_and_low_version_are_named,
+    outdated_logs_recreate_no_znode, undo_refuses_bad_ranges_and_missing_permissions,
     undone_deletion_keeps_versions_and_counters, versions_beyond_a_limit_are_named,
 };
 
@@ -59,6 +60,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         bad_deployment_is_reverted_except_for_a_fix,
         versions_beyond_a_limit_are_named,
         undo_refuses_bad_ranges_and_missing_permissions,
+        outdated_logs_recreate_no_znode,
+        later_deletion_and_low_version_are_named,
         random_undos_keep_unselected_changes,
     ]
 }

@@ -19,6 +19,8 @@ pub(super) struct ListedChanges {
     pub(super) overwrites: HashMap<SessionId, LastOverwrite>,
     /// The last deletion of the requested znode, if the znode was ephemeral.
     pub(super) ephemeral_deletion: Option<Zxid>,
+    /// The last listed deletion of a descendant by a client, with its path.
+    pub(super) descendant_deletion: Option<(Zxid, String)>,
     /// The znodes that the current transaction has created. Its writes to them overwrite nothing.
     created: HashSet<String>,
     current: Zxid,
@@ -42,6 +44,16 @@ impl ListedChanges {
             }
             ChangeKind::Deleted if is_ephemeral && event.path == requested => {
                 self.ephemeral_deletion = Some(event.zxid);
+            }
+            ChangeKind::Deleted
+                if is_listed
+                    && !is_ephemeral
+                    && !event.is_cleanup
+                    && event.path != requested
+                    && !self.created.contains(event.path)
+                    && !is_within_subtree(event.path, ZOOKEEPER_PATH) =>
+            {
+                self.descendant_deletion = Some((event.zxid, event.path.to_owned()));
             }
             ChangeKind::DataSet | ChangeKind::AclSet
                 if is_listed

@@ -35,19 +35,39 @@ impl UndoAdvice<'_> {
     pub(super) fn describe(&self) -> Result<Vec<String>, IoFailure> {
         let deletions = self.find_deletions()?;
         let last = deletions.as_ref().and_then(|found| found.attempts.last());
-        let mut lines = self.describe_overwrites(last.map_or(Zxid::ZERO, |last| last.last))?;
+        let deleted_at = last.map_or(Zxid::ZERO, |last| last.last);
+        let mut lines = self.describe_overwrites(deleted_at)?;
         if let Some((deletions, last)) = deletions.as_ref().zip(last) {
             if lines.is_empty() {
-                return self.describe_deletions(deletions);
+                lines = self.describe_deletions(deletions)?;
+            } else {
+                lines.push(format!(
+                    "Before that, a deletion of {} {}. For the command that undoes it, run this \
+                     with --op delete.",
+                    last.subtree,
+                    self.summarize(last)
+                ));
             }
-            lines.push(format!(
-                "Before that, a deletion of {} {}. For the command that undoes it, run this with \
-                 --op delete.",
-                last.subtree,
-                self.summarize(last)
-            ));
+        }
+        if let Some(path) = self.find_descendant_deleted_last(deleted_at) {
+            if !lines.is_empty() {
+                lines.insert(0, "The following applies to earlier changes.".to_owned());
+            }
+            lines.insert(
+                0,
+                format!(
+                    "{path} was deleted last. To undo that, run oxkeeper history for that path."
+                ),
+            );
         }
         Ok(lines)
+    }
+
+    /// Returns the descendant whose deletion follows the zxid `after` and all listed overwrites.
+    fn find_descendant_deleted_last(&self, after: Zxid) -> Option<&str> {
+        let (zxid, path) = self.listed.descendant_deletion.as_ref()?;
+        let mut overwrites = self.listed.overwrites.values();
+        (*zxid > after && overwrites.all(|last| last.zxid < *zxid)).then_some(path.as_str())
     }
 
     fn passes_filters(&self, time: i64, kind: ChangeKind) -> bool {
@@ -92,6 +112,14 @@ impl UndoAdvice<'_> {
         let mut lines = Vec::new();
         for ((session, last), search) in sessions.iter().zip(&searches) {
             if search.ranges.is_empty() {
+                if search.omitted > 0 {
+                    lines.push(format!(
+                        "Overwritten by {}, last in transaction {}.",
+                        self.describe_session(**session),
+                        last.zxid
+                    ));
+                    lines.extend(self.format_command(search));
+                }
                 continue;
             }
             lines.push(format!(
@@ -105,7 +133,8 @@ impl UndoAdvice<'_> {
         if has_more && !lines.is_empty() {
             lines.push(
                 "Other sessions made earlier overwrites. To undo several sessions at once, give \
-                 --undo the zxids of their first and last change, and list them in --session."
+                 --undo the zxids of their first and last change. List them in --session, or omit \
+                 it to select every client in that range."
                     .to_owned(),
             );
         }
@@ -281,7 +310,8 @@ impl UndoAdvice<'_> {
         if search.omitted > 0 {
             lines.push(format!(
                 "No command is given for {} mixed with creations or unlisted changes. To undo those \
-                 too, give --undo the zxids of the first and last change.",
+                 too, give --undo the zxids of the first and last change. That also deletes the \
+                 znodes that were created in that range.",
                 format_count(search.omitted, "transaction")
             ));
         }

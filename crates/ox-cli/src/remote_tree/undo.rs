@@ -10,8 +10,8 @@ use std::collections::{HashSet, VecDeque};
 use std::process::ExitCode;
 
 use ox_client::{Client, Error};
-use ox_proto::ErrorCode;
 use ox_proto::path::parent_path;
+use ox_proto::{ErrorCode, Zxid};
 use ox_toolkit::restore::{
     Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate,
 };
@@ -30,15 +30,27 @@ use report::UndoReport;
 const APPLICATIONS_NOTE: &str = "applications that saw the deletion may need a restart, and files \
     that they have deleted do not come back";
 
+const CREDENTIALS_NOTE: &str = "some recreated znodes have a restrictive ACL. Without credentials for \
+    it, they come back at version 0 and without their children; see --digest-auth-file and --cert";
+
 /// The number of znodes that are read concurrently. Each can hold a megabyte of data.
 const PREFETCH_COUNT: usize = 32;
 
 /// The cost of the increments above which the preview states it.
 const NOTABLE_COST_BYTES: usize = 10_000_000;
 
+/// Returns the last zxid that the ensemble has committed.
+pub(crate) fn fetch_last_zxid(destination: &Destination) -> Result<Zxid, CallerError> {
+    with_session(&destination.target, async |client: &Client| {
+        Ok(client.session().last_zxid)
+    })
+}
+
 /// Prints the changes that take the znodes to their goals, and applies them if `confirmed` is set.
+/// `committed` is the ensemble's last zxid from before the logs were read.
 pub(crate) fn undo_changes(
     goals: &UndoGoals,
+    committed: Zxid,
     destination: &Destination,
     confirmed: bool,
     json: bool,
@@ -46,6 +58,17 @@ pub(crate) fn undo_changes(
 ) -> Result<ExitCode, CallerError> {
     with_session(&destination.target, async |client: &Client| {
         let mut plan = compare_with_live_znodes(client, &goals.goals).await?;
+        let creates_znodes = plan.updates.iter().any(ZnodeUpdate::is_creation);
+        // Only the logs can show that another client has deleted a znode since.
+        if creates_znodes && goals.ends_before(committed) {
+            return Err(format!(
+                "the logs end at {}, but the ensemble has reached {committed}, so the undo could \
+                 recreate znodes that other clients have deleted. Nothing was changed. Use the \
+                 zoo.cfg of a member that is serving and does not lag, such as the leader",
+                goals.log_end
+            )
+            .into());
+        }
         let mut report = UndoReport::new(out, confirmed, json);
         for update in plan.updates.iter().filter(|update| !update.is_complete()) {
             report.print_change(update)?;
@@ -56,8 +79,12 @@ pub(crate) fn undo_changes(
         for note in goals.notes.iter().chain(&plan.notes) {
             report.print_note(note)?;
         }
-        if plan.updates.iter().any(ZnodeUpdate::is_creation) {
+        if creates_znodes {
             report.print_note(APPLICATIONS_NOTE)?;
+        }
+        let mut updates = plan.updates.iter();
+        if updates.any(ZnodeUpdate::creates_protected_znode) {
+            report.print_note(CREDENTIALS_NOTE)?;
         }
         let mut budget = CounterBudget::new(StatusProbe {
             server: client.host(),
@@ -180,8 +207,8 @@ async fn limit_increments(
             ". Not every member reveals its free disk space, so check it first"
         };
         report.print_note(&format!(
-            "raising the versions and sequence counters adds up to about {} MB to each member's \
-             transaction log{unchecked}",
+            "raising the versions and sequence counters costs up to about {} MB, in each member's \
+             transaction log and in reads by clients with a persistent watch{unchecked}",
             total.div_ceil(1_000_000)
         ))?;
     }

@@ -267,3 +267,44 @@ pub(in crate::restore) fn undo_refuses_bad_ranges_and_missing_permissions() -> R
     assert_eq!(read(&mut app, "/secret"), Some(("old".into(), 2)));
     Ok(())
 }
+
+pub(in crate::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut operator] = site.connect();
+    app.create("/job", b"old", 0);
+    delete(&mut operator, &["/job"]);
+    let backup = format!("{}.tar", site.config);
+    expect_exit(&["backup", &site.config, &backup], 0, &[]);
+    let command = format!("{} --yes", site.history("/job").1[0]);
+    app.create("/job", b"new", 0);
+    delete(&mut app, &["/job"]);
+    for (sources, code, message) in [
+        (vec![&backup], 1, "but the ensemble has reached"),
+        (vec![&backup, &site.config], 3, "keep   /job: "),
+    ] {
+        let mut words = vec!["restore", "--into", &site.config];
+        words.extend(sources.into_iter().map(String::as_str));
+        words.extend(command.split(' '));
+        expect_exit(&words, code, &[message]);
+        assert_eq!(read(&mut app, "/job"), None);
+    }
+    Ok(())
+}
+
+pub(in crate::restore) fn later_deletion_and_low_version_are_named() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app, mut operator] = site.connect();
+    app.create("/app", b"", 0);
+    app.create("/app/state", b"", 0);
+    for value in ["a", "b", "c"] {
+        set(&mut app, "/app/state", value);
+    }
+    delete(&mut operator, &["/app/state"]);
+    let (text, _) = site.history("/app --recursive");
+    assert!(text.contains("/app/state was deleted last."), "{text}");
+    let command = &site.history("/app/state").1[0];
+    app.create("/app/state", b"", 0);
+    set(&mut app, "/app/state", "c");
+    site.restore(command, 0, &["stays at version 1 instead of 3"]);
+    Ok(())
+}

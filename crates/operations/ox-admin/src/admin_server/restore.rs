@@ -33,7 +33,8 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const KEPT_SESSIONS_WARNING: &str = "The sessions in the snapshot remain valid. Restart all clients, \
-    or a lock can have two holders";
+    or a lock can have two holders. Versions, epochs and ID counters have gone back, so first see \
+    \"Applications after a full restore\" in the manual";
 
 /// Restores this server and its ensemble from the snapshot in the request body.
 pub(super) async fn handle_restore_command(

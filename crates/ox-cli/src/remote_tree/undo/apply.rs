@@ -232,7 +232,9 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
 
     fn describe_interruption(&self, error: &Error) -> CallerError {
         format!(
-            "the undo was interrupted after {}: {error}. Run the same command again to complete it",
+            "the undo was interrupted after {}: {error}. Run the same command again to complete it. \
+             If it stops at the same change, raise the servers' jute.maxbuffer, because a request can \
+             have 1 MB or more",
             format_count(self.report.changes, "change")
         )
         .into()

@@ -10,6 +10,7 @@ use super::update::ZnodeUpdate;
 use crate::copy::is_ephemeral;
 use crate::restore::AclUpdate;
 use crate::snapshot::decode_owner_kind;
+use crate::text::escape_for_display;
 
 /// A znode at one point of the logs.
 #[derive(Clone, Debug)]
@@ -143,6 +144,7 @@ pub(super) struct Decision {
     pub(super) update: Option<ZnodeUpdate>,
     pub(super) acl: Option<AclUpdate>,
     pub(super) kept: Option<KeepReason>,
+    pub(super) note: Option<String>,
 }
 
 impl UndoGoal {
@@ -202,8 +204,8 @@ impl UndoGoal {
                 || self.acl.as_ref().is_some_and(|run| run.target != last.acl);
             return Decision {
                 update: Some(create(last, &last.acl)),
-                acl: None,
                 kept: differs.then_some(KeepReason::Changed),
+                ..Decision::default()
             };
         }
         let is_wanted = target.is_some() || (self.value.is_none() && self.acl.is_some());
@@ -238,6 +240,14 @@ impl UndoGoal {
                 Some(target) if target.data == live.data => {
                     if *later <= LaterChanges::Matching {
                         update.raise_version(target.version);
+                    } else if (0..target.version).contains(&stat.version) {
+                        decision.note = Some(format!(
+                            "{} has its old value, but stays at version {} instead of {}, because \
+                             a client has changed it since. Restart the clients that use it",
+                            escape_for_display(&self.path),
+                            stat.version,
+                            target.version
+                        ));
                     }
                 }
                 Some(target) if is_untouched => update.revert(target),

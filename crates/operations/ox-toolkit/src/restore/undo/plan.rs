@@ -33,6 +33,7 @@ impl UndoPlan {
         }
         self.updates.extend(decision.update);
         self.acls.extend(decision.acl);
+        self.notes.extend(decision.note);
         let kept = decision.kept.map(|reason| (goal.path.clone(), reason));
         self.kept.extend(kept);
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 
 use ox_proto::path::{ROOT_PATH, ZOOKEEPER_PATH, parent_path};
-use ox_proto::{SessionId, Txn, TxnHeader};
+use ox_proto::{SessionId, Txn, TxnHeader, Zxid};
 use ox_tree::{DataTree, OwnerKind};
 use ox_txnlog::CallerError;
 
@@ -25,9 +25,16 @@ pub struct UndoGoals {
     pub notes: Vec<String>,
     /// Warnings about anomalies in the snapshot or logs.
     pub warnings: Vec<String>,
+    /// The last transaction in the logs.
+    pub log_end: Zxid,
 }
 
 impl UndoGoals {
+    /// Returns whether the logs lack the transaction `committed`. The start of an epoch is not logged.
+    pub fn ends_before(&self, committed: Zxid) -> bool {
+        committed.counter() > 0 && self.log_end < committed
+    }
+
     /// Reads the logs from the first selected transaction to their end.
     ///
     /// # Errors
@@ -231,6 +238,7 @@ impl<'a> Tracker<'a> {
             goals: self.goals.into_values().collect(),
             notes,
             warnings: Vec::new(),
+            log_end: tree.last_zxid(),
         }
     }
 

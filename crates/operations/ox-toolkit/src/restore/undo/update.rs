@@ -167,6 +167,17 @@ impl ZnodeUpdate {
         matches!(self.action, Action::Create { .. })
     }
 
+    /// Returns whether the znode is created with an ACL that limits what anonymous clients can write.
+    pub fn creates_protected_znode(&self) -> bool {
+        let Action::Create { acl } = &self.action else {
+            return false;
+        };
+        let needed = Acl::WRITE | Acl::CREATE | Acl::DELETE;
+        let is_open =
+            |entry: &Acl| entry.id == Acl::world(needed).id && entry.perms & needed == needed;
+        !acl.iter().any(is_open)
+    }
+
     pub fn is_deletion(&self) -> bool {
         matches!(self.action, Action::Delete)
     }
