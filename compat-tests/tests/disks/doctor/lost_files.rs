@@ -59,6 +59,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         start_below_the_last_shutdown_is_reported,
         refused_start_changes_no_file,
         standalone_history_is_not_outvoted_by_empty_members,
+        copy_succeeds_if_its_session_needs_a_new_log,
     ];
     for &(name, fault) in FAULTS {
         let standalone = move || standalone_server_is_saved(fault);
@@ -174,9 +175,12 @@ fn standalone_server_is_saved(fault: &str) -> Result<(), SkipReason> {
     let home = standalone.home.path();
     let report = diagnose(home, 1, since);
     let report = report.replace("NEWDIR", "saved").replace("DATADIR", "data");
-    let advice = Advice::new(&report, home);
+    let advice = Advice::new(&report.replace("-p DIR/", "-p data/"), home);
 
     advice.assert_contains("The copy lacks sessions and ephemeral znodes");
+    if !home.join("data/version-2").exists() {
+        advice.run("mkdir -p data/version-2");
+    }
     advice.run("oxkeeper copy");
     advice.assert_contains("stop the server. Move `version-2` out of dataDir");
     standalone.server.terminate();
@@ -185,10 +189,29 @@ fn standalone_server_is_saved(fault: &str) -> Result<(), SkipReason> {
         "test ! -e data/version-2 || mv data/version-2 before",
         0,
     );
-    advice.run("mkdir -p");
+    advice.run("mkdir -p data &&");
     let server = standalone.setup.start()?;
     standalone.writes.assert_served_by(server.address());
     shell(home, "oxkeeper cluster status zoo.cfg", 0);
+    Ok(())
+}
+
+fn copy_succeeds_if_its_session_needs_a_new_log() -> Result<(), SkipReason> {
+    let mut standalone = Standalone::start(&[])?;
+    standalone.server.terminate();
+    standalone.server = standalone.setup.start()?;
+    let since = Instant::now();
+    standalone.shell("rm -r data/version-2", 0);
+    let report = diagnose(standalone.home.path(), 1, since);
+    let report = report
+        .replace("NEWDIR", "saved")
+        .replace("-p DIR/", "-p data/");
+    let advice = Advice::new(&report, standalone.home.path());
+    advice.run("mkdir -p data/version-2");
+    advice.run("oxkeeper copy");
+    standalone
+        .writes
+        .assert_served_by(standalone.server.address());
     Ok(())
 }
 

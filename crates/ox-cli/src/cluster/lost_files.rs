@@ -81,11 +81,12 @@ fn standalone_steps(server: &MemberStatus) -> Vec<String> {
     });
     vec![
         "Do not stop or restart the server: its memory may hold the only copy of the tree. Stop its \
-         clients now, because it exits if it cannot create its next log."
+         clients now, because it exits if it cannot create its next log. If `version-2` is missing from \
+         dataDir or dataLogDir, first recreate it there as the server's user: `mkdir -p DIR/version-2`."
             .to_owned(),
         format!(
             "Save the tree in a new directory outside dataDir: `oxkeeper copy {address} --to NEWDIR`. \
-             If ACLs deny access, add a superuser's credentials. The copy lacks sessions and \
+             If ACLs deny access, add a superuser's credentials, or the copy is incomplete. The copy lacks sessions and \
              ephemeral znodes, and its container and TTL znodes are persistent."
         ),
         "Only after the copy has succeeded, stop the server. Move `version-2` out of dataDir and \
@@ -116,7 +117,7 @@ fn ensemble_steps(affected: &[&MemberStatus], last: &MemberStatus) -> Vec<String
         format!(
             "Do not stop or restart any member yet: memory may hold the only copy of the tree. Save it \
              outside dataDir: `oxkeeper backup {address} FILE`. With quorum TLS or SASL, pass a \
-             member's zoo.cfg instead of the address."
+             member's zoo.cfg instead of the address, after step 3 if its `myid` is missing."
         ),
         format!(
             "{which} Before you stop a voter, check that `oxkeeper cluster status {address}` reports \
