@@ -317,7 +317,8 @@ fn one_member_is_repaired_alone() -> Result<(), SkipReason> {
 }
 
 fn restart_loads_every_write_as_soon_as_the_alarm_clears() -> Result<(), SkipReason> {
-    for fault in ["rm $open", ": > $open", "rm -r data/version-2/*"] {
+    let replace = "rm -r data/version-2 && mkdir data/version-2";
+    for fault in ["rm $open", ": > $open", "rm -r data/version-2/*", replace] {
         let settings = [("snapCount", "100"), ("4lw.commands.whitelist", "mntr")];
         let mut standalone = Standalone::start(&settings)?;
         let is_raised = |server: &Server| {
@@ -332,6 +333,8 @@ fn restart_loads_every_write_as_soon_as_the_alarm_clears() -> Result<(), SkipRea
             standalone.write(1);
             (!is_raised(&standalone.server)).then_some(())
         });
+        let refusal = standalone.shell("oxkeeper serve zoo.cfg", 3);
+        refusal.assert_contains("another server is using");
         standalone.server.kill();
         let server = standalone.setup.start()?;
         standalone.writes.assert_served_by(server.address());

@@ -51,6 +51,15 @@ impl DataDirs {
         snapshot::complete_install(self)?;
         Ok(DirLock { _files: files })
     }
+
+    /// Locks each directory that nobody has locked, because it has replaced the original one.
+    #[doc(hidden)]
+    pub fn lock_replacements(&self) -> DirLock {
+        let lock = |dir| self.disk.lock_dir(dir, LockMode::Exclusive);
+        DirLock {
+            _files: self.distinct_dirs().filter_map(lock).collect(),
+        }
+    }
 }
 
 fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> io::Result<()> {

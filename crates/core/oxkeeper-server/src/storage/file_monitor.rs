@@ -19,9 +19,14 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) fn spawn_file_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
     context.extension_metrics.ext_files_alarm.set(Some(0));
     let mut was_raised = false;
+    let mut locks = Vec::new();
     MonitorThread::spawn("File Monitor", context, move |context| {
         let alarm = context.storage.dirs.inventory().check();
         let is_raised = alarm.is_some();
+        // Until the alarm clears, a new directory may belong to another server.
+        if was_raised && !is_raised {
+            locks.push(context.storage.dirs.lock_replacements());
+        }
         let gauge = &context.extension_metrics.ext_files_alarm;
         gauge.set(Some(is_raised.into()));
         if is_raised != std::mem::replace(&mut was_raised, is_raised) {
