@@ -94,6 +94,15 @@ fn alarm_needs_two_consecutive_failures() {
 }
 
 #[test]
+fn emptied_metadata_file_raises_the_alarm() {
+    let writer = Writer::new();
+    fs::write(writer.path("oxkeeper.meta"), "").unwrap();
+    assert!(writer.alarm().unwrap().starts_with("oxkeeper.meta "));
+    writer.delete("oxkeeper.meta");
+    writer.assert_restart_loads_everything();
+}
+
+#[test]
 fn identical_copy_does_not_replace_the_open_log() {
     let writer = Writer::new();
     fs::copy(writer.path("log.1"), writer.path("copy")).unwrap();
