@@ -60,6 +60,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         refused_start_changes_no_file,
         standalone_history_is_not_outvoted_by_empty_members,
         copy_succeeds_if_its_session_needs_a_new_log,
+        edited_log_directory_is_not_a_loss_of_the_running_server,
     ];
     for &(name, fault) in FAULTS {
         let standalone = move || standalone_server_is_saved(fault);
@@ -395,6 +396,14 @@ fn changed_byte_gets_the_same_advice() -> Result<(), SkipReason> {
         assert!(report.text().starts_with(HEADING), "{}", report.text());
         report.assert_contains(step);
     }
+    Ok(())
+}
+
+fn edited_log_directory_is_not_a_loss_of_the_running_server() -> Result<(), SkipReason> {
+    let standalone = Standalone::start(&[])?;
+    standalone.shell("mkdir logs && echo dataLogDir=$PWD/logs >> zoo.cfg", 0);
+    let report = standalone.shell("oxkeeper doctor check zoo.cfg", 3);
+    assert!(!report.text().contains(HEADING), "{}", report.text());
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Checks one server's directories, in the order in which the server reads them at startup.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use ox_config::Config;
@@ -17,8 +18,10 @@ use super::{
 };
 use crate::dry_run_disk::DryRunDisk;
 use crate::finding::Finding;
+use crate::id::Id;
 use crate::progress;
 use crate::recover;
+use crate::repair::SYNC_MARKER_FILE;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
 use crate::target::{CheckTarget, ServerDirs};
@@ -53,10 +56,22 @@ pub(super) fn check_data_directory(
     let unusable = (!state.is_complete()).then(|| startup_errors::state_fault_id(state));
     summary.data_loss = data_loss.map(|found| found.id).or(unusable);
     summary.is_intact = summary.last.is_some() && summary.data_loss.is_none();
-    if summary.data_loss.is_some() && may_be_serving(&summary.place) {
+    // The running server may keep its logs elsewhere than in the directory that was checked.
+    let is_damaged = match summary.data_loss {
+        Some(Id::Log5 | Id::Dir1) => has_sync_marker(&summary.place.data_log_dir),
+        fault => fault.is_some(),
+    };
+    if is_damaged && may_be_serving(&summary.place) {
         report.damaged_in_use.push(summary.place.data_dir.clone());
     }
     summary
+}
+
+fn has_sync_marker(data_log_dir: &Path) -> bool {
+    data_log_dir
+        .join(VERSION_DIR_NAME)
+        .join(SYNC_MARKER_FILE)
+        .exists()
 }
 
 /// Returns whether an Oxkeeper server runs on these directories, and has not recorded that it is fenced

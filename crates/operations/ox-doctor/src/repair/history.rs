@@ -22,7 +22,7 @@ use crate::id::Id;
 
 /// The name of the file that records how far the log has been synced to disk. Truncating the log
 /// invalidates the recorded offset.
-const SYNC_MARKER_FILE: &str = "oxkeeper.synced";
+pub(crate) const SYNC_MARKER_FILE: &str = "oxkeeper.synced";
 
 /// Plans a transaction log repair. If `truncate` is set, each log that contains an inconsistent
 /// record is truncated just before the first such record.

@@ -24,7 +24,7 @@ use crate::id::Id;
 use crate::target::{ServerDirs, describe_empty_log_dir};
 
 pub(crate) use file_ownership::restore_ownership;
-pub(crate) use history::is_followed_by_records;
+pub(crate) use history::{SYNC_MARKER_FILE, is_followed_by_records};
 pub use lock::DirectoryLock;
 pub use plan::{RepairError, RepairPlan};
 
