@@ -87,12 +87,13 @@ fn run_seed(
     for session in selected {
         command += &format!(" --session {session:#x}");
     }
+    // The output is parsed outside the scope below, where a panic would leave the writer running.
     let undo = |more: String| {
         let line = format!("{command} {more}");
-        Printed::parse(&run_oxkeeper(&Vec::from_iter(line.split(' '))))
+        run_oxkeeper(&Vec::from_iter(line.split(' ')))
     };
 
-    let preview = undo(format!("--into {}", server.address()));
+    let preview = Printed::parse(&undo(format!("--into {}", server.address())));
     for _ in 0..random.random_range(0..3) {
         writers[2].write();
     }
@@ -131,7 +132,7 @@ fn run_seed(
         writers: sessions.iter().copied().collect(),
         started_at,
         preview,
-        runs,
+        runs: runs.iter().map(Printed::parse).collect(),
     };
     let txns = txnlog::read(&setup.snapshot_dir(), 0, ended_at).txns;
     experiment.check(txns.range(..=ended_at).map(|(_, txn)| txn), totals);
@@ -329,6 +330,9 @@ fn with_interruption<T>(
     let address = listener.local_addr().expect("the address");
     std::thread::scope(|scope| {
         scope.spawn(move || {
+            // The first session only asks for the last zxid.
+            let (client, _) = listener.accept().expect("accept the command");
+            let _ = relay(&client, server, usize::MAX, true);
             let (client, _) = listener.accept().expect("accept the command");
             // Its other connections only ask for the free disk space.
             drop(listener);
@@ -337,7 +341,9 @@ fn with_interruption<T>(
         });
         let result = command(address);
         // This ends the proxy if the command has not connected.
-        let _ = TcpStream::connect(address);
+        for _ in 0..2 {
+            let _ = TcpStream::connect(address);
+        }
         result
     })
 }

@@ -272,14 +272,16 @@ pub(in crate::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipRe
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     app.create("/job", b"old", 0);
-    delete(&mut operator, &["/job"]);
     let backup = format!("{}.tar", site.config);
     expect_exit(&["backup", &site.config, &backup], 0, &[]);
+    delete(&mut operator, &["/job"]);
+    let logs = format!("{}.logs.tar", site.config);
+    expect_exit(&["backup", &site.config, &logs, "--since", &backup], 0, &[]);
     let command = format!("{} --yes", site.history("/job").1[0]);
     app.create("/job", b"new", 0);
     delete(&mut app, &["/job"]);
     for (sources, code, message) in [
-        (vec![&backup], 1, "but the ensemble has reached"),
+        (vec![&backup, &logs], 1, "but the ensemble has reached"),
         (vec![&backup, &site.config], 3, "keep   /job: "),
     ] {
         let mut words = vec!["restore", "--into", &site.config];
