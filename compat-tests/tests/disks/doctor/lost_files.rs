@@ -201,6 +201,7 @@ fn copy_succeeds_if_its_session_needs_a_new_log() -> Result<(), SkipReason> {
     let mut standalone = Standalone::start(&[])?;
     standalone.server.terminate();
     standalone.server = standalone.setup.start()?;
+    standalone.server.wait_for_log("Snapshot taken");
     let since = Instant::now();
     standalone.shell("rm -r data/version-2", 0);
     let report = diagnose(standalone.home.path(), 1, since);
