@@ -107,7 +107,7 @@ fn raise_init_limit(incident: &mut Incident) -> Outcome {
     start_leader_of_observers(incident, "1")?;
     incident.start_on_faulty_disk(2, SLOW_DISK)?;
     let advice = incident.diagnose("../server-2/server.log");
-    advice.assert_contains("Increase `initLimit`");
+    advice.assert_contains("increase `initLimit`");
     incident.ensemble.set_config_on_all("initLimit", "600");
     incident.ensemble.kill(2);
     incident.start_on_faulty_disk(2, SLOW_DISK)?;
