@@ -73,7 +73,7 @@ pub(super) fn check(
                 fault_id(&error),
                 Id::Log2 | Id::Log3 | Id::Log4 | Id::Log5 | Id::Epoch1
             );
-            if is_lost && progress.is_some() {
+            if is_lost && progress.is_some() && !lacks_only_a_snapshot(config, &error) {
                 remedy = format!("{SAVE_TREE_REMEDY}. Afterwards, {remedy}");
             }
             report.add_blocker(error.format_with_causes(), remedy);
@@ -198,6 +198,16 @@ fn startup_remedy(config: &Config, error: &ServeError) -> String {
         }
         _ => general,
     }
+}
+
+/// Returns whether the logs start at the first transaction and have no snapshot, as is normal on ZooKeeper 3.4.
+fn lacks_only_a_snapshot(config: &Config, error: &ServeError) -> bool {
+    let ServeError::Load(StartError::Load(LoadError::Snapshot(error))) = error else {
+        return false;
+    };
+    matches!(error, SnapshotError::LogsWithoutSnapshot { .. })
+        && DataDirListing::open(&config.data_log_dir, None)
+            .is_ok_and(|logs| logs.starts_at_first_txn())
 }
 
 /// Reports the schemes that ACLs name but that no client could authenticate with.
