@@ -187,9 +187,10 @@ pub(super) fn shadow_failures_do_not_disturb_the_ensemble() -> Result<(), SkipRe
     for _ in 0..5 {
         client.create("/large", &vec![b'x'; 512 << 10], SEQUENTIAL);
     }
-    shadow
-        .wait_for_exit()
-        .expect(1, &["Applied:", "full/version-2/log.", "File too large"]);
+    shadow.wait_for_exit().expect(
+        1,
+        &["Applied:", "full/version-2/", "log.", "File too large"],
+    );
     wait_until_dropped(&mut client);
     assert_eq!(
         ensemble.wait_for_same_zxid() >> 32,
