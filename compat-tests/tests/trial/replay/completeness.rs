@@ -432,8 +432,8 @@ fn history_names_the_enclosing_deletion() -> Result<(), SkipReason> {
     write_log(dir, 1, 1, 0, txns.clone());
     let expected = [
         "removed 4 znodes",
-        "--at 0x6 --path /app ",
-        "--at 0x7 --path /app/a/x ",
+        "--undo 0x7..0xa --session 0x1 --path /app ",
+        "--undo 0x7..0xa --session 0x1 --path /app/a/x ",
     ];
     run(dir, "history . /app/a/x").expect(0, &expected);
     write_log(dir, 1, 1, DAY_MS, txns);
