@@ -110,7 +110,7 @@ impl FlowDriver {
                 }
                 return;
             }
-            if std::mem::take(&mut state.ledger.has_read)
+            if state.ledger.on_check()
                 && state.is_writing()
                 && self.may_be_unable_to_ping(cx, state)
             {

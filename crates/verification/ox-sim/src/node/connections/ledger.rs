@@ -20,8 +20,10 @@ pub(super) struct Ledger {
     pub(super) sent_from_backlog: usize,
     send_queue_bytes: usize,
     /// Whether the client has read something since the last activity check.
-    pub(super) has_read: bool,
+    has_read: bool,
     /// When the client last read something, or had nothing to read.
+    read_at: i64,
+    /// Like `read_at`, as far as the server can know from its writes and its activity checks.
     pub(super) progressed_at: i64,
 }
 
@@ -78,8 +80,14 @@ impl Ledger {
         let has_shrunk = bytes < std::mem::replace(&mut self.send_queue_bytes, bytes);
         self.has_read |= has_shrunk;
         if bytes == 0 || has_shrunk {
-            self.progressed_at = now;
+            self.read_at = now;
         }
+    }
+
+    /// Records an activity check, and returns whether the client has read since the previous one.
+    pub(super) fn on_check(&mut self) -> bool {
+        self.progressed_at = self.progressed_at.max(self.read_at);
+        std::mem::take(&mut self.has_read)
     }
 
     /// Records that the socket has accepted `count` bytes from `outbox`.
@@ -92,5 +100,20 @@ impl Ledger {
             self.progressed_at = now;
         }
         self.send_queue_bytes = send_queue;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shrinking_send_queue_is_progress_from_the_next_check_on() {
+        let mut ledger = Ledger::default();
+        ledger.observe_send_queue(10, 500);
+        ledger.observe_send_queue(20, 400);
+        assert_eq!(ledger.progressed_at, 0);
+        assert!(ledger.on_check());
+        assert_eq!(ledger.progressed_at, 20);
     }
 }
