@@ -1,12 +1,13 @@
 //! Tests that `wchc`, `wchp` and `dump` are built while they are read, on both ports.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use compat_tests::bulk::{self, BulkClient};
 use compat_tests::ensemble::wait_for;
 use compat_tests::http::loopback_address;
+use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::op;
 use serde_json::Value;
@@ -50,6 +51,37 @@ pub(super) fn paused_readers_block_nobody_and_get_each_lasting_entry_once() -> R
             assert_eq!(json["error"], Value::Null);
         }
     }
+    Ok(())
+}
+
+pub(super) fn half_closed_connection_gets_the_whole_report() -> Result<(), SkipReason> {
+    let (_home, server, port) = super::start_standalone()?;
+    let _session = own_and_watch(server.address(), "stays");
+    let request = "GET /commands/watches HTTP/1.0\r\n\r\n";
+    let (_, mut stream) = start_reading(loopback_address(port.number()), request);
+    stream.shutdown(Shutdown::Write).expect("close one side");
+    let mut text = String::new();
+    stream.read_to_string(&mut text).expect("read the report");
+    assert_eq!(text.matches("/stays-").count(), PATH_COUNT);
+    Ok(())
+}
+
+pub(super) fn slow_reader_gets_the_whole_report() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a directory");
+    let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
+        .with_config("nio.sessionlessCnxnTimeout", "4000")
+        .start()?;
+    let _session = own_and_watch(server.address(), "stays");
+    let (_, mut stream) = start_reading(server.address(), "wchp");
+    let mut text = String::new();
+    // The reader takes 200 kB per second, for longer than the timeout.
+    for _ in 0..50 {
+        let mut part = (&mut stream).take(20_000);
+        part.read_to_string(&mut text).expect("read the report");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    stream.read_to_string(&mut text).expect("read the report");
+    assert_eq!(text.matches("/stays-").count(), PATH_COUNT);
     Ok(())
 }
 

@@ -34,6 +34,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         https::x509_identity_needs_the_client_trust_store,
         https::certificates_are_renewed,
         large_reports::paused_readers_block_nobody_and_get_each_lasting_entry_once,
+        large_reports::half_closed_connection_gets_the_whole_report,
+        large_reports::slow_reader_gets_the_whole_report,
         snapshots::snapshots_are_interchangeable_with_apache,
         snapshots::snapshot_rejections_match_apache,
         snapshots::restore_is_durable_and_visible_to_clients,

@@ -8,6 +8,10 @@ use tokio::time::timeout;
 use super::four_letter_words::{self, CommandResponse, SteppedResponse};
 use super::{ClientConnection, CloseReason, close_reason};
 
+/// The unsent bytes that the socket may hold during a stepped response. A full send buffer takes megabytes
+/// of reading to become writable, so a slow reader would seem stalled.
+const MAX_UNSENT_BYTES: u32 = 128 << 10;
+
 /// What a client has sent first.
 pub(super) enum FirstPacket {
     Connect(ConnectRequest),
@@ -79,6 +83,7 @@ impl ClientConnection {
     /// Builds each step once the socket has accepted the previous one. Returns the unsent remainder.
     async fn send_steps(&mut self, mut response: SteppedResponse) -> Result<String, CloseReason> {
         let time_limit = self.context.config.limits.sessionless_timeout;
+        self.socket.limit_unsent_bytes(MAX_UNSENT_BYTES);
         let output = &mut response.output;
         loop {
             let step = response.report.step(&self.context, output);

@@ -141,6 +141,12 @@ impl ClientStream {
         enable_reset_on_close(self.socket.tcp());
     }
 
+    /// Makes the socket writable as soon as less than `bytes` are unsent, where the platform allows it.
+    pub(super) fn limit_unsent_bytes(&self, bytes: u32) {
+        let socket = self.socket.tcp().as_fd();
+        let _ = ox_platform::current().limit_unsent_bytes(socket, bytes);
+    }
+
     pub(super) fn unacknowledged_bytes(&self) -> Option<usize> {
         ox_platform::unacknowledged_bytes(self.socket.tcp().as_fd())
     }

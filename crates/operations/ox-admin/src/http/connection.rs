@@ -92,6 +92,8 @@ impl<S: HttpService> PortState<S> {
         });
         let mut connection = http1::Builder::new()
             .timer(TokioTimer::new())
+            // `nc` closes its side after the request, and still reads the response.
+            .half_close(true)
             .header_read_timeout(self.idle)
             .max_buf_size(MAX_HEADER_SIZE)
             .serve_connection(TokioIo::new(stream), service);
