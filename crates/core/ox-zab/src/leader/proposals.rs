@@ -142,7 +142,7 @@ impl Leader {
                 tracing::warn!(
                     sid = server.0,
                     "writes outrun the synchronization of a learner: more than {} MiB arrived \
-                     before it finished. The learner retries, but cannot join at this write rate; \
+                     before it finished. The learner retries. Check that it is not frozen, and \
                      pause or throttle the writers until it has joined",
                     limit >> 20
                 );
