@@ -3,6 +3,7 @@ import java.io.InputStreamReader;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.Random;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
@@ -19,6 +20,7 @@ public final class PulsarPuts {
     private static final int LEDGERS = 50;
     private static final String SETTINGS = "/settings";
     private static final byte[] VALUE = new byte[100];
+    private static final Random OFFSETS = new Random(1);
 
     public static void main(String[] arguments) {
         try {
@@ -48,7 +50,8 @@ public final class PulsarPuts {
         long due = System.nanoTime();
         for (int number = 0; number < count; number++) {
             due += INTERVAL_NANOS;
-            LockSupport.parkNanos(due - System.nanoTime());
+            // Evenly spaced puts would keep their phase to the store's batch timer, which shifts the median.
+            LockSupport.parkNanos(due - OFFSETS.nextLong(INTERVAL_NANOS) - System.nanoTime());
             long sent = System.nanoTime();
             puts.add(store.put(ledger(number), VALUE, Optional.empty()).thenApply(stat -> System.nanoTime() - sent));
             gets.add(store.get(SETTINGS).thenApply(Optional::orElseThrow));
