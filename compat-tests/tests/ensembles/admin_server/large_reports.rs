@@ -7,6 +7,7 @@ use std::time::Duration;
 use compat_tests::bulk::{self, BulkClient};
 use compat_tests::ensemble::wait_for;
 use compat_tests::http::loopback_address;
+use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::op;
@@ -68,20 +69,32 @@ pub(super) fn half_closed_connection_gets_the_whole_report() -> Result<(), SkipR
 
 pub(super) fn slow_reader_gets_the_whole_report() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a directory");
+    let port = ReservedPort::reserve();
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_config("nio.sessionlessCnxnTimeout", "4000")
+        .with_config("admin.enableServer", "true")
+        .with_config("admin.serverPort", &port.number().to_string())
+        .with_config("admin.idleTimeout", "4000")
         .start()?;
     let _session = own_and_watch(server.address(), "stays");
-    let (_, mut stream) = start_reading(server.address(), "wchp");
-    let mut text = String::new();
-    // The reader takes 200 kB per second, for longer than the timeout.
+    let http = "GET /commands/wchp HTTP/1.0\r\n\r\n";
+    let mut readers = [
+        (server.address(), "wchp"),
+        (loopback_address(port.number()), http),
+    ]
+    .map(|(address, request)| (start_reading(address, request), String::new()));
+    // Each reader takes 200 kB per second, for longer than the timeouts.
     for _ in 0..50 {
-        let mut part = (&mut stream).take(20_000);
-        part.read_to_string(&mut text).expect("read the report");
+        for ((_, stream), text) in &mut readers {
+            let mut part = stream.take(20_000);
+            part.read_to_string(text).expect("read the report");
+        }
         std::thread::sleep(Duration::from_millis(100));
     }
-    stream.read_to_string(&mut text).expect("read the report");
-    assert_eq!(text.matches("/stays-").count(), PATH_COUNT);
+    for ((request, mut stream), mut text) in readers {
+        stream.read_to_string(&mut text).expect("read the report");
+        assert_eq!(text.matches("/stays-").count(), PATH_COUNT, "{request}");
+    }
     Ok(())
 }
 

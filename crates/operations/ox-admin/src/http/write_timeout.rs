@@ -4,6 +4,7 @@
 //! of at most 64 KiB, and each chunk must be flushed within the timeout.
 
 use std::io::{self, ErrorKind};
+use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -11,6 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
+
+const MAX_UNSENT_BYTES: u32 = 64 << 10;
 
 pub(crate) struct WriteTimeoutStream {
     tcp: TcpStream,
@@ -21,6 +24,8 @@ pub(crate) struct WriteTimeoutStream {
 
 impl WriteTimeoutStream {
     pub(super) fn new(tcp: TcpStream, time_limit: Duration) -> Self {
+        // Best effort: a full send buffer takes megabytes of reading to become writable again.
+        let _ = ox_platform::current().limit_unsent_bytes(tcp.as_fd(), MAX_UNSENT_BYTES);
         Self {
             tcp,
             time_limit,
