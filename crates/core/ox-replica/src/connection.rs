@@ -33,7 +33,7 @@ use self::window::RequestsInFlight;
 use crate::auth::AuthSettings;
 use crate::flow_control::limits::FlowLimits;
 use crate::protocol::clickhouse::ClickHouseExtensions;
-use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
+use crate::protocol::request::{ClientRequest, ClosingRejection, RequestPayload, RequestRejection};
 use crate::reads::context::{DatabaseAccess, ReadContext};
 use crate::reads::large_read::is_large_read;
 use crate::reads::listing::ListingResponse;
@@ -528,11 +528,12 @@ impl ConnectionState {
                     body: is_retained.then(|| whole.to_owned_bytes(whole.remaining())),
                 };
             }
-            true => RequestPayload::decode(op, &mut body),
+            true if let Some(op) = op => RequestPayload::decode(op, &mut body),
+            true => RequestPayload::unsupported(header.r#type),
             false => RequestPayload::Refused(RequestRejection {
                 error: ErrorCode::SessionClosedRequireSaslAuth,
                 zxid: Some(0),
-                close: true,
+                close: Some(ClosingRejection::Unauthenticated),
             }),
         };
         let may_be_forwarded = self.forwards && work.needs_leader();

@@ -50,7 +50,9 @@ pub use ox_state::{
 pub use protocol::clickhouse::{ClickHouseExtensions, ClickHouseRead, RefusalLimiter};
 pub use protocol::failure::{FailureDetail, RequestFailure};
 pub use protocol::reply::frame_body_len;
-pub use protocol::request::{ClientRequest, RequestPayload, RequestRejection, ResponseInfo};
+pub use protocol::request::{
+    ClientRequest, ClosingRejection, RequestPayload, RequestRejection, ResponseInfo,
+};
 pub use protocol::short_path::ShortPath;
 pub use reads::context::{DatabaseAccess, ReadContext};
 pub use reads::estimate::EstimateSource;

@@ -48,7 +48,7 @@ pub(crate) enum OversizedPacket {
 pub(crate) const TOO_LARGE: RequestPayload = RequestPayload::Refused(RequestRejection {
     error: ErrorCode::BadArguments,
     zxid: None,
-    close: false,
+    close: None,
 });
 
 impl ExtensionDecoder {
@@ -216,7 +216,7 @@ impl ExtensionDecoder {
 const MALFORMED: RequestPayload = RequestPayload::Refused(RequestRejection {
     error: ErrorCode::MarshallingError,
     zxid: None,
-    close: false,
+    close: None,
 });
 
 /// Returns whether a body that begins with a path may refer to `/keeper` or a znode below it.

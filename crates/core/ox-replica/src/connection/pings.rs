@@ -11,7 +11,7 @@ use crate::reads::serve::closes_connection;
 const EARLY_RESPONSE: RequestRejection = RequestRejection {
     error: ErrorCode::Ok,
     zxid: Some(0),
-    close: false,
+    close: None,
 };
 
 fn is_ping(request: &ClientRequest) -> bool {

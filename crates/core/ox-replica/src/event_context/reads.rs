@@ -12,7 +12,6 @@ use crate::protocol::failure::RequestFailure;
 use crate::protocol::request::{ClientRequest, RequestPayload};
 use crate::reads::context::ReadContext;
 use crate::reads::encoding::RESPONSE_OVERHEAD_BYTES;
-use crate::reads::serve::closes_connection;
 use crate::reads::sharing::Sharing;
 
 /// The number of response bytes that cost about as much time as one znode change.
@@ -87,9 +86,8 @@ impl EventContext<'_> {
         if let Some(error) = error {
             self.report_failed_read(client, request, error);
         }
-        if closes_connection(request) {
-            // For a local session's close, the earlier report takes precedence.
-            self.detach_connection(client, DetachReason::Unauthenticated);
+        if let Some(rejection) = request.work.closing_rejection() {
+            self.detach_connection(client, DetachReason::Rejected(rejection));
         }
     }
 

@@ -7,6 +7,7 @@ use ox_zab::PeerReport;
 use crate::input::CloseReason;
 use crate::output::mode::ServerMode;
 use crate::protocol::failure::RequestFailure;
+use crate::protocol::request::ClosingRejection;
 
 /// An event that needs no action from the driver.
 #[derive(Debug)]
@@ -72,7 +73,6 @@ pub enum DetachReason {
     Expired,
     /// Another connection has resumed or closed the session.
     Moved,
-    /// The client has used none of the required authentication schemes.
-    Unauthenticated,
+    Rejected(ClosingRejection),
     Aborted(CloseReason),
 }

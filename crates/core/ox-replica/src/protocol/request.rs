@@ -54,8 +54,19 @@ pub struct RequestRejection {
     pub error: ErrorCode,
     /// The zxid to send in the response header, or `None` to send the last applied zxid.
     pub zxid: Option<i64>,
-    /// Whether to close the connection after the response.
-    pub close: bool,
+    /// Why the connection is closed after the response, if it is.
+    pub close: Option<ClosingRejection>,
+}
+
+/// Why a connection is closed after a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClosingRejection {
+    /// The server does not implement the operation with this code.
+    Unsupported(i32),
+    /// The client has used none of the required authentication schemes.
+    Unauthenticated,
+    /// The client has closed its local session.
+    SessionClosed,
 }
 
 /// Identifies the request that a response belongs to.
@@ -99,7 +110,7 @@ impl ClientRequest {
         let refusal = RequestRejection {
             error,
             zxid: None,
-            close: false,
+            close: None,
         };
         Self {
             work: RequestPayload::Refused(refusal),
@@ -111,20 +122,39 @@ impl ClientRequest {
 impl RequestPayload {
     /// Decodes a request body for the opcode in its header.
     #[inline]
-    pub fn decode(op: Option<OpCode>, input: &mut Decoder<'_>) -> Self {
-        let refused = |error, zxid, close| Self::Refused(RequestRejection { error, zxid, close });
-        let Some((op, decoded)) = op.and_then(|op| Some((op, Request::decode(op, input)?))) else {
-            return refused(ErrorCode::Unimplemented, Some(-1), true);
+    pub fn decode(op: OpCode, input: &mut Decoder<'_>) -> Self {
+        let Some(decoded) = Request::decode(op, input) else {
+            return Self::unsupported(op.code());
         };
         match decoded {
             Ok(request) => Self::Request(request),
             Err(error) => {
                 tracing::debug!(%error, "malformed {} request", op.name());
-                error_for_undecodable_write(op, error).map_or(
-                    refused(ErrorCode::MarshallingError, None, false),
-                    Self::Undecodable,
-                )
+                let malformed = Self::Refused(RequestRejection {
+                    error: ErrorCode::MarshallingError,
+                    zxid: None,
+                    close: None,
+                });
+                error_for_undecodable_write(op, error).map_or(malformed, Self::Undecodable)
             }
+        }
+    }
+
+    /// Returns the rejection of an operation that the server does not implement.
+    pub(crate) fn unsupported(code: i32) -> Self {
+        Self::Refused(RequestRejection {
+            error: ErrorCode::Unimplemented,
+            zxid: Some(-1),
+            close: Some(ClosingRejection::Unsupported(code)),
+        })
+    }
+
+    /// Returns why the connection is closed after the response, if it is.
+    #[inline]
+    pub fn closing_rejection(&self) -> Option<ClosingRejection> {
+        match self {
+            Self::Refused(rejection) => rejection.close,
+            Self::Request(_) | Self::Undecodable(_) | Self::ClickHouseRead(_) => None,
         }
     }
 
@@ -238,15 +268,14 @@ mod tests {
         expected_error: Option<ErrorCode>,
     ) {
         let body = [&[255; 4], body_after_path].concat();
-        let undecodable =
-            |body: &[u8]| match RequestPayload::decode(Some(op), &mut Decoder::new(body)) {
-                RequestPayload::Undecodable(error) => Some(error),
-                RequestPayload::Refused(refusal) => {
-                    assert_eq!(refusal.error, ErrorCode::MarshallingError, "{op:?}");
-                    None
-                }
-                other => panic!("{other:?}"),
-            };
+        let undecodable = |body: &[u8]| match RequestPayload::decode(op, &mut Decoder::new(body)) {
+            RequestPayload::Undecodable(error) => Some(error),
+            RequestPayload::Refused(refusal) => {
+                assert_eq!(refusal.error, ErrorCode::MarshallingError, "{op:?}");
+                None
+            }
+            other => panic!("{other:?}"),
+        };
         assert_eq!(undecodable(&body), expected_error, "{op:?}");
         // Like any truncated write other than a multi, it gets no zxid.
         assert_eq!(undecodable(&body[..body.len() - 2]), None, "{op:?}");

@@ -488,7 +488,7 @@ pub(crate) fn matches_all_paths(prefix: &str) -> bool {
 
 /// Returns whether the connection must be closed after the response to this request is sent.
 pub(crate) fn closes_connection(request: &ClientRequest) -> bool {
-    matches!(&request.work, RequestPayload::Refused(refusal) if refusal.close)
+    request.work.closing_rejection().is_some()
 }
 
 #[cfg(test)]

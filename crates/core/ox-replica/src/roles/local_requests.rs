@@ -5,7 +5,7 @@ use ox_session::{ClientId, LocalSessions};
 
 use crate::event_context::EventContext;
 use crate::output::events::{CoreEvent, DetachReason};
-use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
+use crate::protocol::request::{ClientRequest, ClosingRejection, RequestPayload, RequestRejection};
 
 /// The result of checking whether a write requires its local session to be upgraded to a global
 /// session.
@@ -75,7 +75,7 @@ pub(crate) fn close_local_session(
     let done = RequestRejection {
         error: ErrorCode::Ok,
         zxid: None,
-        close: true,
+        close: Some(ClosingRejection::SessionClosed),
     };
     let request = ClientRequest {
         work: RequestPayload::Refused(done),

@@ -52,7 +52,7 @@ impl RetainedRequest {
             return RequestPayload::Request(Request::Write(WriteOperation::Extended(write)));
         }
         let mut input = Decoder::zero_copy(&self.body).with_limit(max_record);
-        RequestPayload::decode(Some(self.info.op), &mut input)
+        RequestPayload::decode(self.info.op, &mut input)
     }
 
     pub(crate) fn decode(self, max_record: usize) -> ClientRequest {

@@ -43,6 +43,8 @@ pub(crate) enum CloseCause {
     Silent,
     AuthFailed,
     Evicted(Eviction),
+    /// An operator's action, with the message that names it.
+    Requested(&'static str),
 }
 
 /// A client connection.
@@ -383,6 +385,13 @@ impl ClientHandle {
         self.is_closing.store(true, Ordering::Release);
         drop(queue);
         self.close_waker.wake();
+    }
+
+    /// Like [`Self::close`], and reports `message` as the reason.
+    #[doc(hidden)]
+    pub fn close_with_message(&self, message: &'static str) {
+        self.set_close_cause(CloseCause::Requested(message));
+        self.close();
     }
 
     /// Runs `future` until it completes or the connection is closed, whatever it is waiting for. The

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use ox_replica::{ClientMemory, CloseReason as AbortReason, DetachReason};
+use ox_replica::{ClientMemory, CloseReason as AbortReason, ClosingRejection, DetachReason};
 use tracing::Level;
 
 use super::{ClientConnection, CloseReason};
@@ -49,9 +49,11 @@ impl ClientConnection {
         let refusal = match (client.close_cause(), error) {
             (None, Some(CloseReason::Client(_))) => Some(RefusalReason::Violation),
             (Some(CloseCause::AuthFailed), _) => Some(RefusalReason::WrongCredentials),
-            (Some(CloseCause::Detached(DetachReason::Unauthenticated)), _) => {
-                Some(RefusalReason::Unauthenticated)
-            }
+            (Some(CloseCause::Detached(DetachReason::Rejected(rejection))), _) => match rejection {
+                ClosingRejection::Unsupported(_) => Some(RefusalReason::Violation),
+                ClosingRejection::Unauthenticated => Some(RefusalReason::Unauthenticated),
+                ClosingRejection::SessionClosed => None,
+            },
             _ => None,
         };
         let kind = if has_session {
@@ -147,6 +149,7 @@ fn describe_cause(
             "closing connection: no request or ping was confirmed for two thirds of the session \
              timeout",
         ),
+        CloseCause::Requested(message) => (Dropped, message),
         CloseCause::AuthFailed => (Dropped, "closing connection: the credentials were rejected"),
         CloseCause::Detached(reason) => match reason {
             DetachReason::Expired => (Expired, "closing connection: session expired"),
@@ -154,22 +157,40 @@ fn describe_cause(
                 Moved,
                 "closing connection: session moved to a new connection, or was killed",
             ),
-            DetachReason::Unauthenticated => {
+            DetachReason::Rejected(ClosingRejection::Unsupported(code)) => {
+                let message = format!("closing connection: operation {code} is not supported");
+                return Some((Dropped, message.into()));
+            }
+            DetachReason::Rejected(ClosingRejection::Unauthenticated) => {
                 (Dropped, "closing connection: authentication is required")
             }
-            DetachReason::Aborted(AbortReason::SessionChanged) => (
-                MemberUnavailable,
-                "closing connection: the session moved or expired during an election",
-            ),
-            DetachReason::Aborted(AbortReason::NoQuorum) => (
-                MemberUnavailable,
-                "closing connection: no quorum confirmed the session in time",
-            ),
-            DetachReason::Aborted(_) => (
-                MemberUnavailable,
-                "closing connection: this server lost its leader",
-            ),
+            DetachReason::Rejected(ClosingRejection::SessionClosed) => return None,
+            DetachReason::Aborted(reason) => (MemberUnavailable, describe_abort(reason)),
         },
     };
     Some((reason, message.into()))
+}
+
+fn describe_abort(reason: AbortReason) -> &'static str {
+    match reason {
+        AbortReason::SessionChanged => {
+            "closing connection: the session moved or expired during an election"
+        }
+        AbortReason::NoQuorum => "closing connection: no quorum confirmed the session in time",
+        AbortReason::DataReplaced => {
+            "closing connection: this server lost its leader, and had to replace or reload its data"
+        }
+        AbortReason::Reconfiguration => {
+            "closing connection: this server lost its leader during the client's reconfig request"
+        }
+        AbortReason::BufferFull => {
+            "closing connection: this server lost its leader, and too much output waited for the next"
+        }
+        AbortReason::NotServing => {
+            "closing connection: this server became the leader, and leaderServes is no"
+        }
+        AbortReason::Unsupported | AbortReason::Timeout | AbortReason::OtherEpoch => {
+            "closing connection: this server lost its leader"
+        }
+    }
 }

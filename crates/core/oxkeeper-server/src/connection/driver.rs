@@ -6,8 +6,8 @@ use std::task::Waker;
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, DetachReason,
-    EstimateSource, Eviction, Outbox, PauseReason, SessionLease,
+    ConnectionAction, ConnectionDriver, ConnectionFlow, ConnectionState, EstimateSource, Eviction,
+    Outbox, PauseReason, SessionLease,
 };
 
 use super::{ClientConnection, CloseReason};
@@ -197,8 +197,7 @@ impl ConnectionDriver for ClientConnection {
     }
 
     fn begin_closing(&mut self) {
-        self.client
-            .set_close_cause(CloseCause::Detached(DetachReason::Unauthenticated));
+        // The cause was set when the rejection was recorded.
         self.client.close();
     }
 

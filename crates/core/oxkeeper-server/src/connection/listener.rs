@@ -114,7 +114,7 @@ fn close_connections(port: ClientPortKind, context: &ServerContext) {
     tracing::info!("closed the {key} listener after a reconfiguration");
     let clients = context.clients.table.open_connections();
     for client in clients.iter().filter(|client| client.port == port) {
-        client.close();
+        client.close_with_message("closing connection: a reconfiguration has removed its port");
         client.wake_task();
     }
 }

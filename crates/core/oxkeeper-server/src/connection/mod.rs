@@ -391,7 +391,7 @@ impl ClientConnection {
 }
 
 fn server_is_stopping<E>(_: E) -> CloseReason {
-    CloseReason::Client("the server is stopping".into())
+    CloseReason::Stop
 }
 
 /// Creates the protocol state of a connection that has the identities `ids`.

@@ -4,12 +4,12 @@ use ox_metrics::CompletedRequest;
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ErrorCode, OpCode, ReadOperation, Request, SessionId};
 use ox_replica::{
-    ClientRequest, ConnectionState, DatabaseAccess, NamespaceTraffic, ReadContext, ReadStopReason,
-    RequestFailure, RequestPayload, Splice,
+    ClientRequest, ConnectionState, DatabaseAccess, DetachReason, NamespaceTraffic, ReadContext,
+    ReadStopReason, RequestFailure, RequestPayload, Splice,
 };
 
 use super::ClientConnection;
-use crate::clients::client::{ClientActivity, ClientHandle};
+use crate::clients::client::{ClientActivity, ClientHandle, CloseCause};
 use crate::clients::large_reads::Purpose;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
@@ -216,6 +216,10 @@ impl<'a> ReadRecorder<'a> {
         record: &mut RequestRecord,
     ) {
         record.on_failure(&RequestFailure::of_request(request, error), self.now);
+        if let Some(rejection) = request.work.closing_rejection() {
+            let reason = DetachReason::Rejected(rejection);
+            self.client.set_close_cause(CloseCause::Detached(reason));
+        }
     }
 
     /// Adds the totals to the metrics and to the connection's statistics.

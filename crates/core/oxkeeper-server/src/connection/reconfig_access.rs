@@ -68,7 +68,7 @@ impl ClientConnection {
                 request.work = RequestPayload::Refused(RequestRejection {
                     error,
                     zxid: None,
-                    close: false,
+                    close: None,
                 });
             }
         }

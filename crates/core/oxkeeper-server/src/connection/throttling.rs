@@ -246,6 +246,6 @@ fn throttled_error_payload() -> RequestPayload {
     RequestPayload::Refused(RequestRejection {
         error: ErrorCode::ThrottledOp,
         zxid: None,
-        close: false,
+        close: None,
     })
 }

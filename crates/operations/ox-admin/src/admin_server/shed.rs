@@ -27,7 +27,7 @@ pub(super) async fn shed_connections(
         |&(index, _): &(usize, _)| (index + 1) * percentage / 100 > index * percentage / 100;
     let mut shed = 0;
     for (_, client) in clients.iter().enumerate().filter(is_due) {
-        client.close();
+        client.close_with_message("closing connection: an operator is shedding connections");
         client.wake_task();
         shed += 1;
     }

@@ -111,6 +111,8 @@ struct Findings {
     causes: Vec<SessionCause>,
     /// The next step if a member has lowered the timeout.
     timeout_advice: Option<String>,
+    /// Whether the server closed the session's last connection.
+    is_dropped: bool,
 }
 
 /// Diagnoses a session, unless no record shows its end. An expiry is at most `slack_ms` late.
@@ -261,6 +263,12 @@ impl Findings {
         let mut advice = self.timeout_advice.as_ref();
         let explained = self.causes.iter().map(|&cause| {
             let mut explained = cause.explain();
+            if cause == SessionCause::ConnectionClosed && self.is_dropped {
+                "the server closed the connection, and the client did not return in time"
+                    .clone_into(&mut explained.explanation);
+                "remove the reason that the server gave, and check why the client did not reconnect"
+                    .clone_into(&mut explained.next_step);
+            }
             // A client that has exited does not need a longer timeout.
             if cause != SessionCause::ConnectionClosed
                 && let Some(advice) = advice.take()
@@ -329,6 +337,7 @@ impl Findings {
                 SessionCause::ConnectionClosed
             }
         };
+        self.is_dropped = end.reason == DisconnectReason::Dropped;
         self.add(observation, &[cause]);
         if timeout_ms * 3 / 5 <= end.idle_ms {
             self.add("the client had already missed a ping".to_owned(), &SILENCE);
