@@ -151,7 +151,7 @@ fn look_up_users(arguments: &HistoryArgs) -> Vec<String> {
     if arguments.json || TargetKind::of(&arguments.data_dir) != TargetKind::Config {
         return Vec::new();
     }
-    describe_path_users(&arguments.data_dir, &arguments.path)
+    describe_path_users(&arguments.data_dir, &arguments.path, arguments.recursive)
 }
 
 /// Adds the clients that the running members have recorded. Returns why others would be missing.

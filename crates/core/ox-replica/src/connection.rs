@@ -13,6 +13,7 @@ mod clickhouse;
 pub(crate) mod driver;
 pub(crate) mod flow;
 pub(crate) mod linger;
+mod oversized;
 mod pings;
 mod reception;
 mod window;
@@ -27,12 +28,15 @@ use ox_proto::{
     SaslRequest, Xid,
 };
 use ox_state::Database;
+use ox_tree::DataTree;
 
 use self::clickhouse::{ExtensionDecoder, OversizedPacket, TOO_LARGE};
+use self::oversized::request_length_error;
 use self::window::RequestsInFlight;
 use crate::auth::AuthSettings;
 use crate::flow_control::limits::FlowLimits;
 use crate::protocol::clickhouse::ClickHouseExtensions;
+use crate::protocol::failure::RequestFailure;
 use crate::protocol::request::{ClientRequest, ClosingRejection, RequestPayload, RequestRejection};
 use crate::reads::context::{DatabaseAccess, ReadContext};
 use crate::reads::large_read::is_large_read;
@@ -98,9 +102,9 @@ pub enum ProtocolError {
     /// A packet has an invalid length.
     #[error("{0}")]
     Length(FrameError),
-    /// A request has an invalid length, and its header has arrived.
+    /// A request is too long. The failure describes it as far as it has arrived.
     #[error("{0}")]
-    RequestLength(FrameError, OpCode),
+    RequestLength(FrameError, Box<RequestFailure>),
     /// The connect request is longer than [`MAX_CONNECT_REQUEST_BYTES`].
     #[error("connect request exceeds {MAX_CONNECT_REQUEST_BYTES} bytes")]
     ConnectTooLarge,
@@ -570,7 +574,7 @@ impl ConnectionState {
 
     /// Serves `reads` and appends the responses to `out`. Stops early when they
     /// reach [`ReadBatch::max_bytes`], or when the `should_continue` callback returns false. The
-    /// callback receives each request and its response. Because the caller holds the database lock,
+    /// callback receives each request, its response and the tree. Because the caller holds the database lock,
     /// a later response never reflects an older state than an earlier one.
     ///
     /// Large values and child lists are appended to `splices` instead of `out`, and the callback does not
@@ -581,7 +585,7 @@ impl ConnectionState {
         mut database: DatabaseAccess<'_>,
         reader: ReadContext<'_>,
         (out, splices): (&mut Vec<u8>, &mut Vec<Splice>),
-        should_continue: &mut dyn FnMut(&ClientRequest, &[u8]) -> bool,
+        should_continue: &mut dyn FnMut(&ClientRequest, &[u8], &DataTree) -> bool,
     ) -> ReadStopReason {
         if database.as_shared().blocks_reads() {
             return ReadStopReason::Blocked;
@@ -622,7 +626,8 @@ impl ConnectionState {
                     Err(reason) => return reason,
                 }
             }
-            let should_continue = should_continue(request, &out[start..]);
+            let should_continue =
+                should_continue(request, &out[start..], &database.as_shared().tree);
             if served == 0 && 1 < left {
                 // The other responses are probably similar. Growing the buffer for them would copy it.
                 out.reserve(enough.min(left.saturating_mul(out.len() - start)));
@@ -799,16 +804,6 @@ fn decode_auth_request(
         }
         _ => None,
     })
-}
-
-/// Returns the error for the request at the start of `bytes`, with its operation if that is known.
-fn request_length_error(bytes: &[u8], error: FrameError) -> ProtocolError {
-    let header = bytes.get(4..PACKET_HEADER_BYTES);
-    let header = header.and_then(|header| decode::<RequestHeader>(header).ok());
-    match header.and_then(|header| OpCode::from_code(header.r#type)) {
-        Some(op) => ProtocolError::RequestLength(error, op),
-        None => ProtocolError::Length(error),
-    }
 }
 
 fn malformed_packet_error(packet: &'static str, error: DecodeError) -> ProtocolError {

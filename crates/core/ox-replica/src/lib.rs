@@ -48,6 +48,7 @@ pub use ox_state::{
     NamespaceCounts, NamespaceTraffic, ResourceLimits, SharedCopy, StepLimits,
 };
 pub use protocol::clickhouse::{ClickHouseExtensions, ClickHouseRead, RefusalLimiter};
+pub use protocol::denial::Denial;
 pub use protocol::failure::{FailureDetail, RequestFailure};
 pub use protocol::reply::frame_body_len;
 pub use protocol::request::{

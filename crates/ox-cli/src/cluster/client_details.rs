@@ -1,7 +1,7 @@
 //! Formats the state and the recent requests of sessions. All text from a server is escaped.
 
 use ox_admin::cluster::{ClientDetails, ConnectionDetails, SessionActivity};
-use ox_server::requests::{FailureReport, RecentEntry};
+use ox_server::requests::{DenialReason, FailureReport, RecentEntry};
 use ox_toolkit::text::{escape_for_display, format_count};
 use ox_toolkit::time::format_local_time;
 
@@ -33,7 +33,9 @@ pub(super) fn format_client_details(details: Option<&ClientDetails>) -> String {
 
 fn format_session(session: &SessionActivity) -> String {
     let mut text = String::new();
-    if let Some(ephemerals) = &session.ephemerals {
+    if let Some(ephemerals) = &session.ephemerals
+        && ephemerals.total > 0
+    {
         text += &format!("Ephemerals: {}\n", ephemerals.total);
         text += &format_paths(ephemerals.paths.iter().cloned(), ephemerals.total);
     }
@@ -42,6 +44,9 @@ fn format_session(session: &SessionActivity) -> String {
         let explanation = escape_for_display(&cause.explanation);
         text += &format!("Cause of NodeExists: {explanation}.\n");
         text += &format!("Next step: {}.\n", escape_for_display(&cause.next_step));
+    }
+    if text.is_empty() {
+        return text;
     }
     let id = escape_for_display(&session.session);
     format!("\nSession {id}\n{}", indent(&text))
@@ -63,7 +68,22 @@ fn format_connection(connection: &ConnectionDetails) -> String {
         "\nRequests: {}, without pings. Latency: mean {} ms, maximum {} ms\n",
         report.requests, report.latency_mean_ms, report.latency_max_ms
     );
-    if let Some(watches) = &connection.watches {
+    if let Some(traffic) = report.traffic {
+        let [received, sent] =
+            [traffic.received_bytes, traffic.sent_bytes].map(|bytes| format_bytes(bytes as f64));
+        text += &format!("Traffic: {received} received, {sent} sent");
+        if traffic.watch_events > 0 {
+            text += &format!(". Watch events: {}", traffic.watch_events);
+        }
+        text.push('\n');
+    }
+    if !report.users.is_empty() {
+        let users = report.users.join(" ");
+        text += &format!("Authenticated as: {}\n", escape_for_display(&users));
+    }
+    if let Some(watches) = &connection.watches
+        && watches.total > 0
+    {
         let about = if watches.is_estimate { "about " } else { "" };
         let size = format_bytes(watches.bytes as f64);
         text += &format!("Watched paths: {about}{} ({size})\n", watches.total);
@@ -77,7 +97,8 @@ fn format_connection(connection: &ConnectionDetails) -> String {
     if !report.recent.is_empty() {
         let rows = report.recent.iter().map(recent_row);
         text += "Last requests and watch events:\n";
-        text += &indent(&format_table(["TIME", "OPERATION", "PATH", "RESULT"], rows));
+        let heads = ["TIME", "OPERATION", "PATH", "RESULT", "RESPONSE BYTES"];
+        text += &indent(&format_table(heads, rows));
     }
     if !report.failures.is_empty() {
         let heads = ["FIRST", "LAST", "COUNT", "OPERATION", "PATH", "ERROR"];
@@ -94,13 +115,14 @@ fn format_connection(connection: &ConnectionDetails) -> String {
     )
 }
 
-fn recent_row(entry: &RecentEntry) -> [String; 4] {
+fn recent_row(entry: &RecentEntry) -> [String; 5] {
     let watch = if entry.sets_watch { " with watch" } else { "" };
     [
         format_local_time(entry.time_ms).to_string(),
         format!("{}{watch}", entry.operation),
         optional(entry.path.as_ref()),
         entry.result.as_deref().unwrap_or("unanswered").to_owned(),
+        optional(entry.response_bytes),
     ]
 }
 
@@ -123,17 +145,41 @@ pub(super) fn describe_operation(failure: &FailureReport) -> String {
     }
 }
 
-/// Names the error, with the state of the znode. The result is not escaped.
+/// Names the error, with what explains it. The result is not escaped.
 pub(super) fn describe_error(failure: &FailureReport) -> String {
-    let error = &failure.error;
-    match (failure.sent_version, failure.znode_version, &failure.owner) {
-        (Some(sent), Some(actual), _) => {
-            format!("{error}: sent version {sent}, the znode had version {actual}")
-        }
-        (Some(sent), None, _) => format!("{error}: sent version {sent}"),
-        (None, _, Some(owner)) => format!("{error}: an ephemeral znode of session {owner}"),
-        (None, _, None) => error.clone(),
+    match describe_detail(failure) {
+        Some(detail) => format!("{}: {detail}", failure.error),
+        None => failure.error.clone(),
     }
+}
+
+fn describe_detail(failure: &FailureReport) -> Option<String> {
+    if let Some(sent) = failure.sent_version {
+        return Some(match failure.znode_version {
+            Some(actual) => format!("sent version {sent}, the znode had version {actual}"),
+            None => format!("sent version {sent}"),
+        });
+    }
+    if let Some(owner) = &failure.owner {
+        return Some(format!("an ephemeral znode of session {owner}"));
+    }
+    if let Some(bytes) = failure.request_bytes {
+        return Some(format!(
+            "the request of {bytes} bytes exceeds jute.maxbuffer"
+        ));
+    }
+    if let Some(code) = failure.operation_code {
+        return Some(format!("operation {code} is not supported"));
+    }
+    let denial = match failure.denial? {
+        DenialReason::Unauthenticated => "the connection was not authenticated",
+        DenialReason::OtherPassword => "the ACL has the same user with a different password",
+        DenialReason::NotPermitted => {
+            "authenticated, but the ACL does not permit this to its users"
+        }
+        DenialReason::Other => return None,
+    };
+    Some(denial.to_owned())
 }
 
 fn format_paths(paths: impl ExactSizeIterator<Item = String>, total: usize) -> String {

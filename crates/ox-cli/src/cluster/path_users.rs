@@ -10,16 +10,17 @@ use ox_toolkit::time::format_local_time;
 use super::client_details::{describe_error, describe_operation};
 use super::events::query_member;
 
-/// Describes the sessions that own or watch `path`, or whose recent requests on it have failed. The
-/// lines are not escaped.
-pub(crate) fn describe_path_users(zoo_cfg: &Path, path: &str) -> Vec<String> {
+/// Describes the sessions that own or watch `path`, or whose recent requests on it have failed. If
+/// `recursive`, the failures include descendants. The lines are not escaped.
+pub(crate) fn describe_path_users(zoo_cfg: &Path, path: &str, recursive: bool) -> Vec<String> {
     let command = Command::PathUsers {
         path: path.to_owned(),
+        recursive,
     };
     match query_member(zoo_cfg, &command) {
         // Scripts take any output on standard error for a problem.
         Ok(users) if is_empty(&users) && !io::stderr().is_terminal() => Vec::new(),
-        Ok(users) => describe(&users, path),
+        Ok(users) => describe(&users, path, recursive),
         Err(error) => vec![format!(
             "The sessions that own or watch {path} are not listed ({error})."
         )],
@@ -33,7 +34,7 @@ fn is_empty(users: &PathUsers) -> bool {
         && users.missing.is_empty()
 }
 
-fn describe(users: &PathUsers, path: &str) -> Vec<String> {
+fn describe(users: &PathUsers, path: &str, recursive: bool) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(owner) = &users.owner {
         lines.push(format!("{path} is owned by {}.", name(owner)));
@@ -49,7 +50,8 @@ fn describe(users: &PathUsers, path: &str) -> Vec<String> {
     }
     lines.extend(describe_omitted(users.watchers.len(), users.watcher_count));
     if 0 < users.failure_count {
-        lines.push(format!("Recent requests on {path} that failed:"));
+        let scope = if recursive { " or below it" } else { "" };
+        lines.push(format!("Recent requests on {path}{scope} that failed:"));
     }
     for (user, failure) in &users.failures {
         let last = format_local_time(failure.last_ms);
@@ -57,10 +59,13 @@ fn describe(users: &PathUsers, path: &str) -> Vec<String> {
             (1, _) => format!("at {last}"),
             (count, first) => format!("{count} times from {first} to {last}"),
         };
+        let mut request = describe_operation(failure);
+        if recursive && let Some(path) = &failure.path {
+            request += &format!(" on {path}");
+        }
         lines.push(format!(
-            "  {}: {}, {times}, {}",
+            "  {}: {request}, {times}, {}",
             name(user),
-            describe_operation(failure),
             describe_error(failure)
         ));
     }

@@ -117,7 +117,8 @@ impl EventContext<'_> {
 
     #[cold]
     fn report_failed_read(&mut self, client: ClientId, request: &ClientRequest, error: ErrorCode) {
-        let failure = Box::new(RequestFailure::of_request(request, error));
+        let tree = Some(&self.database.tree);
+        let failure = Box::new(RequestFailure::of_request(request, error, tree));
         self.effects
             .report(CoreEvent::RequestFailed(client, failure));
         if error == ErrorCode::BadArguments

@@ -4,13 +4,14 @@ use std::hash::BuildHasher as _;
 
 use foldhash::quality::FixedState;
 use ox_proto::clickhouse::WriteOp;
-use ox_proto::{ErrorCode, MultiOp, OpCode, Request, SessionId, Txn, WriteOperation, Xid};
+use ox_proto::{ErrorCode, Id, MultiOp, OpCode, Request, SessionId, Txn, WriteOperation, Xid};
 use ox_tree::{DataTree, OwnerKind, owner_kind};
 
-use crate::protocol::request::{ClientRequest, RequestPayload, ResponseInfo};
+use crate::protocol::denial::Denial;
+use crate::protocol::request::{ClientRequest, ClosingRejection, RequestPayload, ResponseInfo};
 use crate::protocol::short_path::ShortPath;
 
-/// A request that has been answered with an error.
+/// A request that has been answered with an error, or has closed its connection.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestFailure {
     pub xid: Xid,
@@ -25,13 +26,19 @@ pub struct RequestFailure {
     pub detail: Option<FailureDetail>,
 }
 
-/// The state of the znode when a write failed.
+/// What is known about a failure beyond its error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureDetail {
     /// The version in a request that failed with `BadVersion`, and the znode's.
     Version { sent: i32, actual: Option<i32> },
     /// The session that owned the znode on which a create failed with `NodeExists`.
     Owner(SessionId),
+    /// The reason for `NoAuth`.
+    Denied(Denial),
+    /// The length of a request that exceeds the packet limit.
+    TooLarge(u32),
+    /// The code of an operation that the server does not implement.
+    Unsupported(i32),
 }
 
 impl RequestFailure {
@@ -48,10 +55,31 @@ impl RequestFailure {
         ErrorCode::from_code(code)
     }
 
-    /// Describes the failure of a request that has created no transaction.
-    pub fn of_request(request: &ClientRequest, error: ErrorCode) -> Self {
+    /// Describes the failure of a request that has created no transaction. `tree` must be in the state in
+    /// which it failed.
+    pub fn of_request(request: &ClientRequest, error: ErrorCode, tree: Option<&DataTree>) -> Self {
         let path = request.work.path().unwrap_or_default();
-        Self::new(request.response_info(), error, path)
+        let detail = match (error, request.work.closing_rejection()) {
+            (_, Some(ClosingRejection::Unsupported(code))) => {
+                Some(FailureDetail::Unsupported(code))
+            }
+            (ErrorCode::NoAuth, _) => {
+                Denial::find(request.op, path, &request.ids, tree).map(FailureDetail::Denied)
+            }
+            _ => None,
+        };
+        Self {
+            detail,
+            ..Self::new(request.xid, request.op, error, path)
+        }
+    }
+
+    /// Describes a request that closes its connection because of its `length`.
+    pub(crate) fn of_oversized(xid: Xid, op: OpCode, path: &str, length: u32) -> Self {
+        Self {
+            detail: Some(FailureDetail::TooLarge(length)),
+            ..Self::new(xid, op, ErrorCode::ConnectionLoss, path)
+        }
     }
 
     /// Describes the failure of a write. `tree` must be in the state in which it failed.
@@ -59,10 +87,11 @@ impl RequestFailure {
         info: ResponseInfo,
         error: ErrorCode,
         write: Option<&FailedWrite>,
+        ids: Option<&[Id]>,
         tree: &DataTree,
     ) -> Self {
         let Some(write) = write else {
-            return Self::new(info, error, "");
+            return Self::new(info.xid, info.op, error, "");
         };
         let stat = || Some(tree.get_node(&write.path)?.stat_persisted());
         let detail = match (error, write.version) {
@@ -81,19 +110,24 @@ impl RequestFailure {
                     _ => None,
                 }
             }
+            (ErrorCode::NoAuth, _) => {
+                let op = write.multi_op.map_or(info.op, |(_, op)| op);
+                ids.and_then(|ids| Denial::find(op, &write.path, ids, Some(tree)))
+                    .map(FailureDetail::Denied)
+            }
             _ => None,
         };
         Self {
             multi_op: write.multi_op,
             detail,
-            ..Self::new(info, error, &write.path)
+            ..Self::new(info.xid, info.op, error, &write.path)
         }
     }
 
-    fn new(info: ResponseInfo, error: ErrorCode, path: &str) -> Self {
+    fn new(xid: Xid, op: OpCode, error: ErrorCode, path: &str) -> Self {
         Self {
-            xid: info.xid,
-            op: info.op,
+            xid,
+            op,
             error,
             multi_op: None,
             path: ShortPath::new(path),
@@ -114,6 +148,13 @@ impl RequestFailure {
     /// Returns whether the failed operation named this full path.
     pub fn is_on_path(&self, path: &str) -> bool {
         self.path_hash == hash_path(path)
+    }
+
+    /// Returns whether the failed operation named `top` or a descendant, as far as a shortened path
+    /// shows.
+    pub fn is_in_subtree(&self, top: &str) -> bool {
+        let prefix = format!("{}/", top.trim_end_matches('/'));
+        self.is_on_path(top) || self.path.may_start_with(&prefix)
     }
 }
 

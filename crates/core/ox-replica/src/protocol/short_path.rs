@@ -57,6 +57,21 @@ impl ShortPath {
     pub fn is_empty(&self) -> bool {
         self.length == 0
     }
+
+    /// Returns whether the path starts with `prefix`, or would if the omitted middle matched.
+    pub(crate) fn may_start_with(&self, prefix: &str) -> bool {
+        let (bytes, prefix) = (&self.bytes[..self.length.into()], prefix.as_bytes());
+        // A character has up to four bytes, and is not split.
+        let is_cut = |&end: &usize| {
+            bytes
+                .get(end..)
+                .is_some_and(|rest| rest.starts_with(ELLIPSIS))
+        };
+        match (END_BYTES - 3..=END_BYTES).find(is_cut) {
+            Some(end) if prefix.len() > end => prefix.starts_with(&bytes[..end]),
+            _ => bytes.starts_with(prefix),
+        }
+    }
 }
 
 impl fmt::Display for ShortPath {
@@ -74,6 +89,16 @@ impl fmt::Debug for ShortPath {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn prefix_is_compared_with_the_bytes_that_are_kept() {
+        let top = "/directory".repeat(6);
+        let long = ShortPath::new(&format!("{top}{top}"));
+        assert!(long.may_start_with("/directory/") && long.may_start_with(&top));
+        assert!(!long.may_start_with("/other/") && !long.may_start_with(&format!("/other{top}")));
+        let whole = ShortPath::new(&top);
+        assert!(whole.may_start_with(&top[..50]) && !whole.may_start_with(&format!("{top}/")));
+    }
 
     #[test]
     fn long_path_keeps_both_ends_and_whole_characters() {

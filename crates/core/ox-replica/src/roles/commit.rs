@@ -332,7 +332,9 @@ fn report_failed_write(
 ) {
     let queue = &mut context.clients.get(client).queue;
     let write = queue.take_failure(info.xid, txn, context.settings.max_record);
-    let failure = RequestFailure::of_write(info, error, write.as_deref(), &context.database.tree);
+    let database = &*context.database;
+    let ids = database.identities.get(&client).map(|ids| &ids[..]);
+    let failure = RequestFailure::of_write(info, error, write.as_deref(), ids, &database.tree);
     (context.effects).report(CoreEvent::RequestFailed(client, Box::new(failure)));
 }
 

@@ -155,7 +155,7 @@ impl Harness {
             database,
             reader,
             (out, &mut splices),
-            &mut |_, _| true,
+            &mut |_, _, _| true,
         );
         Splice::insert_all(&splices, out);
         if reason == ReadStopReason::LargeRead {

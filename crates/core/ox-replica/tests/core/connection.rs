@@ -105,7 +105,7 @@ fn serve_reads(
                 DatabaseAccess::Shared(&database),
                 reader,
                 (&mut out, &mut Vec::new()),
-                &mut |request, _| {
+                &mut |request, _, _| {
                     answered.push(request.xid.0);
                     true
                 },

@@ -93,7 +93,7 @@ pub(crate) fn read(
         access,
         reader,
         (&mut out, &mut splices),
-        &mut |_, _| true,
+        &mut |_, _, _| true,
     );
     Splice::insert_all(&splices, &mut out);
     match reason {

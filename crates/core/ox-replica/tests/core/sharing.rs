@@ -61,7 +61,7 @@ fn serve(server: &mut TestServer, connection: &mut ConnectionState, limit: usize
         DatabaseAccess::Exclusive(&mut server.database),
         (&mut bytes, &mut splices),
     );
-    let reason = connection.serve_reads(reads, access, reader, out, &mut |_, _| true);
+    let reason = connection.serve_reads(reads, access, reader, out, &mut |_, _, _| true);
     Splice::insert_all(&splices, &mut bytes);
     Served {
         reason,

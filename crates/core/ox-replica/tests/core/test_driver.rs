@@ -159,7 +159,7 @@ impl TestDriver {
                     let reason = self.outbox.write_responses(&self.memory, |out, splices| {
                         let out = (out, splices);
                         self.protocol
-                            .serve_reads(batch, access, reader, out, &mut |_, _| true)
+                            .serve_reads(batch, access, reader, out, &mut |_, _, _| true)
                     });
                     flow.on_reads_served(self, reason);
                 }

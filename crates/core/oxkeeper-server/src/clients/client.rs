@@ -64,8 +64,9 @@ pub struct ClientHandle {
     is_closing: AtomicBool,
     close_waker: AtomicWaker,
     close_cause: Mutex<Option<CloseCause>>,
-    /// The bytes received and sent. Only the connection's task writes this.
-    traffic_bytes: AtomicU64,
+    /// The bytes received and sent. Only the connection's task writes these.
+    received_bytes: AtomicU64,
+    sent_bytes: AtomicU64,
     pause_reason: Mutex<Option<PauseReason>>,
     /// The number of requests in the core that await a response.
     in_core: AtomicUsize,
@@ -132,7 +133,8 @@ impl ClientHandle {
             is_closing: AtomicBool::new(false),
             close_waker: AtomicWaker::new(),
             close_cause: Mutex::default(),
-            traffic_bytes: AtomicU64::new(0),
+            received_bytes: AtomicU64::new(0),
+            sent_bytes: AtomicU64::new(0),
             pause_reason: Mutex::default(),
             in_core: AtomicUsize::new(0),
             connect_time: AtomicI64::new(0),
@@ -214,13 +216,27 @@ impl ClientHandle {
     #[doc(hidden)]
     #[inline]
     pub fn traffic_bytes(&self) -> u64 {
-        self.traffic_bytes.load(Ordering::Relaxed)
+        self.received_bytes().wrapping_add(self.sent_bytes())
+    }
+
+    pub(crate) fn received_bytes(&self) -> u64 {
+        self.received_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn sent_bytes(&self) -> u64 {
+        self.sent_bytes.load(Ordering::Relaxed)
     }
 
     #[inline]
-    pub(crate) fn add_traffic(&self, bytes: usize) {
-        let total = self.traffic_bytes().wrapping_add(bytes as u64);
-        self.traffic_bytes.store(total, Ordering::Relaxed);
+    pub(crate) fn add_received_bytes(&self, bytes: usize) {
+        let total = self.received_bytes().wrapping_add(bytes as u64);
+        self.received_bytes.store(total, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(crate) fn add_sent_bytes(&self, bytes: usize) {
+        let total = self.sent_bytes().wrapping_add(bytes as u64);
+        self.sent_bytes.store(total, Ordering::Relaxed);
     }
 
     /// Records the established session.

@@ -17,6 +17,7 @@ use super::shutdown::ShutdownSignal;
 use super::{ClientConnection, CloseReason, with_read_buffer};
 use crate::clients::message::CoreMessage;
 use crate::context::ServerContext;
+use crate::requests::Ending;
 
 /// How long a shutdown waits for the responses to a connection's requests in flight.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,10 +79,13 @@ impl ClientConnection {
             tracing::info!(client = %self.client.address, "closing connection: {reason}");
         }
         self.client.discard_output();
-        if !self.has_requested_close && self.client.session_id().is_some() {
+        let closed = &context.clients.closed;
+        if self.has_requested_close {
+            closed.keep(&self.client, Ending::SessionClosed, 0);
+        } else if self.client.session_id().is_some() {
             let database = &context.storage.database;
             let watch_count = database.read().watches.client_watch_count(self.client.id);
-            context.clients.closed.keep(&self.client, watch_count);
+            closed.keep(&self.client, Ending::Disconnected, watch_count);
         }
         // Clean up before closing the socket, as Apache ZooKeeper does. A client that sees the close
         // and then queries or reconnects must not find the old connection.

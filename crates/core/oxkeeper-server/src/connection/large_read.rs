@@ -122,7 +122,7 @@ impl ClientConnection {
         context.touch_session(&self.client);
         self.client.with_activity(|activity| {
             let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);
-            recorder.record(request, &out, activity);
+            recorder.record(request, &out, None, activity);
             recorder.finish(activity);
         });
         self.queue_built_response(out, Vec::new(), reservation);

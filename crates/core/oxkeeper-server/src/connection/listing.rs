@@ -63,7 +63,12 @@ impl ClientConnection {
         std::mem::forget(on_cancel);
         self.client.with_activity(|activity| {
             let mut recorder = ReadRecorder::new(&context, &self.client, &mut self.sampler);
-            recorder.record(&listing.request, &out[listing.frame_start..], activity);
+            recorder.record(
+                &listing.request,
+                &out[listing.frame_start..],
+                None,
+                activity,
+            );
             recorder.finish(activity);
         });
         let splices = listing.splice.into_iter().collect();

@@ -37,7 +37,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use ox_metrics::hot_paths::RequestSampler;
-use ox_proto::{ConnectRequest, SessionId};
+use ox_proto::{ConnectRequest, OpCode, SessionId};
 use ox_replica::{
     AuthDecision, AuthSettings, ConnectionFlow, ConnectionState, FlowLimits, PacketLimits,
     ProtocolError,
@@ -366,12 +366,18 @@ impl ClientConnection {
                 &context.security.auth,
                 &mut identify,
             )
-            .map_err(|fault| close_reason(&fault, client))?;
+            .map_err(|fault| {
+                if let ProtocolError::RequestLength(_, failure) = &fault {
+                    let now = context.clock.elapsed_micros();
+                    client.with_requests(|record| record.on_failure(failure, now));
+                }
+                close_reason(&fault, client)
+            })?;
         if received.packets > 0 {
             let bytes = u64::try_from(received.bytes).unwrap_or(0);
             context.metrics.packets_received.add(received.packets);
             context.metrics.bytes_received_count.add(bytes);
-            client.add_traffic(received.bytes);
+            client.add_received_bytes(received.bytes);
             client.with_activity(|activity| {
                 activity.stats.record_received(received.packets);
                 (activity.requests).on_received(protocol.newest_requests(waiting));
@@ -411,7 +417,9 @@ fn new_protocol_state(context: &ServerContext, ids: Arc<[ox_proto::Id]>) -> Conn
 fn close_reason(protocol_error: &ProtocolError, client: &ClientHandle) -> CloseReason {
     let (ox_jute::FrameError::Length { length, limit }, op) = match protocol_error {
         ProtocolError::Length(error) => (error, None),
-        ProtocolError::RequestLength(error, op) => (error, Some(op)),
+        ProtocolError::RequestLength(error, failure) => {
+            (error, (failure.op != OpCode::Error).then_some(failure.op))
+        }
         _ => return CloseReason::Client(protocol_error.to_string()),
     };
     if let Some(reason) = tls::describe_proxy_header(length.to_be_bytes()) {

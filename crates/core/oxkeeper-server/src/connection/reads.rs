@@ -7,6 +7,7 @@ use ox_replica::{
     ClientRequest, ConnectionState, DatabaseAccess, DetachReason, NamespaceTraffic, ReadContext,
     ReadStopReason, RequestFailure, RequestPayload, Splice,
 };
+use ox_tree::DataTree;
 
 use super::ClientConnection;
 use crate::clients::client::{ClientActivity, ClientHandle, CloseCause};
@@ -154,25 +155,27 @@ impl<'a> ReadRecorder<'a> {
         activity: &mut ClientActivity,
     ) -> ReadStopReason {
         let deadline = self.now + MAX_READ_BATCH_DURATION_MICROS;
-        let reason = protocol.serve_reads(reads, database, reader, out, &mut |request, frame| {
-            self.record(request, frame, activity);
-            let checks_clock = request.work.is_unbounded_read()
-                || self
-                    .count
-                    .response_count()
-                    .is_multiple_of(READS_PER_CLOCK_CHECK);
-            !checks_clock || self.context.clock.elapsed_micros() <= deadline
-        });
+        let reason =
+            protocol.serve_reads(reads, database, reader, out, &mut |request, frame, tree| {
+                self.record(request, frame, Some(tree), activity);
+                let checks_clock = request.work.is_unbounded_read()
+                    || self
+                        .count
+                        .response_count()
+                        .is_multiple_of(READS_PER_CLOCK_CHECK);
+                !checks_clock || self.context.clock.elapsed_micros() <= deadline
+            });
         self.finish(activity);
         reason
     }
 
-    /// Records one read. `frame` is its encoded response, without any shared copy.
+    /// Records one read. `frame` is its encoded response, without any shared copy. `tree` explains a failure.
     #[inline]
     pub(super) fn record(
         &mut self,
         request: &ClientRequest,
         frame: &[u8],
+        tree: Option<&DataTree>,
         activity: &mut ClientActivity,
     ) {
         let (metrics, latency) = (&self.context.metrics, self.now - request.received);
@@ -192,7 +195,11 @@ impl<'a> ReadRecorder<'a> {
             slow_log.record_read(metrics, self.client, request, self.now);
         }
         if let Some(error) = RequestFailure::find_error(request.op, frame) {
-            self.record_failure(request, error, &mut activity.requests);
+            self.record_failure(request, error, tree, &mut activity.requests);
+        }
+        if let Some(rejection) = request.work.closing_rejection() {
+            let reason = DetachReason::Rejected(rejection);
+            self.client.set_close_cause(CloseCause::Detached(reason));
         }
         if matches!(request.op, OpCode::SetWatches | OpCode::SetWatches2) {
             // The events that the client has missed precede the response.
@@ -213,13 +220,10 @@ impl<'a> ReadRecorder<'a> {
         &self,
         request: &ClientRequest,
         error: ErrorCode,
+        tree: Option<&DataTree>,
         record: &mut RequestRecord,
     ) {
-        record.on_failure(&RequestFailure::of_request(request, error), self.now);
-        if let Some(rejection) = request.work.closing_rejection() {
-            let reason = DetachReason::Rejected(rejection);
-            self.client.set_close_cause(CloseCause::Detached(reason));
-        }
+        record.on_failure(&RequestFailure::of_request(request, error, tree), self.now);
     }
 
     /// Adds the totals to the metrics and to the connection's statistics.

@@ -48,7 +48,7 @@ impl ClientConnection {
                 break true;
             }
         };
-        self.client.add_traffic(count);
+        self.client.add_sent_bytes(count);
         self.socket.flush()?;
         latency::on_response_sent(&self.client, &self.context.metrics, self.context.clock);
         Ok(count)

@@ -1,4 +1,7 @@
-//! The records of connections that ended without a closeSession.
+//! The records of connections that have ended.
+//!
+//! Invariant: a record displaces only those with the same [`Ending`], so short sessions cannot displace
+//! a lost connection.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -7,11 +10,21 @@ use ox_proto::SessionId;
 use parking_lot::Mutex;
 
 use super::RequestRecord;
-use super::report::{ConnectionReport, ConnectionSummary, FailureReport, WallClock};
+use super::report::{ConnectionReport, ConnectionSummary, FailureReport, PathScope, WallClock};
 use crate::clients::client::ClientHandle;
 use crate::clock::{ServerClock, wall_ms};
 
+/// The size of the records of each [`Ending`].
 const MAX_BYTES: usize = 2 << 20;
+
+/// How a connection has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ending {
+    /// The session was left open.
+    Disconnected,
+    /// The client sent closeSession. The record is kept only if it has a failure.
+    SessionClosed,
+}
 
 struct ClosedConnection {
     summary: ConnectionSummary,
@@ -20,8 +33,10 @@ struct ClosedConnection {
 
 impl ClosedConnection {
     fn memory_bytes(&self) -> usize {
+        let users = self.summary.users.iter();
+        let user_bytes: usize = users.map(|user| size_of::<String>() + user.len()).sum();
         // Half of the queue's slots can be unused.
-        2 * size_of::<Self>() + self.record.heap_bytes()
+        2 * size_of::<Self>() + self.record.heap_bytes() + user_bytes
     }
 }
 
@@ -32,32 +47,32 @@ struct Queue {
     dropped_until_ms: Option<i64>,
 }
 
-/// A queue of the most recently closed connections. Its lock is the innermost.
+/// The most recently closed connections, in one queue for each [`Ending`]. Its lock is the innermost.
 #[derive(Default)]
-pub struct ClosedConnections(Mutex<Queue>);
+pub struct ClosedConnections(Mutex<[Queue; 2]>);
 
 impl ClosedConnections {
-    /// Moves a connection's record here. A client that reconnects in a loop without sending a
-    /// request displaces nothing.
-    pub(crate) fn keep(&self, client: &ClientHandle, watch_count: usize) {
+    /// Moves a connection's record here, if it is worth keeping.
+    pub(crate) fn keep(&self, client: &ClientHandle, ending: Ending, watch_count: usize) {
+        if !client.with_requests(|record| is_worth_keeping(record, ending)) {
+            return;
+        }
         let Some(mut summary) = client.summarize() else {
             return;
         };
         summary.closed_ms = Some(wall_ms());
         // The core removes the watches of a connection that it aborts, so 0 proves nothing.
-        summary.watches_at_close = (0 < watch_count).then_some(watch_count);
-        self.push(summary, client.with_requests(std::mem::take));
+        summary.watches_at_close = (watch_count > 0).then_some(watch_count);
+        summary.is_session_closed = ending == Ending::SessionClosed;
+        self.push(ending, summary, client.with_requests(std::mem::take));
     }
 
-    pub(super) fn push(&self, summary: ConnectionSummary, record: RequestRecord) {
-        if record.request_count() == 0 {
-            return;
-        }
+    pub(super) fn push(&self, ending: Ending, summary: ConnectionSummary, record: RequestRecord) {
         let closed = ClosedConnection { summary, record };
-        let mut queue = self.0.lock();
+        let queue = &mut self.0.lock()[ending as usize];
         queue.bytes += closed.memory_bytes();
         queue.connections.push_back(closed);
-        while MAX_BYTES < queue.bytes
+        while queue.bytes > MAX_BYTES
             && let Some(oldest) = queue.connections.pop_front()
         {
             queue.bytes -= oldest.memory_bytes();
@@ -66,38 +81,45 @@ impl ClosedConnections {
     }
 
     /// Returns when the last connection whose record has been dropped had closed.
-    pub fn dropped_until_ms(&self) -> Option<i64> {
-        self.0.lock().dropped_until_ms
+    pub fn dropped_until_ms(&self, ending: Ending) -> Option<i64> {
+        self.0.lock()[ending as usize].dropped_until_ms
     }
 
     /// Reports the connections for whose session and address `is_wanted` holds, newest first.
     pub fn select(
         &self,
         clock: ServerClock,
+        ending: Ending,
         mut is_wanted: impl FnMut(SessionId, SocketAddr) -> bool,
     ) -> Vec<ConnectionReport> {
         let clock = WallClock::new(clock);
-        let queue = self.0.lock();
-        let newest_first = queue.connections.iter().rev();
+        let queues = self.0.lock();
+        let newest_first = queues[ending as usize].connections.iter().rev();
         newest_first
             .filter(|closed| is_wanted(closed.summary.session, closed.summary.address))
-            .map(|closed| ConnectionReport::new(closed.summary, &closed.record, clock))
+            .map(|closed| ConnectionReport::new(closed.summary.clone(), &closed.record, clock))
             .collect()
     }
 
-    /// Returns the failures on `path`, with their sessions and addresses.
+    /// Returns the failures in `scope`, with their sessions and addresses.
     pub fn find_failures(
         &self,
         clock: ServerClock,
-        path: &str,
+        scope: PathScope<'_>,
     ) -> Vec<(SessionId, SocketAddr, FailureReport)> {
         let clock = WallClock::new(clock);
-        let queue = self.0.lock();
-        let found = queue.connections.iter().flat_map(|closed| {
-            let summary = closed.summary;
-            FailureReport::find_on_path(&closed.record, clock, path)
+        let queues = self.0.lock();
+        let all = queues.iter().flat_map(|queue| &queue.connections);
+        let found = all.flat_map(|closed| {
+            let summary = &closed.summary;
+            FailureReport::find_in(&closed.record, clock, scope)
                 .map(move |failure| (summary.session, summary.address, failure))
         });
         found.collect()
     }
+}
+
+/// A client that reconnects in a loop without sending a request displaces nothing.
+pub(super) fn is_worth_keeping(record: &RequestRecord, ending: Ending) -> bool {
+    !record.failures().is_empty() || ending == Ending::Disconnected && record.request_count() > 0
 }

@@ -1,17 +1,25 @@
 //! The recent requests, watch events and failures of one connection.
 //!
-//! Requests are numbered and recorded as they arrive. Responses are in request order, so a success
-//! only advances a counter. Pings can overtake other requests, and are ignored.
+//! Requests are numbered and recorded as they arrive. Responses are in request order, so their
+//! number finds their entry. Pings can overtake other requests, and are ignored.
 
 use ox_proto::{
     ErrorCode, EventType, MultiOp, OpCode, ReadOperation, Request, WriteOperation, Xid,
 };
-use ox_replica::{ClientRequest, RequestFailure, RequestPayload, ShortPath};
+use ox_replica::{ClientRequest, RequestFailure, RequestPayload, ShortPath, frame_body_len};
 
 const REQUEST_SLOTS: usize = 8;
 const MAX_REQUESTS: u64 = REQUEST_SLOTS as u64;
 const MAX_EVENTS: usize = 4;
 const MAX_FAILURES: usize = 4;
+
+/// The size of a reply header, which ends with the error code, after the frame's length prefix.
+const REPLY_HEADER_BYTES: usize = 16;
+const PREFIXED_HEADER_BYTES: usize = size_of::<i32>() + REPLY_HEADER_BYTES;
+
+/// The fields between the header and the path of a watch event: its type, the connection's state, and the
+/// length of the path.
+const EVENT_FIELDS_BYTES: usize = 12;
 
 /// A request. Times are in microseconds since startup.
 #[derive(Clone, Copy, Debug)]
@@ -22,6 +30,8 @@ pub(super) struct RequestEntry {
     pub(super) sets_watch: bool,
     /// The result, once the request has been answered.
     pub(super) result: ErrorCode,
+    /// The size of the response without its length prefix, once the request has been answered.
+    pub(super) response_bytes: u32,
     pub(super) path: ShortPath,
 }
 
@@ -55,7 +65,9 @@ struct Rings {
 pub(crate) struct RequestRecord {
     received: u64,
     answered: u64,
+    /// The number of watch events that have been recorded, and of those that a burst has overwritten at once.
     events: usize,
+    skipped_events: u64,
     rings: Option<Box<Rings>>,
     /// The least recent failure comes first.
     failures: Vec<FailureEntry>,
@@ -95,6 +107,7 @@ impl RequestEntry {
         op: OpCode::Error,
         sets_watch: false,
         result: ErrorCode::Ok,
+        response_bytes: 0,
         path: ShortPath::EMPTY,
     };
 
@@ -179,20 +192,20 @@ impl RequestRecord {
         if op == OpCode::Ping {
             return;
         }
-        if let Some(&[.., a, b, c, d]) = frame.first_chunk::<20>()
-            && [a, b, c, d] != [0; 4]
+        if (1..=MAX_REQUESTS).contains(&self.received.wrapping_sub(self.answered))
+            && let Some(rings) = &mut self.rings
+            && let Some(header) = frame.first_chunk::<PREFIXED_HEADER_BYTES>()
         {
-            self.set_result(i32::from_be_bytes([a, b, c, d]));
+            let entry = &mut rings.requests[slot(self.answered)];
+            entry.response_bytes = frame_body_len(frame).try_into().unwrap_or(u32::MAX);
+            let &[.., a, b, c, d] = header;
+            if [a, b, c, d] != [0; 4]
+                && let Some(result) = ErrorCode::from_code(i32::from_be_bytes([a, b, c, d]))
+            {
+                entry.result = result;
+            }
         }
         self.answered += 1;
-    }
-
-    fn set_result(&mut self, code: i32) {
-        if self.recorded_numbers().contains(&self.answered)
-            && let (Some(rings), Some(result)) = (&mut self.rings, ErrorCode::from_code(code))
-        {
-            rings.requests[slot(self.answered)].result = result;
-        }
     }
 
     /// Records a failure, before its response.
@@ -233,15 +246,18 @@ impl RequestRecord {
         let Some(rings) = &mut self.rings else {
             return;
         };
-        for index in tail.count.saturating_sub(MAX_EVENTS)..tail.count {
-            // A reply header, the event's type, the connection's state, and the length of the path.
-            let parts = tail.frames[index % MAX_EVENTS].split_first_chunk::<28>();
-            if let Some((header, path)) = parts
-                && header[..4] == Xid::NOTIFICATION.0.to_be_bytes()
+        let skipped = tail.count.saturating_sub(MAX_EVENTS);
+        self.skipped_events += skipped as u64;
+        for index in skipped..tail.count {
+            let frame = tail.frames[index % MAX_EVENTS];
+            if let Some((header, event)) = frame.split_first_chunk::<REPLY_HEADER_BYTES>()
+                && header.starts_with(&Xid::NOTIFICATION.0.to_be_bytes())
+                && let Some((&[_, _, _, kind, ..], path)) =
+                    event.split_first_chunk::<EVENT_FIELDS_BYTES>()
             {
                 let entry = &mut rings.events[self.events % MAX_EVENTS];
                 entry.queued = now;
-                entry.kind = EventType::from_code(header[19].into());
+                entry.kind = EventType::from_code(kind.into());
                 entry.path.set(path);
                 self.events += 1;
             }
@@ -255,6 +271,11 @@ impl RequestRecord {
     /// Returns the number of requests that have arrived.
     pub(crate) fn request_count(&self) -> u64 {
         self.received
+    }
+
+    /// Returns the number of watch events that have been queued.
+    pub(super) fn event_count(&self) -> u64 {
+        self.events as u64 + self.skipped_events
     }
 
     pub(super) fn unanswered_count(&self) -> u64 {

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use ox_proto::{ErrorCode, OpCode, SessionId};
-use ox_replica::{FailureDetail, ShortPath};
+use ox_replica::{Denial, FailureDetail, RequestFailure, ShortPath};
 use serde::{Deserialize, Serialize};
 
 use super::RequestRecord;
@@ -38,6 +38,23 @@ pub struct ConnectionReport {
     pub recent: Vec<RecentEntry>,
     /// The last distinct failures, oldest first.
     pub failures: Vec<FailureReport>,
+    /// `None` if the member runs Oxkeeper 0.6.
+    #[serde(default)]
+    pub traffic: Option<Traffic>,
+    /// The users that the client has authenticated as, each as `scheme:name`.
+    #[serde(default)]
+    pub users: Vec<String>,
+    /// Whether the connection has ended with a closeSession.
+    #[serde(default)]
+    pub is_session_closed: bool,
+}
+
+/// The totals of a connection. Bytes are counted before compression and encryption.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub struct Traffic {
+    pub received_bytes: u64,
+    pub sent_bytes: u64,
+    pub watch_events: u64,
 }
 
 /// A request or a watch event.
@@ -51,6 +68,9 @@ pub struct RecentEntry {
     pub path: Option<String>,
     /// The name of the result code or of the event's type, or `None` if there is no response yet.
     pub result: Option<String>,
+    /// The size of the response, as `jute.maxbuffer` counts it.
+    #[serde(default)]
+    pub response_bytes: Option<u32>,
 }
 
 /// The repetitions of one failure. The details are those of the latest.
@@ -69,10 +89,48 @@ pub struct FailureReport {
     pub znode_version: Option<i32>,
     /// The session whose ephemeral znode was in the way of a create.
     pub owner: Option<String>,
+    /// The reason for `NoAuth`.
+    #[serde(default)]
+    pub denial: Option<DenialReason>,
+    /// The size of a request that has closed the connection because it exceeds `jute.maxbuffer`.
+    #[serde(default)]
+    pub request_bytes: Option<u32>,
+    /// The code of an unsupported operation.
+    #[serde(default)]
+    pub operation_code: Option<i32>,
+}
+
+/// Why an ACL has denied a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DenialReason {
+    Unauthenticated,
+    OtherPassword,
+    NotPermitted,
+    /// A reason of a later release.
+    #[serde(other)]
+    Other,
+}
+
+/// The paths whose failures a query asks for.
+#[derive(Clone, Copy)]
+pub struct PathScope<'a> {
+    pub path: &'a str,
+    pub includes_descendants: bool,
+}
+
+impl PathScope<'_> {
+    fn contains(self, failure: &RequestFailure) -> bool {
+        if self.includes_descendants {
+            failure.is_in_subtree(self.path)
+        } else {
+            failure.is_on_path(self.path)
+        }
+    }
 }
 
 /// The facts about a connection that are not in its record.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ConnectionSummary {
     pub(super) session: SessionId,
     pub(super) address: SocketAddr,
@@ -85,6 +143,10 @@ pub(crate) struct ConnectionSummary {
     pub(super) watches_at_close: Option<usize>,
     pub(super) latency_mean_ms: u64,
     pub(super) latency_max_ms: u64,
+    pub(super) received_bytes: u64,
+    pub(super) sent_bytes: u64,
+    pub(super) users: Vec<String>,
+    pub(super) is_session_closed: bool,
 }
 
 /// Converts the times of a record.
@@ -122,6 +184,10 @@ impl ClientHandle {
             watches_at_close: None,
             latency_mean_ms,
             latency_max_ms,
+            received_bytes: self.received_bytes(),
+            sent_bytes: self.sent_bytes(),
+            users: self.users(),
+            is_session_closed: false,
         })
     }
 
@@ -145,11 +211,11 @@ impl ClientHandle {
         })
     }
 
-    /// Returns the recorded failures on `path`.
+    /// Returns the recorded failures in `scope`.
     #[doc(hidden)]
-    pub fn find_failures(&self, clock: ServerClock, path: &str) -> Vec<FailureReport> {
+    pub fn find_failures(&self, clock: ServerClock, scope: PathScope<'_>) -> Vec<FailureReport> {
         let clock = WallClock::new(clock);
-        self.with_requests(|record| FailureReport::find_on_path(record, clock, path).collect())
+        self.with_requests(|record| FailureReport::find_in(record, clock, scope).collect())
     }
 }
 
@@ -170,10 +236,25 @@ impl ConnectionReport {
                 sets_watch: false,
                 path: path_text(&event.path),
                 result: event.kind.map(|kind| format!("{kind:?}")),
+                response_bytes: None,
             };
             (event.queued, entry)
         });
-        let mut recent: Vec<_> = requests.chain(events).collect();
+        // An oversized request is never decoded, so it is only among the failures.
+        let oversized = record.failures().iter().filter_map(|entry| {
+            let failure = &entry.latest;
+            let is_oversized = matches!(failure.detail, Some(FailureDetail::TooLarge(_)));
+            let request = is_oversized.then(|| RecentEntry {
+                time_ms: clock.convert(entry.last),
+                operation: operation_name(failure.op),
+                sets_watch: false,
+                path: path_text(&failure.path),
+                result: Some(result_name(failure.error)),
+                response_bytes: None,
+            })?;
+            Some((entry.last, request))
+        });
+        let mut recent: Vec<_> = requests.chain(events).chain(oversized).collect();
         recent.sort_by_key(|(micros, _)| *micros);
         let oldest = record.oldest_unanswered();
         let failures = record.failures().iter();
@@ -194,6 +275,13 @@ impl ConnectionReport {
             latency_max_ms: summary.latency_max_ms,
             recent: recent.into_iter().map(|(_, entry)| entry).collect(),
             failures: Vec::from_iter(failures.map(|failure| FailureReport::new(failure, clock))),
+            traffic: Some(Traffic {
+                received_bytes: summary.received_bytes,
+                sent_bytes: summary.sent_bytes,
+                watch_events: record.event_count(),
+            }),
+            users: summary.users,
+            is_session_closed: summary.is_session_closed,
         }
     }
 
@@ -217,6 +305,7 @@ impl RecentEntry {
             sets_watch: request.sets_watch,
             path: path_text(&request.path),
             result: is_answered.then(|| result_name(request.result)),
+            response_bytes: is_answered.then_some(request.response_bytes),
         }
     }
 }
@@ -224,12 +313,7 @@ impl RecentEntry {
 impl FailureReport {
     fn new(entry: &FailureEntry, clock: WallClock) -> Self {
         let failure = &entry.latest;
-        let (sent_version, znode_version, owner) = match failure.detail {
-            Some(FailureDetail::Version { sent, actual }) => (Some(sent), actual, None),
-            Some(FailureDetail::Owner(owner)) => (None, None, Some(owner.to_string())),
-            None => (None, None, None),
-        };
-        Self {
+        let mut report = Self {
             operation: operation_name(failure.op),
             multi_operation: failure.multi_op.map(|(_, op)| operation_name(op)),
             multi_position: failure.multi_op.map(|(index, _)| u64::from(index) + 1),
@@ -238,19 +322,40 @@ impl FailureReport {
             count: entry.count,
             first_ms: clock.convert(entry.first),
             last_ms: clock.convert(entry.last),
-            sent_version,
-            znode_version,
-            owner,
+            sent_version: None,
+            znode_version: None,
+            owner: None,
+            denial: None,
+            request_bytes: None,
+            operation_code: None,
+        };
+        match failure.detail {
+            Some(FailureDetail::Version { sent, actual }) => {
+                report.sent_version = Some(sent);
+                report.znode_version = actual;
+            }
+            Some(FailureDetail::Owner(owner)) => report.owner = Some(owner.to_string()),
+            Some(FailureDetail::Denied(denial)) => {
+                report.denial = Some(match denial {
+                    Denial::Unauthenticated => DenialReason::Unauthenticated,
+                    Denial::OtherPassword => DenialReason::OtherPassword,
+                    Denial::NotPermitted => DenialReason::NotPermitted,
+                });
+            }
+            Some(FailureDetail::TooLarge(bytes)) => report.request_bytes = Some(bytes),
+            Some(FailureDetail::Unsupported(code)) => report.operation_code = Some(code),
+            None => {}
         }
+        report
     }
 
-    pub(super) fn find_on_path<'a>(
+    pub(super) fn find_in<'a>(
         record: &'a RequestRecord,
         clock: WallClock,
-        path: &'a str,
+        scope: PathScope<'a>,
     ) -> impl Iterator<Item = Self> + 'a {
         let failures = record.failures().iter();
-        let found = failures.filter(move |failure| failure.latest.is_on_path(path));
+        let found = failures.filter(move |failure| scope.contains(&failure.latest));
         found.map(move |failure| Self::new(failure, clock))
     }
 }

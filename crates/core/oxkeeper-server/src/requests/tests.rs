@@ -63,7 +63,7 @@ fn receive(record: &mut RequestRecord, numbers: std::ops::Range<i32>) {
 fn answer(record: &mut RequestRecord, request: &ClientRequest, error: ErrorCode) {
     let frame = frame(request.xid, error, None);
     if let Some(error) = RequestFailure::find_error(request.op, &frame) {
-        record.on_failure(&RequestFailure::of_request(request, error), 0);
+        record.on_failure(&RequestFailure::of_request(request, error, None), 0);
     }
     record.on_response(request.op, &frame);
 }
@@ -87,6 +87,10 @@ fn summary(session: i64) -> ConnectionSummary {
         watches_at_close: None,
         latency_mean_ms: 0,
         latency_max_ms: 0,
+        received_bytes: 0,
+        sent_bytes: 0,
+        users: Vec::new(),
+        is_session_closed: false,
     }
 }
 
@@ -172,20 +176,35 @@ fn only_the_last_events_of_a_burst_are_recorded() {
     frames = frame(Xid(7), ErrorCode::Ok, Some("/response"));
     record.on_events(&TailEvents::new(&frames), 0);
     assert_eq!(list_recent(&record), expected);
+    assert_eq!(record.event_count(), 101);
 }
 
 #[test]
-fn closed_connections_are_dropped_oldest_first() {
+fn closed_connections_displace_only_the_oldest_with_the_same_ending() {
     let closed = ClosedConnections::default();
     let clock = ServerClock::start();
-    for session in 1..=5000 {
-        let mut record = new_record();
-        receive(&mut record, 0..1);
-        closed.push(summary(session), record);
-        closed.push(summary(0), new_record());
+    for ending in [Ending::Disconnected, Ending::SessionClosed] {
+        for session in 1..=5000 {
+            closed.push(ending, summary(session), new_record());
+        }
+        let kept = closed.select(clock, Ending::Disconnected, |_, _| true);
+        assert!((1000..1600).contains(&kept.len()), "{}", kept.len());
+        assert_eq!(kept[0].closed_ms, Some(5000));
+        let dropped = closed.dropped_until_ms(Ending::Disconnected);
+        assert_eq!(dropped, Some(5000 - kept.len() as i64));
     }
-    let kept = closed.select(clock, |_, _| true);
-    assert!((1000..1600).contains(&kept.len()), "{}", kept.len());
-    assert_eq!(kept[0].closed_ms, Some(5000));
-    assert_eq!(closed.dropped_until_ms(), Some(5000 - kept.len() as i64));
+}
+
+#[test]
+fn closed_session_is_kept_only_with_a_failure() {
+    let mut record = new_record();
+    let is_kept = |record: &RequestRecord| {
+        [Ending::Disconnected, Ending::SessionClosed]
+            .map(|ending| closed::is_worth_keeping(record, ending))
+    };
+    assert_eq!(is_kept(&record), [false, false]);
+    exchange(&mut record, OpCode::GetData, 1, ErrorCode::Ok);
+    assert_eq!(is_kept(&record), [true, false]);
+    exchange(&mut record, OpCode::GetData, 2, ErrorCode::NoNode);
+    assert_eq!(is_kept(&record), [true, true]);
 }

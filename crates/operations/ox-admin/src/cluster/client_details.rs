@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ox_proto::SessionId;
 use ox_server::events::EventKind;
-use ox_server::requests::{ConnectionReport, FailureReport};
+use ox_server::requests::{ConnectionReport, Ending, FailureReport};
 use ox_server::service::wall_ms;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +19,9 @@ use super::{ClusterService, EventQuery, Timeline, describe_missing, parse_sessio
 
 /// The number of sessions that are shown for a client's address.
 const MAX_SESSIONS: usize = 3;
+
+/// The number of further sessions that are shown because their clients closed them after a failure.
+const MAX_CLOSED_SESSIONS: usize = 2;
 
 /// A session's current connection, and the one before it.
 const MAX_CONNECTIONS: usize = 2;
@@ -82,6 +85,9 @@ pub(super) struct MemberClients {
     /// All matching sessions, including those without an entry in `connections`.
     sessions: BTreeSet<i64>,
     dropped_until_ms: Option<i64>,
+    /// The same for the sessions that their clients have closed.
+    #[serde(default)]
+    closed_dropped_until_ms: Option<i64>,
 }
 
 impl ClusterService {
@@ -111,7 +117,8 @@ impl ClusterService {
             };
             let record = timeline.records.iter().find(|own| own.member == member);
             let offset_ms = record.map_or(0, |record| record.clock_offset_ms);
-            let dropped_ms = own.dropped_until_ms.map(|ms| ms.saturating_sub(offset_ms));
+            let dropped_ms = [own.dropped_until_ms, own.closed_dropped_until_ms]
+                .map(|until| until.map(|ms| ms.saturating_sub(offset_ms)));
             if has_dropped_record(&timeline, member, dropped_ms, &own.connections) {
                 let reason = "the older records of closed connections have been dropped";
                 details.missing.push(describe_missing(member, reason));
@@ -134,7 +141,13 @@ impl ClusterService {
         }
         let mut sessions = Vec::from_iter(by_session);
         sessions.sort_by_key(|(_, connections)| Reverse(connections.iter().map(rank).max()));
+        let (closed, mut sessions): (Vec<_>, Vec<_>) =
+            sessions.into_iter().partition(|(_, connections)| {
+                let mut reports = connections.iter().map(|connection| &connection.report);
+                reports.any(|report| report.is_session_closed)
+            });
         sessions.truncate(MAX_SESSIONS);
+        sessions.extend(closed.into_iter().take(MAX_CLOSED_SESSIONS));
         details.other_sessions = matching.len().saturating_sub(sessions.len());
         let describe = |(session, connections)| self.describe_activity(session, connections);
         details.sessions = sessions.into_iter().map(describe).collect();
@@ -193,14 +206,21 @@ impl ClusterService {
             Reverse((0 < unanswered, last_failure, client.established_ms))
         });
         open.truncate(MAX_SESSIONS);
-        let mut reported = BTreeSet::new();
-        let closed = context.clients.closed.select(context.clock, |id, address| {
-            let is_open = || open.iter().any(|client| client.session_id() == Some(id));
-            is_match(id, address)
-                && (reported.len() < MAX_SESSIONS || is_open())
-                && reported.insert(id)
-        });
-        let mut connections = Vec::from_iter(closed.into_iter().map(|report| (report, None)));
+        let closed = &context.clients.closed;
+        let mut connections = Vec::new();
+        for (ending, limit) in [
+            (Ending::Disconnected, MAX_SESSIONS),
+            (Ending::SessionClosed, MAX_CLOSED_SESSIONS),
+        ] {
+            let mut reported = BTreeSet::new();
+            let reports = closed.select(context.clock, ending, |id, address| {
+                let is_open = || open.iter().any(|client| client.session_id() == Some(id));
+                is_match(id, address)
+                    && (reported.len() < limit || is_open())
+                    && reported.insert(id)
+            });
+            connections.extend(reports.into_iter().map(|report| (report, None)));
+        }
         for client in open {
             if let Some(report) = client.report_requests(context.clock) {
                 let database = context.storage.database.read();
@@ -218,7 +238,8 @@ impl ClusterService {
         MemberClients {
             connections: connections.into_iter().map(with_member).collect(),
             sessions,
-            dropped_until_ms: context.clients.closed.dropped_until_ms(),
+            dropped_until_ms: closed.dropped_until_ms(Ending::Disconnected),
+            closed_dropped_until_ms: closed.dropped_until_ms(Ending::SessionClosed),
         }
     }
 }
@@ -234,20 +255,24 @@ fn rank(connection: &ConnectionDetails) -> impl Ord + use<> {
     )
 }
 
-/// Returns whether the timeline shows a disconnection from `member` that is too old for its queue, and
-/// that no later record of the session replaces.
+/// Returns whether the timeline shows the end of a connection to `member` that is too old for its queue,
+/// and that no later record of the session replaces.
 fn has_dropped_record(
     timeline: &Timeline,
     member: Option<i64>,
-    dropped_until_ms: Option<i64>,
+    dropped_until_ms: [Option<i64>; 2],
     connections: &[ConnectionDetails],
 ) -> bool {
     let closed = (connections.iter()).filter(|connection| connection.report.closed_ms.is_some());
     let kept = Vec::from_iter(closed.map(|closed| parse_session_id(&closed.report.session)));
     timeline.events.iter().any(|entry| {
+        let ending = match entry.event.kind {
+            EventKind::Disconnected(_) => Ending::Disconnected,
+            EventKind::SessionClosed if entry.event.client.is_some() => Ending::SessionClosed,
+            _ => return false,
+        };
         entry.member == member
-            && matches!(entry.event.kind, EventKind::Disconnected(_))
-            && Some(entry.event.time_ms) <= dropped_until_ms
+            && Some(entry.event.time_ms) <= dropped_until_ms[ending as usize]
             && !kept.contains(&entry.event.session)
     })
 }

@@ -50,7 +50,12 @@ pub enum Command {
     /// Returns the [`MemberDiagnostics`](super::MemberDiagnostics) of all members, for `oxkeeper doctor`.
     Diagnostics,
     /// Returns the [`PathUsers`](super::PathUsers), for `oxkeeper history`.
-    PathUsers { path: String },
+    PathUsers {
+        path: String,
+        /// Whether the failures on descendants count too.
+        #[serde(default)]
+        recursive: bool,
+    },
     /// Returns a [`KilledSession`].
     KillSession { session: i64 },
     /// Returns a [`NewLeader`].
@@ -227,7 +232,9 @@ impl ClusterService {
                 encode_result(self.list_sessions(filter, None, limit).await)
             }
             Command::Events(query) => encode_result(self.collect_events_with_details(*query).await),
-            Command::PathUsers { path } => encode_result(self.collect_path_users(path).await),
+            Command::PathUsers { path, recursive } => {
+                encode_result(self.collect_path_users(path, *recursive).await)
+            }
             Command::SessionClients => encode_result(self.collect_session_clients().await),
             Command::Diagnostics => encode_result(self.collect_diagnostics().await),
             Command::Top => encode_result(self.collect_top().await),

@@ -39,6 +39,9 @@ pub enum MemberRequest {
     PathUsers {
         path: String,
         owner: Option<i64>,
+        /// Whether the failures on descendants count too.
+        #[serde(default)]
+        recursive: bool,
     },
     SessionClients,
     Diagnostics,
@@ -90,11 +93,15 @@ impl ClusterService {
             MemberRequest::Activity => encode_result(self.sample_own_activity().await),
             MemberRequest::Events(query) => encode_result(read_own_record(&self.context, &query)),
             MemberRequest::Requests(query) => encode_result(self.own_clients(&query).await),
-            MemberRequest::PathUsers { path, owner } => {
+            MemberRequest::PathUsers {
+                path,
+                owner,
+                recursive,
+            } => {
                 if !path::is_valid(&path) {
                     return Err("the znode path is invalid".to_owned());
                 }
-                encode_result(self.own_path_users(&path, owner))
+                encode_result(self.own_path_users(&path, owner, recursive))
             }
             MemberRequest::SessionClients => encode_result(self.own_session_clients()),
             MemberRequest::Diagnostics => encode_result(self.own_diagnostics()),

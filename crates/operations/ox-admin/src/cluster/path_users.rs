@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use ox_proto::{SessionId, WatcherType, path};
-use ox_server::requests::FailureReport;
+use ox_server::requests::{FailureReport, PathScope};
 use ox_session::{ClientId, WatchManager};
 use ox_tree::{OwnerKind, owner_kind};
 use serde::{Deserialize, Serialize};
@@ -52,11 +52,16 @@ pub struct PathWatch {
 }
 
 impl ClusterService {
-    pub(super) async fn collect_path_users(self: &Arc<Self>, path: &str) -> PathUsers {
+    pub(super) async fn collect_path_users(
+        self: &Arc<Self>,
+        path: &str,
+        recursive: bool,
+    ) -> PathUsers {
         let owner = self.find_owner(path);
         let request = MemberRequest::PathUsers {
             path: path.to_owned(),
             owner: owner.map(|session| session.0),
+            recursive,
         };
         let mut all = PathUsers::default();
         for (member, result) in self.ask_all::<PathUsers>(request).await {
@@ -99,15 +104,24 @@ impl ClusterService {
         }
     }
 
-    pub(super) fn own_path_users(&self, path: &str, owner: Option<i64>) -> PathUsers {
+    pub(super) fn own_path_users(
+        &self,
+        path: &str,
+        owner: Option<i64>,
+        recursive: bool,
+    ) -> PathUsers {
         let context = &*self.context;
+        let scope = PathScope {
+            path,
+            includes_descendants: recursive,
+        };
         let user = |session: SessionId, address| PathUser {
             session: session.to_string(),
             address: Some(address),
             member: self.own_id(),
         };
         let mut users = PathUsers::default();
-        let mut failures = context.clients.closed.find_failures(context.clock, path);
+        let mut failures = context.clients.closed.find_failures(context.clock, scope);
         let mut connections = HashMap::new();
         for client in context.clients.table.open_connections() {
             let Some(session) = client.session_id() else {
@@ -117,7 +131,7 @@ impl ClusterService {
             if Some(session.0) == owner {
                 users.owner = Some(user(session, client.address));
             }
-            let own = client.find_failures(context.clock, path).into_iter();
+            let own = client.find_failures(context.clock, scope).into_iter();
             failures.extend(own.map(|failure| (session, client.address, failure)));
         }
         users.failure_count = failures.len();

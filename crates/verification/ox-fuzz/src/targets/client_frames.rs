@@ -221,7 +221,7 @@ impl StandaloneServer {
                 };
                 let responses = &mut self.responses;
                 let out = (&mut Vec::new(), &mut Vec::new());
-                let pause = connection.serve_reads(reads, access, reader, out, &mut |_, _| {
+                let pause = connection.serve_reads(reads, access, reader, out, &mut |_, _, _| {
                     *responses += 1;
                     true
                 });

@@ -108,7 +108,7 @@ fn queue(h: &mut Harness, is_clickhouse: bool, packet: &Packet) {
         DatabaseAccess::Exclusive(&mut h.server.database),
         (&mut Vec::new(), &mut Vec::new()),
     );
-    let reason = (h.connection).serve_reads(reads, access, reader, out, &mut |_, _| true);
+    let reason = (h.connection).serve_reads(reads, access, reader, out, &mut |_, _, _| true);
     assert_eq!(reason, ReadStopReason::LargeRead, "opcode {}", packet.0);
 }
 

@@ -63,14 +63,19 @@
  * @typedef {{
  *   operation: string, multi_operation: string | null, multi_position: number | null, path: string | null,
  *   error: string, count: number, first_ms: number, last_ms: number, sent_version: number | null,
- *   znode_version: number | null, owner: string | null,
+ *   znode_version: number | null, owner: string | null, denial: string | null, request_bytes: number | null,
+ *   operation_code: number | null,
  * }} Failure
  * @typedef {{
  *   member: number | null, address: string, since_ms: number, closed_ms: number | null, timeout_ms: number,
  *   requested_timeout_ms: number, requests: number, latency_mean_ms: number, latency_max_ms: number,
- *   recent: {time_ms: number, operation: string, sets_watch: boolean, path: string | null, result: string | null}[],
+ *   recent: {
+ *     time_ms: number, operation: string, sets_watch: boolean, path: string | null, result: string | null,
+ *     response_bytes: number | null,
+ *   }[],
  *   failures: Failure[], watches: {total: number, bytes: number, is_estimate: boolean} | null, observation: string,
- *   watches_at_close: number | null,
+ *   watches_at_close: number | null, users: string[],
+ *   traffic: {received_bytes: number, sent_bytes: number, watch_events: number} | null,
  * }} Connection
  * @typedef {{
  *   sessions: {session: string, connections: Connection[], causes: Diagnosis["causes"]}[],

@@ -372,7 +372,7 @@ impl FlowDriver {
         let (reason, splices) = state.outbox.write_responses(cx.memory, |out, splices| {
             let protocol = &mut state.protocol;
             let reason =
-                protocol.serve_reads(batch, access, reader, (out, splices), &mut |_, _| true);
+                protocol.serve_reads(batch, access, reader, (out, splices), &mut |_, _, _| true);
             (reason, splices.clone())
         });
         // The outbox holds each copy too.
