@@ -84,6 +84,8 @@ pub struct ClientHandle {
     /// Whether withheld output is dropped when the connection closes.
     is_aborted: AtomicBool,
     read_paused: AtomicBool,
+    /// Whether the log has yet to name the session's client. Only the core task uses this.
+    is_unlogged: AtomicBool,
     /// The time at which the sampled response was queued, used to measure send latency. It is 0 if
     /// no measurement is in progress.
     sampled_at: AtomicI64,
@@ -146,6 +148,7 @@ impl ClientHandle {
             awaits_confirmation: AtomicBool::new(false),
             is_aborted: AtomicBool::new(false),
             read_paused: AtomicBool::new(false),
+            is_unlogged: AtomicBool::new(false),
             sampled_at: AtomicI64::new(0),
             last_touch: AtomicI64::new(NOT_TOUCHED),
         }
@@ -195,6 +198,15 @@ impl ClientHandle {
         let mut event = Event::new(kind, message).with_client(self.address);
         (event.session, event.users) = (self.session_id(), self.users().into());
         event
+    }
+
+    #[inline]
+    pub(crate) fn is_unlogged(&self) -> bool {
+        self.is_unlogged.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_unlogged(&self, is_unlogged: bool) {
+        self.is_unlogged.store(is_unlogged, Ordering::Relaxed);
     }
 
     /// Returns the time of the last request or ping, including the connect request.

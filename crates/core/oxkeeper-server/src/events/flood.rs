@@ -39,6 +39,16 @@ const CLEAN: Limits = Limits {
     total: 500,
 };
 
+/// For the first change to a znode by a session whose start was suppressed. A few hosts can use about
+/// 13 MB per day, and many quiet ones 50 MB.
+const WRITERS: Limits = Limits {
+    window: Duration::from_secs(600),
+    per_host: 100,
+    per_busy_host: 100,
+    shared: 500,
+    total: 2000,
+};
+
 /// For moves, disconnections and refusals, which are needed to explain an incident.
 const ABNORMAL: Limits = Limits {
     window: Duration::from_secs(10),
@@ -115,6 +125,7 @@ pub(super) struct FloodLimiter {
     resumptions: Window,
     disconnections: Window,
     refusals: Window,
+    writers: Window,
     suppressed: Suppressed,
 }
 
@@ -132,7 +143,7 @@ impl FloodLimiter {
             EventKind::Refused { .. } => (&mut self.refusals, &ABNORMAL, &mut suppressed.refusals),
             _ => (&mut self.disconnections, &ABNORMAL, &mut suppressed.closes),
         };
-        let host = event.client.map(|client| client.ip().to_canonical());
+        let host = host_of(event);
         if window.admit(limits, host, now) {
             return true;
         }
@@ -140,6 +151,11 @@ impl FloodLimiter {
         suppressed.since.get_or_insert(now);
         suppressed.last_host = host;
         false
+    }
+
+    /// Returns whether a session's suppressed start gets a line now that the session writes.
+    pub(super) fn admit_writer(&mut self, event: &Event, now: Instant) -> bool {
+        self.writers.admit(&WRITERS, host_of(event), now)
     }
 
     pub(super) fn on_tick(&mut self, now: Instant) {
@@ -164,6 +180,10 @@ impl FloodLimiter {
             );
         }
     }
+}
+
+fn host_of(event: &Event) -> Option<IpAddr> {
+    event.client.map(|client| client.ip().to_canonical())
 }
 
 #[cfg(test)]
@@ -261,6 +281,19 @@ mod tests {
             assert_eq!(lines.sum::<usize>(), 500);
             assert_eq!(limiter.starts.hosts.len(), MAX_HOSTS);
         }
+    }
+
+    #[test]
+    fn writers_have_their_own_bounded_limit() {
+        let mut limiter = FloodLimiter::default();
+        let now = Instant::now();
+        send(&mut limiter, STARTED, 1, 1000, now);
+        let mut write = |host: u32| {
+            let event = Event::new(STARTED, "").with_client((Ipv4Addr::from(host), 1).into());
+            limiter.admit_writer(&event, now)
+        };
+        assert_eq!((0..1000).filter(|_| write(1)).count(), 100);
+        assert_eq!((2..10_000).filter(|host| write(*host)).count(), 1900);
     }
 
     #[test]

@@ -80,9 +80,22 @@ impl EventRecord {
 
     /// Logs and records an event. In a flood, it is logged at DEBUG instead of `level`.
     pub(crate) fn emit(&self, level: Level, event: Event) {
+        self.emit_and_report(level, event);
+    }
+
+    /// Like [`Self::emit`]. Returns whether the event was logged at `level`.
+    pub(crate) fn emit_and_report(&self, level: Level, event: Event) -> bool {
         let is_admitted = self.limiter.lock().admit(&event, Instant::now());
         event.log(if is_admitted { level } else { Level::DEBUG });
         self.store(event);
+        is_admitted
+    }
+
+    /// Logs the suppressed start of a session that has changed a znode, within a separate limit.
+    pub(crate) fn log_writer(&self, event: &Event) {
+        if self.limiter.lock().admit_writer(event, Instant::now()) {
+            event.log(Level::INFO);
+        }
     }
 
     /// Records an event that is logged elsewhere.

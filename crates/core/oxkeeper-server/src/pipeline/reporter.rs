@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use ox_proto::{PeerState, ServerId, SessionId};
-use ox_replica::{CoreEvent, Eviction, EvictionReason, Refusal};
+use ox_proto::{OpCode, PeerState, ServerId, SessionId};
+use ox_replica::{CoreEvent, Eviction, EvictionReason, Refusal, ResponseInfo};
 use ox_zab::{Peer, PeerReport, ReportKind, RoleEnd};
 use tracing::Level;
 
 use crate::clients::client::{ClientHandle, CloseCause};
 use crate::clients::table::slot_index;
 use crate::events::{Event, EventKind, EventRecord, RefusalReason, Trigger};
+use crate::pipeline::response_counter::is_success_response;
 use crate::quorum::LinkFailure;
 
 /// What the core task knows about the end of a role.
@@ -59,11 +60,32 @@ impl EventReporter {
                 "session resumed",
             )
         };
-        self.emit_for(
-            client,
-            Level::INFO,
-            client.new_event(kind, message).with_session(session),
-        );
+        if !client.is_operator() {
+            let event = client.new_event(kind, message).with_session(session);
+            client.set_unlogged(!self.record.emit_and_report(Level::INFO, event));
+        }
+    }
+
+    /// Logs a session whose start was suppressed, if `response` reports a change to a znode. `history`
+    /// finds the address of a change in that line.
+    #[cold]
+    pub(super) fn on_response_to_unlogged(
+        &self,
+        client: &ClientHandle,
+        response: &ResponseInfo,
+        frame: &[u8],
+    ) {
+        let is_change =
+            response.write && response.op != OpCode::CloseSession && is_success_response(frame);
+        if is_change {
+            client.set_unlogged(false);
+            let kind = EventKind::SessionStarted {
+                timeout_ms: client.timeout_ms(),
+                requested_timeout_ms: client.requested_timeout_ms(),
+            };
+            let event = client.new_event(kind, "session established earlier, and now writes");
+            self.record.log_writer(&event);
+        }
     }
 
     pub(super) fn on_core_event(

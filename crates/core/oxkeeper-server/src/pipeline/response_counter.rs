@@ -123,7 +123,7 @@ impl<'a> ResponseCounter<'a> {
 }
 
 /// Returns whether the header of a response frame indicates success.
-fn is_success_response(frame: &[u8]) -> bool {
+pub(super) fn is_success_response(frame: &[u8]) -> bool {
     frame.get(16..20) == Some(&[0; 4])
 }
 

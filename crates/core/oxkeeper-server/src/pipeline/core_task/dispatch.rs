@@ -65,6 +65,10 @@ impl CoreTask {
                         } else {
                             for (responses, frame) in split_responses(frames, responses) {
                                 self.latency.on_response(client, responses, frame, now);
+                                if client.is_unlogged() {
+                                    self.reporter
+                                        .on_response_to_unlogged(client, responses, frame);
+                                }
                             }
                             deliver_responses(
                                 client,
