@@ -112,7 +112,10 @@ impl Server {
     /// Unlike [`wait`](Self::wait), it does not wait for the server's threads, which a failing disk
     /// may block indefinitely.
     pub async fn wait_for_fatal_error(&self) -> FatalError {
-        self.lifecycle.wait_for_fatal_error().await
+        let error = self.lifecycle.wait_for_fatal_error().await;
+        // The caller may exit at once.
+        self.context.events.flush().await;
+        error
     }
 
     /// Waits until the server has stopped and has released its ports, threads and directory lock.

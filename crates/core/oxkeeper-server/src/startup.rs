@@ -260,6 +260,7 @@ impl LoadedState {
         let monitors =
             start_monitors(Arc::clone(&context), stop.clone()).map_err(ServeError::Start)?;
         let spawner = ThreadSpawner {
+            events: Arc::clone(&context.events),
             lifecycle: Arc::clone(&lifecycle),
             reports: to_reports.clone(),
             lock: Arc::clone(&self.lock),
@@ -369,6 +370,7 @@ impl LoadedState {
             stop.clone(),
         ));
         Ok(ServerSupervisor {
+            events: Arc::clone(&context.events),
             lifecycle,
             storage: Arc::clone(storage),
             status: Arc::clone(&context.status),

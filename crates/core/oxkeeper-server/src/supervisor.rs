@@ -23,6 +23,7 @@ use tokio_util::task::TaskTracker;
 use crate::audit::{AuditWriter, ServerEvent};
 use crate::clients::message::CoreMessage;
 use crate::error::FatalError;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::pipeline::transfer::transfer_leadership;
 use crate::status::StatusCell;
 use crate::storage::ServerStorage;
@@ -51,8 +52,8 @@ pub(crate) struct LifecycleSignals {
 }
 
 impl LifecycleSignals {
-    /// Logs a fatal error and closes the listeners and connections.
-    fn report_fatal_error(&self, error: FatalError) {
+    /// Logs and records a fatal error, and closes the listeners and connections.
+    fn report_fatal_error(&self, error: FatalError, events: &EventRecord) {
         match &error {
             FatalError::Disk(error) => tracing::error!(
                 "Severe unrecoverable error, from thread : SyncThread:0: {}; the server is stopping \
@@ -64,6 +65,8 @@ impl LifecycleSignals {
                 error_chain(&error)
             ),
         }
+        let message = format!("server failed: {}", error_chain(&error));
+        events.store(Event::new(EventKind::ServerFailed, message));
         self.failure.send_modify(|first| {
             first.get_or_insert(error);
         });
@@ -90,6 +93,7 @@ impl LifecycleSignals {
 #[derive(Clone)]
 pub(crate) struct ThreadSpawner {
     pub(crate) lifecycle: Arc<LifecycleSignals>,
+    pub(crate) events: Arc<EventRecord>,
     pub(crate) reports: mpsc::Sender<LogReport>,
     /// The data directory lock. Each storage thread holds a reference, so that the directories stay
     /// locked even if the runtime shuts down before the thread exits.
@@ -107,7 +111,7 @@ impl ThreadSpawner {
             let _lock = spawner.lock;
             let outcome = catch_unwind(AssertUnwindSafe(thread_main));
             if let Err(error) = outcome.unwrap_or(Err(FatalError::Panicked(name))) {
-                spawner.lifecycle.report_fatal_error(error);
+                spawner.lifecycle.report_fatal_error(error, &spawner.events);
                 // The core may have stopped already.
                 let _ = spawner.reports.blocking_send(LogReport::Failed);
             }
@@ -118,6 +122,7 @@ impl ThreadSpawner {
 /// Owns the tasks, threads and storage of a running server, and releases them at shutdown.
 pub(crate) struct ServerSupervisor {
     pub(crate) lifecycle: Arc<LifecycleSignals>,
+    pub(crate) events: Arc<EventRecord>,
     pub(crate) storage: Arc<ServerStorage>,
     pub(crate) status: Arc<StatusCell>,
     /// Tracks the listener tasks, the periodic tasks and the tasks of an attached service.
@@ -169,11 +174,11 @@ impl ServerSupervisor {
         };
         let core = async {
             if self.core.await.is_err_and(|error| error.is_panic()) {
-                lifecycle.report_fatal_error(FatalError::Panicked("the core task"));
+                lifecycle.report_fatal_error(FatalError::Panicked("the core task"), &self.events);
             }
         };
         tokio::join!(drain, core);
-        let (threads, audit, lock) = (self.threads, self.audit, self.lock);
+        let (threads, audit, lock) = (self.threads, self.audit, Arc::clone(&self.lock));
         // The threads catch their own panics, so an error means that the runtime is shutting down.
         let _ = spawn_blocking(move || {
             for thread in threads {
@@ -183,6 +188,8 @@ impl ServerSupervisor {
             drop(lock);
         })
         .await;
+        self.events.stop_saving().await;
+        drop(self.lock);
         if !has_failed() {
             let database = self.storage.database.read();
             if database.is_discarded() {

@@ -34,6 +34,10 @@ pub enum EventKind {
     ServerStarted,
     /// A shutdown that no error has caused.
     ServerStopped,
+    /// An error is stopping the server.
+    ServerFailed,
+    /// The member has entered or left a data state that needs attention.
+    DataState,
     /// This server has left the leader of `epoch`, which may be itself.
     ElectionStarted {
         epoch: u32,

@@ -1,7 +1,7 @@
 //! Keeps the ensemble events across a restart. `docs/reference/files.md` describes the format.
 //!
-//! Invariants: the file is only a diagnostic, which is never synced and which nothing waits for. It
-//! holds no event about a client. Of each run, only the first and the last events can be missing.
+//! Invariants: the file is only a diagnostic, which is never synced and which no request waits for.
+//! It holds no event about a client. Of each run, only the first and the last events can be missing.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};

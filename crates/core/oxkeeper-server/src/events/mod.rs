@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use ox_config::Config;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tracing::Level;
 
 use crate::monitor_thread::MonitorThread;
@@ -31,13 +32,18 @@ pub(crate) use slowness::SlownessMonitor;
 /// The time after which a failed write of the event file is repeated, if no event comes earlier.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// How long a server that stops waits for the event file.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The recent events of one server.
 pub struct EventRecord {
     started_ms: i64,
     rings: Mutex<EventRings>,
     limiter: Mutex<FloodLimiter>,
-    /// The thread that writes the event file. Nothing waits for it, because the disk may hang.
+    /// The thread that writes the event file. No request waits for it, because the disk may hang.
     writer: Mutex<Option<MonitorThread>>,
+    /// The position of the newest ensemble event that the thread has written, or has failed to write.
+    handled: watch::Sender<u64>,
 }
 
 impl EventRecord {
@@ -52,12 +58,13 @@ impl EventRecord {
     }
 
     fn start_after(earlier: Vec<Event>) -> Self {
-        let started = Event::new(EventKind::ServerStarted, "server started");
+        let started = Event::new(EventKind::ServerStarted, describe_start(&earlier));
         let record = Self {
             started_ms: started.time_ms,
             rings: Mutex::new(EventRings::with_earlier_events(earlier)),
             limiter: Mutex::default(),
             writer: Mutex::default(),
+            handled: watch::Sender::default(),
         };
         record.store(started);
         record
@@ -68,7 +75,9 @@ impl EventRecord {
         let mut file = event_file(config);
         let mut writer = self.writer.lock();
         let spawned = MonitorThread::spawn("Event Writer", self, move |record| {
+            let newest = record.newest_ensemble_sequence();
             file.save(record);
+            record.handled.send_replace(newest);
             SAVE_RETRY_INTERVAL
         });
         *writer = spawned
@@ -139,9 +148,28 @@ impl EventRecord {
         if !has_failed {
             self.store(Event::new(EventKind::ServerStopped, "server stopped"));
         }
-        // The thread still handles a pending wake-up.
-        *self.writer.lock() = None;
         self.limiter.lock().log_summary();
+    }
+
+    /// Waits until the event file has the events so far, for at most [`FLUSH_TIMEOUT`].
+    pub(crate) async fn flush(&self) {
+        let newest = self.newest_ensemble_sequence();
+        let mut handled = self.handled.subscribe();
+        if self.writer.lock().is_some() {
+            let written = handled.wait_for(|handled| *handled >= newest);
+            let _ = tokio::time::timeout(FLUSH_TIMEOUT, written).await;
+        }
+    }
+
+    pub(crate) async fn stop_saving(&self) {
+        self.flush().await;
+        *self.writer.lock() = None;
+    }
+
+    fn newest_ensemble_sequence(&self) -> u64 {
+        let rings = self.rings.lock();
+        let newest = rings.ensemble_events().next_back();
+        newest.map_or(0, |event| event.sequence)
     }
 
     /// Returns the matching events, oldest first.
@@ -163,6 +191,21 @@ impl EventRecord {
 
     pub fn reach(&self) -> Reach {
         self.rings.lock().reach(self.started_ms)
+    }
+}
+
+fn describe_start(earlier: &[Event]) -> &'static str {
+    let last_boundary = earlier.iter().rfind(|event| {
+        matches!(
+            event.kind,
+            EventKind::ServerStarted | EventKind::ServerStopped | EventKind::ServerFailed
+        )
+    });
+    let has_ended = last_boundary.is_some_and(|event| event.kind != EventKind::ServerStarted);
+    if has_ended || earlier.is_empty() {
+        "server started"
+    } else {
+        "server started; the previous run has no recorded end, as after a kill, a crash or a power failure"
     }
 }
 

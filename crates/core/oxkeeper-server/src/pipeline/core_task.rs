@@ -326,6 +326,7 @@ impl CoreTask {
         record_election(&self.context, &mut status, peer.state());
         status.state = Some(peer.state());
         status.data = peer.data_report();
+        self.reporter.on_data_state(status.data);
         status.leader = peer.leader();
         status.members = Some((Arc::clone(peer.config()), peer.role()));
         let learners = peer.serving_learners();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use ox_proto::{OpCode, PeerState, ServerId, SessionId};
 use ox_replica::{CoreEvent, Eviction, EvictionReason, Refusal, ResponseInfo};
-use ox_zab::{Peer, PeerReport, ReportKind, RoleEnd};
+use ox_zab::{DataStateReport, Peer, PeerReport, ReportKind, RoleEnd};
 use tracing::Level;
 
 use crate::clients::client::{ClientHandle, CloseCause};
@@ -24,6 +24,8 @@ pub(super) struct EventReporter {
     record: Arc<EventRecord>,
     /// The epoch and the leader of the current role, once it is established.
     serving: Option<(u32, ServerId)>,
+    /// The current data state and its reason, unless the data is healthy or empty.
+    data_state: Option<(&'static str, &'static str)>,
 }
 
 impl EventReporter {
@@ -31,6 +33,7 @@ impl EventReporter {
         Self {
             record,
             serving: None,
+            data_state: None,
         }
     }
 
@@ -118,7 +121,7 @@ impl EventReporter {
             } => {
                 if let Some(client) = find(client) {
                     client.set_close_cause(CloseCause::Reported);
-                    let (level, event) = describe_refusal(reason, client);
+                    let (level, event) = describe_refusal(reason, client, self.is_fenced());
                     self.emit_for(client, level, event.with_session(session));
                 }
             }
@@ -158,6 +161,20 @@ impl EventReporter {
         }
     }
 
+    /// Records a change of the data state. The recovery has logged it.
+    #[inline]
+    pub(super) fn on_data_state(&mut self, report: DataStateReport) {
+        let DataStateReport { state, reason, .. } = report;
+        let current = (!matches!(state, "healthy" | "empty")).then_some((state, reason));
+        if std::mem::replace(&mut self.data_state, current) != current {
+            let message = match current {
+                Some(_) => format!("data is {state} ({reason})"),
+                None => format!("data is {state}"),
+            };
+            self.record.store(Event::new(EventKind::DataState, message));
+        }
+    }
+
     /// Records the members that are missing from `current`, unless this server has left its role.
     #[cold]
     pub(super) fn on_learners_changed(
@@ -188,6 +205,10 @@ impl EventReporter {
             self.record
                 .store(Event::new(EventKind::LearnerLost { peer: id.0 }, message));
         }
+    }
+
+    fn is_fenced(&self) -> bool {
+        matches!(self.data_state, Some(("fenced", _)))
     }
 
     fn emit_for(&self, client: &ClientHandle, level: Level, event: Event) {
@@ -266,7 +287,7 @@ impl EventReporter {
     }
 }
 
-fn describe_refusal(refusal: Refusal, client: &ClientHandle) -> (Level, Event) {
+fn describe_refusal(refusal: Refusal, client: &ClientHandle, is_fenced: bool) -> (Level, Event) {
     let (reason, message) = match refusal {
         Refusal::Expired => (
             RefusalReason::SessionExpired,
@@ -275,6 +296,11 @@ fn describe_refusal(refusal: Refusal, client: &ClientHandle) -> (Level, Event) {
         Refusal::WrongPassword => (
             RefusalReason::WrongPassword,
             "refusing session request: incorrect session password",
+        ),
+        // The other members may have a leader.
+        Refusal::NoLeader if is_fenced => (
+            RefusalReason::NoLeader,
+            "refusing session request: this member is fenced",
         ),
         Refusal::NoLeader => (
             RefusalReason::NoLeader,

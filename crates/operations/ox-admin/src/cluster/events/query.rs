@@ -131,6 +131,7 @@ pub(crate) fn read_own_elections(context: &ServerContext) -> MemberRecord {
             event.kind,
             EventKind::ServerStarted
                 | EventKind::ServerStopped
+                | EventKind::ServerFailed
                 | EventKind::ElectionStarted { .. }
                 | EventKind::Serving { .. }
                 | EventKind::PeerLost { .. }

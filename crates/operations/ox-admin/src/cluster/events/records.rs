@@ -88,7 +88,12 @@ impl MemberRecord {
             .events
             .iter()
             .rfind(|event| event.time_ms <= *period.end())
-            .is_some_and(|event| event.kind == EventKind::ServerStopped);
+            .is_some_and(|event| {
+                matches!(
+                    event.kind,
+                    EventKind::ServerStopped | EventKind::ServerFailed
+                )
+            });
         is_stopped || self.has_started(period)
     }
 
