@@ -58,15 +58,17 @@ impl LogOutput {
         Ok(output)
     }
 
-    /// Queues a complete line, or drops it if the buffer is full.
-    pub(super) fn push(&self, line: &[u8]) {
+    /// Queues complete lines. Returns false if they are dropped because the buffer is full.
+    pub(super) fn push(&self, line: &[u8]) -> bool {
         let mut state = self.lock();
         if state.buffer.len() >= MAX_BUFFERED_BYTES {
-            return state.record_dropped(1);
+            state.record_dropped(1);
+            return false;
         }
         state.buffer.extend_from_slice(line);
         state.accepted += 1;
         self.filled.notify_one();
+        true
     }
 
     /// Waits until all queued lines are written, or until `deadline`.

@@ -27,6 +27,19 @@ struct Outputs {
     stdout: Option<Arc<LogOutput>>,
     file: Option<Arc<LogOutput>>,
     is_stdout_muted: AtomicBool,
+    /// Whether the file's buffer can hold lines that standard output has not received.
+    was_stdout_muted: AtomicBool,
+}
+
+impl Outputs {
+    /// Passes lines that the file has not accepted to standard output, if that was muted.
+    fn fall_back_to_stdout(&self, lines: &[u8]) {
+        if self.was_stdout_muted.load(Ordering::Relaxed)
+            && let Some(stdout) = &self.stdout
+        {
+            stdout.push(lines);
+        }
+    }
 }
 
 /// A handle that changes the log level.
@@ -71,6 +84,7 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
         stdout: stdout.ok(),
         file,
         is_stdout_muted: AtomicBool::new(false),
+        was_stdout_muted: AtomicBool::new(false),
     });
 
     let (filter, handle) = reload::Layer::new(build_filter(settings));
@@ -100,10 +114,11 @@ pub(super) fn init_logging(settings: &LoggingSettings) -> LogFilter {
     LogFilter(handle)
 }
 
-/// Stops logging to standard output, provided that the log file is open.
+/// Stops logging to standard output, except for the lines that the log file does not accept.
 pub(super) fn mute_standard_output(file: &Path) {
     if let Some(outputs) = OUTPUTS.get().filter(|outputs| outputs.file.is_some()) {
         tracing::info!("the log continues only in {}", file.display());
+        outputs.was_stdout_muted.store(true, Ordering::Relaxed);
         outputs.is_stdout_muted.store(true, Ordering::Relaxed);
     }
 }
@@ -139,7 +154,11 @@ fn is_standard_output(path: &Path) -> io::Result<bool> {
 fn start_file_output(path: &Path) -> io::Result<Arc<LogOutput>> {
     let mut file = RollingFile::open(path)?;
     LogOutput::start(path.display().to_string(), move |lines| {
-        file.append_lines(lines)
+        file.append_lines(lines).inspect_err(|_| {
+            if let Some(outputs) = OUTPUTS.get() {
+                outputs.fall_back_to_stdout(lines);
+            }
+        })
     })
 }
 
@@ -164,7 +183,8 @@ fn build_filter(settings: &LoggingSettings) -> EnvFilter {
 pub(super) fn flush() {
     let deadline = Instant::now() + FLUSH_TIMEOUT;
     let outputs = OUTPUTS.get().into_iter();
-    for output in outputs.flat_map(|outputs| outputs.stdout.iter().chain(&outputs.file)) {
+    // The file comes first, because its failed lines go to standard output.
+    for output in outputs.flat_map(|outputs| outputs.file.iter().chain(&outputs.stdout)) {
         output.flush(deadline);
     }
 }
@@ -176,10 +196,12 @@ impl Write for AllOutputs {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         if let Some(outputs) = OUTPUTS.get() {
             let is_muted = outputs.is_stdout_muted.load(Ordering::Relaxed);
-            let stdout = outputs.stdout.iter().filter(|_| !is_muted);
-            stdout
-                .chain(&outputs.file)
-                .for_each(|output| output.push(line));
+            let is_in_file = outputs.file.as_ref().is_some_and(|file| file.push(line));
+            if !(is_muted && is_in_file)
+                && let Some(stdout) = &outputs.stdout
+            {
+                stdout.push(line);
+            }
         }
         Ok(line.len())
     }
