@@ -114,6 +114,12 @@ groups:
         annotations:
           summary: "Server {{ $labels.key }} lags the leader by {{ $value }} transactions"
 
+      - alert: ZooKeeperFollowerIsLate
+        expr: zk_ext_peer_lagging{job="zookeeper"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Server {{ $labels.key }} keeps lagging the leader by over 500 ms, so its clients may read stale data"
+
       - alert: ZooKeeperCertificateEnds
         expr: zk_ext_certificate_days{job="zookeeper"} < 14
         labels: {severity: warning}

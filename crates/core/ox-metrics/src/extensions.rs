@@ -7,6 +7,7 @@ use ox_proto::{ServerId, Zxid};
 
 use crate::exposition::ExpositionWriter;
 use crate::extension_registry::ExtensionMetrics;
+use crate::peers::TimeLag;
 use crate::process::DROPPED_LOG_LINES;
 use crate::registry::Metrics;
 use crate::report::ServerReport;
@@ -79,6 +80,7 @@ pub(crate) fn write_extension_metrics(
     if let Some(report) = report {
         report.resources.write_metrics(out, recorded);
         write_learner_lag_metrics(out, metrics, report.zxid, &extensions.learners);
+        write_time_lag_metrics(out, metrics);
     }
     write_hot_path_metrics(out, &extensions.hot_paths);
     write_subtree_metrics(out, &extensions.subtrees);
@@ -159,6 +161,31 @@ fn write_learner_lag_metrics(
         if learners.contains(&server) {
             let lag = peer.transaction_lag(last_zxid) as f64;
             out.write_sample(name, &[("key", &server.0.to_string())], lag);
+        }
+    }
+}
+
+fn write_time_lag_metrics(out: &mut ExpositionWriter, metrics: &Metrics) {
+    type FieldGetter = fn(TimeLag) -> f64;
+    let parts: [(&str, &str, FieldGetter); 2] = [
+        (
+            "zk_ext_peer_lag_seconds",
+            "On a leader, how long after its own sync or commit each follower acknowledged, as the maximum of the last second.",
+            |lag| lag.current_ms as f64 / 1000.0,
+        ),
+        (
+            "zk_ext_peer_lagging",
+            "On a leader, 1 if that lag has kept exceeding 500 ms for 30 s, until it has been lower for a minute.",
+            |lag| lag.sustained_ms.is_some().into(),
+        ),
+    ];
+    let peers = metrics.peers.all_entries();
+    for (name, help, part) in parts {
+        out.write_header(name, "gauge", help);
+        for (server, peer) in &peers {
+            if let Some(lag) = peer.time_lag() {
+                out.write_sample(name, &[("key", &server.0.to_string())], part(lag));
+            }
         }
     }
 }

@@ -25,9 +25,31 @@ pub struct PeerStats {
     /// The time from a proposal to its acknowledgement.
     pub ack_latency: Histogram,
     acknowledged: AtomicI64,
+    time_lag: Mutex<Option<TimeLag>>,
+}
+
+/// How late a follower acknowledges proposals.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct TimeLag {
+    /// The highest lag in the last second.
+    pub current_ms: u64,
+    /// The highest lag of a sustained episode that has not ended.
+    pub sustained_ms: Option<u64>,
 }
 
 impl PeerStats {
+    /// Returns `None` unless the member follows this server, and has acknowledged a proposal.
+    #[doc(hidden)]
+    pub fn time_lag(&self) -> Option<TimeLag> {
+        *self.time_lag.lock()
+    }
+
+    #[doc(hidden)]
+    pub fn set_time_lag(&self, lag: Option<TimeLag>) {
+        *self.time_lag.lock() = lag;
+    }
+
     /// Records that the member has persisted all transactions up to `zxid`.
     pub fn record_ack(&self, zxid: Zxid) {
         self.acknowledged.fetch_max(zxid.0, Relaxed);

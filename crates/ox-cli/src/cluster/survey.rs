@@ -320,6 +320,7 @@ fn merge_probe(member: &mut MemberStatus, probe: Probe) {
                 voter: member.voter,
                 lag: member.lag,
                 problems: peer_problems,
+                notes: std::mem::take(&mut member.notes),
                 ..*own
             };
         }

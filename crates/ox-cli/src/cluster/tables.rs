@@ -68,6 +68,12 @@ pub(super) fn format_status(status: &ClusterStatus) -> String {
         }
         text += ".\n";
     }
+    for member in &status.members {
+        for note in &member.notes {
+            let id = optional(member.id);
+            text += &format!("Note: member {id} {}.\n", escape_for_display(note));
+        }
+    }
     // Scripts read the health of a healthy ensemble from the last line.
     let summary = escape_for_display(&status.summary);
     text += &format!("Health: {}. {summary}.\n", status.health);

@@ -60,6 +60,13 @@ pub enum EventKind {
     LearnerLost {
         peer: i64,
     },
+    /// A follower of this leader keeps acknowledging late.
+    FollowerLag {
+        peer: i64,
+    },
+    FollowerLagEnded {
+        peer: i64,
+    },
     SlowSync,
     SlowDisk,
     SlowDiskEnded,

@@ -106,6 +106,7 @@ impl CoreTask {
             latency: WriteLatencyTracker::new(
                 Arc::clone(&context.metrics),
                 Arc::clone(&context.diagnostics),
+                Arc::clone(&context.events),
                 context.clock,
                 context.config.ensemble.as_ref().map(|ensemble| ensemble.id),
                 applied,

@@ -40,6 +40,8 @@ pub(super) struct MemberReport {
     leader: Option<i64>,
     /// The synchronized learners of this member, each with its lag if that is known.
     learners: BTreeMap<i64, Option<i64>>,
+    /// The followers with a sustained lag, each with its highest in milliseconds.
+    lagging: BTreeMap<i64, u64>,
     digests: DigestSamples,
     /// What this member's whitelist denies.
     hidden: HiddenFields,
@@ -134,6 +136,15 @@ impl ClusterService {
                 redacted |= hidden != HiddenFields::default();
                 member = hidden.redact(member);
             }
+            for leader in reports() {
+                let is_hidden = hidden.is_some_and(|own| own.union(leader.hidden).metrics);
+                if !is_hidden && let Some(lag_ms) = id.and_then(|id| leader.lagging.get(&id)) {
+                    member.notes.push(format!(
+                        "keeps lagging the leader by up to {lag_ms} ms, so its clients may read \
+                         stale data; check its network and disk"
+                    ));
+                }
+            }
             members.push(member);
         }
         let mut status = ClusterStatus {
@@ -210,6 +221,8 @@ impl ClusterService {
         let is_leader = server.mode == Some(ServerMode::Leader);
         let lag = |id| Some(peers.get(id).filter(|_| is_leader)?.transaction_lag(zxid));
         let learners = server.learners.iter().map(|(id, _)| (id.0, lag(id)));
+        let lagging =
+            (peers.iter()).filter_map(|(id, peer)| Some((id.0, peer.time_lag()?.sustained_ms?)));
         let members = server
             .members
             .iter()
@@ -222,6 +235,7 @@ impl ClusterService {
             hosts: hosts.filter(|(_, host)| !is_wildcard(host)).collect(),
             leader: server.leader.filter(|_| server.has_leader()).map(|id| id.0),
             learners: learners.collect(),
+            lagging: lagging.collect(),
             // A member without a leader may be in the middle of a synchronization.
             digests: if server.has_leader() {
                 self.sample_digests()

@@ -103,6 +103,9 @@ pub struct MemberStatus {
     /// What has raised the files alarm, if it is active.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_file: Option<String>,
+    /// Facts that deserve attention, but do not affect the health.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 /// The data state of a member that is fenced or recovering.

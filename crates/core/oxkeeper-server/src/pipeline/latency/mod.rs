@@ -6,6 +6,7 @@
 //! `Request.logLatency`; operations.md 5.2.
 
 mod batches;
+mod lag;
 mod paths;
 mod syncs;
 
@@ -30,8 +31,10 @@ use crate::clients::table::slot_index;
 use crate::clock::{ServerClock, ms_from_micros, wall_ms};
 use crate::diagnostics::RequestDiagnostics;
 use crate::diagnostics::slow_log::{SLOW_REQUEST_THRESHOLD_MICROS, SlowRequest};
+use crate::events::EventRecord;
 use crate::pipeline::delivery::zxid_of_reply;
 use batches::RecentBatches;
+use lag::FollowerLags;
 use paths::PendingPaths;
 use syncs::ActiveSyncs;
 
@@ -56,6 +59,7 @@ pub(crate) struct WriteLatencyTracker {
     /// other members, by connection.
     own: Option<Arc<PeerStats>>,
     peers: BTreeMap<LinkId, Arc<PeerStats>>,
+    lags: FollowerLags,
     /// The time at which the core last accepted requests from each connection, indexed
     /// by connection ID.
     taken: Vec<i64>,
@@ -73,6 +77,7 @@ impl WriteLatencyTracker {
     pub(crate) fn new(
         metrics: Arc<Metrics>,
         diagnostics: Arc<RequestDiagnostics>,
+        events: Arc<EventRecord>,
         clock: ServerClock,
         server: Option<ServerId>,
         applied: Zxid,
@@ -87,6 +92,7 @@ impl WriteLatencyTracker {
             applied,
             own: None,
             peers: BTreeMap::new(),
+            lags: FollowerLags::new(events),
             taken: Vec::new(),
             is_measured: false,
             long_iteration: 0..0,
@@ -181,6 +187,7 @@ impl WriteLatencyTracker {
         });
         if is_leader {
             metrics.commit_count.add(count);
+            self.lags.on_reached(last, self.now);
         }
     }
 
@@ -209,6 +216,7 @@ impl WriteLatencyTracker {
     pub(crate) fn on_long_iteration(&mut self, workload: &Workload) {
         self.long_iteration = self.now..self.clock.elapsed_micros();
         let took = self.long_iteration.end - self.now;
+        self.lags.on_leader_stalled(took);
         if SLOW_REQUEST_THRESHOLD_MICROS <= took {
             tracing::warn!(
                 closed_sessions = workload.closed_sessions,
@@ -222,6 +230,7 @@ impl WriteLatencyTracker {
 
     /// Records this member's Zab state at the end of an event loop iteration.
     pub(crate) fn on_peer_state(&mut self, state: PeerState) {
+        self.lags.sample_if_due(self.now);
         if state == PeerState::Looking {
             self.unavailable_since.get_or_insert(self.now);
             self.elected_at = None;
@@ -308,6 +317,7 @@ impl WriteLatencyTracker {
 
     fn on_link_closed(&mut self, link: LinkId) {
         self.peers.remove(&link);
+        self.lags.on_closed(link);
         self.syncs.on_finished(link);
     }
 
@@ -343,6 +353,7 @@ impl WriteLatencyTracker {
             && let Some(own) = &self.own
         {
             self.on_ack(own, zxid, 1);
+            self.lags.on_reached(zxid, now);
         }
     }
 
@@ -357,12 +368,17 @@ impl WriteLatencyTracker {
                     && (info.server.0 >= 0 || packet.r#type == PacketType::FollowerInfo)
                     && let Some(peer) = self.metrics.peers.get(info.server)
                 {
+                    // Observers acknowledge no proposals.
+                    if packet.r#type == PacketType::FollowerInfo {
+                        self.lags.on_connected(link, info.server, Arc::clone(&peer));
+                    }
                     self.peers.insert(link, peer);
                 }
             }
             PacketType::Ack => {
                 if let Some(peer) = self.peers.get(&link) {
                     self.on_ack(peer, packet.zxid, count);
+                    self.lags.on_ack(link, packet.zxid, self.now);
                 }
             }
             PacketType::Revalidate if self.mode == Some(ServerMode::Leader) => {

@@ -14,6 +14,7 @@
  *   id: number | null, host: string, address: string | null, voter: boolean, health: Health,
  *   role: string | null, version: string | null, lag: number | null, connections: number | null,
  *   memory_bytes: number | null, fsync_ms: number | null, console_url: string | null, problems: string[],
+ *   notes?: string[],
  * }} Member
  * @typedef {{health: Health, summary: string, members: Member[], redacted: boolean}} Cluster
  * @typedef {{

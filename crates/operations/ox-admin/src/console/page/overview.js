@@ -84,7 +84,7 @@ export function show(place, _rest, signal, tell) {
       state.textContent = `${isCutOff ? "This server is not serving requests. " : ""}${summary}`;
       hidden.textContent = !cluster || cluster.redacted ? HIDDEN_NOTE : "";
       const problem = (/** @type {Member} */ member) =>
-        member.problems.map((text) => make("li", {}, `${member.id === null ? "" : `Server ${member.id}: `}${visible(text)}`));
+        [...member.problems, ...(member.notes ?? [])].map((text) => make("li", {}, `${member.id === null ? "" : `Server ${member.id}: `}${visible(text)}`));
       fill(problems, ...(cluster?.members ?? []).flatMap(problem));
       const name = seen.id === null ? "" : `Server ${seen.id}, ${seen.role}. `;
       const since = seen.since_ms === null ? "" : `${seen.serves ? "Serving" : "Not serving"} for ${duration(seen.since_ms)}. `;
