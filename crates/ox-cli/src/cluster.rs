@@ -7,6 +7,7 @@ mod path_users;
 mod survey;
 mod tables;
 pub(crate) mod target;
+mod timeline;
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -198,7 +199,7 @@ async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, Ca
             };
             let timeline: Timeline = events::query_record(&target, &Command::Events(query)).await?;
             Outcome::new(
-                events::format_timeline(&timeline, &query),
+                timeline::format_timeline(&timeline, &query),
                 format_json(&timeline),
                 &timeline.missing,
             )

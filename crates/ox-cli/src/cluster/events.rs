@@ -1,4 +1,4 @@
-//! Queries the members' event records, and formats the timeline. All text from a server is escaped.
+//! Queries the members' event records.
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -6,17 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use ox_admin::cluster::{
-    CallError, Command, EventQuery, RecordSummary, Response, SessionDiagnosis, Timeline,
-};
+use ox_admin::cluster::{CallError, Command, EventQuery, Response, Timeline};
 use ox_proto::SessionId;
 use ox_server::events::{Event, EventKind, RefusalReason};
-use ox_toolkit::text::escape_for_display;
-use ox_toolkit::time::format_local_time;
 use ox_txnlog::CallerError;
 
-use super::client_details::format_client_details;
-use super::tables::{format_table, optional};
 use super::target::{Target, TargetArgs, timed_out};
 
 /// The time limit for a query whose result is optional. It exceeds the 3 s for which a member waits
@@ -101,7 +95,7 @@ pub(super) async fn query_record<T: Response>(
         .await
         .map_err(|failure| match failure.error {
             // An older member's response is only text.
-            CallError::Failed(reason) if reason.starts_with("unsupported control request") => {
+            CallError::Failed(reason) if reason.starts_with(Command::UNSUPPORTED) => {
                 let lack = match command {
                     Command::PathUsers { .. } => "0.5 and earlier do not report them",
                     _ => "0.4 and earlier keep no event record",
@@ -118,110 +112,6 @@ pub(super) async fn query_record<T: Response>(
             ),
             _ => failure.message,
         })
-}
-
-pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String {
-    let events = timeline.events.iter().map(|entry| {
-        let event = &entry.event;
-        (
-            event.time_ms,
-            entry.member,
-            event.session,
-            event.client,
-            entry.text.clone(),
-        )
-    });
-    let elections = timeline.elections.iter().map(|election| {
-        let text = format!(
-            "ELECTED LEADER: {}",
-            optional(election.explanation.as_ref())
-        );
-        (election.time_ms, Some(election.leader), None, None, text)
-    });
-    let mut entries: Vec<_> = events.chain(elections).collect();
-    entries.sort_by_key(|entry| entry.0);
-    let mut text = if entries.is_empty() {
-        "No matching events.\n".to_owned()
-    } else {
-        let rows = entries
-            .into_iter()
-            .map(|(time_ms, member, session, client, text)| {
-                [
-                    format_local_time(time_ms).to_string(),
-                    optional(member),
-                    optional(session),
-                    optional(client),
-                    text,
-                ]
-            });
-        format_table(["TIME", "MEMBER", "SESSION", "CLIENT", "EVENT"], rows)
-    };
-    text.push('\n');
-    text.extend(timeline.records.iter().map(format_reach));
-    if query.session.is_some() || query.client.is_some() {
-        text += &format_client_details(timeline.clients.as_ref());
-    }
-    text.extend(timeline.diagnosis.iter().map(format_diagnosis));
-    text
-}
-
-fn format_reach(record: &RecordSummary) -> String {
-    let name = record
-        .member
-        .map_or("Server".to_owned(), |id| format!("Member {id}"));
-    let reach = record.reach;
-    let mut text = format!(
-        "{name}: recording since {}",
-        format_local_time(reach.started_ms)
-    );
-    for (kind, since_ms) in [
-        ("ensemble events", reach.ensemble_since_ms),
-        ("expiries", reach.expiries_since_ms),
-        ("session events", reach.sessions_since_ms),
-    ] {
-        if since_ms != reach.started_ms {
-            text += &format!("; {kind} reach back to {}", format_local_time(since_ms));
-        }
-    }
-    if let Some(until) = record.omitted_until_ms.map(format_local_time) {
-        text += &format!("; some events until {until} need a narrower --session or --client");
-    }
-    if record.lacks_losses {
-        text += "; this member or the one that you asked runs Oxkeeper 0.5, so slow periods and lost connections may be missing";
-    }
-    if record.clock_offset_ms != 0 {
-        text += &format!(
-            "; corrected for a clock offset of {:+} ms",
-            record.clock_offset_ms
-        );
-    }
-    text + "\n"
-}
-
-fn format_diagnosis(diagnosis: &SessionDiagnosis) -> String {
-    let line = |label: &str, text: &str| format!("{label}: {}.\n", escape_for_display(text));
-    let mut text = "\n".to_owned();
-    text.extend(
-        diagnosis
-            .observations
-            .iter()
-            .map(|observation| line("Observed", observation)),
-    );
-    for (causes, subject) in [
-        (&diagnosis.causes, ""),
-        (&diagnosis.loss_causes, " of the lost connections"),
-    ] {
-        let label = if causes.len() > 1 {
-            "Possible cause"
-        } else {
-            "Cause"
-        };
-        for cause in causes {
-            text += &line(&format!("{label}{subject}"), &cause.explanation);
-            text += &line("Next step", &cause.next_step);
-        }
-    }
-    text
 }
 
 #[cfg(test)]

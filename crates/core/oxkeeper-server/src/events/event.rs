@@ -235,10 +235,14 @@ impl Event {
         self
     }
 
-    /// Returns the message, followed by the values that the log shows after the session.
+    /// Returns the message, followed by its values. The requested timeout is shown only if it differs.
     pub fn describe(&self) -> String {
         let mut text = self.message.to_string();
-        for (name, value) in Values::NAMES.into_iter().zip(self.values().into_array()) {
+        let mut values = self.values();
+        if values.requested_timeout_ms == values.timeout_ms {
+            values.requested_timeout_ms = None;
+        }
+        for (name, value) in Values::NAMES.into_iter().zip(values.into_array()) {
             if let Some(value) = value {
                 let _ = write!(text, " {name}={value}");
             }

@@ -192,8 +192,7 @@ impl ClusterService {
         let context = &*self.context;
         let mut sessions = BTreeSet::new();
         let mut is_match = |session: SessionId, address: SocketAddr| {
-            let is_match = query.session.is_none_or(|wanted| wanted == session.0)
-                && query.matches_address(Some(address));
+            let is_match = query.matches_connection(session, address);
             if is_match {
                 sessions.insert(session.0);
             }

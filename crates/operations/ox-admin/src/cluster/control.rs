@@ -87,6 +87,9 @@ pub(super) enum Rejection {
 }
 
 impl Command {
+    /// The start of the response to an unknown command. Tools of other releases match on it.
+    pub const UNSUPPORTED: &str = "unsupported control request";
+
     /// Decodes the body of a control request into its proof, the bytes that the proof covers, and
     /// the command.
     ///
@@ -97,7 +100,7 @@ impl Command {
             .split_first_chunk()
             .ok_or("the control request is truncated")?;
         let command = serde_json::from_slice(text)
-            .map_err(|error| format!("unsupported control request: {error}"))?;
+            .map_err(|error| format!("{}: {error}", Self::UNSUPPORTED))?;
         Ok((proof, text, command))
     }
 

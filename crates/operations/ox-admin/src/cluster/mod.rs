@@ -45,7 +45,7 @@ pub use control::{Command, KilledSession, NewLeader};
 pub use diagnostics::MemberDiagnostics;
 pub use digests::{DigestSamples, compare_digests};
 pub use events::{
-    Election, ElectionCause, EventQuery, ExplainedCause, RecordSummary, SessionCause,
+    Election, ElectionCause, EventQuery, ExplainedCause, RecordSummary, Repetitions, SessionCause,
     SessionDiagnosis, Timeline, TimelineEntry, parse_client_address,
 };
 pub use locks::{Contender, LockQueue, Recipe};

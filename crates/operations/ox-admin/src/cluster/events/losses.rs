@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use ox_server::events::{DisconnectReason, Event, EventKind};
 use serde::{Deserialize, Serialize};
 
-use super::TimelineEntry;
+use super::entry::TimelineEntry;
 use super::records::Records;
 
 /// The maximum number of hosts in a member's response.
@@ -70,7 +70,7 @@ pub(super) fn find_repeated(records: &Records<'_>) -> Vec<TimelineEntry> {
             host.max_idle_ms
         )
         .into();
-        TimelineEntry { member, text: event.describe(), event }
+        TimelineEntry::new(member, event)
     });
     entries.collect()
 }

@@ -1,10 +1,13 @@
 //! Merges the members' event records into one timeline.
 
+mod context;
 mod elections;
+mod entry;
 mod idle_timeout;
 mod losses;
 mod query;
 mod records;
+mod repetitions;
 mod session_end;
 #[cfg(test)]
 mod tests;
@@ -18,17 +21,16 @@ use ox_server::service::wall_ms;
 use serde::{Deserialize, Serialize};
 
 use super::{ClientDetails, ClusterService, describe_missing};
+use context::ClientContext;
 use elections::find_elections;
 use records::{Located, Records, all_events};
 
 pub use elections::{Election, ElectionCause};
+pub use entry::{Repetitions, TimelineEntry};
 pub use query::{EventQuery, parse_client_address};
 pub(super) use query::{read_own_elections, read_own_record};
 pub(super) use records::MemberRecord;
 pub use session_end::{ExplainedCause, SessionCause, SessionDiagnosis};
-
-/// For how long before a session's expiry, in addition to its timeout, the ensemble's events are shown.
-const CONTEXT_MS: i64 = 10_000;
 
 /// The events of an ensemble.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -44,16 +46,6 @@ pub struct Timeline {
     pub diagnosis: Option<SessionDiagnosis>,
     /// Present if the query names a session or a client, and the caller may see all paths.
     pub clients: Option<ClientDetails>,
-}
-
-/// An event, and the member that recorded it.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct TimelineEntry {
-    pub member: Option<i64>,
-    /// The message with its values.
-    pub text: String,
-    #[serde(flatten)]
-    pub event: Event,
 }
 
 /// How far back a member's record reaches.
@@ -105,35 +97,35 @@ impl ClusterService {
             .map(|(member, result)| (*member, result.as_ref().ok()))
             .collect();
         let mut events = all_events(&records);
-        let context = match query.session {
-            Some(_) => events.iter().find_map(|found| match found.event.kind {
-                EventKind::SessionExpired { timeout_ms } => {
-                    let expired_ms = found.event.time_ms;
-                    Some(expired_ms - i64::from(timeout_ms.unwrap_or(0)) - CONTEXT_MS..=expired_ms)
+        let context =
+            (!query.is_unfiltered()).then(|| ClientContext::find(&query, &records, &events));
+        let is_shown = |member, event: &Event| {
+            since_ms <= event.time_ms
+                && match Category::of(event) {
+                    Category::Ensemble => (context.as_ref())
+                        .is_none_or(|context| context.includes_event(member, event)),
+                    Category::Expiry | Category::Session => query.matches_client(event),
                 }
-                _ => None,
-            }),
-            None => Some(i64::MIN..=i64::MAX),
         };
-        let is_context = |time_ms| {
-            since_ms <= time_ms
-                && context
-                    .as_ref()
-                    .is_some_and(|period| period.contains(&time_ms))
-        };
-        events.retain(|Located { event, .. }| match Category::of(event) {
-            Category::Ensemble => is_context(event.time_ms),
-            Category::Expiry | Category::Session => {
-                since_ms <= event.time_ms && query.matches_client(event)
-            }
-        });
+        events.retain(|found| is_shown(found.member, found.event));
         timeline.events = merge_session_ends(&events);
         timeline.events.extend(losses::find_repeated(&records));
+        for &(member, record) in &records {
+            let omitted = record.iter().flat_map(|record| &record.omitted);
+            let shown = omitted.filter(|series| is_shown(member, &series.latest));
+            timeline.events.extend(shown.map(|series| TimelineEntry {
+                repetitions: (series.repetitions.count > 1).then_some(series.repetitions),
+                ..TimelineEntry::new(member, series.latest.clone())
+            }));
+        }
         timeline.events.sort_by_key(|entry| entry.event.time_ms);
+        repetitions::fold(&mut timeline.events);
         timeline.elections = find_elections(&records);
-        timeline
-            .elections
-            .retain(|election| is_context(election.time_ms));
+        timeline.elections.retain(|election| {
+            since_ms <= election.time_ms
+                && (context.as_ref())
+                    .is_none_or(|context| context.includes_election(election.time_ms))
+        });
         timeline.diagnosis = query
             .session
             .map(|id| self.diagnose_session(&records, SessionId(id)));
@@ -205,10 +197,6 @@ fn merge_session_ends(events: &[Located<'_>]) -> Vec<TimelineEntry> {
     let kept = events.iter().filter(|found| {
         is_detailed(found.event) || key(found.event).is_none_or(|key| shown.insert(key))
     });
-    kept.map(|found| TimelineEntry {
-        member: found.member,
-        text: found.event.describe(),
-        event: found.event.clone(),
-    })
-    .collect()
+    kept.map(|found| TimelineEntry::new(found.member, found.event.clone()))
+        .collect()
 }

@@ -1,6 +1,5 @@
 //! Selects the events of this member that a query needs.
 
-use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 use ox_proto::SessionId;
@@ -8,8 +7,8 @@ use ox_server::events::{Category, DisconnectReason, Event, EventKind};
 use ox_server::service::{ServerContext, wall_ms};
 use serde::{Deserialize, Serialize};
 
-use super::losses;
 use super::records::MemberRecord;
+use super::{losses, repetitions};
 
 /// The maximum number of events of one category in a member's response.
 const MAX_EVENTS: usize = 2048;
@@ -17,8 +16,8 @@ const MAX_EVENTS: usize = 2048;
 /// The maximum number of refusals and server-side closes in a member's response without a filter.
 const MAX_UNFILTERED_CLIENT_EVENTS: usize = 50;
 
-/// How many of them may have the same host and reason, so that one retry loop does not hide the others.
-const MAX_REPETITIONS: usize = 3;
+/// The maximum number of series in which a member summarizes the events about clients that do not fit.
+const MAX_OMITTED_SERIES: usize = 100;
 
 /// The number of events from which the status infers the last election.
 const MAX_ELECTION_EVENTS: usize = 128;
@@ -43,6 +42,10 @@ impl EventQuery {
         self.matches_address(event.client)
     }
 
+    pub(crate) fn matches_connection(&self, session: SessionId, address: SocketAddr) -> bool {
+        self.session.is_none_or(|wanted| wanted == session.0) && self.matches_address(Some(address))
+    }
+
     pub(crate) fn matches_address(&self, client: Option<SocketAddr>) -> bool {
         self.client.is_none_or(|wanted| {
             client.is_some_and(|client| {
@@ -58,7 +61,7 @@ impl EventQuery {
             (Some(session), ..) => {
                 category == Category::Ensemble || event.session == Some(SessionId(session))
             }
-            (None, Some(_), _) => self.matches_client(event),
+            (None, Some(_), _) => category == Category::Ensemble || self.matches_client(event),
             (None, None, EventKind::Refused { .. }) => true,
             (None, None, EventKind::Disconnected(end)) => {
                 !matches!(end.reason, DisconnectReason::Lost | DisconnectReason::Moved)
@@ -80,40 +83,30 @@ pub fn parse_client_address(text: &str) -> Result<SocketAddr, &'static str> {
     address.map_err(|_| "expected an IP address, optionally with a port, such as 10.0.0.7:51234")
 }
 
-/// Applies `since_ms` only to the summary of losses, because a diagnosis may need earlier events.
+/// Applies `since_ms` only to the summaries, because a diagnosis may need earlier events.
 pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> MemberRecord {
     let mut room = [MAX_EVENTS; 3];
-    let is_unfiltered = query.is_unfiltered();
-    let mut repetitions = HashMap::<_, usize>::new();
     let mut record = new_record(context, Vec::new());
-    if is_unfiltered {
+    let is_recent = |event: &Event| query.since_ms <= Some(event.time_ms);
+    if query.is_unfiltered() {
         room[Category::Session as usize] = MAX_UNFILTERED_CLIENT_EVENTS;
-        let is_wanted =
-            |event: &Event| losses::is_loss(event) && query.since_ms <= Some(event.time_ms);
+        let is_wanted = |event: &Event| losses::is_loss(event) && is_recent(event);
         record.losses = Some(losses::summarize(context.events.select(is_wanted)));
+    } else {
+        let open = context.clients.table.open_connections();
+        let matching = open.iter().filter(|client| {
+            (client.session_id()).is_some_and(|id| query.matches_connection(id, client.address))
+        });
+        record.connected_since_ms = matching.map(|client| client.established_ms).min();
     }
-    for event in context
-        .events
-        .select(|event| query.needs(event))
-        .into_iter()
-        .rev()
-    {
-        if is_unfiltered && Category::of(&event) == Category::Session {
-            let reason = match event.kind {
-                EventKind::Disconnected(end) => (Some(end.reason), end.refusal),
-                EventKind::Refused { reason } => (None, reason),
-                _ => (None, None),
-            };
-            let count = repetitions
-                .entry((event.client.map(|client| client.ip()), reason))
-                .or_default();
-            *count += 1;
-            if *count > MAX_REPETITIONS {
-                record.omitted_until_ms.get_or_insert(event.time_ms);
-                continue;
+    let mut omitted = Vec::new();
+    let events = context.events.select(|event| query.needs(event));
+    for event in events.into_iter().rev() {
+        let category = Category::of(&event);
+        match &mut room[category as usize] {
+            0 if category == Category::Session => {
+                omitted.extend(is_recent(&event).then_some(event))
             }
-        }
-        match &mut room[Category::of(&event) as usize] {
             0 => _ = record.omitted_until_ms.get_or_insert(event.time_ms),
             room => {
                 *room -= 1;
@@ -122,6 +115,11 @@ pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> Me
         }
     }
     record.events.reverse();
+    record.omitted = repetitions::summarize(omitted);
+    if let Some(series) = record.omitted.get(MAX_OMITTED_SERIES) {
+        record.omitted_until_ms = record.omitted_until_ms.max(Some(series.latest.time_ms));
+        record.omitted.truncate(MAX_OMITTED_SERIES);
+    }
     record
 }
 
@@ -155,7 +153,6 @@ fn new_record(context: &ServerContext, events: Vec<Event>) -> MemberRecord {
         sync_timeout_ms: timeout.and_then(|ms| ms.try_into().ok()).unwrap_or(0),
         reach: context.events.reach(),
         events,
-        omitted_until_ms: None,
-        losses: None,
+        ..MemberRecord::default()
     }
 }

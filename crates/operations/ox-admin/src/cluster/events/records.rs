@@ -9,6 +9,7 @@ use ox_server::events::{Event, EventKind, Reach, Trigger};
 use serde::{Deserialize, Serialize};
 
 use super::losses::HostLosses;
+use super::repetitions::OmittedSeries;
 
 /// A pause can begin this long before the missed deadline from which it is measured.
 const PAUSE_RESOLUTION_MS: i64 = 1000;
@@ -23,7 +24,11 @@ pub(crate) struct MemberRecord {
     pub(super) reach: Reach,
     /// The events, oldest first.
     pub(super) events: Vec<Event>,
-    /// The time of the newest matching event that did not fit.
+    /// Summaries of the events about clients that did not fit.
+    pub(super) omitted: Vec<OmittedSeries>,
+    /// When the oldest open connection that matches the query was accepted.
+    pub(super) connected_since_ms: Option<i64>,
+    /// The time of the newest matching event that is neither listed nor summarized.
     pub(super) omitted_until_ms: Option<i64>,
     /// The lost connections, if the query has no filter. Oxkeeper 0.5 does not report them.
     pub(super) losses: Option<Vec<HostLosses>>,
@@ -51,7 +56,12 @@ impl MemberRecord {
             sessions_since_ms,
         ]);
         let losses = self.losses.iter_mut().flatten();
+        let omitted = self.omitted.iter_mut();
+        let omitted = omitted
+            .flat_map(|series| [&mut series.repetitions.first_ms, &mut series.latest.time_ms]);
         times
+            .chain(omitted)
+            .chain(&mut self.connected_since_ms)
             .chain(losses.flat_map(|host| [&mut host.first_ms, &mut host.latest.time_ms]))
             .chain(&mut self.omitted_until_ms)
             .for_each(|time| *time -= offset);

@@ -57,7 +57,10 @@
  *   omitted_until_ms: number | null, lacks_losses?: boolean,
  * }} EventRecord
  * @typedef {{
- *   events: {time_ms: number, member: number | null, session: string | null, client: string | null, text: string}[],
+ *   events: {
+ *     time_ms: number, member: number | null, session: string | null, client: string | null, text: string,
+ *     repetitions?: {count: number, first_ms: number}, is_folded?: boolean,
+ *   }[],
  *   elections: {time_ms: number, leader: number, explanation: string | null}[],
  *   records: EventRecord[], missing: string[], diagnosis: Diagnosis | null, clients: ClientDetails | null,
  * }} Timeline

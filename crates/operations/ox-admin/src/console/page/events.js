@@ -44,9 +44,14 @@ export function show(place, rest, signal, tell) {
 /** @param {Timeline} result */
 export function timeline({ events, elections, records, missing }) {
   const entries = [
-    ...events.map(({ time_ms, member, session, client, text }) => ({
+    ...events.filter((event) => !event.is_folded).map(({ time_ms, member, session, client, text, repetitions }) => ({
       time_ms,
-      cells: [String(member ?? ""), session && make("a", { href: `#/sessions/${session}` }, session), client, visible(text)],
+      cells: [
+        String(member ?? ""),
+        session && make("a", { href: `#/sessions/${session}` }, session),
+        client,
+        (repetitions ? `${count(repetitions.count)} times since ${preciseTime(repetitions.first_ms)}: ` : "") + visible(text),
+      ],
     })),
     ...elections.map(({ time_ms, leader, explanation }) => ({
       time_ms,

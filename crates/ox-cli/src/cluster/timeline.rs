@@ -1,0 +1,145 @@
+//! Formats a timeline. All text from a server is escaped.
+
+use ox_admin::cluster::{EventQuery, RecordSummary, Repetitions, SessionDiagnosis, Timeline};
+use ox_toolkit::text::escape_for_display;
+use ox_toolkit::time::format_local_time;
+
+use super::client_details::format_client_details;
+use super::tables::{format_table, optional};
+
+pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String {
+    let shown = timeline.events.iter().filter(|entry| !entry.is_folded);
+    let events = shown.map(|entry| {
+        let event = &entry.event;
+        // The count comes first, because the text can end with a name that a client has chosen.
+        let text = match entry.repetitions {
+            Some(Repetitions { count, first_ms }) => {
+                let first = format_local_time(first_ms);
+                format!("{count} times since {first}: {}", entry.text)
+            }
+            None => entry.text.clone(),
+        };
+        (
+            event.time_ms,
+            entry.member,
+            event.session,
+            event.client,
+            text,
+        )
+    });
+    let elections = timeline.elections.iter().map(|election| {
+        let text = format!(
+            "ELECTED LEADER: {}",
+            optional(election.explanation.as_ref())
+        );
+        (election.time_ms, Some(election.leader), None, None, text)
+    });
+    let mut entries: Vec<_> = events.chain(elections).collect();
+    entries.sort_by_key(|entry| entry.0);
+    let mut text = if entries.is_empty() {
+        "No matching events.\n".to_owned()
+    } else {
+        let rows = entries
+            .into_iter()
+            .map(|(time_ms, member, session, client, text)| {
+                [
+                    format_local_time(time_ms).to_string(),
+                    optional(member),
+                    optional(session),
+                    optional(client),
+                    text,
+                ]
+            });
+        format_table(["TIME", "MEMBER", "SESSION", "CLIENT", "EVENT"], rows)
+    };
+    let is_empty = timeline.events.is_empty();
+    let records = timeline.records.iter();
+    let incomplete = records.filter(|record| is_empty || is_incomplete(record, query));
+    let reaches: String = incomplete.map(format_reach).collect();
+    if !reaches.is_empty() {
+        text += &format!("\n{reaches}");
+    }
+    if query.session.is_some() || query.client.is_some() {
+        text += &format_client_details(timeline.clients.as_ref());
+    }
+    text.extend(timeline.diagnosis.iter().map(format_diagnosis));
+    text
+}
+
+/// Returns whether a member may lack events that the query asks for, or has shifted their times.
+fn is_incomplete(record: &RecordSummary, query: &EventQuery) -> bool {
+    let reach = record.reach;
+    let limits = [
+        reach.started_ms,
+        reach.ensemble_since_ms,
+        reach.expiries_since_ms,
+        reach.sessions_since_ms,
+    ];
+    let is_too_short = limits.iter().any(|&limit_ms| match query.since_ms {
+        Some(since_ms) => since_ms < limit_ms,
+        None => limit_ms != reach.started_ms,
+    });
+    is_too_short
+        || record.omitted_until_ms.is_some()
+        || record.lacks_losses
+        || record.clock_offset_ms != 0
+}
+
+fn format_reach(record: &RecordSummary) -> String {
+    let name = record
+        .member
+        .map_or("Server".to_owned(), |id| format!("Member {id}"));
+    let reach = record.reach;
+    let mut text = format!(
+        "{name}: recording since {}",
+        format_local_time(reach.started_ms)
+    );
+    for (kind, since_ms) in [
+        ("ensemble events", reach.ensemble_since_ms),
+        ("expiries", reach.expiries_since_ms),
+        ("session events", reach.sessions_since_ms),
+    ] {
+        if since_ms != reach.started_ms {
+            text += &format!("; {kind} reach back to {}", format_local_time(since_ms));
+        }
+    }
+    if let Some(until) = record.omitted_until_ms.map(format_local_time) {
+        text += &format!("; some events until {until} need a narrower --session or --client");
+    }
+    if record.lacks_losses {
+        text += "; this member or the one that you asked runs Oxkeeper 0.5, so slow periods and lost connections may be missing";
+    }
+    if record.clock_offset_ms != 0 {
+        text += &format!(
+            "; corrected for a clock offset of {:+} ms",
+            record.clock_offset_ms
+        );
+    }
+    text + "\n"
+}
+
+fn format_diagnosis(diagnosis: &SessionDiagnosis) -> String {
+    let line = |label: &str, text: &str| format!("{label}: {}.\n", escape_for_display(text));
+    let mut text = "\n".to_owned();
+    text.extend(
+        diagnosis
+            .observations
+            .iter()
+            .map(|observation| line("Observed", observation)),
+    );
+    for (causes, subject) in [
+        (&diagnosis.causes, ""),
+        (&diagnosis.loss_causes, " of the lost connections"),
+    ] {
+        let label = if causes.len() > 1 {
+            "Possible cause"
+        } else {
+            "Cause"
+        };
+        for cause in causes {
+            text += &line(&format!("{label}{subject}"), &cause.explanation);
+            text += &line("Next step", &cause.next_step);
+        }
+    }
+    text
+}
