@@ -15,9 +15,10 @@ use std::process::ExitCode;
 
 use ox_admin::cluster::{
     Command, EventQuery, Health, KilledSession, LockQueue, NewLeader, SessionList, Timeline,
-    TopReport, parse_client_address, parse_session_id,
+    TopReport,
 };
 use ox_proto::{SessionId, path};
+use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
 use ox_toolkit::output::format_json;
 use ox_toolkit::text::escape_message;
 use ox_txnlog::CallerError;
@@ -47,8 +48,8 @@ pub(crate) enum ClusterCommand {
     Sessions {
         #[command(flatten)]
         target: TargetArgs,
-        /// List only sessions whose ID, client address or user contains TEXT
-        #[arg(long, value_name = "TEXT")]
+        /// List only sessions whose ID, client address or user contains TEXT, or whose ID or address it is
+        #[arg(long, value_name = "TEXT", allow_negative_numbers = true)]
         filter: Option<String>,
         /// The maximum number of sessions to list, up to 50000
         #[arg(long, value_name = "COUNT", default_value_t = 1000)]
@@ -63,7 +64,7 @@ pub(crate) enum ClusterCommand {
         #[command(flatten)]
         target: TargetArgs,
         /// Show the events, znodes, watches and recent requests of this session, and the cause of its end
-        #[arg(long, value_name = "ID", value_parser = parse_session)]
+        #[arg(long, value_name = "ID", value_parser = parse_session_id, allow_negative_numbers = true)]
         session: Option<SessionId>,
         /// Show the same for the clients at this IP address, which may include a port
         #[arg(long, value_name = "ADDRESS", value_parser = parse_client_address)]
@@ -89,8 +90,8 @@ pub(crate) enum ClusterCommand {
     KillSession {
         #[command(flatten)]
         target: TargetArgs,
-        /// The session ID, such as 0x1000059a0f50000
-        #[arg(value_parser = parse_session)]
+        /// The session ID, such as 0x1000059a0f50000, or the same in decimal
+        #[arg(allow_negative_numbers = true, value_parser = parse_session_id)]
         session: SessionId,
     },
     /// Make another member the leader
@@ -238,8 +239,4 @@ async fn execute(command: &ClusterCommand, target: Target) -> Result<Outcome, Ca
 fn parse_path(text: &str) -> Result<String, &'static str> {
     let valid = path::is_valid(text).then(|| text.to_owned());
     valid.ok_or("expected an absolute znode path without a trailing slash")
-}
-
-fn parse_session(text: &str) -> Result<SessionId, &'static str> {
-    parse_session_id(text).ok_or("expected a hexadecimal session ID that starts with 0x")
 }

@@ -53,7 +53,7 @@ struct TxnFilterArgs {
     #[arg(long, value_name = "ZNODE")]
     path: Vec<String>,
     /// Only transactions of this session, such as 0x100001064ac0000
-    #[arg(long, value_name = "ID", value_parser = filter::parse_session_id)]
+    #[arg(long, value_name = "ID", value_parser = ox_toolkit::client_ids::parse_session_id, allow_negative_numbers = true)]
     session: Option<SessionId>,
     /// Only this operation, such as setData. May be repeated
     #[arg(long, value_name = "NAME", value_parser = operation::parse_operation)]

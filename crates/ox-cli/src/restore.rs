@@ -9,8 +9,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ox_proto::{SessionId, Zxid, path};
 use ox_toolkit::backup::{BackupManifest, check_chain};
+use ox_toolkit::client_ids::parse_session_id;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::filter::parse_session_id;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::{
     EndedSessions, RebuiltState, RestorePlan, RestorePoint, RestoreTarget, UndoGoals,
@@ -58,7 +58,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "FIRST..LAST", value_delimiter = ',', conflicts_with_all = ["at", "to", "only_missing", "end_sessions"])]
     undo: Vec<ZxidRange>,
     /// With --undo, invert only the changes of these sessions, separated by commas
-    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = parse_session_id, requires = "undo", conflicts_with_all = ["at", "to", "only_missing"])]
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = parse_session_id, allow_negative_numbers = true, requires = "undo", conflicts_with_all = ["at", "to", "only_missing"])]
     session: Vec<SessionId>,
     /// Restore only this subtree
     #[arg(long, value_name = "ZNODE", value_parser = parse_znode_path)]

@@ -55,13 +55,6 @@ pub fn parse_zxid(text: &str) -> Result<Zxid, String> {
         .ok_or_else(|| "expected a zxid such as 0x200000011".to_owned())
 }
 
-/// Parses a session ID in decimal, or in hexadecimal with a `0x` prefix.
-pub fn parse_session_id(text: &str) -> Result<SessionId, String> {
-    parse_decimal_or_hex(text)
-        .map(SessionId)
-        .ok_or_else(|| "expected a session ID such as 0x100001064ac0000".to_owned())
-}
-
 fn parse_decimal_or_hex(text: &str) -> Option<i64> {
     match text.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16).ok().map(u64::cast_signed),
@@ -122,7 +115,6 @@ mod tests {
     fn ids_parse_in_their_printed_form() {
         assert_eq!(parse_zxid("0x200000011"), Ok(Zxid(0x2_0000_0011)));
         assert_eq!(parse_zxid("17"), Ok(Zxid(17)));
-        assert_eq!(parse_session_id("0xffffffffffffffff"), Ok(SessionId(-1)));
         assert!(parse_zxid("1f").is_err() && parse_zxid("0x").is_err());
     }
 }

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod apache_process;
 pub mod backup;
+pub mod client_ids;
 pub mod compare;
 pub mod convert;
 pub mod copy;

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{self, BufRead, Read};
 
 use ox_proto::SessionId;
-use ox_toolkit::filter::parse_session_id;
+use ox_toolkit::client_ids::parse_session_id;
 use tokio::sync::mpsc;
 
 use super::error::fail_with_message;

@@ -11,11 +11,12 @@ use ox_proto::SessionId;
 use ox_server::events::EventKind;
 use ox_server::requests::{ConnectionReport, Ending, FailureReport};
 use ox_server::service::wall_ms;
+use ox_toolkit::client_ids::parse_session_id;
 use serde::{Deserialize, Serialize};
 
 use super::member::MemberRequest;
 use super::watches::WatchedPaths;
-use super::{ClusterService, EventQuery, Timeline, describe_missing, parse_session_id};
+use super::{ClusterService, EventQuery, Timeline, describe_missing};
 
 /// The number of sessions that are shown for a client's address.
 const MAX_SESSIONS: usize = 3;
@@ -263,7 +264,7 @@ fn has_dropped_record(
     connections: &[ConnectionDetails],
 ) -> bool {
     let closed = (connections.iter()).filter(|connection| connection.report.closed_ms.is_some());
-    let kept = Vec::from_iter(closed.map(|closed| parse_session_id(&closed.report.session)));
+    let kept = Vec::from_iter(closed.map(|closed| parse_session_id(&closed.report.session).ok()));
     timeline.events.iter().any(|entry| {
         let ending = match entry.event.kind {
             EventKind::Disconnected(_) => Ending::Disconnected,
@@ -312,7 +313,7 @@ fn observe_backlog(report: &ConnectionReport, now_ms: i64) -> String {
 
 fn explain_failure(session: SessionId, failure: &FailureReport) -> Option<FailureCause> {
     let (owner, path) = (failure.owner.as_ref()?, failure.path.as_ref()?);
-    (parse_session_id(owner) != Some(session)).then(|| FailureCause {
+    (parse_session_id(owner) != Ok(session)).then(|| FailureCause {
         explanation: format!(
             "{path} was an ephemeral znode of another session, {owner}, which keeps it only until \
              that session ends"

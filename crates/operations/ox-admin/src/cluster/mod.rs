@@ -46,12 +46,12 @@ pub use diagnostics::MemberDiagnostics;
 pub use digests::{DigestSamples, compare_digests};
 pub use events::{
     Election, ElectionCause, EventQuery, ExplainedCause, RecordSummary, Repetitions, SessionCause,
-    SessionDiagnosis, Timeline, TimelineEntry, parse_client_address,
+    SessionDiagnosis, Timeline, TimelineEntry,
 };
 pub use locks::{Contender, LockQueue, Recipe};
 pub use member::MemberRequest;
 pub use path_users::{PathUser, PathUsers};
-pub use sessions::{SessionList, SessionSummary, parse_session_id};
+pub use sessions::{SessionList, SessionSummary};
 pub use status::{ClusterStatus, Health, MemberStatus, Role, Source};
 pub use token::AdminToken;
 pub(crate) use token::TokenFile;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ox_proto::SessionId;
+use ox_toolkit::client_ids::{matches_client_address, parse_client_address, parse_session_id};
 use serde::{Deserialize, Serialize};
 
 use super::member::MemberRequest;
@@ -78,6 +79,7 @@ pub(super) struct Connections {
 
 impl ClusterService {
     /// Lists the sessions whose ID sorts after `after` and whose ID, address or user contains `filter`.
+    /// A complete ID or address matches in any of its forms.
     pub(crate) async fn list_sessions(
         self: &Arc<Self>,
         filter: &str,
@@ -100,12 +102,21 @@ impl ClusterService {
             timeouts.entry(id).or_insert(connection.timeout_ms);
         }
         let total = timeouts.len();
+        let (wanted_id, wanted_address) = (parse_session_id(filter), parse_client_address(filter));
+        let is_match = |connection: &Connection| {
+            let addresses = wanted_address
+                .ok()
+                .zip(parse_client_address(&connection.address).ok());
+            connection.address.contains(filter)
+                || addresses
+                    .is_some_and(|(wanted, address)| matches_client_address(wanted, address))
+                || connection.users.iter().any(|user| user.contains(filter))
+        };
         timeouts.retain(|id, _| {
-            let is_match = |it: &Connection| {
-                it.address.contains(filter) || it.users.iter().any(|user| user.contains(filter))
-            };
             after.is_none_or(|after| after < *id)
-                && (id.to_string().contains(filter) || by_session.get(id).is_some_and(is_match))
+                && (wanted_id == Ok(*id)
+                    || id.to_string().contains(filter)
+                    || by_session.get(id).is_some_and(is_match))
         });
         let listed = timeouts.iter().take(limit);
         let listed = listed.map(|(id, &ms)| self.summarize(*id, ms, by_session.get(id)));
@@ -273,11 +284,4 @@ impl ClusterService {
             watch_count: connection.and_then(|connection| connection.watch_count),
         }
     }
-}
-
-/// Parses a hexadecimal session ID such as `0x1000059a0f50000`.
-pub fn parse_session_id(text: &str) -> Option<SessionId> {
-    let digits = text.strip_prefix("0x")?;
-    let id = u64::from_str_radix(digits, 16).ok()?;
-    Some(SessionId(id.cast_signed()))
 }

@@ -2,13 +2,12 @@
 
 use hyper::StatusCode;
 use ox_proto::path;
+use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
 use serde::Serialize;
 
 use super::api::{ApiError, ConsoleState, QueryString};
 use crate::caller::Caller;
-use crate::cluster::{
-    EventQuery, SessionList, SessionSummary, Timeline, parse_client_address, parse_session_id,
-};
+use crate::cluster::{EventQuery, SessionList, SessionSummary, Timeline};
 
 /// The maximum number of sessions per page. It also limits the number of paths listed per session.
 const PAGE_SIZE: usize = 200;
@@ -46,8 +45,8 @@ pub(super) async fn list_events(
     require_privileged(console, caller)?;
     let mut filters = EventQuery::default();
     if let Some(text) = query.get("session") {
-        let invalid = || ApiError::bad_request("Invalid session: expected a hexadecimal ID");
-        filters.session = Some(parse_session_id(&text).ok_or_else(invalid)?.0);
+        let invalid = |reason| ApiError::bad_request(format!("Invalid session: {reason}"));
+        filters.session = Some(parse_session_id(&text).map_err(invalid)?.0);
     }
     if let Some(text) = query.get("client") {
         let invalid = |reason| ApiError::bad_request(format!("Invalid client: {reason}"));
@@ -68,7 +67,7 @@ pub(super) async fn list_sessions(
 ) -> Result<SessionList, ApiError> {
     require_privileged(console, caller)?;
     let part = query.get("part").unwrap_or_default();
-    let after = query.get("after").and_then(|id| parse_session_id(&id));
+    let after = query.get("after").and_then(|id| parse_session_id(&id).ok());
     Ok(console.cluster.list_sessions(&part, after, PAGE_SIZE).await)
 }
 
@@ -89,7 +88,7 @@ pub(super) async fn get_session_details(
     query: &QueryString<'_>,
 ) -> Result<SessionDetails, ApiError> {
     require_privileged(console, caller)?;
-    let id = query.get("id").and_then(|id| parse_session_id(&id));
+    let id = query.get("id").and_then(|id| parse_session_id(&id).ok());
     let id = id.ok_or_else(|| ApiError::bad_request("Missing or invalid parameter: id"))?;
     let (session, watched) = console.cluster.describe_session(id).await.ok_or_else(|| {
         let reason = format!("Session {id} not found; it may have expired or been closed");

@@ -13,7 +13,7 @@ use std::path::Path;
 use ox_proto::SessionId;
 use ox_txnlog::{IoContext, IoFailure};
 
-use crate::filter::parse_session_id;
+use crate::client_ids::parse_session_id;
 
 /// Marks, in lower case, the messages about a client that has named a session without proving that it
 /// owns it.

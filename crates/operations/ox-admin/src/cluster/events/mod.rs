@@ -27,7 +27,7 @@ use records::{Located, Records, all_events};
 
 pub use elections::{Election, ElectionCause};
 pub use entry::{Repetitions, TimelineEntry};
-pub use query::{EventQuery, parse_client_address};
+pub use query::EventQuery;
 pub(super) use query::{read_own_elections, read_own_record};
 pub(super) use records::MemberRecord;
 pub use session_end::{ExplainedCause, SessionCause, SessionDiagnosis};

@@ -1,10 +1,11 @@
 //! Selects the events of this member that a query needs.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use ox_proto::SessionId;
 use ox_server::events::{Category, DisconnectReason, Event, EventKind};
 use ox_server::service::{ServerContext, wall_ms};
+use ox_toolkit::client_ids::matches_client_address;
 use serde::{Deserialize, Serialize};
 
 use super::records::MemberRecord;
@@ -46,12 +47,9 @@ impl EventQuery {
         self.session.is_none_or(|wanted| wanted == session.0) && self.matches_address(Some(address))
     }
 
-    pub(crate) fn matches_address(&self, client: Option<SocketAddr>) -> bool {
+    fn matches_address(&self, client: Option<SocketAddr>) -> bool {
         self.client.is_none_or(|wanted| {
-            client.is_some_and(|client| {
-                client.ip() == wanted.ip().to_canonical()
-                    && [0, client.port()].contains(&wanted.port())
-            })
+            client.is_some_and(|client| matches_client_address(wanted, client))
         })
     }
 
@@ -69,18 +67,6 @@ impl EventQuery {
             (None, None, _) => category != Category::Session,
         }
     }
-}
-
-/// Parses an IP address with an optional port, for [`EventQuery::client`].
-///
-/// # Errors
-/// Returns a message that names the expected forms.
-pub fn parse_client_address(text: &str) -> Result<SocketAddr, &'static str> {
-    // Java prints a slash before an address.
-    let text = text.trim_start_matches('/');
-    let host = text.trim_matches(['[', ']']).parse::<IpAddr>();
-    let address = host.map(|ip| (ip, 0).into()).or_else(|_| text.parse());
-    address.map_err(|_| "expected an IP address, optionally with a port, such as 10.0.0.7:51234")
 }
 
 /// Applies `since_ms` only to the summaries, because a diagnosis may need earlier events.

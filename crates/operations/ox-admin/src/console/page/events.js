@@ -22,7 +22,7 @@ export function show(place, rest, signal, tell) {
   const onsubmit = (/** @type {Event} */ event) => {
     event.preventDefault();
     const text = field.value.trim();
-    location.hash = `#/${text.startsWith("0x") ? "sessions" : "events"}/${encodeURIComponent(text)}`;
+    location.hash = `#/${/^-?(0x[0-9a-f]+|\d+)$/i.test(text) ? "sessions" : "events"}/${encodeURIComponent(text)}`;
   };
   const list = make("section", {});
   put(
