@@ -362,6 +362,10 @@ fn unrestored_member_is_fenced() -> Result<(), SkipReason> {
     }
     ensemble.wait_for_log(3, "holds the data of another ensemble");
     assert_eq!(ensemble.query_role(3), None);
+    let config = ensemble.home_dir(1).join("zoo.cfg").display().to_string();
+    crate::console::cluster_commands::wait_for_run(&["events", &config], 0, |run| {
+        run.stdout.contains("data is fenced (")
+    });
     Ok(())
 }
 

@@ -97,6 +97,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         server_log::rolling_file_replaces_stdout_after_startup,
         server_log::log_file_replaces_only_a_redirected_stdout,
         server_log::fatal_error_reaches_the_log_file_and_stdout,
+        server_log::unwritable_log_file_falls_back_to_stdout,
         server_log::log_file_that_is_stdout_has_no_duplicates,
         server_log::blocked_stdout_does_not_stop_the_server,
         server_log::paused_log_reader_does_not_delay_clients,

@@ -129,6 +129,29 @@ pub(crate) fn fatal_error_reaches_the_log_file_and_stdout() -> Result<(), SkipRe
     Ok(())
 }
 
+pub(crate) fn unwritable_log_file_falls_back_to_stdout() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup =
+        ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_config("logFile", "own.log");
+    let server = setup.start()?;
+    server.wait_for_log("the log continues only in");
+    let open_session = || format!("session={:#x}", Client::connect(server.address()).session);
+    let [file, link] = ["own.log", "link"].map(|name| home.path().join(name));
+    std::os::unix::fs::symlink("/dev/full", &link).expect("create the link");
+    fs::rename(&link, &file).expect("replace the log");
+    server.wait_for_log(&open_session());
+    server.wait_for_log("cannot write the log to");
+
+    fs::remove_file(&file).expect("remove the link");
+    let session = open_session();
+    wait_for("the line in the file", || {
+        let log = fs::read_to_string(&file).ok()?;
+        log.contains(&session).then_some(())
+    });
+    assert!(!server.read_log().contains(&session));
+    Ok(())
+}
+
 pub(crate) fn log_file_that_is_stdout_has_no_duplicates() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let server = ServerSetup::new(ServerKind::Oxkeeper, home.path())

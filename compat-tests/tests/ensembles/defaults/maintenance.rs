@@ -73,7 +73,18 @@ pub(super) fn routine_maintenance_beside_apache() -> Result<(), SkipReason> {
     assert!(alerts.is_empty(), "{alerts:#?}");
     assert!(worse.is_empty(), "worse than Apache: {worse:?}");
     assert_doctor_finds_no_fault(&oxkeeper.ensemble, &hosts[..3]);
+    assert_timeline_has_no_fault(&oxkeeper.ensemble, &hosts[0]);
     Ok(())
+}
+
+fn assert_timeline_has_no_fault(ensemble: &Ensemble, host: &HostNamespace) {
+    let shell = Advice::new("", ensemble.home_dir(1)).with_wrapper(&host.enter);
+    let report = shell.execute("oxkeeper cluster events zoo.cfg", &[0]);
+    let timeline = report.text();
+    assert!(timeline.contains("ELECTED LEADER"), "{timeline}");
+    for fault in [" lags: ", "data is ", "server failed", "no recorded end"] {
+        assert!(!timeline.contains(fault), "{timeline}");
+    }
 }
 
 /// Runs the doctor on each member's host. It may only warn about the sample configuration and the host.

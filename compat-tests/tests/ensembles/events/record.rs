@@ -9,7 +9,9 @@ use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::programs::run_oxkeeper;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
-use compat_tests::wire::{Client, Connection, WAIT_TIMEOUT, connect_request, session_password};
+use compat_tests::wire::{
+    Client, Connection, WAIT_TIMEOUT, connect_request, op, session_password, set_data_body,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
@@ -173,6 +175,32 @@ pub(super) fn short_sessions_do_not_evict_an_election() -> Result<(), SkipReason
     let logged = log.matches("session established").count();
     assert_eq!(counts.sum::<usize>() + logged, sessions);
     assert!(logged < 100, "{logged} starts were logged");
+    Ok(())
+}
+
+pub(super) fn suppressed_start_is_logged_at_the_first_change() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path()).with_config("forceSync", "no");
+    let server = setup.start()?;
+    for _ in 0..70 {
+        let mut client = connect(server.address());
+        client.call(op::SET_DATA, &set_data_body("/absent", b"", -1));
+        client.close();
+    }
+    let mut client = connect(server.address());
+    client.create("/a", b"", 0);
+    client.create("/b", b"", 0);
+    client.close();
+    server.terminate();
+    let path = home.path().join("server.log");
+    let log = std::fs::read_to_string(&path).expect("read the log");
+    assert_eq!(log.matches("and now writes").count(), 1, "{log}");
+    let [data, log] = [home.path().join("data"), path].map(|path| path.display().to_string());
+    let output = run_oxkeeper(&["history", &data, "/a", "--server-log", &log]);
+    assert!(
+        String::from_utf8_lossy(&output.stdout).contains("from 127.0.0.1"),
+        "{output:?}"
+    );
     Ok(())
 }
 

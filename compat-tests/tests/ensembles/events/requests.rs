@@ -17,7 +17,7 @@ use crate::console::cluster_commands::{
 
 const EPHEMERAL: i32 = 1;
 
-fn read(path: &str, watch: bool) -> JuteWriter {
+pub(super) fn read(path: &str, watch: bool) -> JuteWriter {
     JuteWriter::new().write_string(path).write_bool(watch)
 }
 
@@ -45,7 +45,7 @@ fn history_notes(config: &str, path: &str) -> String {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, parts: &[&str]) {
+pub(super) fn assert_contains(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is missing from:\n{text}");
     }

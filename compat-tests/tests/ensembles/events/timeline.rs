@@ -1,0 +1,106 @@
+//! Tests what the timeline adds to a client's events, and what it folds.
+
+use compat_tests::ensemble::wait_for;
+use compat_tests::server::{ServerKind, ServerSetup};
+use compat_tests::suite::SkipReason;
+use compat_tests::wire::{Connection, WAIT_TIMEOUT, connect_request};
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::requests::assert_contains;
+use crate::console::cluster_commands::{
+    cluster, config_path, connect, describe_client, plan, wait_for_run,
+};
+
+pub(super) fn repetitions_are_folded_with_their_count() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());
+    let server = setup.with_config("maxSessionTimeout", "600000").start()?;
+    let config = config_path(home.path());
+    let refuse = |request: &[u8]| {
+        let mut connection = Connection::open(server.address()).expect("connect");
+        connection.send(request);
+        let _ = connection.receive_frame(WAIT_TIMEOUT);
+    };
+    refuse(&connect_request(7, &[0; 16], 4000, 0));
+    (0..89).for_each(|_| refuse(&connect_request(0, &[0; 16], 4000, 1 << 62)));
+    let _sessions = [(); 9].map(|()| connect(server.address()));
+
+    let unfiltered = cluster(&["events", &config]).stdout;
+    let filtered = cluster(&["events", &config, "--client", "127.0.0.1"]).stdout;
+    for text in [&unfiltered, &filtered] {
+        assert_eq!(text.matches("must try another server").count(), 1, "{text}");
+        assert_contains(text, &["  89 times since 20", "incorrect session password"]);
+        for noise in [
+            "recording since",
+            "requested_timeout_ms",
+            "Ephemerals",
+            "Watched",
+        ] {
+            assert!(!text.contains(noise), "{text}");
+        }
+    }
+    assert_contains(&filtered, &["  9 times since 20"]);
+    let json = cluster(&["events", &config, "--client", "127.0.0.1", "--json"]).json();
+    let events = json["events"].as_array().into_iter().flatten();
+    let of_client = events.filter(|event| event["client"] != Value::Null);
+    assert_eq!(of_client.count(), 1 + 89 + 9);
+    let since = cluster(&["events", &config, "--since", "1000h"]).stdout;
+    assert_contains(&since, &["Server: recording since"]);
+    Ok(())
+}
+
+pub(super) fn client_timeline_has_the_pause_and_election_of_its_member() -> Result<(), SkipReason> {
+    let mut ensemble = plan(&[ServerKind::Oxkeeper; 3])
+        .with_sample_timing()
+        .start()?;
+    let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);
+    let mut client = connect(ensemble.client_address(leader));
+    let (session, address) = describe_client(&mut client);
+    ensemble.pause(leader);
+    ensemble.wait_for_log(follower, "election started");
+    ensemble.resume(leader);
+    let config = config_path(ensemble.home_dir(follower));
+    for filter in [["--session", &session], ["--client", &address]] {
+        wait_for_run(&[&["events", &config], &filter[..]].concat(), 0, |run| {
+            let expected = [
+                "this server was paused",
+                "ELECTED LEADER: the previous leader",
+            ];
+            expected.iter().all(|text| run.stdout.contains(text))
+        });
+    }
+    let other = cluster(&["events", &config, "--client", "127.0.0.99"]).stdout;
+    assert_contains(&other, &["No matching events"]);
+    Ok(())
+}
+
+pub(super) fn start_says_how_the_previous_run_ended() -> Result<(), SkipReason> {
+    const NO_END: &str = "the previous run has no recorded end";
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());
+    let timeline = || cluster(&["events", &config_path(home.path())]).stdout;
+    let server = setup.start_and_snapshot()?;
+    // The first write creates the transaction log, which this directory prevents.
+    let obstacle = setup.snapshot_dir().join("log.1");
+    std::fs::create_dir(&obstacle).expect("create the directory");
+    let mut connection = Connection::open(server.address()).expect("connect");
+    connection.send(&connect_request(0, &[0; 16], 4000, 0));
+    server.wait_for_exit(WAIT_TIMEOUT);
+    std::fs::remove_dir(&obstacle).expect("remove the directory");
+    setup.start()?.terminate();
+
+    let server = setup.start()?;
+    let text = timeline();
+    assert_contains(&text, &["server failed: ", "log.1", "server stopped"]);
+    assert!(!text.contains(NO_END), "{text}");
+    wait_for("the saved start", || {
+        let saved = std::fs::read_to_string(home.path().join("data/oxkeeper.events")).ok()?;
+        (saved.matches("server-started").count() == 3).then_some(())
+    });
+    server.send_signal(Signal::KILL);
+    server.wait_for_exit(WAIT_TIMEOUT);
+    let _server = setup.start()?;
+    assert_eq!(timeline().matches(NO_END).count(), 1);
+    Ok(())
+}
