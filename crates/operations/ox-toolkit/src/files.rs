@@ -18,6 +18,10 @@ use tar::{Archive, EntryType};
 
 pub(crate) const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 
+pub(crate) const TAR_HEADER_BYTES: u64 = 512;
+
+const TAR_MAGIC_AND_OFFSET: (&[u8], usize) = (b"ustar", 257);
+
 /// Bytes read and written by this process, for progress reporting.
 static IO_BYTES: [AtomicU64; 2] = [AtomicU64::new(0), AtomicU64::new(0)];
 
@@ -103,13 +107,20 @@ fn add_archive_position_to_error(
     io::Error::new(ErrorKind::InvalidData, text)
 }
 
+/// Returns whether the first bytes of a file have a tar signature.
+pub(crate) fn has_tar_magic(start: &[u8]) -> bool {
+    let (magic, offset) = TAR_MAGIC_AND_OFFSET;
+    start
+        .get(offset..)
+        .is_some_and(|rest| rest.starts_with(magic))
+}
+
 /// Returns whether the file has a tar signature.
 fn is_tar(file: &File) -> io::Result<bool> {
-    const TAR_MAGIC_AND_OFFSET: (&[u8], u64) = (b"ustar", 257);
-    let mut found = [0; TAR_MAGIC_AND_OFFSET.0.len()];
-    match file.read_exact_at(&mut found, TAR_MAGIC_AND_OFFSET.1) {
+    let mut start = [0; TAR_MAGIC_AND_OFFSET.1 + TAR_MAGIC_AND_OFFSET.0.len()];
+    match file.read_exact_at(&mut start, 0) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
-        read => read.map(|()| found == TAR_MAGIC_AND_OFFSET.0),
+        read => read.map(|()| has_tar_magic(&start)),
     }
 }
 

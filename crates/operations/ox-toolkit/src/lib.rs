@@ -32,6 +32,7 @@ pub mod output;
 pub mod records;
 pub mod recover;
 pub mod restore;
+pub mod server_log;
 pub mod snapshot;
 pub mod srvr;
 pub mod summary;

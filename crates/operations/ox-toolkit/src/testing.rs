@@ -84,3 +84,9 @@ pub(crate) fn write_snapshot(dirs: &DataDirs, tree: &DataTree) {
     writer.write(&bytes).unwrap();
     writer.finish(zxid, tree.digest(), zxid).unwrap();
 }
+
+pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, bytes).unwrap();
+    encoder.finish().unwrap()
+}

@@ -5,15 +5,14 @@
 //! audit log, or `session 0x1.. .. client /1.2.3.4:5` in a server log. Source: operations.md 9.2.
 
 use std::collections::HashMap;
-use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::path::Path;
 
 use ox_proto::SessionId;
 use ox_txnlog::{IoContext, IoFailure};
 
-use crate::client_ids::parse_session_id;
+use crate::client_ids::{parse_client_address, parse_session_id};
+use crate::server_log::ServerLogReader;
 
 /// Marks, in lower case, the messages about a client that has named a session without proving that it
 /// owns it.
@@ -32,18 +31,11 @@ impl SessionAddresses {
     /// Reads a server log or audit log and records the client address of each session that it
     /// mentions.
     pub fn read(&mut self, path: &Path) -> Result<(), IoFailure> {
-        /// The maximum number of bytes read as one line. Longer lines are split.
-        const MAX_LINE_BYTES: u64 = 64 << 10;
-        let mut input = BufReader::new(File::open(path).io_context("open", path)?);
-        let mut line = Vec::new();
-        loop {
-            line.clear();
-            let mut rest = (&mut input).take(MAX_LINE_BYTES);
-            if rest.read_until(b'\n', &mut line).io_context("read", path)? == 0 {
-                return Ok(());
-            }
-            self.read_line(&String::from_utf8_lossy(&line));
+        let mut log = ServerLogReader::open(path).io_context("open", path)?;
+        while let Some(line) = log.read_line().io_context("read", path)? {
+            self.read_line(&line);
         }
+        Ok(())
     }
 
     fn read_line(&mut self, line: &str) {
@@ -92,11 +84,8 @@ fn find_session_address(line: &str) -> Option<(SessionId, IpAddr)> {
     Some((id?, address?))
 }
 
-/// Parses an address, including Java's `name/1.2.3.4:5` form.
 fn parse(word: &str) -> Option<IpAddr> {
-    let address = word.rsplit('/').next()?;
-    let with_port = address.parse::<SocketAddr>().map(|address| address.ip());
-    with_port.or_else(|_| address.parse()).ok()
+    Some(parse_client_address(word).ok()?.ip())
 }
 
 #[cfg(test)]
@@ -135,6 +124,24 @@ mod tests {
             "session closed by its client client=10.0.0.7:99 session=0x10 user=digest:a,session=0x11",
         ] {
             assert_eq!(found(line), expected("10.0.0.7"), "{line}");
+        }
+    }
+
+    #[test]
+    fn compressed_log_names_a_session_that_was_logged_at_its_first_write() {
+        const MESSAGE: &str = "session established earlier, and now writes";
+        for line in [
+            format!("INFO  [a:b@1] - {MESSAGE} client=10.0.0.7:99 session=0x10 timeout_ms=1"),
+            format!(
+                r#"{{"message":"{MESSAGE}","fields":{{"client":"10.0.0.7:99","session":"0x10"}}}}"#
+            ),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            std::fs::write(&file, crate::testing::gzip(line.as_bytes())).unwrap();
+            let mut addresses = SessionAddresses::default();
+            addresses.read(file.path()).unwrap();
+            let expected = Some(IpAddr::from([10, 0, 0, 7]));
+            assert_eq!(addresses.address_of(SessionId(0x10)), expected, "{line}");
         }
     }
 
