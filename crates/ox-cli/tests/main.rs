@@ -5,6 +5,7 @@
 mod check_config;
 mod closed_stdout;
 mod dependencies;
+mod doctor_logs;
 mod launcher_variables;
 mod predictions;
 mod scripts;

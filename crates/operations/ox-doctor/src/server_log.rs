@@ -6,17 +6,17 @@
 //! Invariant: only one line is read into memory at a time. A message that a healthy server also
 //! logs is reported only above a threshold. Source: operations.md 9 and 11.
 
+mod line;
+
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io;
 use std::path::Path;
+
+use ox_toolkit::server_log::ServerLogReader;
 
 use crate::finding::{Cause, Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-
-/// The maximum number of bytes read as one line.
-const MAX_LINE_LEN: u64 = 64 << 10;
 
 /// The log message substrings to search for, each with its fault ID, its severity, and the number
 /// of matching lines needed to report it.
@@ -107,61 +107,55 @@ const PACKET_LENGTH_LOG_PREFIX: &str = "advertised length of ";
 /// How Apache ZooKeeper reads `oxk1`, with which the doctor and `cluster status` ask for a status.
 const CONTROL_REQUEST_LENGTH: &str = "1870162737";
 
-/// Returns whether the file looks like a server log: it has a line with a timestamp and a log
-/// level.
-pub(crate) fn is_server_log(path: &Path) -> bool {
-    let mut start = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_LINE_LEN).read_to_end(&mut start));
-    let text = String::from_utf8_lossy(&start);
-    let is_line = |line: &str| {
-        let is_time = |text: &[u8]| {
-            matches!(
-                text,
-                [
-                    b'0'..=b'9',
-                    b':',
-                    b'0'..=b'5',
-                    b'0'..=b'9',
-                    b':',
-                    b'0'..=b'6'
-                ]
-            )
-        };
-        let has_year = line
-            .get(..4)
-            .is_some_and(|year| year.bytes().all(|byte| byte.is_ascii_digit()));
-        let mut words = line.split(|c: char| !c.is_ascii_alphabetic());
-        !line
-            .trim_start_matches(['\u{feff}', ' ', '\t'])
-            .starts_with(['#', '!'])
-            && (has_year || line.as_bytes().windows(6).any(is_time))
-            && words.any(|word| ["INFO", "WARN", "ERROR", "DEBUG"].contains(&word))
-    };
-    read.is_ok() && text.split(['\n', '\r']).any(is_line)
+/// What a text file contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogContent {
+    Log,
+    OtherText,
+    Empty,
+}
+
+impl LogContent {
+    /// Returns what is known about the file after another line.
+    fn with_line(self, text: &str) -> Self {
+        if self == Self::Log || line::has_time_and_level(text) {
+            Self::Log
+        } else {
+            Self::OtherText
+        }
+    }
+}
+
+/// Determines from the start of a file whether it is a server log.
+pub(crate) fn identify(path: &Path) -> io::Result<LogContent> {
+    const MAX_INSPECTED_BYTES: usize = 1 << 20;
+    let mut log = ServerLogReader::open(path)?;
+    let mut content = LogContent::Empty;
+    let mut inspected = 0;
+    while content != LogContent::Log
+        && inspected < MAX_INSPECTED_BYTES
+        && let Some(line) = log.read_line()?
+    {
+        inspected += line.len() + 1;
+        content = content.with_line(&line);
+    }
+    Ok(content)
 }
 
 /// Scans a server log and reports each fault found, with the number of matching lines and the last
 /// matching line.
 pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io::Result<()> {
-    let mut input = BufReader::new(File::open(path)?);
+    let mut log = ServerLogReader::open(path)?;
+    let mut content = LogContent::Empty;
     let mut seen = vec![(0_u64, String::new()); LOG_MESSAGE_PATTERNS.len()];
     let (mut wrong_protocol, mut oversized) = ((0_u64, String::new()), (0_u64, String::new()));
     let mut tagged = BTreeMap::<(Id, Severity), (u64, String)>::new();
     let mut quorum_losses = (0_u64, String::new());
-    let (mut line, mut first_error) = (Vec::new(), None);
+    let mut first_error = None;
     let earlier_findings = report.findings.len();
-    loop {
-        line.clear();
-        if input
-            .by_ref()
-            .take(MAX_LINE_LEN)
-            .read_until(b'\n', &mut line)?
-            == 0
-        {
-            break;
-        }
-        let text = String::from_utf8_lossy(&line);
-        let shown = strip_user(text.trim_end());
+    while let Some(line) = log.read_line()? {
+        content = content.with_line(&line);
+        let shown = strip_user(line.trim_end());
         let text = strip_path(shown);
         if first_error.is_none() && text.contains("ERROR") {
             first_error = Some(format!(". Its first error is: {shown}"));
@@ -200,6 +194,15 @@ pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io
                 *count += 1;
                 shown.clone_into(last);
             }
+        }
+    }
+    match content {
+        LogContent::Log => {}
+        LogContent::Empty => return Err(io::Error::other("it is empty")),
+        LogContent::OtherText => {
+            return Err(io::Error::other(
+                "a pipe must contain a server log, but no line has a time and a log level",
+            ));
         }
     }
     let known = LOG_MESSAGE_PATTERNS.iter().zip(seen);
@@ -306,7 +309,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("zookeeper.out");
         fs::write(&path, lines).unwrap();
-        assert!(is_server_log(&path));
+        assert_eq!(identify(&path).unwrap(), LogContent::Log);
         let mut report = DiagnosticReport::default();
         check_server_log(&path, &mut report).unwrap();
         let found = report.findings.into_iter();
@@ -330,7 +333,7 @@ mod tests {
             "# 07:15:00 was DEBUG\nlogLevel=INFO\nserver.1=10.0.0.1:28:38\n",
         )
         .unwrap();
-        assert!(!is_server_log(config.path()));
+        assert_eq!(identify(config.path()).unwrap(), LogContent::OtherText);
     }
 
     #[test]

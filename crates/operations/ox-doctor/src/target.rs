@@ -4,17 +4,19 @@
 //! path is corrected, and any other produces an error that suggests the right one.
 
 use std::fmt;
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
 use ox_config::{
-    Config, ConfigErrors, ConfigSources, EnvironmentVariables, Launch, SystemProperty,
+    Config, ConfigErrors, ConfigSources, EnvironmentVariables, Launch, SystemProperty, keys,
+    read_text_file,
 };
-use ox_proto::Endpoint;
-use ox_toolkit::file_type::{FileKind, PathError, is_config_file};
+use ox_proto::{Endpoint, properties};
+use ox_toolkit::file_type::{FileKind, PathError};
 use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_txnlog::{DataDirs, IoContext, IoFailure, parse_log_name, parse_snapshot_name, shell_quote};
 
-use crate::server_log;
+use crate::server_log::{self, LogContent};
 
 /// The data and transaction log directories of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,7 +38,7 @@ pub enum CheckTarget {
     InvalidConfig(PathBuf, ConfigErrors),
     /// The client addresses of running servers.
     Servers(Vec<Endpoint>),
-    /// A server's log output.
+    /// A server's log output, in a file or a pipe.
     ServerLog(PathBuf),
 }
 
@@ -63,6 +65,8 @@ impl CheckTarget {
             Ok(found) if found.is_dir() => {
                 ServerDirs::from_paths(path, data_log_dir).map(Self::Directory)
             }
+            // A pipe can be read only once, and only a log needs no more than that.
+            Ok(found) if found.file_type().is_fifo() => Ok(Self::ServerLog(path.to_path_buf())),
             Ok(_) => Self::from_config_file(path, flags),
             Err(error) => {
                 let servers = argument
@@ -124,22 +128,23 @@ impl CheckTarget {
             }
             FileKind::Empty | FileKind::Zeros | FileKind::Other => {}
         }
-        if server_log::is_server_log(path) {
-            return Ok(Self::ServerLog(path.to_path_buf()));
-        }
+        let why_not_a_log = match server_log::identify(path) {
+            Ok(LogContent::Log) => return Ok(Self::ServerLog(path.to_path_buf())),
+            Ok(LogContent::Empty) => format!("{shown} is empty"),
+            Ok(LogContent::OtherText) => format!(
+                "{shown} is not a zoo.cfg or a server log: it has no known setting, and no line with \
+                 a time and a log level"
+            ),
+            Err(error) => format!("cannot read {shown}: {error}"),
+        };
         let arguments = vec![path.to_string_lossy().into_owned()];
-        let config = Config::load(&Launch::direct(flags, arguments).sources);
-        let path = path.to_path_buf();
-        Ok(match config {
-            Ok(config) => Self::Config(path, Box::new(config)),
-            Err(errors) if is_unrelated_text(&path, &errors) => {
-                return Err(format!(
-                    "{shown} is not a zoo.cfg or a server log: it has no dataDir or clientPort, \
-                     and no line with a time and a log level"
-                ));
+        match Config::load(&Launch::direct(flags, arguments).sources) {
+            Ok(config) => Ok(Self::Config(path.to_path_buf(), Box::new(config))),
+            Err(errors) if is_meant_as_config(path) => {
+                Ok(Self::InvalidConfig(path.to_path_buf(), errors))
             }
-            Err(errors) => Self::InvalidConfig(path, errors),
-        })
+            Err(_) => Err(why_not_a_log),
+        }
     }
 }
 
@@ -215,12 +220,17 @@ impl fmt::Display for ServerDirs {
     }
 }
 
-/// Returns whether a file that failed to load was probably never meant to be a configuration.
-fn is_unrelated_text(path: &Path, errors: &ConfigErrors) -> bool {
-    const MAX_PLAUSIBLE_WARNINGS: usize = 10;
-    errors.warnings.len() > MAX_PLAUSIBLE_WARNINGS
-        && path.extension().is_none_or(|extension| extension != "cfg")
-        && !is_config_file(path)
+/// Returns whether a file that failed to load has the name of a configuration, or one of its keys.
+fn is_meant_as_config(path: &Path) -> bool {
+    const MAX_INSPECTED_KEYS: usize = 1000;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let mut extensions = name.split('.').skip(1);
+    extensions.any(|extension| ["cfg", "conf", "properties"].contains(&extension))
+        || read_text_file(path).is_ok_and(|bytes| {
+            let entries = properties::parse(&bytes).entries;
+            let mut inspected = entries.iter().take(MAX_INSPECTED_KEYS);
+            inspected.any(|entry| keys::is_known(&entry.key))
+        })
 }
 
 /// Resolves `path` to the data directory, which is the directory that contains `version-2`.

@@ -2,19 +2,20 @@
 
 use std::ffi::OsStr;
 use std::fmt;
-use std::io;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use flate2::read::MultiGzDecoder;
 use ox_txnlog::{Disk, IoContext, IoFailure, SnapshotCompression, shell_quote};
 
-use crate::files::{ArchiveAwareFs, GZIP_MAGIC};
+use crate::files::{ArchiveAwareFs, GZIP_MAGIC, TAR_HEADER_BYTES, has_tar_magic};
 
 /// The detected type of a file. A backup archive is treated as a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     Directory,
     Log,
-    /// A snapshot file. Any compressed file is assumed to be a snapshot.
+    /// A snapshot file, a compressed backup, or a compressed file whose start is corrupt.
     Snapshot(SnapshotCompression),
     Empty,
     /// A file that starts with zero bytes. It is assumed to be a transaction log whose first record
@@ -23,10 +24,15 @@ pub enum FileKind {
     Other,
 }
 
+const SNAPSHOT_MAGIC: &[u8] = b"ZKSN";
+
 /// The magic bytes of each file type.
 const MAGIC_BYTES: [(&[u8], FileKind); 4] = [
     (b"ZKLG", FileKind::Log),
-    (b"ZKSN", FileKind::Snapshot(SnapshotCompression::None)),
+    (
+        SNAPSHOT_MAGIC,
+        FileKind::Snapshot(SnapshotCompression::None),
+    ),
     (GZIP_MAGIC, FileKind::Snapshot(SnapshotCompression::Gz)),
     (
         b"\x82SNAPPY\0",
@@ -49,12 +55,23 @@ impl FileKind {
             .iter()
             .find(|(beginning, _)| start.starts_with(beginning));
         Ok(match known {
+            Some(_) if start.starts_with(GZIP_MAGIC) && is_other_gzip_file(path)? => Self::Other,
             Some((_, kind)) => *kind,
             None if start.is_empty() => Self::Empty,
             None if start.iter().all(|byte| *byte == 0) => Self::Zeros,
             None => Self::Other,
         })
     }
+}
+
+/// Returns whether a gzip file is known to contain neither a snapshot nor a backup.
+fn is_other_gzip_file(path: &Path) -> io::Result<bool> {
+    const MAX_COMPRESSED_BYTES: u64 = 4 << 10;
+    let compressed = ArchiveAwareFs.read(path, MAX_COMPRESSED_BYTES)?;
+    let mut start = Vec::new();
+    let mut decoder = MultiGzDecoder::new(&compressed[..]).take(TAR_HEADER_BYTES);
+    let is_known = decoder.read_to_end(&mut start).is_ok() || start.len() >= SNAPSHOT_MAGIC.len();
+    Ok(is_known && !start.starts_with(SNAPSHOT_MAGIC) && !has_tar_magic(&start))
 }
 
 /// Returns whether `path` is a regular file with the keys of a `zoo.cfg`.
@@ -155,6 +172,7 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::testing::gzip;
 
     #[test]
     fn file_type_is_detected_from_magic_bytes() {
@@ -173,6 +191,11 @@ mod tests {
             kind(&[0x1f, 0x8b, 8]),
             FileKind::Snapshot(SnapshotCompression::Gz)
         );
+        assert_eq!(
+            kind(&gzip(b"ZKSN\0")),
+            FileKind::Snapshot(SnapshotCompression::Gz)
+        );
+        assert_eq!(kind(&gzip(b"2026-01-31 INFO")), FileKind::Other);
         assert_eq!(kind(b""), FileKind::Empty);
         assert_eq!(kind(&[0; 100]), FileKind::Zeros);
         assert_eq!(kind(b"ZK"), FileKind::Other);
