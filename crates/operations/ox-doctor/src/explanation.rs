@@ -2,9 +2,11 @@
 //!
 //! Invariant: the page has exactly one section per fault ID, with all four parts. A test enforces
 //! this.
+//!
+//! A step of a resolution that ends with a comment such as `<!-- former-member -->` applies only to
+//! that cause, and `<!-- other -->` to none of the causes. A step without a comment applies to all.
 
 use std::fmt;
-use std::ops::RangeInclusive;
 
 use crate::finding::{Cause, Severity};
 use crate::id::Id;
@@ -58,6 +60,7 @@ pub struct FaultExplanation {
 impl FaultExplanation {
     pub fn for_fault(id: Id) -> Self {
         let mut fault = Self::from_page(id);
+        fault.resolution = select_steps(&fault.resolution, None);
         fault.add_restart_caution();
         fault
     }
@@ -78,12 +81,14 @@ impl FaultExplanation {
     /// Like [`Self::for_fault`], but gives only the advice that applies to a finding.
     pub(crate) fn for_finding(id: Id, severity: Severity, cause: Option<Cause>) -> Self {
         let mut fault = Self::from_page(id);
+        let mut label = None;
         if let Some(cause) = cause {
-            let (title, impact, steps) = describe_cause(cause);
+            let (title, impact, step_label) = describe_cause(cause);
             fault.title = title.into();
             fault.impact = impact.into();
-            fault.resolution = select_steps(&fault.resolution, steps);
+            label = Some(step_label);
         }
+        fault.resolution = select_steps(&fault.resolution, label);
         if (id, severity) == (Id::Quorum1, Severity::Warning) {
             fault.title = "quorum at risk".into();
             fault.impact = "The ensemble is serving, but tolerates no further failure.".into();
@@ -132,62 +137,74 @@ impl fmt::Display for FaultExplanation {
     }
 }
 
-/// Returns the title and the impact of a cause, and the steps of its fault's resolution that apply.
-fn describe_cause(cause: Cause) -> (&'static str, &'static str, RangeInclusive<usize>) {
+/// Returns the title and the impact of a cause, and the label of its steps in the page.
+fn describe_cause(cause: Cause) -> (&'static str, &'static str, &'static str) {
     match cause {
         Cause::DifferentMembers => (
             "inconsistent configuration",
             "Members that disagree about the membership can elect two leaders (split brain).",
-            1..=1,
+            "members",
         ),
         Cause::DifferentSettings => (
             "inconsistent configuration",
             "A client's timeout or size limit depends on the member that it uses, or members give up on \
              each other at different times.",
-            5..=6,
+            "settings",
         ),
         Cause::FormerMember => (
             "member runs standalone",
             "Its clients read stale data, and the ensemble does not receive their writes (split brain).",
-            3..=4,
+            "former-member",
         ),
         Cause::RunningWithoutFiles => (
             "a running server has lost files",
             "The server still has all its data in memory, but a restart can lose acknowledged writes.",
-            1..=1,
+            "lost-files",
         ),
         Cause::UnrelatedHistories => (
             "unrelated histories",
             "These members cannot form one ensemble. Only one history can be kept, and the others are \
              quarantined.",
-            6..=7,
+            "unrelated",
         ),
         Cause::OversizedRequest => (
             "request too large",
             "The server closed the connection and stored nothing, so the client gets `ConnectionLoss`.",
-            3..=4,
+            "request",
         ),
         Cause::OversizedResponse => (
             "response too large",
             "A client whose `jute.maxbuffer` is lower than the size of a response gets `ConnectionLoss`.",
-            1..=2,
+            "response",
         ),
     }
 }
 
-/// Returns some steps of a numbered list, renumbered from 1. The further lines of a step are indented.
-fn select_steps(list: &str, steps: RangeInclusive<usize>) -> String {
-    let mut number = 0;
-    let mut lines = Vec::new();
-    for line in list.lines() {
-        let first_line = line.strip_prefix(&format!("{}. ", number + 1));
-        number += usize::from(first_line.is_some());
-        if steps.contains(&number) {
-            let renumber = |text| format!("{}. {text}", number + 1 - steps.start());
-            lines.push(first_line.map_or_else(|| line.to_owned(), renumber));
-        }
+/// Returns the steps of a numbered list that apply to `label`, or all steps if it is `None`. They are
+/// renumbered from 1.
+fn select_steps(list: &str, label: Option<&str>) -> String {
+    let steps = parse_steps(list).into_iter();
+    let selected = steps.filter(|(_, own)| label.is_none() || own.is_none() || *own == label);
+    let numbered = (1..)
+        .zip(selected)
+        .map(|(number, (text, _))| format!("{number}. {text}"));
+    Vec::from_iter(numbered).join("\n")
+}
+
+/// Returns the text and the label of each step. The further lines of a step are indented.
+fn parse_steps(list: &str) -> Vec<(&str, Option<&str>)> {
+    let mut steps = Vec::new();
+    let mut rest = list.strip_prefix("1. ");
+    while let Some(text) = rest {
+        let next = text.split_once(&format!("\n{}. ", steps.len() + 2));
+        let step = next.map_or(text, |(step, _)| step);
+        let labelled = step
+            .strip_suffix(" -->")
+            .and_then(|step| step.rsplit_once(" <!-- "));
+        steps.push(labelled.map_or((step, None), |(step, label)| (step, Some(label))));
+        rest = next.map(|(_, rest)| rest);
     }
-    lines.join("\n")
+    steps
 }
 
 /// Returns the fault ID, title and body of each section in `faults.md`.
@@ -227,6 +244,8 @@ fn strip_links(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
@@ -248,6 +267,7 @@ mod tests {
                 assert!(!part.contains("**") && !part.contains("]("), "{id}: {part}");
             }
             assert!(found.resolution.starts_with("1. "), "{id}");
+            assert!(!found.resolution.contains("<!--"), "{id}");
         }
     }
 
@@ -292,6 +312,42 @@ mod tests {
                 "{steps}"
             );
             assert!(FaultExplanation::for_fault(id).resolution.contains(foreign));
+        }
+    }
+
+    #[test]
+    fn step_without_a_label_applies_to_every_cause() {
+        let list = "1. One. <!-- a -->\n2. Two,\n   continued. <!-- b -->\n3. Appended.";
+        assert_eq!(
+            select_steps(list, Some("b")),
+            "1. Two,\n   continued.\n2. Appended."
+        );
+        assert_eq!(
+            select_steps(list, None),
+            "1. One.\n2. Two,\n   continued.\n3. Appended."
+        );
+    }
+
+    #[test]
+    fn labels_in_the_page_match_the_causes() {
+        let causes = [
+            (Id::Cfg1, Cause::DifferentMembers),
+            (Id::Cfg1, Cause::DifferentSettings),
+            (Id::Cfg1, Cause::FormerMember),
+            (Id::Id1, Cause::UnrelatedHistories),
+            (Id::Jute1, Cause::OversizedRequest),
+            (Id::Jute1, Cause::OversizedResponse),
+            (Id::Log5, Cause::RunningWithoutFiles),
+        ];
+        for id in Id::ALL {
+            let own = causes.iter().filter(|(fault, _)| fault == id);
+            let expected = BTreeSet::from_iter(own.map(|(_, cause)| describe_cause(*cause).2));
+            let resolution = FaultExplanation::from_page(*id).resolution;
+            let labels = parse_steps(&resolution)
+                .into_iter()
+                .filter_map(|(_, label)| label);
+            let labels = BTreeSet::from_iter(labels.filter(|label| *label != "other"));
+            assert_eq!(labels, expected, "{id}");
         }
     }
 
