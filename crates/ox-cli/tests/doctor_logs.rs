@@ -85,3 +85,74 @@ fn only_a_configuration_is_reported_as_an_invalid_one() {
         );
     }
 }
+
+#[test]
+fn failed_start_is_quoted_once_with_its_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("zoo.cfg"), "dataDir=./data\ntickTime=2s\n").unwrap();
+    let command = "oxkeeper serve zoo.cfg >log 2>&1; oxkeeper doctor check --json log";
+    let (code, text) = shell(dir.path(), command);
+    assert_eq!((code, text.lines().count()), (3, 1), "{text}");
+    assert!(
+        text.starts_with(r#"{"id":"CFG-2""#) && text.contains("Cause: "),
+        "{text}"
+    );
+}
+
+#[test]
+fn exit_in_a_docker_log_is_reported_until_the_server_runs_again() {
+    let wrap = |line: &str| format!("{}\n", serde_json::json!({"log": format!("{line}\n")}));
+    let failure = wrap(&format!(
+        "{TIME} ERROR [main:A@1] - Unexpected exception, exiting abnormally"
+    )) + &wrap("a.NewException: \u{7}unknown");
+    let (code, text) = check_file("container.log", &failure);
+    assert_eq!(code, 3, "{text}");
+    assert!(
+        text.starts_with("ENV-1 (problem): the server exited with an error\n"),
+        "{text}"
+    );
+    assert!(
+        text.contains("Cause: a.NewException: \\u{7}unknown\n") && !text.contains("swap"),
+        "{text}"
+    );
+    let restart = wrap(&format!(
+        "{TIME} INFO  [main:A@1] - binding to port 0.0.0.0:2181"
+    ));
+    assert_eq!(check_file("container.log", failure + &restart).0, 0);
+}
+
+#[test]
+fn documented_symptoms_lead_to_their_faults() {
+    /// These are not messages of a server, or are also logged by a healthy one.
+    const NOT_DIAGNOSED: [&str; 5] = [
+        "LOOKING",
+        "ConnectionLoss",
+        "Packet len ... is out of range",
+        "NoAuth",
+        "NodeExists",
+    ];
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operating/troubleshooting.md");
+    let page = fs::read_to_string(page).unwrap();
+    let mut checked = 0;
+    for table in page.split("| Symptom | Fault |\n").skip(1) {
+        for row in table.lines().take_while(|line| line.starts_with('|')) {
+            let (symptoms, faults) = row.split_once(" | ").unwrap();
+            let Some((link, _)) = faults.split_once("](../reference/faults.md#") else {
+                continue;
+            };
+            let heading = format!("{} (", link.rsplit('[').next().unwrap());
+            let quoted = symptoms.split('`').skip(1).step_by(2);
+            for symptom in quoted.filter(|symptom| !NOT_DIAGNOSED.contains(symptom)) {
+                let error = format!(
+                    "{TIME} ERROR [main:A@1] - Unexpected exception, exiting abnormally\n\
+                     java.io.IOException: {symptom} 2000000\n"
+                );
+                let (_, text) = check_file("server.log", error.repeat(20));
+                assert!(text.contains(&heading), "{symptom}: {text}");
+                checked += 1;
+            }
+        }
+    }
+    assert!(checked >= 20, "only {checked} symptoms were found");
+}

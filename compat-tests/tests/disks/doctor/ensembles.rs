@@ -40,6 +40,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         other_service_on_the_port_is_reported,
         configurations_are_validated_and_compared,
         wrong_protocol_is_detected_in_the_server_log,
+        failed_start_is_quoted_from_the_server_log,
     ];
     let verdicts = test_cases![
         verdicts::fenced_member,
@@ -485,6 +486,32 @@ fn wrong_protocol_is_detected_in_the_server_log() -> Result<(), SkipReason> {
             (browser && seen.contains_key("CLIENT-1")).then_some(())
         });
         server.kill();
+    }
+    Ok(())
+}
+
+fn failed_start_is_quoted_from_the_server_log() -> Result<(), SkipReason> {
+    for kind in [ServerKind::under_test(), ServerKind::reference()] {
+        let home = tempfile::tempdir().expect("create a temporary directory");
+        let occupied = TcpListener::bind("127.0.0.1:0").expect("bind the socket");
+        let port = occupied.local_addr().expect("it is bound").port();
+        let setup = ServerSetup::new(kind, home.path())
+            .with_config("clientPort", &port.to_string())
+            .with_config("clientPortAddress", "127.0.0.1");
+        setup
+            .spawn()?
+            .wait_for_exit(compat_tests::wire::WAIT_TIMEOUT);
+        let log = home.path().join("server.log").display().to_string();
+        let output = run_doctor(&["check", &log]);
+        assert_eq!(output.code, Some(3), "{output:?}");
+        let quoted = output.out.strip_prefix("PORT-1 (problem)");
+        let quoted = quoted
+            .and_then(|text| text.lines().nth(1))
+            .expect(&output.out);
+        assert!(
+            quoted.contains("exited with an error") && quoted.contains("Address already in use"),
+            "{output:?}"
+        );
     }
     Ok(())
 }

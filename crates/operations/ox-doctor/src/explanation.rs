@@ -161,6 +161,11 @@ fn describe_cause(cause: Cause) -> (&'static str, &'static str, &'static str) {
             "The server still has all its data in memory, but a restart can lose acknowledged writes.",
             "lost-files",
         ),
+        Cause::UnexplainedExit => (
+            "the server exited with an error",
+            "The server is down, and the doctor does not recognize the cause.",
+            "exit",
+        ),
         Cause::UnrelatedHistories => (
             "unrelated histories",
             "These members cannot form one ensemble. Only one history can be kept, and the others are \
@@ -334,6 +339,7 @@ mod tests {
             (Id::Cfg1, Cause::DifferentMembers),
             (Id::Cfg1, Cause::DifferentSettings),
             (Id::Cfg1, Cause::FormerMember),
+            (Id::Env1, Cause::UnexplainedExit),
             (Id::Id1, Cause::UnrelatedHistories),
             (Id::Jute1, Cause::OversizedRequest),
             (Id::Jute1, Cause::OversizedResponse),

@@ -25,6 +25,7 @@ pub(crate) enum Cause {
     OversizedRequest,
     OversizedResponse,
     RunningWithoutFiles,
+    UnexplainedExit,
     UnrelatedHistories,
 }
 

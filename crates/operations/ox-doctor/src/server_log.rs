@@ -6,6 +6,7 @@
 //! Invariant: only one line is read into memory at a time. A message that a healthy server also
 //! logs is reported only above a threshold. Source: operations.md 9 and 11.
 
+mod exit;
 mod line;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,8 @@ use ox_toolkit::server_log::ServerLogReader;
 use crate::finding::{Cause, Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
+use exit::ExitTracker;
+use line::{parse_fault_id, strip_path, strip_user};
 
 /// The log message substrings to search for, each with its fault ID, its severity, and the number
 /// of matching lines needed to report it.
@@ -101,11 +104,11 @@ const LOG_MESSAGE_PATTERNS: &[(&str, Id, Severity, u64)] = &[
 const QUORUM_LOSS_PATTERNS: [&str; 2] = ["lost the quorum", "Not sufficient followers synced"];
 
 /// The text that precedes the packet length in the log message about an invalid or oversized
-/// request.
-const PACKET_LENGTH_LOG_PREFIX: &str = "advertised length of ";
+/// request. The second form is that of Netty, and of Apache ZooKeeper 3.6 and earlier.
+const PACKET_LENGTH_LOG_PREFIXES: [&str; 2] = ["advertised length of ", "Len error "];
 
 /// How Apache ZooKeeper reads `oxk1`, with which the doctor and `cluster status` ask for a status.
-const CONTROL_REQUEST_LENGTH: &str = "1870162737";
+const CONTROL_REQUEST_LENGTH: i32 = i32::from_be_bytes(*b"oxk1");
 
 /// What a text file contains.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,7 +121,11 @@ pub(crate) enum LogContent {
 impl LogContent {
     /// Returns what is known about the file after another line.
     fn with_line(self, text: &str) -> Self {
-        if self == Self::Log || line::has_time_and_level(text) {
+        // Without a logging configuration, Apache prints only the headline of a failed start.
+        if self == Self::Log
+            || line::has_time_and_level(text)
+            || (exit::is_headline(text) && !line::is_comment(text))
+        {
             Self::Log
         } else {
             Self::OtherText
@@ -142,154 +149,167 @@ pub(crate) fn identify(path: &Path) -> io::Result<LogContent> {
     Ok(content)
 }
 
-/// Scans a server log and reports each fault found, with the number of matching lines and the last
-/// matching line.
+/// Scans a server log. Reports the error with which the server exited, and each fault found, with the
+/// number of matching lines and the last matching line.
 pub(crate) fn check_server_log(path: &Path, report: &mut DiagnosticReport) -> io::Result<()> {
     let mut log = ServerLogReader::open(path)?;
     let mut content = LogContent::Empty;
-    let mut seen = vec![(0_u64, String::new()); LOG_MESSAGE_PATTERNS.len()];
-    let (mut wrong_protocol, mut oversized) = ((0_u64, String::new()), (0_u64, String::new()));
-    let mut tagged = BTreeMap::<(Id, Severity), (u64, String)>::new();
-    let mut quorum_losses = (0_u64, String::new());
-    let mut first_error = None;
-    let earlier_findings = report.findings.len();
+    let mut scan = LogScan::default();
     while let Some(line) = log.read_line()? {
         content = content.with_line(&line);
+        scan.on_line(&line);
+    }
+    match content {
+        LogContent::Log => {
+            scan.report(path, report);
+            Ok(())
+        }
+        LogContent::Empty => Err(io::Error::other("it is empty")),
+        LogContent::OtherText => Err(io::Error::other(
+            "a pipe must contain a server log, but no line has a time and a log level",
+        )),
+    }
+}
+
+/// The lines that match one pattern.
+#[derive(Debug, Default)]
+struct Matches {
+    count: u64,
+    last: String,
+    last_number: u64,
+}
+
+impl Matches {
+    fn add(&mut self, number: u64, line: &str) {
+        self.count += 1;
+        self.last_number = number;
+        line.clone_into(&mut self.last);
+    }
+
+    fn describe(&self, path: &Path) -> String {
+        let Self { count, last, .. } = self;
+        format!(
+            "{count} matching lines in {}; the last is: {last}",
+            path.display()
+        )
+    }
+}
+
+#[derive(Debug, Default)]
+struct LogScan {
+    line_count: u64,
+    exits: ExitTracker,
+    /// The lines that state a fault ID.
+    tagged: BTreeMap<(Id, Severity), Matches>,
+    /// The lines that match each of [`LOG_MESSAGE_PATTERNS`], by its index.
+    known: BTreeMap<usize, Matches>,
+    wrong_protocol: Matches,
+    oversized: Matches,
+    quorum_losses: Matches,
+    first_error: Option<String>,
+}
+
+impl LogScan {
+    fn on_line(&mut self, line: &str) {
+        self.line_count += 1;
+        let number = self.line_count;
         let shown = strip_user(line.trim_end());
         let text = strip_path(shown);
-        if first_error.is_none() && text.contains("ERROR") {
-            first_error = Some(format!(". Its first error is: {shown}"));
+        self.exits.on_line(number, text);
+        if self.first_error.is_none() && text.contains("ERROR") {
+            self.first_error = Some(format!(". Its first error is: {shown}"));
         }
         if QUORUM_LOSS_PATTERNS
             .iter()
             .any(|pattern| text.contains(pattern))
         {
-            quorum_losses = (quorum_losses.0 + 1, shown.to_owned());
+            self.quorum_losses.add(number, shown);
         }
+        let length = parse_packet_length(text);
+        let patterns = LOG_MESSAGE_PATTERNS.iter().enumerate();
+        let matching = patterns.filter(|(_, (fragment, ..))| text.contains(fragment));
+        let mut matching = matching.peekable();
         // A warning that also matches a pattern keeps that pattern's threshold and details.
-        let has_pattern = || {
-            text.contains(PACKET_LENGTH_LOG_PREFIX)
-                || LOG_MESSAGE_PATTERNS.iter().any(|it| text.contains(it.0))
-        };
         if let Some(fault @ (_, severity)) = parse_fault_id(text)
-            && (severity == Severity::Problem || !has_pattern())
+            && (severity == Severity::Problem || (length.is_none() && matching.peek().is_none()))
         {
-            let (count, last) = tagged.entry(fault).or_default();
-            *count += 1;
-            shown.clone_into(last);
-            continue;
+            return self.tagged.entry(fault).or_default().add(number, shown);
         }
-        if let Some((_, length)) = text.split_once(PACKET_LENGTH_LOG_PREFIX)
-            && !length.starts_with(CONTROL_REQUEST_LENGTH)
-        {
+        if let Some(length) = length.filter(|length| *length != CONTROL_REQUEST_LENGTH) {
             match detect_protocol(length) {
-                Some(protocol) => {
-                    wrong_protocol = (wrong_protocol.0 + 1, format!("{protocol}: {shown}"))
-                }
-                None => oversized = (oversized.0 + 1, shown.to_owned()),
+                Some(protocol) => self
+                    .wrong_protocol
+                    .add(number, &format!("{protocol}: {shown}")),
+                None => self.oversized.add(number, shown),
             }
         }
-        for ((fragment, ..), (count, last)) in LOG_MESSAGE_PATTERNS.iter().zip(&mut seen) {
-            if text.contains(fragment) {
-                *count += 1;
-                shown.clone_into(last);
-            }
+        for (index, _) in matching {
+            self.known.entry(index).or_default().add(number, shown);
         }
     }
-    match content {
-        LogContent::Log => {}
-        LogContent::Empty => return Err(io::Error::other("it is empty")),
-        LogContent::OtherText => {
-            return Err(io::Error::other(
-                "a pipe must contain a server log, but no line has a time and a log level",
+
+    fn report(self, path: &Path, report: &mut DiagnosticReport) {
+        let earlier_findings = report.findings.len();
+        let exit = self
+            .exits
+            .exit
+            .map(|exit| (exit.line_number, exit.into_finding(path)));
+        let quoted = exit.as_ref().map(|(number, finding)| (*number, finding.id));
+        report.findings.extend(exit.map(|(_, finding)| finding));
+        let tagged = self.tagged.into_iter();
+        let tagged = tagged.map(|((id, severity), matches)| (id, severity, matches));
+        let known = self.known.into_iter().filter_map(|(index, matches)| {
+            let (_, id, severity, threshold) = LOG_MESSAGE_PATTERNS[index];
+            (matches.count >= threshold).then_some((id, severity, matches))
+        });
+        let packets = [
+            (Id::Jute3, Severity::Warning, self.wrong_protocol),
+            (Id::Jute1, Severity::Warning, self.oversized),
+        ];
+        for (id, severity, matches) in tagged.chain(known).chain(packets) {
+            let is_quoted =
+                quoted.is_some_and(|(number, fault)| fault == id && matches.last_number >= number);
+            if matches.count == 0 || is_quoted {
+                continue;
+            }
+            let mut found = Finding::new_warning(id, matches.describe(path)).with_path(path);
+            found.severity = severity;
+            // A server logs nothing about a response that its client refuses.
+            if id == Id::Jute1 {
+                found.cause = Some(Cause::OversizedRequest);
+            }
+            report.findings.push(found);
+        }
+        if self.quorum_losses.count > 0 {
+            report.notes.push(format!(
+                "{}: this server lost its quorum while it was the leader; 'oxkeeper cluster status zoo.cfg' \
+                 shows whether there is one now. {}",
+                Id::Quorum1,
+                self.quorum_losses.describe(path)
+            ));
+        } else if report.findings.len() == earlier_findings {
+            report.notes.push(format!(
+                "no known fault was recognized in {}; to check the server's files and settings, pass \
+                 its zoo.cfg{}",
+                path.display(),
+                self.first_error.unwrap_or_default()
             ));
         }
     }
-    let known = LOG_MESSAGE_PATTERNS.iter().zip(seen);
-    let known = known.filter(|((.., threshold), (count, _))| count >= threshold);
-    let known = known.map(|((_, id, severity, _), seen)| (*id, *severity, seen));
-    let wrong_protocol = (Id::Jute3, Severity::Warning, wrong_protocol);
-    let oversized = (Id::Jute1, Severity::Warning, oversized);
-    let tagged = tagged
-        .into_iter()
-        .map(|((id, severity), seen)| (id, severity, seen));
-    for (id, severity, (count, last)) in tagged.chain(known).chain([wrong_protocol, oversized]) {
-        if count > 0 {
-            let text = format!(
-                "{count} matching lines in {}; the last is: {last}",
-                path.display()
-            );
-            let found = Finding {
-                severity,
-                // A server logs nothing about a response that its client refuses.
-                cause: (id == Id::Jute1).then_some(Cause::OversizedRequest),
-                ..Finding::new_warning(id, text)
-            };
-            report.findings.push(found.with_path(path));
-        }
-    }
-    if let (count @ 1.., last) = quorum_losses {
-        report.notes.push(format!(
-            "{}: this server lost its quorum while it was the leader; 'oxkeeper cluster status zoo.cfg' \
-             shows whether there is one now. {count} matching lines in {}; the last is: {last}",
-            Id::Quorum1,
-            path.display()
-        ));
-    } else if report.findings.len() == earlier_findings {
-        report.notes.push(format!(
-            "no known fault was recognized in {}; to check the server's files and settings, pass \
-             its zoo.cfg{}",
-            path.display(),
-            first_error.unwrap_or_default()
-        ));
-    }
-    Ok(())
 }
 
-/// Returns a text or JSON line up to its `user` field, whose value a client has chosen.
-fn strip_user(line: &str) -> &str {
-    let field = if line.starts_with('{') {
-        r#","user":"#
-    } else {
-        " user="
-    };
-    line.split_once(field).map_or(line, |(start, _)| start)
-}
-
-/// Returns a line without the znode path in its message, which a client has chosen.
-fn strip_path(line: &str) -> &str {
-    const MESSAGES_WITH_PATH: [&str; 2] = ["Quota exceeded", "slow request: "];
-    let ends = MESSAGES_WITH_PATH.map(|message| Some(line.find(message)? + message.len()));
-    &line[..ends.into_iter().flatten().min().unwrap_or(line.len())]
-}
-
-/// Returns the fault ID in an ERROR or WARN line, with the severity that its log level implies.
-///
-/// The ID appears as `(oxkeeper doctor explain ID-1)`, `[ID-1]` or `[ID-1; ...]`.
-fn parse_fault_id(line: &str) -> Option<(Id, Severity)> {
-    let json_level = line
-        .split_once(r#""level":""#)
-        .filter(|_| line.starts_with('{'));
-    let (_, level) = json_level.or_else(|| line.split_once(" - "))?;
-    let severity = match level.split([' ', '"']).next()? {
-        "ERROR" => Severity::Problem,
-        "WARN" => Severity::Warning,
-        _ => return None,
-    };
-    let after = |prefix: &str| {
-        let (name, _) = line.rsplit_once(prefix)?.1.split_once([')', ']', ';'])?;
-        Id::ALL.iter().find(|id| id.name() == name)
-    };
-    let id = after("(oxkeeper doctor explain ").or_else(|| after(" ["))?;
-    Some((*id, severity))
+/// Returns the length in a message about an invalid or oversized request.
+fn parse_packet_length(text: &str) -> Option<i32> {
+    PACKET_LENGTH_LOG_PREFIXES.iter().find_map(|prefix| {
+        let (_, rest) = text.split_once(prefix)?;
+        let mut numbers = rest.split(|c: char| c != '-' && !c.is_ascii_digit());
+        numbers.next()?.parse().ok()
+    })
 }
 
 /// Identifies the protocol whose first four bytes the server misread as a packet length.
-fn detect_protocol(length: &str) -> Option<&'static str> {
-    let digits = length
-        .split(|c: char| c != '-' && !c.is_ascii_digit())
-        .next()?;
-    match digits.parse::<i32>().ok()?.to_be_bytes() {
+fn detect_protocol(length: i32) -> Option<&'static str> {
+    match length.to_be_bytes() {
         [0x16, 3, ..] => Some("TLS on a plaintext port"),
         [first, second, ..] if first.is_ascii_uppercase() && second.is_ascii_uppercase() => {
             Some("HTTP")
@@ -517,9 +537,12 @@ mod tests {
             (-720_899, Id::Jute3, "telnet"),
             (2_000_000, Id::Jute1, "2000000"),
         ] {
-            let found = findings_for_log(&line(length));
-            assert_eq!((found.len(), found[0].0), (1, id));
-            assert!(found[0].1.contains(fragment), "{found:?}");
+            let short = format!("09:54:35 WARN Closing\njava.io.IOException: Len error {length}\n");
+            for log in [line(length), short] {
+                let found = findings_for_log(&log);
+                assert_eq!((found.len(), found[0].0), (1, id));
+                assert!(found[0].1.contains(fragment), "{found:?}");
+            }
         }
     }
 }
