@@ -156,3 +156,27 @@ fn documented_symptoms_lead_to_their_faults() {
     }
     assert!(checked >= 20, "only {checked} symptoms were found");
 }
+
+#[test]
+fn failed_handshake_is_not_called_an_invalid_certificate() {
+    for (reason, expected) in [
+        (": not a TLS record", "sent plaintext"),
+        (
+            " with session 0x0\na.NotSslRecordException: not an SSL/TLS record",
+            "sent plaintext",
+        ),
+        (
+            ": the peer did not present the required client certificate",
+            "needs a key store",
+        ),
+    ] {
+        let log = format!("{TIME} WARN  [a:B@1] - Unsuccessful handshake{reason}\n");
+        let (code, text) = check_file("server.log", log);
+        assert_eq!(code, 4, "{text}");
+        assert!(
+            text.starts_with("TLS-1 (warning): TLS handshake failed\n"),
+            "{text}"
+        );
+        assert!(text.contains(expected) && !text.contains("renew"), "{text}");
+    }
+}

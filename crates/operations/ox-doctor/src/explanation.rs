@@ -81,6 +81,7 @@ impl FaultExplanation {
     /// Like [`Self::for_fault`], but gives only the advice that applies to a finding.
     pub(crate) fn for_finding(id: Id, severity: Severity, cause: Option<Cause>) -> Self {
         let mut fault = Self::from_page(id);
+        let cause = cause.or((id == Id::Tls1).then_some(Cause::InvalidCertificate));
         let mut label = None;
         if let Some(cause) = cause {
             let (title, impact, step_label) = describe_cause(cause);
@@ -150,6 +151,17 @@ fn describe_cause(cause: Cause) -> (&'static str, &'static str, &'static str) {
             "A client's timeout or size limit depends on the member that it uses, or members give up on \
              each other at different times.",
             "settings",
+        ),
+        Cause::FailedHandshake => (
+            "TLS handshake failed",
+            "The affected clients or members cannot connect.",
+            "handshake",
+        ),
+        Cause::InvalidCertificate => (
+            "invalid certificate",
+            "Connections that use the certificate fail. If it is a quorum certificate, the quorum may be \
+             lost.",
+            "certificate",
         ),
         Cause::FormerMember => (
             "member runs standalone",
@@ -344,6 +356,8 @@ mod tests {
             (Id::Jute1, Cause::OversizedRequest),
             (Id::Jute1, Cause::OversizedResponse),
             (Id::Log5, Cause::RunningWithoutFiles),
+            (Id::Tls1, Cause::FailedHandshake),
+            (Id::Tls1, Cause::InvalidCertificate),
         ];
         for id in Id::ALL {
             let own = causes.iter().filter(|(fault, _)| fault == id);

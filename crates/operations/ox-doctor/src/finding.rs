@@ -21,7 +21,9 @@ pub enum Severity {
 pub(crate) enum Cause {
     DifferentMembers,
     DifferentSettings,
+    FailedHandshake,
     FormerMember,
+    InvalidCertificate,
     OversizedRequest,
     OversizedResponse,
     RunningWithoutFiles,

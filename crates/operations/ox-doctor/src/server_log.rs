@@ -9,7 +9,7 @@
 mod exit;
 mod line;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -67,7 +67,7 @@ const LOG_MESSAGE_PATTERNS: &[(&str, Id, Severity, u64)] = &[
     ("Too many open files", Id::Fd1, Severity::Problem, 1),
     ("as it has seen zxid", Id::Client1, Severity::Problem, 1),
     ("Too many connections", Id::Conn1, Severity::Warning, 1),
-    ("Unsuccessful handshake", Id::Tls1, Severity::Warning, 1),
+    (FAILED_HANDSHAKE, Id::Tls1, Severity::Warning, 1),
     (
         "running out of sequence numbers",
         Id::Seq1,
@@ -97,6 +97,26 @@ const LOG_MESSAGE_PATTERNS: &[(&str, Id, Severity, u64)] = &[
     ),
     ("Cannot open channel to", Id::Net1, Severity::Warning, 20),
     ("Expiring session", Id::Sess1, Severity::Warning, 100),
+];
+
+const FAILED_HANDSHAKE: &str = "Unsuccessful handshake";
+
+/// The clients' mistakes that fail a TLS handshake, each with the messages of both servers. Apache
+/// ZooKeeper logs the reason in a separate line.
+const HANDSHAKE_MISTAKES: [(&str, &[&str]); 2] = [
+    (
+        "A client sent plaintext to the TLS port, and needs to enable TLS",
+        &["not a TLS record", "NotSslRecordException"],
+    ),
+    (
+        "A client presented no certificate, and needs a key store",
+        &[
+            "did not present the required client certificate",
+            "Empty client certificate chain",
+            "null cert chain",
+            "PEER_DID_NOT_RETURN_A_CERTIFICATE",
+        ],
+    ),
 ];
 
 /// What the leaders of Oxkeeper and Apache ZooKeeper log when they lose their quorum. Stopping an
@@ -206,6 +226,7 @@ struct LogScan {
     wrong_protocol: Matches,
     oversized: Matches,
     quorum_losses: Matches,
+    handshake_mistakes: BTreeSet<&'static str>,
     first_error: Option<String>,
 }
 
@@ -224,6 +245,11 @@ impl LogScan {
             .any(|pattern| text.contains(pattern))
         {
             self.quorum_losses.add(number, shown);
+        }
+        for (mistake, messages) in HANDSHAKE_MISTAKES {
+            if messages.iter().any(|message| text.contains(message)) {
+                self.handshake_mistakes.insert(mistake);
+            }
         }
         let length = parse_packet_length(text);
         let patterns = LOG_MESSAGE_PATTERNS.iter().enumerate();
@@ -277,6 +303,12 @@ impl LogScan {
             // A server logs nothing about a response that its client refuses.
             if id == Id::Jute1 {
                 found.cause = Some(Cause::OversizedRequest);
+            } else if id == Id::Tls1 && matches.last.contains(FAILED_HANDSHAKE) {
+                found.cause = Some(Cause::FailedHandshake);
+                let mistakes = self.handshake_mistakes.iter();
+                found
+                    .what
+                    .extend(mistakes.map(|mistake| format!(". {mistake}")));
             }
             report.findings.push(found);
         }
