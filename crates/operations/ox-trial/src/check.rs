@@ -5,6 +5,7 @@
 
 mod canary;
 mod data;
+mod draft;
 mod exporter;
 mod host;
 mod java_home;
@@ -38,6 +39,7 @@ use ox_txnlog::CallerError;
 use canary::Canary;
 use jvm::RunningJvm;
 
+pub use draft::is_draft_config;
 pub(super) use report::{Finding, Report, SETTINGS_ADVICE};
 pub(super) use source::list_changes;
 pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};

@@ -14,6 +14,7 @@ use ox_doctor::finding::Finding;
 use ox_doctor::report::DiagnosticReport;
 use ox_doctor::target::CheckTarget;
 use ox_proto::Endpoint;
+use ox_trial::is_draft_config;
 
 use super::network::TcpNetwork;
 use crate::access::{ClientOptions, ServerTarget, locate_client_port};
@@ -66,7 +67,8 @@ pub(super) fn check_servers(
             at: at.clone(),
             id: id.filter(|_| is_unique),
             is_from_config: true,
-            file: is_unique.then(|| FileSettings::new(path, config)),
+            file: is_unique
+                .then(|| FileSettings::new(path, config, is_draft_config(path, &config.data_dir))),
         });
     }
     check_ensemble(&servers, lines, &network, now_ms, &mut report);

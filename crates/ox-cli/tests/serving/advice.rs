@@ -365,3 +365,28 @@ fn command_line_mistakes_get_hints() {
         &["no known fault", "Unable to load"],
     );
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn doctor_tells_a_draft_from_an_edit_that_was_not_applied() {
+    let home = Home::new();
+    home.configure("zoo.cfg", "dataDir=./data\ntickTime=2000");
+    let server = home.start("zoo.cfg");
+    home.create_znode(&server);
+    let edited = fs::read_to_string(home.path("zoo.cfg")).unwrap() + "maxSessionTimeout=60000\n";
+    home.write("draft.cfg", &edited);
+    let text = home.run("doctor check draft.cfg", 4);
+    assert_mentions(
+        &text,
+        &[
+            "note: ",
+            "would change maxSessionTimeout from 40000 to 60000",
+        ],
+    );
+    assert!(!text.contains("CFG-1"), "{text}");
+    home.write("zoo.cfg", &edited);
+    assert_mentions(
+        &home.run("doctor check zoo.cfg", 4),
+        &["CFG-1", "reload the server"],
+    );
+}

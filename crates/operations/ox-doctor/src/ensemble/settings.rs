@@ -39,10 +39,12 @@ pub struct FileSettings {
     /// The members, or `None` for a standalone server.
     members: Option<EnsembleConfig>,
     is_observer: bool,
+    /// Whether the server was started with another file, so that a reload would not apply this one.
+    is_draft: bool,
 }
 
 impl FileSettings {
-    pub fn new(path: &Path, config: &Config) -> Self {
+    pub fn new(path: &Path, config: &Config, is_draft: bool) -> Self {
         let sessions = &config.sessions;
         let ensemble = config.ensemble.as_ref();
         let values = [
@@ -60,7 +62,24 @@ impl FileSettings {
                 .collect(),
             members: ensemble.map(|ensemble| ensemble.members.clone()),
             is_observer: ensemble.is_some_and(|ensemble| !ensemble.members.is_voter(ensemble.id)),
+            is_draft,
         }
+    }
+
+    /// Returns each setting that `member` runs with another value, with that value and this file's.
+    fn differing_values(&self, member: &QueriedMember) -> Vec<(&'static str, u128, u128)> {
+        Vec::from_iter(self.values.iter().filter_map(|&(key, configured)| {
+            let running: u128 = member.setting(key)?.parse().ok()?;
+            (running != configured).then_some((key, running, configured))
+        }))
+    }
+
+    /// Returns the membership entries that differ from those that `member` read at startup.
+    fn differing_members(&self, member: &QueriedMember) -> Option<Vec<String>> {
+        let running = member.reports.as_ref()?.static_members.as_ref()?;
+        // The running members have been through the same conversion.
+        let configured = EnsembleConfig::parse(&self.members.as_ref()?.to_string()).ok()?;
+        Some(list_differing_entries(running, &configured))
     }
 }
 
@@ -74,10 +93,14 @@ pub(super) fn check_settings(
         .iter()
         .filter_map(|server| Some((ensemble.position(server, network)?, server.file.as_ref()?)))
         .collect();
-    let member_files = files.values().filter(|file| file.members.is_some());
+    let member_files = files
+        .values()
+        .filter(|file| file.members.is_some() && !file.is_draft);
     let shared = member_files.min_by_key(|file| file.is_observer);
     for (index, member) in ensemble.members.iter().enumerate() {
-        if let Some(file) = files.get(&index) {
+        if let Some(file) = files.get(&index).filter(|file| file.is_draft) {
+            report.notes.extend(describe_draft(member, file));
+        } else if let Some(file) = files.get(&index) {
             report
                 .findings
                 .extend(compare_with_file(member, file, true));
@@ -119,15 +142,32 @@ fn new_warning(text: String) -> Finding {
     Finding::new_warning(Id::Cfg1, text).with_cause(Cause::DifferentSettings)
 }
 
+/// Describes what a draft would change.
+fn describe_draft(member: &QueriedMember, file: &FileSettings) -> Option<String> {
+    let values = file.differing_values(member).into_iter();
+    let mut changes = Vec::from_iter(
+        values.map(|(key, running, configured)| format!("{key} from {running} to {configured}")),
+    );
+    changes.extend(file.differing_members(member).unwrap_or_default());
+    if file.members.is_none() && member.has_leader() {
+        changes.push("the member to a standalone server".to_owned());
+    }
+    (!changes.is_empty()).then(|| {
+        format!(
+            "{} was started with another file than {}, which would change {}",
+            member.name(),
+            file.path.display(),
+            changes.join(", ")
+        )
+    })
+}
+
 fn compare_with_file(
     member: &QueriedMember,
     file: &FileSettings,
     is_own_file: bool,
 ) -> Option<Finding> {
-    let differing = Vec::from_iter(file.values.iter().filter_map(|&(key, configured)| {
-        let running: u128 = member.setting(key)?.parse().ok()?;
-        (running != configured).then_some((key, running, configured))
-    }));
+    let differing = file.differing_values(member);
     if differing.is_empty() {
         return None;
     }
@@ -170,11 +210,8 @@ fn compare_members(member: &QueriedMember, file: &FileSettings) -> Option<Findin
              is intended, restore its server.N lines"
         ),
         None => return None,
-        Some(configured) => {
-            let running = member.reports.as_ref()?.static_members.as_ref()?;
-            // The running members have been through the same conversion.
-            let configured = EnsembleConfig::parse(&configured.to_string()).ok()?;
-            let differing = list_differing_entries(running, &configured);
+        Some(_) => {
+            let differing = file.differing_members(member)?;
             if differing.is_empty() {
                 return None;
             }

@@ -12,6 +12,7 @@ use ox_platform::java::{
 };
 use ox_proto::properties;
 use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
+use ox_toolkit::file_type::is_config_file;
 
 use super::jvm::RunningJvm;
 use super::report::{Finding, Report};
@@ -33,10 +34,19 @@ impl Canary {
         let entries = properties::parse(&fs::read(config).ok()?).entries;
         let data_dir = &entries.iter().rfind(|entry| entry.key == "dataDir")?.value;
         let data_dir = Path::new(data_dir.trim());
-        let processes = fs::read_dir("/proc").ok()?.flatten();
-        let mut servers = processes.filter_map(|entry| Self::inspect(entry.path(), data_dir));
         // Each member on a host may have the same relative path.
-        servers.find(|server| data_dir.is_absolute() || server.was_started_with(config))
+        Self::list(data_dir)
+            .find(|server| data_dir.is_absolute() || server.was_started_with(config))
+    }
+
+    /// Finds the server that has locked `data_dir`, which is relative to this process.
+    pub(super) fn find_on(data_dir: &Path) -> Option<Self> {
+        Self::list(&data_dir.canonicalize().ok()?).next()
+    }
+
+    fn list(data_dir: &Path) -> impl Iterator<Item = Self> {
+        let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+        processes.filter_map(|entry| Self::inspect(entry.path(), data_dir))
     }
 
     fn inspect(proc_dir: PathBuf, data_dir: &Path) -> Option<Self> {
@@ -119,6 +129,15 @@ impl Canary {
         config
             .canonicalize()
             .is_ok_and(|config| files.any(|file| file == config))
+    }
+
+    /// Returns the configuration file on the server's command line.
+    pub(super) fn config_file(&self) -> Option<PathBuf> {
+        let files = self
+            .arguments
+            .iter()
+            .map(|word| self.working_dir().join(word));
+        files.rev().find(|file| is_config_file(file))
     }
 
     fn start_time(&self) -> Option<SystemTime> {
