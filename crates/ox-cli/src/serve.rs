@@ -25,7 +25,7 @@ use ox_exporter::Agent;
 use ox_server::ServeError;
 use ox_server::service::Service;
 use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::text::format_count;
+use ox_toolkit::text::{escape_for_display, format_count};
 
 use process::Process;
 use reload::ConfigReloader;
@@ -58,9 +58,9 @@ impl ServeArgs {
         )
     }
 
-    fn run(&self, launch: &Launch, service: impl Service) -> ExitCode {
+    fn run(&self, launch: &Launch, exporter: Option<&Agent>, service: impl Service) -> ExitCode {
         if self.check_config {
-            check_config(launch, self.repair_from_peers)
+            check_config(launch, exporter, self.repair_from_peers)
         } else {
             run_server(launch, self.repair_from_peers, service, None)
         }
@@ -69,12 +69,13 @@ impl ServeArgs {
 
 pub(crate) fn run(arguments: &ServeArgs) -> ExitCode {
     let mut launch = arguments.to_launch();
-    let service = HttpServices::with_exporter(take_exporter(&mut launch));
-    arguments.run(&launch, service)
+    let exporter = take_exporter(&mut launch);
+    let service = HttpServices::with_exporter(exporter.clone());
+    arguments.run(&launch, exporter.as_ref(), service)
 }
 
 pub(crate) fn run_with_service(arguments: &ServeArgs, service: impl Service) -> ExitCode {
-    arguments.run(&arguments.to_launch(), service)
+    arguments.run(&arguments.to_launch(), None, service)
 }
 
 /// Runs the server in place of a JVM, and logs `warning` at startup.
@@ -90,9 +91,26 @@ fn take_exporter(launch: &mut Launch) -> Option<Agent> {
     Some(agent)
 }
 
-fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
+/// Returns why the server would not serve the JMX exporter's metrics.
+fn check_exporter(agent: &Agent, config: Option<&Config>) -> Option<String> {
+    let port = agent.listen.port;
+    if config.is_some_and(|config| agent.is_replaced_in(config)) {
+        return Some(format!(
+            "the JMX exporter's rules would not be applied, because metricsProvider uses its port {port}"
+        ));
+    }
+    let reason = agent.load_rules().err()?;
+    Some(format!(
+        "the JMX exporter's port {port} would stay closed: {}",
+        escape_for_display(&reason)
+    ))
+}
+
+fn check_config(launch: &Launch, exporter: Option<&Agent>, repair_from_peers: bool) -> ExitCode {
     let env_files = &launch.env_files;
-    let (warnings, problems, code) = match launch.load() {
+    let loaded = launch.load();
+    let exporter_warning = exporter.and_then(|agent| check_exporter(agent, loaded.as_ref().ok()));
+    let (warnings, problems, code) = match loaded {
         Ok(config) => {
             let unresolved = env_files.unresolved.first().filter(|_| repair_from_peers);
             let problems: Vec<_> = unresolved
@@ -105,6 +123,12 @@ fn check_config(launch: &Launch, repair_from_peers: bool) -> ExitCode {
         }
         Err(errors) => (errors.warnings, errors.problems, 2),
     };
+    let warnings = Vec::from_iter(
+        warnings
+            .iter()
+            .map(ToString::to_string)
+            .chain(exporter_warning),
+    );
     let mut out = std::io::stdout();
     let printed = env_files
         .applied

@@ -315,3 +315,33 @@ fn unresolved_java_env_is_an_error_only_if_a_security_property_is_missing() {
     command.arg("-Dzookeeper.allowSaslFailedClients=false");
     assert_with_java_env(command, secured, 0, "would start");
 }
+
+#[test]
+fn exporter_that_would_not_start_is_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_config_file(dir.path(), "dataDir={dir}\nclientPort=2181\n");
+    let rules = dir.path().join("rules.yml");
+    let agent = format!(
+        "-javaagent:jmx_prometheus_javaagent.jar=7071:{}",
+        rules.display()
+    );
+    for (content, expected) in [
+        (None, "port 7071 would stay closed: "),
+        (
+            Some("httpServer:\n  authentication:\n    basic:\n      username: a\n"),
+            "0 errors, 1 warning",
+        ),
+        (Some("lowercaseOutputName: true\n"), "0 errors, 0 warnings"),
+    ] {
+        if let Some(content) = content {
+            std::fs::write(&rules, content).unwrap();
+        }
+        let mut command = oxkeeper_command(&["serve", "--check-config", &config]);
+        let output = command.env("SERVER_JVMFLAGS", &agent).output().unwrap();
+        let text = String::from_utf8_lossy(&output.stdout);
+        assert!(
+            output.status.success() && text.contains(expected),
+            "{output:?}"
+        );
+    }
+}
