@@ -28,6 +28,9 @@ const BEFORE_READ_CHECKS: &[Range<Release>] = &[OLDEST..(3, 8, 4), (3, 9, 0)..(3
 
 const KEEP_CONTAINERS_KEY: &str = "znode.container.maxNeverUsedIntervalMs";
 
+const DEFAULT_WORDS_OF_3_4: &str =
+    "conf,cons,crst,dump,envi,gtmk,isro,mntr,ruok,srst,srvr,stat,stmk,wchs";
+
 /// This is listed only if the JVM's ports are unknown. Otherwise they show whether it applies.
 const ADMIN_SERVER_DEFAULT: Change = Change {
     releases: &[(3, 5, 0)..(3, 10, 0)],
@@ -119,9 +122,9 @@ const CHANGES: &[Change] = &[
         applies: |config| is_unset(config, "4lw.commands.whitelist"),
         what: "Apache ZooKeeper before 3.5.3 allows most four-letter words by default, but \
                Oxkeeper allows only srvr",
-        remedy: "list the words that your probes use, such as \
-                 4lw.commands.whitelist=srvr,stat,ruok,mntr",
-        setting: Some(("4lw.commands.whitelist", "srvr,stat,ruok,mntr")),
+        remedy: "set 4lw.commands.whitelist to the default of Apache ZooKeeper 3.4, which is every word \
+                 but wchc and wchp. Apache ZooKeeper 3.4.10 and later also apply a shorter list",
+        setting: Some(("4lw.commands.whitelist", DEFAULT_WORDS_OF_3_4)),
     },
     Change {
         releases: &[(3, 5, 5)..(3, 9, 6)],
@@ -258,6 +261,26 @@ mod tests {
                 .any(|change| change.what.contains(topic));
             assert_eq!(is_listed, expected, "{release:?} {setting} {topic}");
         }
+    }
+
+    #[test]
+    fn suggested_whitelist_disables_no_word_of_apache_3_4() {
+        let dir = tempfile::tempdir().unwrap();
+        let text = format!("dataDir={}\nclientPort=2181", dir.path().display());
+        let mut report = Report::default();
+        report_changes(
+            &Config::from_text(&text).unwrap(),
+            Some((3, 4, 14)),
+            &mut report,
+        );
+        let settings = report.settings.concat();
+        for word in ["conf", "envi", "cons", "dump", "wchs", "isro", "mntr"] {
+            assert!(settings.contains(word), "{word}: {settings}");
+        }
+        assert!(
+            !settings.contains("wchc") && !settings.contains("wchp"),
+            "{settings}"
+        );
     }
 
     #[test]
