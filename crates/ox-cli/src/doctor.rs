@@ -122,6 +122,12 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
                 .extend(found.iter().filter_map(check_stand_in));
             lost_files::check_running_servers(&found, client, &mut report);
             report.unchecked.splice(..0, unknown);
+            if *json {
+                let observations = report.observations.drain(..);
+                report
+                    .notes
+                    .extend(observations.map(ox_doctor::Finding::into_note));
+            }
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))
         }

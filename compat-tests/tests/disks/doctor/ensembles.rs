@@ -180,9 +180,12 @@ fn default_whitelist_hides_nothing_from_the_token() -> Result<(), SkipReason> {
     client.close();
     let output = check_config_of(&ensemble, 1);
     assert!(
-        !output.out.contains("CFG-1") && !output.out.contains("JUTE-1"),
+        !output.out.contains("CFG-1") && output.out.contains("JUTE-1 (note): response too large"),
         "{output:?}"
     );
+    let config = ensemble.home_dir(1).join("zoo.cfg");
+    let output = run_doctor(&["check", "--json", &config.to_string_lossy()]);
+    assert!(!output.out.contains("JUTE-1"), "{output:?}");
     let response = format!(
         "note: JUTE-1: {}: a response was",
         ensemble.client_address(2)

@@ -77,7 +77,7 @@ pub fn check_ensemble(
 
 /// Checks the whitelisted metrics, and then adds the members' privileged reports to `ensemble`.
 ///
-/// What only those reports reveal is a note. The counters run from the server's start, so a past fault
+/// What only those reports reveal is an observation. The counters run from the server's start, so a past fault
 /// would otherwise fail the check of a healthy ensemble with default settings.
 fn check_metrics(
     ensemble: &mut DiscoveredEnsemble,
@@ -100,8 +100,10 @@ fn check_metrics(
     let load = members.clone().flat_map(load::check_member_load);
     let load = load.filter(|found| !is_known(found.id, found.server.as_deref()));
     let unreported = members.filter(|member| !is_known(Id::Jute1, Some(&member.at.to_string())));
-    let notes = load.chain(packet_size::check_packet_sizes(unreported, network));
-    report.notes.extend(notes.map(Finding::into_note));
+    report.observations.extend(load);
+    report
+        .observations
+        .extend(packet_size::check_packet_sizes(unreported, network));
     report.findings.extend(findings);
 }
 

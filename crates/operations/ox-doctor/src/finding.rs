@@ -69,6 +69,9 @@ pub struct Finding {
     /// Whether the fault prevents a server from loading its snapshots and transaction logs.
     #[serde(skip)]
     pub(crate) is_fatal: bool,
+    /// Whether the finding describes a risk in the settings or the host, not something that happened.
+    #[serde(skip)]
+    pub(crate) is_risk: bool,
     /// The `jute.maxbuffer` that resolves the fault.
     #[serde(skip)]
     pub(crate) required_max_buffer: Option<usize>,
@@ -103,6 +106,12 @@ impl Finding {
             )
     }
 
+    /// Returns whether this is a warning about something that has affected no client yet.
+    pub(crate) fn is_advisory(&self) -> bool {
+        self.severity == Severity::Warning
+            && (self.is_risk || matches!(self.id, Id::Cfg2 | Id::Dir4 | Id::Expose1 | Id::Purge1))
+    }
+
     fn new(id: Id, severity: Severity, what: String) -> Self {
         Self {
             id,
@@ -115,6 +124,7 @@ impl Finding {
             since: None,
             resolution: None,
             is_fatal: false,
+            is_risk: false,
             required_max_buffer: None,
             cause: None,
         }
@@ -133,7 +143,7 @@ impl Finding {
     }
 
     /// Converts the finding to a note, which does not affect the exit code.
-    pub(crate) fn into_note(self) -> String {
+    pub fn into_note(self) -> String {
         let server = self.server.map(|server| format!("{server}: "));
         format!("{}: {}{}", self.id, server.unwrap_or_default(), self.what)
     }

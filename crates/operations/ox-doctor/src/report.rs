@@ -14,10 +14,42 @@ use ox_toolkit::time::format_local_time;
 use crate::explanation::FaultExplanation;
 use crate::finding::{Finding, Severity};
 
+/// The parts of a text report, in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Section {
+    /// The steps that save a running server's tree come before any that would stop it.
+    Rescue,
+    Problem,
+    Warning,
+    Observation,
+    Advisory,
+}
+
+impl Section {
+    fn of(finding: &Finding) -> Self {
+        match finding.severity {
+            _ if finding.resolution.is_some() => Self::Rescue,
+            Severity::Problem => Self::Problem,
+            Severity::Warning if finding.is_advisory() => Self::Advisory,
+            Severity::Warning => Self::Warning,
+        }
+    }
+
+    fn label(self) -> &'static str {
+        match self {
+            Self::Rescue | Self::Problem => "problem",
+            Self::Warning | Self::Advisory => "warning",
+            Self::Observation => "note",
+        }
+    }
+}
+
 /// The results of an `oxkeeper doctor check` run.
 #[derive(Debug, Default)]
 pub struct DiagnosticReport {
     pub findings: Vec<Finding>,
+    /// Faults that a running server has counted since its start. They leave the exit code as it is.
+    pub observations: Vec<Finding>,
     /// A message for each check that had to be skipped.
     pub unchecked: Vec<String>,
     /// Like `unchecked`, for checks that the targets do not require. They leave the exit code as it is.
@@ -48,34 +80,30 @@ impl DiagnosticReport {
             .try_for_each(|found| write_json_line(out, found))
     }
 
-    /// Prints the findings grouped by fault, most severe first.
+    /// Prints the findings and observations grouped by fault: problems first, and risks last.
     pub fn print_text(&self, out: &mut impl Write) -> io::Result<()> {
         /// The maximum number of findings printed per fault.
         const MAX_FINDINGS_PER_FAULT: usize = 20;
+        let findings = self
+            .findings
+            .iter()
+            .map(|found| (Section::of(found), found));
+        let observations = self
+            .observations
+            .iter()
+            .map(|found| (Section::Observation, found));
         let mut groups: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
-        for found in &self.findings {
-            // The steps that save a running server's tree come before any that would stop it.
-            let steps = found.resolution.as_deref();
-            let key = (
-                steps.is_none(),
-                found.severity,
-                found.id,
-                found.cause,
-                steps,
-            );
+        for (section, found) in findings.chain(observations) {
+            let key = (section, found.id, found.cause, found.resolution.as_deref());
             groups.entry(key).or_default().push(found);
         }
         let must_save_first = self.findings.iter().any(|found| found.resolution.is_some());
-        for (at, ((_, severity, id, cause, steps), found)) in groups.into_iter().enumerate() {
+        for (at, ((section, id, cause, steps), found)) in groups.into_iter().enumerate() {
             if at > 0 {
                 writeln!(out)?;
             }
-            let explained = FaultExplanation::for_finding(id, severity, cause);
-            let label = match severity {
-                Severity::Problem => "problem",
-                Severity::Warning => "warning",
-            };
-            writeln!(out, "{id} ({label}): {}", explained.title)?;
+            let explained = FaultExplanation::for_finding(id, found[0].severity, cause);
+            writeln!(out, "{id} ({}): {}", section.label(), explained.title)?;
             for finding in found.iter().take(MAX_FINDINGS_PER_FAULT) {
                 let server = finding.server.iter().map(|server| format!("{server}: "));
                 let what: String = server.chain([finding.what.clone()]).collect();
@@ -152,6 +180,32 @@ mod tests {
         assert!(text.starts_with("LOG-2 (problem): corrupt transaction log\n  a record\\u{1b}[2J"));
         assert!(text.contains("\n\nPURGE-1 (warning)"));
         assert!(!text.contains(|c| c != '\n' && is_unsafe_to_display(c)));
+    }
+
+    #[test]
+    fn observed_faults_come_before_risks() {
+        let mut swap = Finding::new_warning(Id::Env1, "swap is enabled");
+        swap.is_risk = true;
+        let mut report = DiagnosticReport {
+            observations: vec![Finding::new_warning(Id::Jute1, "a response")],
+            ..DiagnosticReport::default()
+        };
+        assert_eq!(report.exit_code(), 0);
+        let typo = Finding::new_warning(Id::Cfg2, "unknown key");
+        report.findings = vec![typo, swap, Finding::new_warning(Id::Conn1, "refused")];
+        let text = render_report(&report);
+        let headings = text
+            .split("\n\n")
+            .filter_map(|group| group.split(':').next());
+        assert_eq!(
+            Vec::from_iter(headings),
+            [
+                "CONN-1 (warning)",
+                "JUTE-1 (note)",
+                "CFG-2 (warning)",
+                "ENV-1 (warning)"
+            ]
+        );
     }
 
     #[test]

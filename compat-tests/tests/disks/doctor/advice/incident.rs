@@ -253,9 +253,9 @@ impl Incident {
         let report = self.check(targets);
         let lines = report.text().split_inclusive('\n').filter(|line| {
             if let Some((id, rest)) = line.split_once(' ')
-                && (rest.starts_with("(problem): ") || rest.starts_with("(warning): "))
+                && ["(problem): ", "(warning): ", "(note): "].iter().any(|label| rest.starts_with(label))
             {
-                is_relevant = id == self.id;
+                is_relevant = id == self.id && !rest.starts_with("(note): ");
             }
             is_relevant
         });

@@ -22,7 +22,10 @@ pub(super) fn check_config(
     now_ms: i64,
     report: &mut DiagnosticReport,
 ) {
-    let mut add = |found: Finding| report.findings.push(found.with_path(path));
+    let mut add = |mut found: Finding| {
+        found.is_risk = true;
+        report.findings.push(found.with_path(path));
+    };
     let here = |text: &str| format!("{}: {text}", path.display());
     for warning in config
         .warnings

@@ -360,10 +360,7 @@ fn load_that_only_the_reports_reveal_is_a_note() {
             .with_reports_instead_of(blocked)
             .run_checks();
         let found = Vec::from_iter(report.findings.iter().map(|found| found.id));
-        let noted = report
-            .notes
-            .iter()
-            .filter_map(|note| note.split(':').next());
+        let noted = report.observations.iter().map(|found| found.id.name());
         assert_eq!((&found[..], &Vec::from_iter(noted)[..]), (findings, notes));
         assert_eq!(report.unchecked, [""; 0]);
     }
