@@ -56,6 +56,9 @@ pub fn check_ensemble(
         ));
         return;
     }
+    let mut members = ensemble.members.iter();
+    report.has_ensemble |=
+        ensemble.config.is_some() || members.any(member::QueriedMember::has_leader);
     let earlier_findings = report.findings.len();
     quorum::check_quorum(&ensemble, network, report);
     state::check_recovery_states(&ensemble.members, ensemble.leader(), report);

@@ -22,8 +22,8 @@ const SECTION_LABELS: [&str; 4] = [
     "**Resolution:**",
 ];
 
-/// Follows every resolution that restarts a serving member. The page states it once, at the top.
-const RESTART_CAUTION: &str = "Restart one member at a time. Before you stop a serving voter, check that \
+/// Follows a resolution that restarts a serving member. The page states it once, at the top.
+pub(crate) const RESTART_CAUTION: &str = "In an ensemble, restart one member at a time. Before you stop a serving voter, check that \
     `oxkeeper cluster status zoo.cfg` reports that the ensemble tolerates a failure.";
 
 /// The faults whose resolution can restart a serving member.
@@ -61,14 +61,10 @@ impl FaultExplanation {
     pub fn for_fault(id: Id) -> Self {
         let mut fault = Self::from_page(id);
         fault.resolution = select_steps(&fault.resolution, None);
-        fault.add_restart_caution();
-        fault
-    }
-
-    fn add_restart_caution(&mut self) {
-        if FAULTS_WITH_RESTART.contains(&self.id) {
-            self.resolution += &format!("\n{RESTART_CAUTION}");
+        if may_restart_member(id, None) {
+            fault.resolution += &format!("\n{RESTART_CAUTION}");
         }
+        fault
     }
 
     fn from_page(id: Id) -> Self {
@@ -78,7 +74,8 @@ impl FaultExplanation {
         text.expect("every fault ID has a section in faults.md")
     }
 
-    /// Like [`Self::for_fault`], but gives only the advice that applies to a finding.
+    /// Like [`Self::for_fault`], but gives only the advice that applies to a finding, without the
+    /// restart caution.
     pub(crate) fn for_finding(id: Id, severity: Severity, cause: Option<Cause>) -> Self {
         let mut fault = Self::from_page(id);
         let cause = cause.or((id == Id::Tls1).then_some(Cause::InvalidCertificate));
@@ -92,14 +89,10 @@ impl FaultExplanation {
         fault.resolution = select_steps(&fault.resolution, label);
         if (id, severity) == (Id::Quorum1, Severity::Warning) {
             fault.title = "quorum at risk".into();
-            fault.impact = "The ensemble is serving, but tolerates no further failure.".into();
-            fault.resolution = "1. Leave the serving members running.\n\
-                                2. Start the other members, or resolve their findings."
-                .into();
-        }
-        // These causes are resolved without stopping a voter.
-        if !matches!(cause, Some(Cause::FormerMember | Cause::OversizedResponse)) {
-            fault.add_restart_caution();
+            fault.impact =
+                "The ensemble is serving, but tolerates no further failure. Leave the serving \
+                            members running, and start or repair the others."
+                    .into();
         }
         fault
     }
@@ -136,6 +129,12 @@ impl fmt::Display for FaultExplanation {
         writeln!(f, "Impact: {}\n", self.impact)?;
         writeln!(f, "Resolution:\n\n{}", self.resolution)
     }
+}
+
+/// Returns whether the resolution of a fault can stop a serving voter.
+pub(crate) fn may_restart_member(id: Id, cause: Option<Cause>) -> bool {
+    FAULTS_WITH_RESTART.contains(&id)
+        && !matches!(cause, Some(Cause::FormerMember | Cause::OversizedResponse))
 }
 
 /// Returns the title and the impact of a cause, and the label of its steps in the page.

@@ -11,7 +11,7 @@ use ox_toolkit::output::write_json_line;
 use ox_toolkit::text::is_unsafe_to_display;
 use ox_toolkit::time::format_local_time;
 
-use crate::explanation::FaultExplanation;
+use crate::explanation::{FaultExplanation, RESTART_CAUTION, may_restart_member};
 use crate::finding::{Finding, Severity};
 
 /// The parts of a text report, in order.
@@ -54,6 +54,8 @@ pub struct DiagnosticReport {
     pub unchecked: Vec<String>,
     /// Like `unchecked`, for checks that the targets do not require. They leave the exit code as it is.
     pub notes: Vec<String>,
+    /// Whether a target is known to belong to an ensemble.
+    pub has_ensemble: bool,
     /// Whether a running member was seen to have a leader.
     pub has_leader: bool,
     /// Each `dataDir` that has missing or corrupt files, and that a running Oxkeeper server has locked.
@@ -98,6 +100,7 @@ impl DiagnosticReport {
             groups.entry(key).or_default().push(found);
         }
         let must_save_first = self.findings.iter().any(|found| found.resolution.is_some());
+        let mut needs_caution = self.has_ensemble;
         for (at, ((section, id, cause, steps), found)) in groups.into_iter().enumerate() {
             if at > 0 {
                 writeln!(out)?;
@@ -117,15 +120,23 @@ impl DiagnosticReport {
                 writeln!(out, "  and {more} more; use --json to list all")?;
             }
             writeln!(out, "Impact: {}", explained.impact)?;
-            let resolution = match steps {
-                Some(steps) => steps,
-                None if must_save_first && found.iter().any(|it| it.is_data_loss()) => &format!(
-                    "Follow the steps under the first finding before you stop a server. If this \
-                         fault remains, see `oxkeeper doctor explain {id}`."
-                ),
-                None => &explained.resolution,
-            };
-            writeln!(out, "Resolution:\n{resolution}")?;
+            let explain = format!("`oxkeeper doctor explain {id}`");
+            if let Some(steps) = steps {
+                writeln!(out, "Resolution:\n{steps}")?;
+            } else if section != Section::Problem {
+                writeln!(out, "Resolution: see {explain}.")?;
+            } else if must_save_first && found.iter().any(|found| found.is_data_loss()) {
+                writeln!(
+                    out,
+                    "Resolution:\nFollow the steps under the first finding before you stop a server. If \
+                     this fault remains, see {explain}."
+                )?;
+            } else {
+                writeln!(out, "Resolution:\n{}", explained.resolution)?;
+                if may_restart_member(id, cause) && std::mem::take(&mut needs_caution) {
+                    writeln!(out, "{RESTART_CAUTION}")?;
+                }
+            }
         }
         Ok(())
     }
@@ -206,6 +217,35 @@ mod tests {
                 "ENV-1 (warning)"
             ]
         );
+    }
+
+    #[test]
+    fn resolution_of_a_warning_is_left_to_explain() {
+        let report = DiagnosticReport {
+            findings: vec![Finding::new_warning(Id::Purge1, "old files")],
+            has_ensemble: true,
+            ..DiagnosticReport::default()
+        };
+        let text = render_report(&report);
+        assert!(
+            text.ends_with("\nResolution: see `oxkeeper doctor explain PURGE-1`.\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn restart_caution_is_printed_once_and_only_for_an_ensemble() {
+        for has_ensemble in [false, true] {
+            let report = DiagnosticReport {
+                findings: [Id::Fd1, Id::Tls1]
+                    .map(|id| Finding::new_problem(id, "a"))
+                    .to_vec(),
+                has_ensemble,
+                ..DiagnosticReport::default()
+            };
+            let count = render_report(&report).matches(RESTART_CAUTION).count();
+            assert_eq!(count, usize::from(has_ensemble));
+        }
     }
 
     #[test]

@@ -275,6 +275,7 @@ impl LogScan {
     }
 
     fn report(self, path: &Path, report: &mut DiagnosticReport) {
+        report.has_ensemble |= self.exits.is_member;
         let earlier_findings = report.findings.len();
         let exit = self
             .exits

@@ -68,7 +68,6 @@ fn split_large_multi(incident: &mut Incident) -> Outcome {
     advice.assert_contains("JUTE-1 (warning): request too large");
     advice.assert_contains("the operation is multi");
     advice.assert_contains("Send a `multi` in smaller batches");
-    assert!(!advice.text().contains("find /"), "{advice:?}");
     let mut client = incident.connect();
     for path in ["/a", "/b"] {
         client.call_expecting_success(op::MULTI, &multi(&[path]));

@@ -253,7 +253,9 @@ impl Incident {
         let report = self.check(targets);
         let lines = report.text().split_inclusive('\n').filter(|line| {
             if let Some((id, rest)) = line.split_once(' ')
-                && ["(problem): ", "(warning): ", "(note): "].iter().any(|label| rest.starts_with(label))
+                && ["(problem): ", "(warning): ", "(note): "]
+                    .iter()
+                    .any(|label| rest.starts_with(label))
             {
                 is_relevant = id == self.id && !rest.starts_with("(note): ");
             }
@@ -262,13 +264,23 @@ impl Incident {
         lines.collect()
     }
 
-    /// Waits until the doctor reports the fault, and returns that part of its report.
+    /// Waits until the doctor reports the fault, and returns that part of its report. If that refers to
+    /// `doctor explain`, the resolution from there is appended.
     #[track_caller]
     pub(super) fn diagnose(&mut self, targets: &str) -> Advice {
-        let text = wait_for(&format!("{} in {targets}", self.id), || {
+        let mut text = wait_for(&format!("{} in {targets}", self.id), || {
             Some(self.findings(targets)).filter(|text| !text.is_empty())
         });
         self.is_reported = true;
+        if text.contains("Resolution: see ") {
+            let explain = format!("oxkeeper doctor explain {}", self.id);
+            let explanation = self.advice(&text).run(&explain);
+            let (_, steps) = explanation
+                .text()
+                .split_once("Resolution:")
+                .expect("a resolution");
+            text += steps;
+        }
         self.advice(&text)
     }
 

@@ -148,8 +148,7 @@ fn rejoin_after_standalone_run(incident: &mut Incident) -> Outcome {
     from_peer.assert_contains("server.1 is a member of the ensemble, but runs standalone");
     assert!(!from_peer.text().contains("NET-1"), "{from_peer:?}");
     let advice = incident.diagnose("zoo.cfg");
-    advice
-        .assert_contains("1. If a member runs standalone by mistake, restore its `server.N` lines");
+    advice.assert_contains("If a member runs standalone by mistake, restore its `server.N` lines");
     server.terminate();
     incident.ensemble.start(1)
 }

@@ -61,6 +61,11 @@ impl<'a> MemberConfig<'a> {
     }
 }
 
+/// Returns whether a configuration file, which may be invalid, lists the members of an ensemble.
+pub(super) fn lists_members(path: &Path) -> bool {
+    path.is_file() && MemberConfig::read(path).is_some()
+}
+
 /// Returns the names of the membership entries that differ.
 pub(crate) fn list_differing_entries(
     ours: &EnsembleConfig,

@@ -28,6 +28,8 @@ mod unrelated;
 
 use std::path::Path;
 
+use ox_toolkit::logs::VERSION_DIR_NAME;
+
 use crate::finding::Finding;
 use crate::report::DiagnosticReport;
 use crate::server_log;
@@ -52,6 +54,7 @@ pub fn check_files(
     });
     let configs: Vec<_> = configs.collect();
     config_diff::compare_config_files(&configs, &mut report);
+    report.has_ensemble |= targets.iter().any(belongs_to_ensemble);
     // With several configurations, the directories may be on other hosts.
     let is_elsewhere = |path: &Path| configs.len() > 1 && !path.exists();
     for target in targets {
@@ -107,6 +110,21 @@ pub fn check_files(
     });
     compare::compare_directories(&summary, voters.max(), &mut report);
     report
+}
+
+/// Returns whether the files of a target show that it is a member. Logs and running servers show that
+/// when they are checked.
+fn belongs_to_ensemble(target: &CheckTarget) -> bool {
+    match target {
+        CheckTarget::Config(_, config) => config.ensemble.is_some(),
+        CheckTarget::InvalidConfig(path, _) => config_diff::lists_members(path),
+        CheckTarget::Directory(dirs) => dirs
+            .data_dir
+            .join(VERSION_DIR_NAME)
+            .join("currentEpoch")
+            .exists(),
+        CheckTarget::Servers(_) | CheckTarget::ServerLog(_) => false,
+    }
 }
 
 #[cfg(test)]

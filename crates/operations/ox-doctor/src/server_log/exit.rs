@@ -200,6 +200,8 @@ pub(super) struct ExitTracker {
     recent: Option<LoggedError>,
     /// The error with which the server last exited, unless it has run since.
     pub(super) exit: Option<LoggedError>,
+    /// Whether the log is that of an ensemble member.
+    pub(super) is_member: bool,
 }
 
 impl ExitTracker {
@@ -219,6 +221,7 @@ impl ExitTracker {
         }
         let has_any = |messages: &[&str]| messages.iter().any(|message| text.contains(message));
         let changes_role = has_any(&ROLE_MESSAGES);
+        self.is_member |= changes_role;
         if changes_role || has_any(&START_MESSAGES) {
             self.recent = None;
             self.exit = None;
