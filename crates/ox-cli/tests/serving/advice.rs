@@ -390,3 +390,31 @@ fn doctor_tells_a_draft_from_an_edit_that_was_not_applied() {
         &["CFG-1", "reload the server"],
     );
 }
+
+#[test]
+fn doctor_does_not_blame_autopurge_for_logs_that_a_purge_keeps() {
+    let home = Home::new();
+    home.configure("zoo.cfg", "dataDir=./data\nsnapSizeLimitInKb=4194304");
+    let server = home.start("zoo.cfg");
+    home.create_znode(&server);
+    let text = home.run("doctor check zoo.cfg", 4);
+    assert!(text.contains("A purge would free nothing now\n"), "{text}");
+    let create = format!("create /large {}\ndelete /large\n", "x".repeat(1_000_000));
+    home.write("commands", create.repeat(20));
+    let mut shell = home.command("shell -q -server zoo.cfg");
+    let output = shell
+        .stdin(fs::File::open(home.path("commands")).unwrap())
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    server.stop_with_signal(Signal::TERM);
+    assert_mentions(
+        &home.run("doctor check zoo.cfg", 4),
+        &[
+            "free nothing",
+            "19 MiB of recent logs",
+            "snapSizeLimitInKb",
+            "history zoo.cfg / --recursive",
+        ],
+    );
+}

@@ -9,11 +9,13 @@ use ox_config::{Config, ConfigErrors, ConfigWarning, FourLetterWords, ProblemKin
 use ox_tls::{CertificateInfo, TlsContextSettings};
 
 use super::host;
+use super::purge_estimate::describe_purge;
 use crate::certificates;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
+use crate::target::ServerDirs;
 
 /// Checks a successfully parsed configuration for problems. `now_ms` is Unix time in milliseconds.
 pub(super) fn check_config(
@@ -38,9 +40,11 @@ pub(super) fn check_config(
         ));
     }
     if config.snapshots.purge_interval.is_none() {
-        let text =
-            "autopurge.purgeInterval is not set, so old snapshots and logs are never deleted";
-        add(Finding::new_warning(Id::Purge1, here(text)));
+        let text = format!(
+            "autopurge.purgeInterval is not set, so old snapshots and logs are never deleted. {}",
+            describe_purge(&ServerDirs::from_config(config), None, Some(path))
+        );
+        add(Finding::new_warning(Id::Purge1, here(&text)));
     }
     if config.four_letter_words == FourLetterWords::All {
         let text = "4lw.commands.whitelist=* lets any client run every four-letter command, including \

@@ -239,7 +239,7 @@ fn check_logs(
     if with_digests && let Err(error) = digests::verify_tree_digests(server_dirs, base, report) {
         report.unchecked.push(error.to_string());
     }
-    space::check_disk_space(dirs, base, &history, report)?;
+    space::check_disk_space(server_dirs, dirs, base, &history, report)?;
     if history.logs.is_empty()
         && (base.zxid().counter() > 0 || is_log_missing)
         && !is_just_restored(server_dirs)

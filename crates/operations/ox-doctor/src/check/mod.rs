@@ -16,6 +16,7 @@ mod first_start;
 mod host;
 mod logs;
 mod ownership;
+mod purge_estimate;
 mod quarantine;
 mod records;
 mod snapshots;

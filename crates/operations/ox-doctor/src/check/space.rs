@@ -4,14 +4,16 @@ use std::fs;
 use std::path::Path;
 
 use ox_toolkit::snapshot::list_snapshot_files;
-use ox_txnlog::{DataDirs, IoContext, IoFailure, MIN_RETAINED_SNAPSHOTS};
+use ox_txnlog::{DataDirs, IoContext, IoFailure};
 use rustix::fs::statvfs;
 
+use super::purge_estimate::describe_purge;
 use super::snapshots::ReplayBase;
 use crate::finding::Finding;
 use crate::history::LogHistory;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
+use crate::target::ServerDirs;
 
 /// The number of snapshots above which automatic purging is assumed to be disabled.
 const SNAPSHOT_COUNT_THRESHOLD: usize = 30;
@@ -19,6 +21,7 @@ const SNAPSHOT_COUNT_THRESHOLD: usize = 30;
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 pub(super) fn check_disk_space(
+    server_dirs: &ServerDirs,
     dirs: &DataDirs,
     base: &ReplayBase,
     history: &LogHistory,
@@ -28,13 +31,11 @@ pub(super) fn check_disk_space(
     let (_, snapshots) = list_snapshot_files(&dirs.snap).unwrap_or_default();
     let is_purged = snapshots.len() <= SNAPSHOT_COUNT_THRESHOLD;
     if !is_purged {
-        let old = snapshots.iter().skip(MIN_RETAINED_SNAPSHOTS);
-        let bytes: u64 = old.map(|file| file_size(&file.path)).sum();
         let what = format!(
-            "{} has {} snapshots; those before the newest {MIN_RETAINED_SNAPSHOTS} use {} MiB",
+            "{} has {} snapshots. {}",
             dirs.snap.display(),
             snapshots.len(),
-            bytes >> 20
+            describe_purge(server_dirs, None, None)
         );
         report
             .findings
@@ -76,9 +77,10 @@ pub(super) fn check_disk_space(
                 )
             })
         };
-        report
-            .findings
-            .extend(finding.map(|finding| finding.with_path(dir)));
+        if let Some(mut finding) = finding {
+            finding.what += &format!(". {}", describe_purge(server_dirs, Some(dir), None));
+            report.findings.push(finding.with_path(dir));
+        }
     }
     Ok(())
 }

@@ -1,0 +1,119 @@
+//! Estimates what a purge would free, and recognizes logs that a purge cannot shrink.
+//!
+//! Invariant: no snapshot or log is read. The estimate assumes that the newest snapshots are valid.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use ox_toolkit::logs::VERSION_DIR_NAME;
+use ox_toolkit::snapshot::list_snapshot_files;
+use ox_txnlog::{
+    MIN_RETAINED_SNAPSHOTS, RealDisk, list_log_files, read_durable_log_position, shell_quote,
+};
+
+use crate::target::ServerDirs;
+
+/// The size above which the logs that a purge keeps are worth an explanation.
+const LARGE_LOG_BYTES: u64 = 16 << 20;
+
+/// Disk usage in bytes.
+#[derive(Debug, Default)]
+struct Usage {
+    freed: u64,
+    kept_snapshots: u64,
+    kept_logs: u64,
+}
+
+/// Describes what a purge would free on the volume of `volume`, or on all volumes. `config` is the
+/// server's `zoo.cfg`, if that is known.
+pub(super) fn describe_purge(
+    dirs: &ServerDirs,
+    volume: Option<&Path>,
+    config: Option<&Path>,
+) -> String {
+    let usage = measure(dirs, volume);
+    let mut text = match usage.freed {
+        0 => "A purge would free nothing now".to_owned(),
+        bytes => format!("A purge would free {} MiB", bytes.div_ceil(1 << 20)),
+    };
+    if usage.kept_logs >= LARGE_LOG_BYTES.max(usage.freed + usage.kept_snapshots) {
+        let config = shell_quote(config.unwrap_or("zoo.cfg".as_ref()));
+        text += &format!(
+            ". Most of the space is in {} MiB of recent logs, which even autopurge keeps until there are \
+             newer snapshots. A lower snapSizeLimitInKb causes those sooner. To find the client that \
+             wrote the logs, run: oxkeeper history {config} / --recursive",
+            usage.kept_logs >> 20
+        );
+    }
+    text
+}
+
+fn measure(dirs: &ServerDirs, volume: Option<&Path>) -> Usage {
+    /// The unit of `st_blocks`.
+    const BLOCK_BYTES: u64 = 512;
+    let device = volume
+        .and_then(|dir| dir.metadata().ok())
+        .map(|found| found.dev());
+    let size = |path: &Path| match path.metadata() {
+        // Apache ZooKeeper's logs are sparse.
+        Ok(found) if device.is_none_or(|device| device == found.dev()) => {
+            found.len().min(found.blocks().saturating_mul(BLOCK_BYTES))
+        }
+        _ => 0,
+    };
+    let (_, snapshots) = list_snapshot_files(&dirs.data_dir).unwrap_or_default();
+    let (kept, old) = snapshots.split_at(snapshots.len().min(MIN_RETAINED_SNAPSHOTS));
+    let log_dir = dirs.data_log_dir.join(VERSION_DIR_NAME);
+    let logs = list_log_files(&RealDisk, &log_dir).unwrap_or_default();
+    let covered = kept.last().map_or(0, |oldest| {
+        logs.partition_point(|(_, zxid)| *zxid <= oldest.zxid)
+    });
+    let (old_logs, kept_logs) = logs.split_at(covered.saturating_sub(1));
+    // The rest of the open log is only preallocated.
+    let position = read_durable_log_position(&RealDisk, &log_dir)
+        .ok()
+        .flatten();
+    let written = |path: &Path| match &position {
+        Some(position) if path.ends_with(&position.log) => size(path).min(position.offset),
+        _ => size(path),
+    };
+    let old_files = old
+        .iter()
+        .map(|file| &file.path)
+        .chain(old_logs.iter().map(|(path, _)| path));
+    Usage {
+        freed: old_files.map(|path| size(path)).sum(),
+        kept_snapshots: kept.iter().map(|file| size(&file.path)).sum(),
+        kept_logs: kept_logs.iter().map(|(path, _)| written(path)).sum(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn only_files_before_the_retained_snapshots_are_freed() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join(VERSION_DIR_NAME);
+        fs::create_dir(&dir).unwrap();
+        let dirs = ServerDirs::from_paths(root.path(), None).unwrap();
+        let add = |names: &[&str]| {
+            for name in names {
+                fs::write(dir.join(name), [1; 100]).unwrap();
+            }
+            let usage = measure(&dirs, None);
+            (usage.freed, usage.kept_snapshots, usage.kept_logs)
+        };
+        assert_eq!(add(&["snapshot.0", "log.1"]), (0, 100, 100));
+        assert_eq!(
+            describe_purge(&dirs, None, None),
+            "A purge would free nothing now"
+        );
+        let later = ["snapshot.5", "log.6", "snapshot.9", "log.a", "snapshot.c"];
+        assert_eq!(add(&later), (100, 300, 300));
+        assert_eq!(add(&["snapshot.f"]), (300, 300, 200));
+    }
+}
