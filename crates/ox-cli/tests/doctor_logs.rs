@@ -180,3 +180,17 @@ fn failed_handshake_is_not_called_an_invalid_certificate() {
         assert!(text.contains(expected) && !text.contains("renew"), "{text}");
     }
 }
+
+#[test]
+fn fault_of_an_earlier_run_says_that_the_server_has_started_since() {
+    let failure = format!("{TIME} ERROR [main:a@1] - cannot write: No space left on device\n");
+    let start = format!("{TIME} INFO  [main:a@1] - binding to port 0.0.0.0:2181\n");
+    for (log, is_past) in [(failure.clone() + &start, true), (start + &failure, false)] {
+        let (code, text) = check_file("server.log", log);
+        assert_eq!(
+            (code, text.contains("has started since")),
+            (3, is_past),
+            "{text}"
+        );
+    }
+}

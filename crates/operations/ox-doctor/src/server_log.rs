@@ -301,6 +301,9 @@ impl LogScan {
             }
             let mut found = Finding::new_warning(id, matches.describe(path)).with_path(path);
             found.severity = severity;
+            if quoted.is_none() && matches.last_number < self.exits.last_start {
+                found.what += ". The server has started since then";
+            }
             // A server logs nothing about a response that its client refuses.
             if id == Id::Jute1 {
                 found.cause = Some(Cause::OversizedRequest);

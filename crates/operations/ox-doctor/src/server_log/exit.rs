@@ -200,6 +200,8 @@ pub(super) struct ExitTracker {
     recent: Option<LoggedError>,
     /// The error with which the server last exited, unless it has run since.
     pub(super) exit: Option<LoggedError>,
+    /// The number of the line at which the server last opened its port.
+    pub(super) last_start: u64,
     /// Whether the log is that of an ensemble member.
     pub(super) is_member: bool,
 }
@@ -222,7 +224,11 @@ impl ExitTracker {
         let has_any = |messages: &[&str]| messages.iter().any(|message| text.contains(message));
         let changes_role = has_any(&ROLE_MESSAGES);
         self.is_member |= changes_role;
-        if changes_role || has_any(&START_MESSAGES) {
+        let starts = has_any(&START_MESSAGES);
+        if starts {
+            self.last_start = number;
+        }
+        if changes_role || starts {
             self.recent = None;
             self.exit = None;
         } else if self.exit.is_some() && has_any(&ACTIVITY_MESSAGES) {
