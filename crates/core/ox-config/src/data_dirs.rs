@@ -13,11 +13,6 @@ use super::problem::SettingOrigin;
 use super::problem_kind::RELATIVE_PATH_SUFFIX;
 use super::reader::{ConfigReader, RawSetting};
 
-/// Returns whether `name` is `dataDir` or `dataLogDir`.
-pub(crate) fn is_directory_key(name: &str) -> bool {
-    keys::DATA_DIR.matches_name(name) || keys::DATA_LOG_DIR.matches_name(name)
-}
-
 /// Returns the directory that `key` refers to, or `None` if the key is unset or empty.
 pub(crate) fn read(reader: &mut ConfigReader, key: Key) -> Option<PathBuf> {
     let RawSetting { value, origin } = reader.read_non_empty(key)?;

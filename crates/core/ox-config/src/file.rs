@@ -10,7 +10,7 @@ use ox_proto::properties;
 
 use super::problem::SettingOrigin;
 use super::reader::{ConfigReader, FileSettings, RawSetting};
-use super::{data_dirs, lint, redact, text};
+use super::{keys, lint, redact, text};
 
 pub(crate) fn load(path: &Path, flags: BTreeMap<String, RawSetting>) -> ConfigReader {
     let mut reader = ConfigReader::new(SettingOrigin::File(path.to_owned()), flags);
@@ -90,7 +90,7 @@ pub(crate) fn parse(reader: &mut ConfigReader, path: &Path, text: &text::TextFil
         let setting = RawSetting { value, origin };
         if let Some(earlier) = settings.by_key.insert(key.clone(), setting) {
             let mut text = format!("duplicate key; overrides the value at {}", earlier.origin);
-            if data_dirs::is_directory_key(&key) {
+            if keys::is_directory_key(&key) {
                 text += "; this line names the directory in use, so remove the earlier one";
             }
             reader.report_warning(at(line), &key, text);
@@ -108,7 +108,7 @@ pub(crate) fn parse(reader: &mut ConfigReader, path: &Path, text: &text::TextFil
         if settings
             .latin1
             .keys()
-            .any(|key| data_dirs::is_directory_key(key))
+            .any(|key| keys::is_directory_key(key))
         {
             text += ". In dataDir or dataLogDir, that can select another directory, so first stop \
                      the server and give the existing one the intended name";

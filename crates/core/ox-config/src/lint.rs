@@ -5,7 +5,7 @@
 
 use ox_proto::properties::PropertyEntry;
 
-use crate::{data_dirs, keys};
+use crate::keys;
 
 /// The advice for a mistake in `dataDir` or `dataLogDir`. The mistake is part of the directory's
 /// name, so correcting only the line selects another, empty directory.
@@ -26,7 +26,7 @@ pub(crate) fn check_entry(entry: &PropertyEntry) -> Vec<String> {
     } else {
         format!(" (\"{value}\")")
     };
-    let is_directory = data_dirs::is_directory_key(key);
+    let is_directory = keys::is_directory_key(key);
     let advice = if is_directory { RENAME_FIRST } else { "" };
     let mut warnings = Vec::new();
     for (text, part) in [(key, "key"), (value, "value")] {

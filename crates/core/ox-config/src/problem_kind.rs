@@ -8,8 +8,8 @@
 use std::io;
 use std::path::Path;
 
+use crate::keys;
 use crate::problem::{ConfigProblem, ConfigWarning, SettingOrigin};
-use crate::{data_dirs, keys};
 
 pub(crate) const MUST_MATCH: &str = "set the same value on every server and client of the ensemble";
 pub(crate) const FILE_APPENDER: &str = "no effect: the file appender is ignored, and the log goes \
@@ -135,7 +135,7 @@ fn is_my_id_file(origin: &SettingOrigin) -> bool {
 }
 
 fn is_data_or_membership_key(key: &str) -> bool {
-    data_dirs::is_directory_key(key)
+    keys::is_directory_key(key)
         || keys::DYNAMIC_CONFIG_FILE.matches_name(key)
         || ["server.", "group.", "weight."]
             .iter()

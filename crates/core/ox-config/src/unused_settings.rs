@@ -163,7 +163,7 @@ fn file_only_warning(key: &str, value: &str) -> String {
 
 /// Returns what to append to the suggestion to set `key`, if that would change a data directory.
 fn directory_caution(key: &str) -> &'static str {
-    if crate::data_dirs::is_directory_key(key) {
+    if keys::is_directory_key(key) {
         " (that changes where the server looks for its data, so first stop it and move the files)"
     } else {
         ""

@@ -39,6 +39,11 @@ pub(crate) fn find_key(name: &str) -> Option<Key> {
     all_keys().find(|key| key.has_name(name))
 }
 
+/// Returns whether `name` is `dataDir` or `dataLogDir`.
+pub(crate) fn is_directory_key(name: &str) -> bool {
+    DATA_DIR.matches_name(name) || DATA_LOG_DIR.matches_name(name)
+}
+
 /// Returns how a reload treats a change to the key `name` in the configuration file.
 pub fn reload_policy(name: &str) -> Reload {
     let key = server_keys().find(|key| key.matches_name(name));
