@@ -436,7 +436,21 @@ impl Client {
         request: &[u8],
         time_limit: Duration,
     ) -> io::Result<Self> {
-        let mut connection = Connection::open(address)?;
+        Self::start_session(Connection::open(address)?, request, time_limit)
+    }
+
+    /// Opens a session from another loopback address.
+    pub fn connect_from(source: Ipv4Addr, address: SocketAddr) -> io::Result<Self> {
+        let connection = Connection::from_stream(connect_from(source, address)?);
+        let request = connect_request(0, &[0; 16], 30_000, 0);
+        Self::start_session(connection, &request, WAIT_TIMEOUT)
+    }
+
+    fn start_session(
+        mut connection: Connection,
+        request: &[u8],
+        time_limit: Duration,
+    ) -> io::Result<Self> {
         connection.send(request);
         let ReceiveResult::Frame(frame) = connection.receive_frame(time_limit) else {
             return Err(io::Error::other("no ConnectResponse"));

@@ -5,7 +5,7 @@ mod events;
 pub(crate) mod lost_files;
 mod path_users;
 mod survey;
-mod tables;
+pub(crate) mod tables;
 pub(crate) mod target;
 mod timeline;
 

@@ -2,13 +2,16 @@
 
 mod listed;
 mod undo;
+mod writers;
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_proto::OpCode;
-use ox_toolkit::history::{HistoryPrinter, HistoryScope, SessionAddresses, read_znode_history};
+use ox_toolkit::history::{
+    ChangeKind, HistoryPrinter, HistoryScope, SessionAddresses, WriterSummary, read_znode_history,
+};
 use ox_toolkit::text::{escape_for_display, escape_message, format_count};
 use ox_toolkit::{operation, time};
 use ox_txnlog::CallerError;
@@ -20,6 +23,7 @@ use crate::output::{self, BufferedStdout};
 use crate::restore::parse_znode_path;
 use listed::{ListedChanges, RecordingSink};
 use undo::UndoAdvice;
+use writers::format_writers;
 
 #[derive(clap::Args)]
 pub(crate) struct HistoryArgs {
@@ -50,6 +54,13 @@ pub(crate) struct HistoryArgs {
     /// Print one JSON object per line
     #[arg(long)]
     json: bool,
+}
+
+impl HistoryArgs {
+    fn passes_filters(&self, time: i64, kind: ChangeKind) -> bool {
+        self.since.is_none_or(|since| time >= since)
+            && (self.op.is_empty() || self.op.iter().any(|op| kind.is_made_by(*op)))
+    }
 }
 
 pub(crate) fn run(arguments: &HistoryArgs) -> ExitCode {
@@ -87,12 +98,19 @@ fn print_history(
         is_complete: true,
     };
     let mut listed = ListedChanges::default();
+    let mut writers = (arguments.recursive && !arguments.json)
+        .then(|| WriterSummary::new(&arguments.path, &addresses));
     let mut sink = RecordingSink {
         printer: &mut printer,
         path: &arguments.path,
         listed: &mut listed,
+        writers: writers.as_mut(),
     };
     let remaining = read_znode_history(&directory, &scope, &mut sink)?;
+    let is_creation_listed = |time| arguments.passes_filters(time, ChangeKind::Created);
+    let writers = writers.map(|writers| writers.finish(&remaining, is_creation_listed));
+    // The search for undo commands can reuse this memory.
+    drop(remaining);
     let first = directory.logs.first().map_or(0, |(_, zxid)| zxid.0);
     let is_filtered = arguments.since.is_some() || !arguments.op.is_empty();
     if printer.events == 0 && !arguments.json {
@@ -110,11 +128,6 @@ fn print_history(
         printer.out.flush()?;
         if !directory.starts_at_first_txn() {
             eprintln!("The logs start at {first:#x}, so any earlier changes are not listed.");
-        }
-        if arguments.recursive {
-            for line in remaining.describe_creators(&addresses, arguments.since) {
-                eprintln!("{line}");
-            }
         }
         if printer.unattributed > 0 {
             eprintln!(
@@ -142,6 +155,9 @@ fn print_history(
         for line in advice.describe()? {
             eprintln!("{}", escape_message(&line));
         }
+    }
+    if let Some(table) = writers.filter(|table| !table.rows.is_empty()) {
+        eprint!("{}", format_writers(&table, is_creation_listed(i64::MAX)));
     }
     Ok(ExitCode::from(if printer.is_complete { 0 } else { 3 }))
 }

@@ -10,6 +10,7 @@ mod load;
 mod model;
 mod sessions;
 mod undo;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -42,6 +43,7 @@ use undo::scenarios::{
     outdated_logs_recreate_no_znode, undo_refuses_bad_ranges_and_missing_permissions,
     undone_deletion_keeps_versions_and_counters, versions_beyond_a_limit_are_named,
 };
+use writers::writer_of_large_temporary_values_is_in_the_table;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -63,6 +65,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         outdated_logs_recreate_no_znode,
         later_deletion_and_low_version_are_named,
         random_undos_keep_unselected_changes,
+        writer_of_large_temporary_values_is_in_the_table,
     ]
 }
 

@@ -7,7 +7,6 @@
 //! znodes are held in memory.
 
 mod addresses;
-mod creators;
 mod deletion;
 mod ephemerals;
 mod initial_state;
@@ -16,9 +15,9 @@ mod print;
 mod shortened_lists;
 mod stored_acls;
 mod undo_ranges;
+mod writers;
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, Zxid};
@@ -36,7 +35,6 @@ use initial_state::InitialState;
 use shortened_lists::SuspectedLists;
 
 pub use addresses::SessionAddresses;
-pub use creators::RemainingZnodes;
 pub use deletion::{
     MAX_PAUSE_BETWEEN_ATTEMPTS_MS, RepeatedDeletions, SubtreeDeletion, find_enclosing_deletion,
     find_last_deletions, list_deletion_transactions,
@@ -44,6 +42,7 @@ pub use deletion::{
 pub use known_state::{KnownState, VersionedData};
 pub use print::HistoryPrinter;
 pub use undo_ranges::{ChangeFilter, RangeSearch, find_undo_ranges};
+pub use writers::{Activity, Measure, Writer, WriterSummary, WriterTable};
 
 /// How often one snapshot is read. Without a limit, every gap in a corrupt log would cost a read.
 const MAX_SNAPSHOT_READS: usize = 3;
@@ -158,6 +157,9 @@ pub trait HistorySink {
     fn on_gap_warning(&mut self, text: &str) -> Result<(), CallerError>;
 }
 
+/// The selected znodes that exist at the end of the logs.
+pub struct RemainingZnodes(BTreeMap<String, KnownState>);
+
 /// Reports every change within `scope` to `sink`, and returns the znodes that remain.
 pub fn read_znode_history(
     directory: &DataDirListing,
@@ -182,7 +184,6 @@ pub fn read_znode_history(
     history.report_initial_state(first)?;
     let durable = DurableLogPositions::read(directory)?;
     let mut records = RecordCursor::starting_after(directory, None);
-    let mut period: Option<RangeInclusive<i64>> = None;
     while let Some(RecordEntry { record, before }) = records.next_entry()? {
         match before {
             LogContinuity::Contiguous => {}
@@ -190,13 +191,10 @@ pub fn read_znode_history(
             LogContinuity::Missing(why) => {
                 history.reader.on_gap_warning(&why)?;
                 history.znodes.clear();
-                period = None;
                 history.load_snapshot(directory, record.header.zxid)?;
             }
         }
         history.apply_transaction(&record.header, &record.txn)?;
-        let time = record.header.time;
-        period = Some(period.map_or(time, |period| *period.start())..=time);
     }
     if let Some(why) = records.describe_missing_tail(&durable)? {
         history.reader.on_gap_warning(&why)?;
@@ -211,10 +209,7 @@ pub fn read_znode_history(
             format_count(count, "older session")
         ))?;
     }
-    Ok(RemainingZnodes {
-        znodes: history.znodes,
-        period,
-    })
+    Ok(RemainingZnodes(history.znodes))
 }
 
 fn is_error_txn(txn: &Txn) -> bool {

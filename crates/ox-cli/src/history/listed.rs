@@ -5,7 +5,9 @@ use std::io::Write;
 
 use ox_proto::path::ZOOKEEPER_PATH;
 use ox_proto::{SessionId, StatPersisted, Zxid};
-use ox_toolkit::history::{ChangeKind, HistoryPrinter, HistorySink, KnownState, ZnodeChangeEvent};
+use ox_toolkit::history::{
+    ChangeKind, HistoryPrinter, HistorySink, KnownState, WriterSummary, ZnodeChangeEvent,
+};
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::snapshot::OwnerKind;
 use ox_txnlog::CallerError;
@@ -79,11 +81,12 @@ impl ListedChanges {
     }
 }
 
-/// Prints a history, and records the [`ListedChanges`].
+/// Prints a history, and records its changes for the advice and the table that follow it.
 pub(super) struct RecordingSink<'a, 'p, W> {
     pub(super) printer: &'a mut HistoryPrinter<'p, W>,
     pub(super) path: &'a str,
     pub(super) listed: &'a mut ListedChanges,
+    pub(super) writers: Option<&'a mut WriterSummary<'p>>,
 }
 
 impl<W: Write> HistorySink for RecordingSink<'_, '_, W> {
@@ -101,6 +104,9 @@ impl<W: Write> HistorySink for RecordingSink<'_, '_, W> {
         self.printer.on_change(event)?;
         let is_listed = self.printer.events > printed;
         self.listed.on_change(event, is_listed, self.path);
+        if is_listed && let Some(writers) = &mut self.writers {
+            writers.on_change(event);
+        }
         Ok(())
     }
 

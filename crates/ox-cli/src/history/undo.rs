@@ -70,21 +70,16 @@ impl UndoAdvice<'_> {
         (*zxid > after && overwrites.all(|last| last.zxid < *zxid)).then_some(path.as_str())
     }
 
-    fn passes_filters(&self, time: i64, kind: ChangeKind) -> bool {
-        let operations = &self.arguments.op;
-        self.arguments.since.is_none_or(|since| time >= since)
-            && (operations.is_empty() || operations.iter().any(|op| kind.is_made_by(*op)))
-    }
-
     /// Returns the last deletions of the znode, unless the filters exclude them.
     fn find_deletions(&self) -> Result<Option<RepeatedDeletions>, IoFailure> {
-        if !self.passes_filters(i64::MAX, ChangeKind::Deleted) {
+        if !self.arguments.passes_filters(i64::MAX, ChangeKind::Deleted) {
             return Ok(None);
         }
         let found = find_last_deletions(self.directory, &self.scope.path)?;
         Ok(found.filter(|found| {
             found.attempts.last().is_some_and(|last| {
-                self.passes_filters(last.time, ChangeKind::Deleted)
+                self.arguments
+                    .passes_filters(last.time, ChangeKind::Deleted)
                     && self.listed.ephemeral_deletion != Some(last.last)
             })
         }))
@@ -103,7 +98,7 @@ impl UndoAdvice<'_> {
                 kind != ChangeKind::Deleted
                     && (after < header.zxid && header.zxid <= last.zxid)
                     && self.scope.contains_path(path)
-                    && self.passes_filters(header.time, kind)
+                    && self.arguments.passes_filters(header.time, kind)
             };
             RangeSearch::new(&self.scope.path, [*session].into(), Box::new(is_wanted))
         });
@@ -164,7 +159,8 @@ impl UndoAdvice<'_> {
         deletions: &RepeatedDeletions,
     ) -> Result<Vec<String>, IoFailure> {
         let is_listed = |deletion: &&SubtreeDeletion| {
-            self.passes_filters(deletion.start_time, ChangeKind::Deleted)
+            self.arguments
+                .passes_filters(deletion.start_time, ChangeKind::Deleted)
         };
         let mut attempts: Vec<_> = deletions.attempts.iter().filter(is_listed).collect();
         let mut lines = Vec::new();
@@ -207,7 +203,10 @@ impl UndoAdvice<'_> {
         let (Some(first), Some(last)) = (deletions.first(), deletions.last()) else {
             return Ok(None);
         };
-        if !self.passes_filters(first.start_time, ChangeKind::Deleted) {
+        if !self
+            .arguments
+            .passes_filters(first.start_time, ChangeKind::Deleted)
+        {
             return Ok(None);
         }
         let transactions = list_deletion_transactions(self.directory, root, deletions)?;
@@ -215,7 +214,8 @@ impl UndoAdvice<'_> {
         let is_common = deletions.iter().all(|other| other.subtree == last.subtree);
         let subtree = only.unwrap_or(if is_common { &last.subtree } else { root });
         let is_wanted = move |header: &TxnHeader, kind, _: &str| {
-            transactions.contains_key(&header.zxid) && self.passes_filters(header.time, kind)
+            transactions.contains_key(&header.zxid)
+                && self.arguments.passes_filters(header.time, kind)
         };
         // For one subtree, the ranges still extend to the deletion of its ancestors.
         let searched = if only.is_some() { root } else { subtree };
