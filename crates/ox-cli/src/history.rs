@@ -130,9 +130,13 @@ fn print_history(
             eprintln!("The logs start at {first:#x}, so any earlier changes are not listed.");
         }
         if printer.unattributed > 0 {
+            let advice = if arguments.audit_log.is_empty() {
+                "To look it up, add --server-log FILE for each member's log of that time."
+            } else {
+                "The given logs lack the session too. Another member's log or an older one may have it."
+            };
             eprintln!(
-                "The client's address is unknown for {}, because {}. To look it up, add \
-                 --server-log FILE for each member's log of that time.",
+                "The client's address is unknown for {}, because {}. {advice}",
                 format_count(printer.unattributed, "change"),
                 escape_message(&why_unattributed)
             );

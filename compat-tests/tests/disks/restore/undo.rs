@@ -77,5 +77,8 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
         0,
         &[&culprit],
     );
+    let other_log = ["history", &config, "/jobs", "--server-log", "/dev/null"];
+    let text = expect_exit(&other_log, 0, &["The given logs lack the session"]);
+    assert!(!text.contains("add --server-log"), "{text}");
     Ok(())
 }
