@@ -39,9 +39,10 @@ use sessions::{
 use undo::random::random_undos_keep_unselected_changes;
 use undo::repeated_deletion_is_attributed_and_undone;
 use undo::scenarios::{
-    bad_deployment_is_reverted_except_for_a_fix, later_deletion_and_low_version_are_named,
-    outdated_logs_recreate_no_znode, undo_refuses_bad_ranges_and_missing_permissions,
-    undone_deletion_keeps_versions_and_counters, versions_beyond_a_limit_are_named,
+    bad_deployment_is_reverted_except_for_a_fix, ephemeral_znodes_get_no_undo_advice,
+    later_deletion_and_low_version_are_named, outdated_logs_recreate_no_znode,
+    undo_refuses_bad_ranges_and_missing_permissions, undone_deletion_keeps_versions_and_counters,
+    versions_beyond_a_limit_are_named,
 };
 use writers::writer_of_large_temporary_values_is_in_the_table;
 
@@ -66,6 +67,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         later_deletion_and_low_version_are_named,
         random_undos_keep_unselected_changes,
         writer_of_large_temporary_values_is_in_the_table,
+        ephemeral_znodes_get_no_undo_advice,
     ]
 }
 

@@ -310,3 +310,21 @@ pub(in crate::restore) fn later_deletion_and_low_version_are_named() -> Result<(
     site.restore(command, 0, &["stays at version 1 instead of 3"]);
     Ok(())
 }
+
+pub(in crate::restore) fn ephemeral_znodes_get_no_undo_advice() -> Result<(), SkipReason> {
+    let site = Site::start()?;
+    let [mut app] = site.connect();
+    app.create("/app", b"", 0);
+    for _ in 0..2 {
+        app.create("/app/leader", b"", EPHEMERAL);
+        set(&mut app, "/app/leader", "a");
+        delete(&mut app, &["/app/leader"]);
+    }
+    app.create("/app/leader", b"", EPHEMERAL);
+    app.close();
+    for options in ["/app/leader", "/app/leader --op delete", "/app --recursive"] {
+        let (text, _) = site.history(options);
+        assert!(text.contains("deleted") && !text.contains("undo"), "{text}");
+    }
+    Ok(())
+}
