@@ -134,9 +134,9 @@ impl FaultSearch {
         })
     }
 
-    /// Begins the next run, and returns its number, from 1. After the last run, returns `None` if the
+    /// Begins the next run, and returns `true`. After the last run, returns `false` if the
     /// search has passed, and otherwise fails with the totals.
-    pub(super) fn begin_run(&mut self) -> io::Result<Option<usize>> {
+    pub(super) fn begin_run(&mut self) -> io::Result<bool> {
         if self.current.is_some() {
             return fail_with_message("a run is in progress; send end-run first");
         }
@@ -150,7 +150,7 @@ impl FaultSearch {
                     "the run {point} passed, but no other was tried; unset {REPEAT_VARIABLE}"
                 ));
             }
-            None if self.failed == 0 => return Ok(None),
+            None if self.failed == 0 => return Ok(false),
             None => return fail_with_message(self.totals()),
             point => point,
         };
@@ -160,7 +160,7 @@ impl FaultSearch {
             idle_points: 0,
         });
         self.started += 1;
-        Ok(Some(self.started))
+        Ok(true)
     }
 
     pub(super) fn current_run(&mut self) -> io::Result<&mut Run> {

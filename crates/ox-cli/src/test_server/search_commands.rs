@@ -22,13 +22,11 @@ pub(super) async fn execute(
 ) -> io::Result<String> {
     match command {
         SearchCommand::NextRun => {
-            settings.check_disposable()?;
-            if let Some(number) = search.begin_run()? {
-                if 1 < number {
-                    // The new servers may need the same `secureClientPort`.
-                    ensemble.kill_members();
-                    *ensemble = TestEnsemble::start(settings).await?;
-                }
+            let settings = settings.for_search()?;
+            if search.begin_run()? {
+                // The new servers may need the same `secureClientPort`.
+                ensemble.kill_members();
+                *ensemble = TestEnsemble::start(&settings).await?;
                 return Ok(format!(
                     "{} {}",
                     search.run_seconds,

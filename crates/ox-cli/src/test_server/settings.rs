@@ -64,6 +64,10 @@ const DEFAULT_PROPERTIES: [&str; 5] = [
     "zookeeper.fastleader.maxNotificationInterval=100",
 ];
 
+/// The additional default of a fault search, whose runs would otherwise end before the server first
+/// looks for empty containers.
+const SEARCH_PROPERTY: &str = "znode.container.checkIntervalMs=100";
+
 /// The `zoo.cfg` keys that are allowed only with a single server, because several servers cannot
 /// share the same value.
 const SINGLE_SERVER_KEYS: [&str; 5] = [
@@ -79,6 +83,7 @@ const SINGLE_SERVER_KEYS: [&str; 5] = [
 const RELAY_INCOMPATIBLE_KEYS: [&str; 3] =
     ["reconfigEnabled", "sslQuorum", "quorum.auth.enableSasl"];
 
+#[derive(Clone)]
 pub(super) struct TestServerSettings {
     pub(super) servers: usize,
     /// The client port, or 0 for any free port.
@@ -128,8 +133,9 @@ impl TestServerSettings {
         1 < members.count() || self.lines.contains_key("dynamicConfigFile")
     }
 
-    /// Fails unless new servers with these settings have empty data and a free client port.
-    pub(super) fn check_disposable(&self) -> io::Result<()> {
+    /// Returns the settings for a run of a fault search. Fails unless new servers with them have
+    /// empty data and a free client port.
+    pub(super) fn for_search(&self) -> io::Result<Self> {
         let has_dir = ["dataDir", "dataLogDir"]
             .iter()
             .any(|key| self.lines.contains_key(*key));
@@ -139,7 +145,9 @@ impl TestServerSettings {
                  new servers",
             );
         }
-        Ok(())
+        let mut settings = self.clone();
+        settings.properties.insert(0, SEARCH_PROPERTY.to_owned());
+        Ok(settings)
     }
 
     /// Creates a server's directory and configuration. `members` holds the values of its `server.N`

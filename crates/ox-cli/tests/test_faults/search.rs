@@ -7,6 +7,8 @@ use std::thread;
 use std::time::Duration;
 
 use ox_client::{Client, Creation};
+use ox_launch::POLL_INTERVAL;
+use ox_proto::CreateMode;
 
 use super::{Supervisor, is_connected, sees_lock, take_lock};
 
@@ -288,6 +290,28 @@ async fn idle_point_waits_for_a_fault_in_progress() {
         assert!(is_reading.load(Ordering::SeqCst));
     });
     server.run("end-run", "passed");
+}
+
+#[tokio::test]
+async fn every_run_removes_empty_containers_quickly() {
+    let mut server = Supervisor::start(&["--faults=lose-request"]);
+    for _ in 0..2 {
+        run_scenario(&mut server, 1).await;
+        let client = server.connect(1).await;
+        let container = Creation::new("/c", "").with_mode(CreateMode::Container);
+        client.create(container).await.unwrap();
+        client.create(Creation::new("/c/child", "")).await.unwrap();
+        client.delete("/c/child", -1).await.unwrap();
+        let removal = async {
+            while client.exists("/c", false).await.unwrap().is_some() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        // By default, a server first looks for empty containers after 60 s.
+        let removed = tokio::time::timeout(Duration::from_secs(30), removal).await;
+        removed.expect("the container is removed");
+        server.run("end-run", "passed");
+    }
 }
 
 #[test]
