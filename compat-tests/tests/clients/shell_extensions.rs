@@ -253,6 +253,31 @@ pub(crate) fn command_file_is_read_as_editors_save_it() -> Result<(), SkipReason
     Ok(())
 }
 
+pub(crate) fn oversized_line_is_refused() -> Result<(), SkipReason> {
+    let fixture = Fixture::start()?;
+    let file = fixture.home.path().join("client.properties");
+    fs::write(&file, "jute.maxbuffer=0x2000001\n").expect("write the file");
+    for (options, limit) in [
+        ("--no-prompt -Djute.maxbuffer=4096".to_owned(), 128 << 20),
+        (
+            format!("-q -client-configuration {}", file.display()),
+            (128 << 20) + 4,
+        ),
+    ] {
+        let mut child = fixture.command(&options).spawn().expect("start the shell");
+        let stdin = child.stdin.as_mut().expect("the stream is piped");
+        let mut script = b"ls /\nset /a ".chain(io::repeat(b'x').take(130 << 20));
+        assert!(
+            io::copy(&mut script, stdin).is_err(),
+            "the shell stops reading"
+        );
+        Printed::from(child.wait_with_output().expect("run the shell")).failure(&format!(
+            "Line 2 of standard input is longer than {limit} bytes"
+        ));
+    }
+    Ok(())
+}
+
 pub(crate) fn json_mode_prints_only_json() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let text = "\"\n\u{1b}\u{9b}";

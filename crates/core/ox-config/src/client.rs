@@ -62,6 +62,21 @@ impl ClientSources {
         }
     }
 
+    /// Returns the client's `jute.maxbuffer`, if it is set to a size. Not part of the stable API.
+    #[doc(hidden)]
+    pub fn max_buffer(&self) -> Option<usize> {
+        let mut settings = self.collect_settings();
+        // Loading the configuration has consumed a pipe, and reported any error.
+        if let Some(path) = self.file.as_ref().filter(|path| path.is_file()) {
+            let mut reader = ConfigReader::new(SettingOrigin::Arguments, BTreeMap::new());
+            let option = "-client-configuration";
+            let read = file::read(&mut reader, path, SettingOrigin::Arguments, option);
+            settings.extend(read.unwrap_or_default().by_key);
+        }
+        let size = value::decode_java_long(settings.get("jute.maxbuffer")?.value.trim())?;
+        usize::try_from(i32::try_from(size).ok()?).ok()
+    }
+
     fn collect_settings(&self) -> BTreeMap<String, RawSetting> {
         // The other JVM options are memory settings, which need no warning in a client.
         let (client, _) =

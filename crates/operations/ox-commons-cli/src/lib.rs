@@ -161,25 +161,36 @@ impl ParsedCommandLine {
 ///
 /// Returns an error if an option is unknown, lacks its value, conflicts with another or is missing.
 pub fn parse(options: &OptionSet, words: &[String]) -> Result<ParsedCommandLine, OptionError> {
+    parse_owned(options, words.to_vec())
+}
+
+/// Like [`parse`], but does not copy the arguments.
+///
+/// # Errors
+///
+/// Returns an error if an option is unknown, lacks its value, conflicts with another or is missing.
+pub fn parse_owned(
+    options: &OptionSet,
+    words: Vec<String>,
+) -> Result<ParsedCommandLine, OptionError> {
     let mut parsed = ParsedCommandLine::default();
-    let mut words = words.iter();
+    let mut words = words.into_iter();
     while let Some(word) = words.next() {
         match word.strip_prefix('-') {
-            Some("-") => parsed.args.extend(words.by_ref().cloned()),
+            Some("-") => parsed.args.extend(words.by_ref()),
             Some(name) if !name.is_empty() => {
-                for (option, attached) in parse_word(options, word, name)? {
+                for (option, attached) in parse_word(options, &word, name)? {
                     let text = match (option.has_value, attached) {
                         (false, _) => String::new(),
                         (true, Some(text)) => text.to_owned(),
-                        (true, None) => words
-                            .next()
-                            .ok_or(OptionError::MissingValue(option.name))?
-                            .clone(),
+                        (true, None) => {
+                            words.next().ok_or(OptionError::MissingValue(option.name))?
+                        }
                     };
                     parsed.options.push((option.name, text));
                 }
             }
-            _ => parsed.args.push(word.clone()),
+            _ => parsed.args.push(word),
         }
     }
     check_option_group_constraints(options, &parsed)?;
@@ -207,14 +218,17 @@ fn parse_word<'a>(
     if let Some(option) = find(name) {
         return Ok(vec![(*option, None)]);
     }
-    let mut found = Vec::new();
+    let mut found: Vec<(OptionSpec, _)> = Vec::new();
     for (index, letter) in name.char_indices() {
         let end = index + letter.len_utf8();
         let Some(option) = find(&name[index..end]) else {
             return Err(OptionError::Unrecognized(word.to_owned()));
         };
         let rest = Some(&name[end..]).filter(|rest| option.has_value && !rest.is_empty());
-        found.push((*option, rest));
+        // Repeating a flag has no effect, and must not cost memory.
+        if option.has_value || found.iter().all(|(other, _)| other.name != option.name) {
+            found.push((*option, rest));
+        }
         if rest.is_some() {
             break;
         }

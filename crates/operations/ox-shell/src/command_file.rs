@@ -1,12 +1,20 @@
 //! Reads commands from a file or a pipe.
 //!
 //! Invariant: every line is returned unchanged or reported, and only the end of input ends the
-//! commands silently.
+//! commands silently. At most one line is held in memory, and its length is limited.
 
-use std::collections::VecDeque;
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, ErrorKind};
+
+use crate::line::has_too_many_words;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
+
+const DEFAULT_MAX_LINE_BYTES: usize = 128 << 20;
+
+/// Returns the maximum length of a line for a `jute.maxbuffer`. It leaves room for base64.
+pub(crate) fn max_line_bytes(max_buffer: Option<usize>) -> usize {
+    DEFAULT_MAX_LINE_BYTES.max(max_buffer.unwrap_or(0).saturating_mul(4))
+}
 
 #[derive(Debug)]
 pub(crate) enum InputError {
@@ -14,51 +22,116 @@ pub(crate) enum InputError {
     Encoding {
         line: Option<u64>,
     },
+    /// The rest of this line has not been read.
+    TooLong {
+        line: u64,
+    },
+    TooManyWords {
+        line: u64,
+    },
     Io(io::Error),
 }
 
 pub(crate) struct CommandFile<R> {
     input: R,
-    /// The lines that have been read, but not returned.
-    pending: VecDeque<Vec<u8>>,
+    max_line_bytes: usize,
     line_number: u64,
+    /// Whether the previous line ended in CR, so that an LF belongs to it.
+    is_after_cr: bool,
 }
 
 impl<R: BufRead> CommandFile<R> {
-    pub(crate) fn new(input: R) -> Self {
+    pub(crate) fn new(input: R, max_line_bytes: usize) -> Self {
         Self {
             input,
-            pending: VecDeque::new(),
+            max_line_bytes,
             line_number: 0,
+            is_after_cr: false,
         }
     }
 
     /// Returns the next line, or `None` at the end of input. As in zkCli, a line ends in LF, CRLF
     /// or CR.
     pub(crate) fn next_line(&mut self) -> Result<Option<String>, InputError> {
-        if self.pending.is_empty() {
-            self.read_more().map_err(InputError::Io)?;
-        }
-        let Some(bytes) = self.pending.pop_front() else {
+        self.line_number += 1;
+        let line = self.line_number;
+        let Some(mut bytes) = self.read_line()? else {
             return Ok(None);
         };
-        self.line_number += 1;
-        let line = Some(self.line_number);
-        let text = String::from_utf8(bytes).map_err(|_| InputError::Encoding { line })?;
+        if line == 1 && bytes.starts_with(BYTE_ORDER_MARK) {
+            bytes.drain(..BYTE_ORDER_MARK.len());
+        }
+        bytes.shrink_to_fit();
+        let text =
+            String::from_utf8(bytes).map_err(|_| InputError::Encoding { line: Some(line) })?;
+        if has_too_many_words(&text) {
+            return Err(InputError::TooManyWords { line });
+        }
         Ok(Some(text))
     }
 
-    fn read_more(&mut self) -> io::Result<()> {
+    fn read_line(&mut self) -> Result<Option<Vec<u8>>, InputError> {
         let mut bytes = Vec::new();
-        if self.input.read_until(b'\n', &mut bytes)? == 0 {
-            return Ok(());
+        loop {
+            let available = match self.input.fill_buf() {
+                Ok([]) => return Ok((!bytes.is_empty()).then_some(bytes)),
+                Ok(available) => available,
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) => return Err(InputError::Io(error)),
+            };
+            if std::mem::take(&mut self.is_after_cr) && available[0] == b'\n' {
+                self.input.consume(1);
+                continue;
+            }
+            let end = available
+                .iter()
+                .position(|byte| matches!(byte, b'\r' | b'\n'));
+            let length = end.unwrap_or(available.len());
+            if length > self.max_line_bytes - bytes.len() {
+                let line = self.line_number;
+                return Err(InputError::TooLong { line });
+            }
+            bytes.extend_from_slice(&available[..length]);
+            if let Some(end) = end {
+                self.is_after_cr = available[end] == b'\r';
+                self.input.consume(end + 1);
+                return Ok(Some(bytes));
+            }
+            self.input.consume(length);
         }
-        while bytes.pop_if(|last| matches!(last, b'\r' | b'\n')).is_some() {}
-        if self.line_number == 0 && bytes.starts_with(BYTE_ORDER_MARK) {
-            bytes.drain(..BYTE_ORDER_MARK.len());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufReader, Read as _};
+
+    use super::*;
+    use crate::line::MAX_WORDS;
+
+    #[test]
+    fn limit_applies_to_each_line_without_its_ending() {
+        for capacity in [1, 5, 100] {
+            let input = b"1234\r\n\n1234\r1234\r\r1234\n".chain(io::repeat(b'x'));
+            let mut file = CommandFile::new(BufReader::with_capacity(capacity, input), 4);
+            for expected in ["1234", "", "1234", "1234", "", "1234"] {
+                assert_eq!(file.next_line().unwrap().as_deref(), Some(expected));
+            }
+            assert!(matches!(
+                file.next_line(),
+                Err(InputError::TooLong { line: 7 })
+            ));
         }
-        let lines = bytes.split(|&byte| byte == b'\r');
-        self.pending.extend(lines.map(<[u8]>::to_vec));
-        Ok(())
+    }
+
+    #[test]
+    fn number_of_words_is_limited() {
+        let input = format!("{0}\n{0}a\n", "a ".repeat(MAX_WORDS));
+        let mut file = CommandFile::new(input.as_bytes(), usize::MAX);
+        assert!(file.next_line().unwrap().is_some());
+        assert!(matches!(
+            file.next_line(),
+            Err(InputError::TooManyWords { line: 2 })
+        ));
     }
 }

@@ -14,21 +14,26 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::command_file::{CommandFile, InputError};
+use super::command_file::{CommandFile, InputError, max_line_bytes};
 use super::commands;
 use super::completion::LineHelper;
 use super::console::{Console, OutputMode};
 use super::history_file::{self, HistoryFile};
-use super::line::split_words;
+use super::invocation::ShellInvocation;
+use super::line::{MAX_WORDS, split_words};
 use super::shell::Shell;
 
 /// How long to wait for a connection before showing the first prompt. The wait is needed because
 /// the prompt displays the connection state.
 const INITIAL_CONNECT_WAIT: Duration = Duration::from_secs(1);
 
+/// The length of the longest line that `history` lists and `redo` repeats.
+const MAX_REMEMBERED_BYTES: usize = 16 << 20;
+
 /// Runs commands until end of input or `quit`, and returns the exit code. In the scripting
 /// modes, a script stops at the first failed command.
-pub(crate) async fn run(mut shell: Shell, no_prompt: bool) -> u8 {
+pub(crate) async fn run(shell: &mut Shell, invocation: &ShellInvocation) -> u8 {
+    let no_prompt = invocation.no_prompt;
     shell.console.print_banner("Welcome to ZooKeeper!");
     shell.console.print_banner(if no_prompt {
         "JLine support is disabled"
@@ -37,7 +42,8 @@ pub(crate) async fn run(mut shell: Shell, no_prompt: bool) -> u8 {
     });
     // Ignore failures: each command waits for the connection itself.
     let _ = timeout(INITIAL_CONNECT_WAIT, shell.connected_client()).await;
-    let (requests, mut lines) = spawn_input_thread(shell.console.mode);
+    let max_line_bytes = max_line_bytes(invocation.max_buffer());
+    let (requests, mut lines) = spawn_input_thread(shell.console.mode, max_line_bytes);
     let stop_on_failure = shell.console.is_scripting() && !io::stdin().is_terminal();
     while !(shell.quit_requested || stop_on_failure && shell.exit_code != 0) {
         let client = shell
@@ -49,21 +55,31 @@ pub(crate) async fn run(mut shell: Shell, no_prompt: bool) -> u8 {
         } else {
             shell.format_prompt()
         };
-        let Some(line) = next_line(
-            &mut shell,
-            &requests,
-            &mut lines,
-            ReadRequest { prompt, client },
-        )
-        .await
+        let Some(line) =
+            next_line(shell, &requests, &mut lines, ReadRequest { prompt, client }).await
         else {
             break;
         };
         let line = match line {
             Ok(line) => line,
             Err(InputError::Encoding { line }) => {
-                reject_line(&mut shell, line);
+                reject_line(shell, line);
                 continue;
+            }
+            // The line may never end, so it is not skipped.
+            Err(InputError::TooLong { line }) => {
+                shell.console.print_error(&format!(
+                    "Line {line} of standard input is longer than {max_line_bytes} bytes, so it \
+                     and the later lines were not run; for a larger value, raise -Djute.maxbuffer"
+                ));
+                return 1;
+            }
+            Err(InputError::TooManyWords { line }) => {
+                shell.console.print_error(&format!(
+                    "Line {line} of standard input has more than {MAX_WORDS} words, so it and \
+                     the later lines were not run; quote a value that contains spaces"
+                ));
+                return 1;
             }
             Err(InputError::Io(error)) => {
                 let message = format!("Cannot read standard input: {error}");
@@ -73,11 +89,20 @@ pub(crate) async fn run(mut shell: Shell, no_prompt: bool) -> u8 {
         };
         let words = split_words(&line);
         if !words.is_empty() {
-            shell.history.push(line);
-            commands::run(&mut shell, &words).await;
+            remember(shell, line);
+            commands::run(shell, words).await;
         }
     }
     shell.exit_code
+}
+
+/// Adds a line to the history. A huge one only gets its number, so that its memory is freed.
+fn remember(shell: &mut Shell, line: String) {
+    shell.history.push(if line.len() > MAX_REMEMBERED_BYTES {
+        "(too long to keep)".to_owned()
+    } else {
+        line
+    });
 }
 
 /// Fails a line that is not UTF-8. Its text is not printed, because it may contain a password.
@@ -128,6 +153,7 @@ async fn next_line(
 /// Spawns the input thread, which reads one line per request and exits at end of input.
 fn spawn_input_thread(
     mode: OutputMode,
+    max_line_bytes: usize,
 ) -> (
     mpsc::UnboundedSender<ReadRequest>,
     mpsc::UnboundedReceiver<InputLine>,
@@ -136,7 +162,7 @@ fn spawn_input_thread(
     let (sender, lines) = mpsc::unbounded_channel();
     let runtime = Handle::current();
     thread::spawn(move || {
-        let mut read = line_reader(runtime, mode);
+        let mut read = line_reader(runtime, mode, max_line_bytes);
         while let Some(request) = request_receiver.blocking_recv() {
             let Some(line) = read(request) else { return };
             if sender.send(line).is_err() {
@@ -149,7 +175,7 @@ fn spawn_input_thread(
 
 type LineReader = Box<dyn FnMut(ReadRequest) -> Option<InputLine>>;
 
-fn line_reader(runtime: Handle, mode: OutputMode) -> LineReader {
+fn line_reader(runtime: Handle, mode: OutputMode, max_line_bytes: usize) -> LineReader {
     if io::stdin().is_terminal()
         && let Ok(config) = Config::builder().max_history_size(history_file::MAX_ENTRIES)
         && let Ok(mut editor) = Editor::<LineHelper, DefaultHistory>::with_config(config.build())
@@ -182,7 +208,7 @@ fn line_reader(runtime: Handle, mode: OutputMode) -> LineReader {
         });
     }
     let console = Console::new(mode);
-    let mut file = CommandFile::new(io::stdin().lock());
+    let mut file = CommandFile::new(io::stdin().lock(), max_line_bytes);
     Box::new(move |request| {
         console.print_prompt(&request.prompt);
         file.next_line().transpose()

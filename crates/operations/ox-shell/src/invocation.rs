@@ -130,6 +130,15 @@ impl ShellInvocation {
         Ok(invocation)
     }
 
+    /// Returns the shell's own `jute.maxbuffer`, if it is set.
+    pub(crate) fn max_buffer(&self) -> Option<usize> {
+        let sources = ClientSources {
+            file: self.configuration.clone(),
+            ..ClientSources::from_process(self.client.system_properties())
+        };
+        sources.max_buffer()
+    }
+
     /// Loads the credentials. If `-server` names a `zoo.cfg`, replaces it with its client port.
     pub(crate) fn load_credentials(&mut self) -> Result<ShellCredentials, StartupError> {
         let invalid = |text| StartupError {

@@ -137,17 +137,18 @@ async fn run_session(invocation: ShellInvocation, credentials: ShellCredentials)
     }
     match invocation.command {
         Some(words) => {
-            commands::run(&mut shell, &words).await;
             let has_server_option = invocation
                 .unknown_option
                 .is_some_and(|option| option.starts_with("--server"));
             let is_server =
                 |word: &String| !is_command(word) && TargetKind::of(word) != TargetKind::Files;
-            if has_server_option || words.first().is_some_and(is_server) {
+            let needs_hint = has_server_option || words.first().is_some_and(is_server);
+            commands::run(&mut shell, words).await;
+            if needs_hint {
                 shell.console.print_warning(SERVER_HINT);
             }
             shell.exit_code
         }
-        None => interactive::run(shell, invocation.no_prompt).await,
+        None => interactive::run(&mut shell, &invocation).await,
     }
 }

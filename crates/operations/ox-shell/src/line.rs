@@ -4,30 +4,38 @@
 //! there are no escape sequences. An unmatched quote is ignored.
 //! Source: `ZooKeeperMain.MyCommandOptions`.
 
+/// The maximum number of words in a line. A short word needs many times its length in memory.
+pub(crate) const MAX_WORDS: usize = 1_000_000;
+
 /// Returns whether Java's `\s` matches. A full-width or no-break space is part of a word.
 pub(crate) fn is_separator(character: char) -> bool {
     character.is_ascii_whitespace() || character == '\x0b'
 }
 
 pub(crate) fn split_words(line: &str) -> Vec<String> {
-    let mut words = Vec::new();
-    let mut rest = line.trim_start_matches(is_separator);
-    while let Some(first) = rest.chars().next() {
-        let after = &rest[first.len_utf8()..];
-        let (word, next) = match first {
-            '"' | '\'' => match after.split_once(first) {
-                Some((word, next)) => (Some(word), next),
-                None => (None, after),
-            },
-            _ => {
-                let end = rest.find(is_separator).unwrap_or(rest.len());
-                (Some(&rest[..end]), &rest[end..])
+    words(line).map(str::to_owned).collect()
+}
+
+pub(crate) fn has_too_many_words(line: &str) -> bool {
+    line.len() > MAX_WORDS && words(line).nth(MAX_WORDS).is_some()
+}
+
+fn words(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        loop {
+            rest = rest.trim_start_matches(is_separator);
+            let first = rest.chars().next()?;
+            let after = &rest[first.len_utf8()..];
+            let split = match first {
+                '"' | '\'' => after.split_once(first),
+                _ => Some(rest.split_once(is_separator).unwrap_or((rest, ""))),
+            };
+            rest = split.map_or(after, |(_, next)| next);
+            if let Some((word, _)) = split {
+                return Some(word);
             }
-        };
-        words.extend(word.map(str::to_owned));
-        rest = next.trim_start_matches(is_separator);
-    }
-    words
+        }
+    })
 }
 
 #[cfg(test)]

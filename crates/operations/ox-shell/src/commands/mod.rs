@@ -404,20 +404,21 @@ pub(crate) fn command_names() -> impl Iterator<Item = &'static str> {
 }
 
 /// Runs a command, records its exit code, and prints the events that arrived in the meantime.
-pub(crate) async fn run(shell: &mut Shell, words: &[String]) {
+pub(crate) async fn run(shell: &mut Shell, words: Vec<String>) {
     shell.exit_code = run_command(shell, words).await;
     shell.print_pending_events();
 }
 
 /// Runs the command named by the first word, and returns its exit code.
-async fn run_command(shell: &mut Shell, words: &[String]) -> u8 {
-    let [name, words @ ..] = words else {
+async fn run_command(shell: &mut Shell, mut words: Vec<String>) -> u8 {
+    if words.is_empty() {
         return 0;
-    };
+    }
+    let name = words.remove(0);
     let find = |table: &'static [CommandSpec]| table.iter().find(|command| command.name == name);
     let extension = find(EXTENSION_COMMANDS);
     let Some(command) = find(COMMANDS).or(extension) else {
-        report_unknown_command(shell, name);
+        report_unknown_command(shell, &name);
         return EXIT_COMMAND_NOT_FOUND;
     };
     let imitates_zkcli = extension.is_none() && !shell.console.is_scripting();
@@ -465,7 +466,7 @@ fn report_unknown_command(shell: &Shell, name: &str) {
 async fn dispatch_command(
     shell: &mut Shell,
     command: &CommandSpec,
-    words: &[String],
+    words: Vec<String>,
 ) -> CommandResult {
     if let Some(option) = &shell.unknown_option
         && command.kind.changes_data()
@@ -484,8 +485,8 @@ async fn dispatch_command(
         | CommandKind::PrintWatches
         | CommandKind::Quit
         | CommandKind::Redo
-        | CommandKind::WhoAmI => ParsedCommandLine::from_positional_args(words),
-        _ => ox_commons_cli::parse(&command.options, words)?,
+        | CommandKind::WhoAmI => ParsedCommandLine::from_positional_args(&words),
+        _ => ox_commons_cli::parse_owned(&command.options, words)?,
     };
     if parsed.args.len() < command.min_args || command.max_args < parsed.args.len() {
         return Err(CommandError::Usage);
@@ -508,10 +509,10 @@ async fn dispatch_command(
         CommandKind::Ls => read::run_ls(shell, &parsed).await,
         CommandKind::Stat => read::run_stat(shell, &parsed).await,
         CommandKind::Sync => read::run_sync(shell, &parsed).await,
-        CommandKind::Create => write::run_create(shell, &parsed).await,
+        CommandKind::Create => write::run_create(shell, parsed).await,
         CommandKind::Delete => write::run_delete(shell, &parsed).await,
         CommandKind::DeleteAll => delete_all::run_delete_all(shell, &parsed).await,
-        CommandKind::Set => write::run_set(shell, &parsed).await,
+        CommandKind::Set => write::run_set(shell, parsed).await,
         CommandKind::GetAcl => acl::run_get_acl(shell, &parsed).await,
         CommandKind::SetAcl => acl::run_set_acl(shell, &parsed).await,
         CommandKind::DelQuota => quota::run_delete_quota(shell, &parsed).await,
@@ -550,7 +551,7 @@ async fn run_redo(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResul
         return Err(CommandError::Message("No redoing redos".into()));
     }
     current.clone_from(line);
-    Box::pin(run(shell, &words)).await;
+    Box::pin(run(shell, words)).await;
     Err(CommandError::Silent)
 }
 

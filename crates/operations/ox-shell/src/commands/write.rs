@@ -18,8 +18,9 @@ use crate::{json, paths};
 /// Maximum TTL of a znode, in milliseconds.
 const MAX_TTL_MS: i64 = (1 << 40) - 1;
 
-pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
-    let (mode, ttl_ms) = parse_create_mode(parsed)?;
+pub(super) async fn run_create(shell: &mut Shell, mut parsed: ParsedCommandLine) -> CommandResult {
+    let (mode, ttl_ms) = parse_create_mode(&parsed)?;
+    let data = parsed.args.get_mut(1).map(std::mem::take);
     let path = parsed.arg(0).ok_or(CommandError::Usage)?;
     let acl = match parsed.arg(2) {
         Some(text) => parse_acl(shell, text)?,
@@ -36,7 +37,7 @@ pub(super) async fn run_create(shell: &mut Shell, parsed: &ParsedCommandLine) ->
     }
     let creation = Creation {
         path: path.to_owned(),
-        data: parsed.arg(1).map(|data| Bytes::from(data.to_owned())),
+        data: data.map(Bytes::from),
         acl,
         mode,
         ttl_ms,
@@ -110,18 +111,17 @@ fn parse_create_mode(parsed: &ParsedCommandLine) -> Result<(CreateMode, i64), Co
     Ok((mode, ttl))
 }
 
-pub(super) async fn run_set(shell: &mut Shell, parsed: &ParsedCommandLine) -> CommandResult {
-    let [path, data, ..] = &parsed.args[..] else {
-        return Err(CommandError::Usage);
-    };
+pub(super) async fn run_set(shell: &mut Shell, mut parsed: ParsedCommandLine) -> CommandResult {
+    let data = parsed.args.get_mut(1).map(std::mem::take);
+    let (path, data) = parsed.arg(0).zip(data).ok_or(CommandError::Usage)?;
     let data = if parsed.has_option("b") {
         STANDARD.decode(data).map_err(|error| {
             CommandError::Message(format!("-b requires base64-encoded data: {error}"))
         })?
     } else {
-        data.clone().into_bytes()
+        data.into_bytes()
     };
-    let version = parse_version_option(parsed)?;
+    let version = parse_version_option(&parsed)?;
     paths::validate_path(path)?;
     let client = shell.connected_client_for_path(path).await?;
     let stat = client
