@@ -10,8 +10,11 @@ use std::time::Duration;
 
 use compat_tests::programs::command_with_timeout;
 use compat_tests::server::{Server, ServerKind, ServerSetup, oxkeeper_binary};
+use compat_tests::state::read_session_dump;
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{Client, JuteWriter, create_request_body, op};
+use ox_launch::wait_for;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -65,7 +68,8 @@ impl Fixture {
         let setup = ServerSetup::new(ServerKind::under_test(), home.path())
             .with_config("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string())
             .with_property("zookeeper.extendedTypesEnabled", "true")
-            .with_property("zookeeper.forceSync", "no");
+            .with_property("zookeeper.forceSync", "no")
+            .with_env_var("TZ", "UTC");
         let server = setup.start()?;
         let client = Client::handshake(server.address(), 0, &[0; 16], SESSION_TIMEOUT_MS);
         Ok(Self {
@@ -275,6 +279,51 @@ pub(crate) fn oversized_line_is_refused() -> Result<(), SkipReason> {
             "Line 2 of standard input is longer than {limit} bytes"
         ));
     }
+    Ok(())
+}
+
+pub(crate) fn session_without_ephemerals_is_closed() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    fixture.run("create /a").success();
+    fixture.run("get /missing").failure("does not exist");
+    fixture.run("create -e /a").failure("already exists");
+    fixture.run_script("-q", "ls /\n").success();
+    fixture.run("create -e /once").success();
+    fixture
+        .run_script("-q", "create -e /script\nls /\n")
+        .success();
+    let owner = |path| fixture.client.get(path).expect(path).1.ephemeral_owner;
+    let mut expected = Vec::from(["/once", "/script"].map(owner));
+    expected.push(fixture.client.session);
+    expected.sort_unstable();
+    // The shell does not wait long for the response.
+    wait_for("the other sessions to close", || {
+        let sessions = read_session_dump(&fixture.server).sessions;
+        sessions
+            .into_keys()
+            .eq(expected.iter().copied())
+            .then_some(())
+    });
+    Ok(())
+}
+
+pub(crate) fn exit_does_not_wait_for_a_hung_server() -> Result<(), SkipReason> {
+    let fixture = Fixture::start()?;
+    let mut child = fixture.command("-q").spawn().expect("start the shell");
+    let stdin = child.stdin.as_mut().expect("the stream is piped");
+    stdin.write_all(b"ls /\n").expect("write a command");
+    let stdout = child.stdout.as_mut().expect("the stream is piped");
+    stdout.read_exact(&mut [0]).expect("read the output");
+    fixture.server.send_signal(Signal::STOP);
+    wait_for("the server to stop", || {
+        fixture.server.is_stopped().then_some(())
+    });
+    drop(child.stdin.take());
+    wait_for("the shell to exit", || {
+        child.try_wait().expect("poll the shell")
+    });
+    let printed = Printed::from(child.wait_with_output().expect("run the shell"));
+    assert_eq!((printed.code, &*printed.err), (Some(0), ""));
     Ok(())
 }
 

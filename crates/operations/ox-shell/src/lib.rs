@@ -135,7 +135,7 @@ async fn run_session(invocation: ShellInvocation, credentials: ShellCredentials)
         shell.console.print_command_error(&error);
         return 1;
     }
-    match invocation.command {
+    let exit_code = match invocation.command {
         Some(words) => {
             let has_server_option = invocation
                 .unknown_option
@@ -150,5 +150,7 @@ async fn run_session(invocation: ShellInvocation, credentials: ShellCredentials)
             shell.exit_code
         }
         None => interactive::run(&mut shell, &invocation).await,
-    }
+    };
+    shell.release_session().await;
+    exit_code
 }

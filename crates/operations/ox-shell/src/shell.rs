@@ -23,6 +23,9 @@ use crate::invocation::{ShellCredentials, ShellInvocation};
 /// every znode in a subtree.
 const EVENT_CAPACITY: usize = 1 << 20;
 
+/// How long an exiting shell waits for the server to close its session.
+const EXIT_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
 const CERTIFICATE_REQUIRED: rustls::Error =
     rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired);
 
@@ -45,6 +48,8 @@ pub(crate) struct Shell {
     digests: Vec<Bytes>,
     /// Whether the current session has them. It restores them when it reconnects.
     has_added_digests: bool,
+    /// Whether the current session may have created an ephemeral znode.
+    pub(crate) has_ephemerals: bool,
     /// An option that was not understood, which rules out commands that change data.
     pub(crate) unknown_option: Option<String>,
     /// The last TLS error that was printed. It is kept to avoid printing the same error on every
@@ -76,6 +81,7 @@ impl Shell {
             jaas_section_missing: access.is_jaas_section_missing(),
             digests: credentials.digests,
             has_added_digests: false,
+            has_ephemerals: false,
             unknown_option: invocation.unknown_option.clone(),
             last_tls_error: None,
             state: ShellSessionState::Closed,
@@ -96,6 +102,7 @@ impl Shell {
         let (session, events) = ManagedSession::start(servers, self.options.clone());
         self.state = ShellSessionState::Open(session, events);
         self.has_added_digests = false;
+        self.has_ephemerals = false;
     }
 
     /// Closes the current session and starts a new one. Connects to `servers` if given, and
@@ -120,6 +127,17 @@ impl Shell {
                     .print_error(&format!("Failed to close the session cleanly: {error}"));
             }
             self.print_state("Closed");
+        }
+    }
+
+    /// Closes the session silently, so that the server does not report a lost client. A session with
+    /// ephemeral znodes is left to expire, because scripts for zkCli expect them to outlive the shell.
+    pub(crate) async fn release_session(self) {
+        if let ShellSessionState::Open(session, _) = &self.state
+            && !self.has_ephemerals
+        {
+            // After a failure the session expires, which does not affect the commands' results.
+            let _ = timeout(EXIT_CLOSE_TIMEOUT, session.close()).await;
         }
     }
 

@@ -43,7 +43,10 @@ pub(super) async fn run_create(shell: &mut Shell, mut parsed: ParsedCommandLine)
         ttl_ms,
     };
     let client = shell.connected_client_for_path(path).await?;
-    match client.create(creation).await {
+    let result = client.create(creation).await;
+    // Without a response, the znode may exist.
+    shell.has_ephemerals |= parsed.has_option("e") && !matches!(result, Err(Error::Server(_)));
+    match result {
         Ok((created, stat)) => {
             let console = &shell.console;
             match console.mode {
