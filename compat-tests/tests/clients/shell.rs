@@ -31,6 +31,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         shell_extensions::line_that_is_not_utf8_is_a_failed_command,
         shell_extensions::command_file_is_read_as_editors_save_it,
         shell_extensions::oversized_line_is_refused,
+        shell_extensions::surplus_words_are_reported,
         shell_extensions::session_without_ephemerals_is_closed,
         shell_extensions::exit_does_not_wait_for_a_hung_server,
         shell_extensions::json_mode_prints_only_json,

@@ -282,6 +282,36 @@ pub(crate) fn oversized_line_is_refused() -> Result<(), SkipReason> {
     Ok(())
 }
 
+pub(crate) fn surplus_words_are_reported() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    for (command, warning, code) in [
+        (
+            "create /a 1 world:anyone:cdrwa, ip:::1:r",
+            "1 surplus argument of create",
+            0,
+        ),
+        ("set /a {\"a\": 1 }", "2 surplus arguments of set", 0),
+        ("set -v 1 -v 7 /a {\"a\":", "a repeated -v of set", 0),
+        ("setquota -n 5 /a copy", "1 surplus argument of setquota", 0),
+        ("delquota /a copy", "1 surplus argument of delquota", 0),
+        ("reconfig -remove 2, 3", "1 surplus argument of reconfig", 1),
+    ] {
+        let printed = fixture.run(command);
+        assert!(printed.err.contains(warning), "{printed:?}");
+        assert_eq!(printed.code, Some(code), "{printed:?}");
+    }
+    assert_eq!(fixture.data("/a"), Some(b"{\"a\":".into()));
+    let printed = fixture.run("--json set /a b c");
+    assert!(parse_json_lines(&printed.err)[0]["warning"].is_string());
+    printed.success();
+    for option in ["--no-prompt", "-q"] {
+        let command = format!("{option} setAcl /a world:anyone:r, ip:127.0.0.1:cdrwa");
+        fixture.run(&command).failure("Refusing to run setAcl");
+    }
+    assert!(fixture.run("-q getAcl /a").success().ends_with(": cdrwa\n"));
+    Ok(())
+}
+
 pub(crate) fn session_without_ephemerals_is_closed() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     fixture.run("create /a").success();

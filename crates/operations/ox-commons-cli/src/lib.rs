@@ -5,6 +5,7 @@
 //! can be attached (`-v3`, `--zxid=3`), and `--` ends the options. Source: Apache Commons CLI,
 //! `PosixParser`.
 
+use std::collections::HashMap;
 use std::fmt;
 
 /// The definition of a command-line option.
@@ -147,6 +148,15 @@ impl ParsedCommandLine {
     pub fn last_value(&self, name: &str) -> Option<&str> {
         let found = self.options.iter().rfind(|(option, _)| *option == name);
         found.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the name of the first option that is given again with another value.
+    pub fn find_conflicting_option(&self) -> Option<&'static str> {
+        let mut first_values = HashMap::new();
+        let mut options = self.options.iter();
+        let found =
+            options.find(|(name, value)| *first_values.entry(*name).or_insert(value) != value);
+        found.map(|(name, _)| *name)
     }
 
     /// Returns the positional argument at `index`.

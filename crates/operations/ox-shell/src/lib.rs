@@ -4,7 +4,7 @@
 //! rely on this. There are few intentional differences. Where zkCli exits with a stack trace, for
 //! example on a malformed version, this shell prints a one-line error with the same exit code, and
 //! an interactive session continues. TLS and authentication failures are printed to stderr instead
-//! of a log. Control characters are escaped on a terminal.
+//! of a log. Control characters are escaped on a terminal, and words that a write drops are reported.
 //!
 //! The `--quiet` and `--json` modes and the commands `cp`, `du`, `find` and `tree` are extensions.
 //! They report every failure on stderr and in the exit code, even where zkCli does not.

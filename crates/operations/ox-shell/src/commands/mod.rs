@@ -12,6 +12,7 @@ mod ensemble;
 mod explore;
 mod quota;
 mod read;
+mod surplus;
 mod watch;
 mod write;
 
@@ -491,6 +492,7 @@ async fn dispatch_command(
     if parsed.args.len() < command.min_args || command.max_args < parsed.args.len() {
         return Err(CommandError::Usage);
     }
+    surplus::check(shell, command, &parsed)?;
     match command.kind {
         CommandKind::AddAuth => builtin::run_add_auth(shell, &parsed).await,
         CommandKind::Close => builtin::run_close(shell).await,
