@@ -34,6 +34,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         shell_extensions::surplus_words_are_reported,
         shell_extensions::session_without_ephemerals_is_closed,
         shell_extensions::exit_does_not_wait_for_a_hung_server,
+        shell_extensions::terminal_lists_completions_and_keeps_typos_short,
         shell_extensions::json_mode_prints_only_json,
         shell_extensions::walks_report_unreadable_subtrees,
         shell_extensions::walks_handle_interruptions,

@@ -357,6 +357,26 @@ pub(crate) fn exit_does_not_wait_for_a_hung_server() -> Result<(), SkipReason> {
     Ok(())
 }
 
+pub(crate) fn terminal_lists_completions_and_keeps_typos_short() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    for path in ["/app-one", "/app-two"] {
+        fixture.client.create(path, b"", 0);
+    }
+    let output = fixture.type_on_terminal(fixture.home.path(), &["gte /", "help", "ls /"])?;
+    let (typo, help) = output.split_once(") 1] ").expect("a second prompt");
+    assert!(
+        typo.contains("Command not found: gte") && !typo.contains("setquota"),
+        "{output}"
+    );
+    assert!(
+        help.contains("setquota") && help.contains("-minchildren"),
+        "{output}"
+    );
+    let output = fixture.type_on_terminal(fixture.home.path(), &["get /a\t\t", "ls /"])?;
+    assert!(output.contains("/app-one  /app-two"), "{output}");
+    Ok(())
+}
+
 pub(crate) fn json_mode_prints_only_json() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
     let text = "\"\n\u{1b}\u{9b}";

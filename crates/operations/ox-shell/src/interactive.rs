@@ -9,7 +9,7 @@ use std::time::Duration;
 use ox_client::{Client, ManagedSession};
 use rustyline::error::ReadlineError;
 use rustyline::history::DefaultHistory;
-use rustyline::{Config, Editor};
+use rustyline::{CompletionType, Config, Editor};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -176,8 +176,9 @@ fn spawn_input_thread(
 type LineReader = Box<dyn FnMut(ReadRequest) -> Option<InputLine>>;
 
 fn line_reader(runtime: Handle, mode: OutputMode, max_line_bytes: usize) -> LineReader {
+    let config = Config::builder().completion_type(CompletionType::List);
     if io::stdin().is_terminal()
-        && let Ok(config) = Config::builder().max_history_size(history_file::MAX_ENTRIES)
+        && let Ok(config) = config.max_history_size(history_file::MAX_ENTRIES)
         && let Ok(mut editor) = Editor::<LineHelper, DefaultHistory>::with_config(config.build())
     {
         let (mut history_file, entries) = HistoryFile::open_default().unzip();

@@ -456,12 +456,18 @@ fn report_unknown_command(shell: &Shell, name: &str) {
     if console.is_scripting() {
         return console.print_error(&format!("Command not found: {name}; see --help"));
     }
-    console.print_error(&format_help());
-    // Scripts may compare the output with zkCli's.
-    if io::stderr().is_terminal() {
+    if !io::stderr().is_terminal() {
+        // Scripts may compare the output with zkCli's.
+        console.print_error(&format_help());
+        console.print_error(&format!("Command not found: Command not found {name}"));
+    } else if name == "help" {
+        console.print_error(&format_help());
         console.print_error(&format_extension_help());
+    } else {
+        console.print_error(&format!(
+            "Command not found: {name}; help lists the commands"
+        ));
     }
-    console.print_error(&format!("Command not found: Command not found {name}"));
 }
 
 async fn dispatch_command(
