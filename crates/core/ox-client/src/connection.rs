@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ox_jute::{Decoder, Jute, end_frame, start_frame};
+use ox_jute::{Decoder, Jute};
 use ox_proto::{ErrorCode, OpCode, ReplyHeader, RequestHeader, WatcherEvent, Xid, Zxid};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
@@ -287,16 +287,16 @@ fn next_frame(input: &mut BytesMut) -> Result<Option<Bytes>, ox_jute::FrameError
 }
 
 fn write_request(xid: Xid, op: OpCode, body: &[u8], output: &mut BytesMut) {
-    let mut frame = Vec::with_capacity(12 + body.len());
-    let start = start_frame(&mut frame);
+    let mut header = Vec::with_capacity(8);
     RequestHeader {
         xid,
         r#type: op.code(),
     }
-    .encode(&mut frame);
-    frame.extend_from_slice(body);
-    end_frame(&mut frame, start);
-    output.extend_from_slice(&frame);
+    .encode(&mut header);
+    let length = i32::try_from(header.len() + body.len()).expect("a frame is smaller than 2 GiB");
+    output.extend_from_slice(&length.to_be_bytes());
+    output.extend_from_slice(&header);
+    output.extend_from_slice(body);
 }
 
 fn write_ping(output: &mut BytesMut) {
