@@ -13,6 +13,7 @@ use ox_client::{
     Client, ConnectOptions, Creation, Error, Events, Pipeline, Servers, Session, Transport,
 };
 use ox_jute::{Decoder, Jute, end_frame, start_frame};
+use ox_platform::PortReservation;
 use ox_proto::{
     ConnectRequest, ConnectResponse, ErrorCode, EventType, OpCode, ReadRequest, ReplyHeader,
     RequestHeader, SessionId, Stat, StatResponse, WatcherEvent, Xid, Zxid,
@@ -112,6 +113,15 @@ async fn bind_local_listener() -> (TcpListener, Servers) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let Ok(servers) = listener.local_addr().unwrap().to_string().parse();
     (listener, servers)
+}
+
+/// Like [`bind_local_listener`], but no other socket gets the port after the listener has closed.
+async fn bind_reserved_listener() -> (PortReservation, TcpListener, Servers) {
+    let reservation = ox_platform::current().reserve_port(([127, 0, 0, 1], 0).into());
+    let reservation = reservation.unwrap();
+    let listener = TcpListener::bind(reservation.address).await.unwrap();
+    let Ok(servers) = reservation.address.to_string().parse();
+    (reservation, listener, servers)
 }
 
 async fn connect_to_mock_server() -> (Client, Events, MockServer) {
@@ -258,7 +268,7 @@ async fn reconnect_sends_session_and_last_zxid() {
 
 #[tokio::test]
 async fn expired_session_and_unreachable_server_are_distinct_errors() {
-    let (listener, servers) = bind_local_listener().await;
+    let (_reservation, listener, servers) = bind_reserved_listener().await;
     let session = Session {
         id: SessionId(5),
         password: [6; 16],
@@ -282,7 +292,7 @@ async fn expired_session_and_unreachable_server_are_distinct_errors() {
 
 #[tokio::test]
 async fn unreachable_host_is_skipped() {
-    let (gone, dead) = bind_local_listener().await;
+    let (_reservation, gone, dead) = bind_reserved_listener().await;
     let (listener, live) = bind_local_listener().await;
     drop(gone);
     let servers = Servers {

@@ -225,8 +225,10 @@ async fn connect_from_other_address(port: u16) -> io::Result<TcpStream> {
 #[cfg_attr(not(target_os = "linux"), ignore = "needs 127.0.0.2")]
 async fn observer_port_binds_when_free_and_closes_on_drop() {
     let (mesh, mut events) = create_transport(test_link_settings());
-    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let port = taken.local_addr().unwrap().port();
+    let reservation = ox_platform::current().reserve_port(([127, 0, 0, 1], 0).into());
+    let reservation = reservation.unwrap();
+    let taken = TcpListener::bind(reservation.address).await.unwrap();
+    let port = reservation.address.port();
     let serving = mesh.serve_observers(vec![loopback_endpoint(port)]);
     // The runtime has one thread, so the first bind attempt has failed by now.
     for _ in 0..10 {
