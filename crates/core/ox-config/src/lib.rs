@@ -58,12 +58,12 @@ pub use clickhouse::{ClickHouseSettings, KeeperCommand};
 pub use client::{ClientConfig, ClientSources};
 pub use config::Config;
 pub use endpoint::ServerEndpoint;
-#[doc(hidden)]
-pub use ensemble::KnownHosts;
 pub use ensemble::{
     ElectionSettings, EnsembleSettings, LeaderSettings, LearnerSettings, MemberSettings,
     ObserverMasterSettings, ReconfigSettings, TickDuration,
 };
+#[doc(hidden)]
+pub use ensemble::{KnownHosts, read_my_id};
 pub use env_files::EnvFiles;
 pub use extensions::Extensions;
 pub use flags::SystemProperty;

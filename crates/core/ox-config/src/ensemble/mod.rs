@@ -24,6 +24,7 @@ mod reconfig;
 mod settings;
 
 pub use known_hosts::KnownHosts;
+pub use my_id::read_my_id;
 pub use reconfig::ReconfigSettings;
 pub use settings::{
     ElectionSettings, LeaderSettings, LearnerSettings, MemberSettings, ObserverMasterSettings,

@@ -28,11 +28,8 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
             return None;
         }
     };
-    let mut lines = text.split(['\n', '\r']);
-    let first = lines.next().unwrap_or_default();
-    let is_padding = |c: char| c <= ' ' || lint::describe_lookalike_char(c).is_some();
-    let number = |line: &str| line.trim_matches(is_padding).parse().ok();
-    if let Some(id) = number(first) {
+    let first = first_line(&text);
+    if let Some(id) = parse_line(first) {
         if first.parse::<i64>().is_err() {
             let text = format!(
                 "\"{first}\" is read as {id}; Apache ZooKeeper would reject the surrounding \
@@ -52,6 +49,26 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
     };
     reader.report_error(SettingOrigin::File(path), "", reason, allowed);
     None
+}
+
+/// Returns the ID in `<dataDir>/myid`, if that is a valid file.
+pub fn read_my_id(data_dir: &Path) -> Option<ServerId> {
+    let path = path(data_dir);
+    // Opening a FIFO would block.
+    let file = path.is_file().then(|| text::read(&path))?.ok()?;
+    parse_line(first_line(&String::from_utf8_lossy(&file.bytes))).map(ServerId)
+}
+
+fn first_line(text: &str) -> &str {
+    text.split(['\n', '\r']).next().unwrap_or_default()
+}
+
+fn parse_line(line: &str) -> Option<i64> {
+    line.trim_matches(is_padding).parse().ok()
+}
+
+fn is_padding(c: char) -> bool {
+    c <= ' ' || lint::describe_lookalike_char(c).is_some()
 }
 
 fn is_missing_file_error(error: &io::Error) -> bool {

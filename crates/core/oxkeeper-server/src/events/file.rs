@@ -42,12 +42,6 @@ struct OpenFile {
     sequence: u64,
 }
 
-pub(super) fn read_myid(data_dir: &Path) -> Option<i64> {
-    let path = data_dir.join("myid");
-    let file = path.is_file().then(|| File::open(path))?.ok()?;
-    io::read_to_string(file.take(64)).ok()?.trim().parse().ok()
-}
-
 impl EventFile {
     pub(super) fn new(data_dir: &Path, member: Option<i64>) -> Self {
         Self {

@@ -28,6 +28,7 @@ pub use event::{
 };
 pub use rings::{Category, Reach};
 pub(crate) use slowness::SlownessMonitor;
+pub use slowness::slow_disk_threshold;
 
 /// The time after which a failed write of the event file is repeated, if no event comes earlier.
 const SAVE_RETRY_INTERVAL: Duration = Duration::from_secs(60);
@@ -210,8 +211,8 @@ fn describe_start(earlier: &[Event]) -> &'static str {
 }
 
 fn event_file(config: &Config) -> EventFile {
-    let member = config.ensemble.as_ref().map(|ensemble| ensemble.id.0);
+    let member = config.ensemble.as_ref().map(|ensemble| ensemble.id);
     // A member that is started without its `server.N` lines keeps its events.
-    let member = member.or_else(|| file::read_myid(&config.data_dir));
-    EventFile::new(&config.data_dir, member)
+    let member = member.or_else(|| ox_config::read_my_id(&config.data_dir));
+    EventFile::new(&config.data_dir, member.map(|id| id.0))
 }

@@ -4,15 +4,13 @@
 
 use std::time::{Duration, Instant};
 
+use ox_config::Config;
 use ox_metrics::Histogram;
 use ox_metrics::stages::WriteStage;
 use tracing::Level;
 
 use super::{Event, EventKind};
 use crate::context::ServerContext;
-
-/// The disk is slow above this fraction of `fsync.warningthresholdms`, as in `cluster status`.
-const SLOW_DISK_DIVISOR: u32 = 10;
 
 const SLOW_WRITE: Duration = Duration::from_millis(250);
 
@@ -21,6 +19,11 @@ const SLOW_SAMPLES: u32 = 3;
 
 /// The time without a slow sample that ends an episode.
 const RECOVERY_TIME: Duration = Duration::from_secs(60);
+
+/// Returns the mean sync latency above which a disk is slow.
+pub fn slow_disk_threshold(config: &Config) -> Duration {
+    config.log.fsync_warning / 10
+}
 
 /// Samples the metrics, which adds no work to a request.
 #[derive(Default)]
@@ -46,7 +49,7 @@ impl SlownessMonitor {
     }
 
     fn sample_disk(&mut self, context: &ServerContext, now: Instant) -> Option<Event> {
-        let threshold = context.config.log.fsync_warning / SLOW_DISK_DIVISOR;
+        let threshold = slow_disk_threshold(&context.config);
         let mean = self.syncs.advance(&context.metrics.log_sync);
         // A sync that hangs has not recorded its latency yet.
         let running = context

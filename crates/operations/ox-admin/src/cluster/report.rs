@@ -8,6 +8,7 @@ use ox_metrics::resources::Alarm;
 use ox_metrics::{REPORTED_VERSION, process};
 use ox_proto::ServerId;
 use ox_replica::ServerMode;
+use ox_server::events::slow_disk_threshold;
 use ox_server::service::{MemberCallError, ServerStatus, wall_ms};
 use ox_store::{FORMER_MEMBER_ADVICE, describe_former_member};
 use serde::{Deserialize, Serialize};
@@ -25,9 +26,6 @@ const MILLIS_PER_DAY: i64 = 86_400_000;
 
 /// A certificate that expires within this many days is a problem.
 const CERTIFICATE_WARNING_DAYS: i64 = 14;
-
-/// A disk is slow if its mean sync latency exceeds `fsync.warningthresholdms` divided by this.
-const SLOW_DISK_DIVISOR: u32 = 10;
 
 /// The number of sampled digests in a report. They cover 128 transactions each.
 const MAX_REPORTED_DIGESTS: usize = 80;
@@ -324,7 +322,7 @@ impl ClusterService {
     }
 
     fn report_disk(&self, status: &mut MemberStatus, running_sync: Option<Duration>) {
-        let threshold = self.context.config.log.fsync_warning / SLOW_DISK_DIVISOR;
+        let threshold = slow_disk_threshold(&self.context.config);
         // A sync that hangs has not recorded its latency yet.
         let overdue = running_sync.filter(|age| *age > threshold);
         let Some(latency) = self.fsyncs.recent_latency(self.fsync_totals()).max(overdue) else {
