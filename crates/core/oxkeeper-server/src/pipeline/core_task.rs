@@ -255,10 +255,11 @@ impl CoreTask {
     }
 
     fn poll_timeout(&self) -> Option<MonotonicMs> {
-        match self.restoring {
+        let core = match self.restoring {
             Some(_) => self.core.poll_lease_timeout(),
             None => self.core.poll_timeout(),
-        }
+        };
+        core.into_iter().chain(self.latency.poll_timeout()).min()
     }
 
     /// Returns whether pending writes must be flushed before shutdown. This applies only to a

@@ -1,8 +1,8 @@
 //! Measures on a leader how late each follower acknowledges, and reports a sustained lag.
 //!
 //! A transaction's lag starts when the leader has synced or committed it, so a disk that is slow on all
-//! members is not blamed on a follower. Only the leader's monotonic clock is used. Invariant: memory is
-//! bounded, however far a follower is behind.
+//! members is not blamed on a follower. Only the leader's monotonic clock is used, and the time in which
+//! the leader did not run is discounted. Invariant: memory is bounded, however far a follower is behind.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -22,6 +22,11 @@ const SECOND: i64 = 1000 * MILLISECOND;
 /// The minimum time between two transactions whose lag is measured.
 const MARK_INTERVAL: i64 = 50 * MILLISECOND;
 const MAX_MARKS: usize = 1024;
+
+/// How often the leader must run while it waits for a follower, and how late that may be. A later run
+/// shows a pause.
+const CHECK_INTERVAL: i64 = 200 * MILLISECOND;
+const MAX_CHECK_DELAY: i64 = 50 * MILLISECOND;
 
 const SAMPLE_INTERVAL: i64 = SECOND;
 
@@ -47,6 +52,8 @@ pub(super) struct FollowerLags {
     reached: Zxid,
     next_mark: i64,
     next_sample: i64,
+    next_check: Option<i64>,
+    last_iteration: i64,
 }
 
 struct Follower {
@@ -70,6 +77,8 @@ impl FollowerLags {
             reached: Zxid::ZERO,
             next_mark: 0,
             next_sample: 0,
+            next_check: None,
+            last_iteration: 0,
         }
     }
 
@@ -84,7 +93,18 @@ impl FollowerLags {
     }
 
     pub(super) fn on_closed(&mut self, link: LinkId) {
-        self.followers.remove(&link);
+        if let Some(follower) = self.followers.remove(&link)
+            && follower
+                .episode
+                .as_ref()
+                .is_some_and(|episode| episode.is_reported)
+        {
+            let peer = follower.server.0;
+            let message =
+                format!("the lag of follower {peer} is no longer measured: it has disconnected");
+            let event = Event::new(EventKind::FollowerLagEnded { peer }, message);
+            self.events.emit(Level::INFO, event);
+        }
     }
 
     /// Records that the leader has synced or committed `zxid`.
@@ -94,6 +114,7 @@ impl FollowerLags {
         self.reached = self.reached.max(zxid);
         if is_new && now >= self.next_mark {
             self.next_mark = now + MARK_INTERVAL;
+            self.next_check.get_or_insert(now + CHECK_INTERVAL);
             for follower in self.followers.values_mut() {
                 follower.meter.mark(zxid, now);
             }
@@ -107,11 +128,28 @@ impl FollowerLags {
         }
     }
 
-    /// Discounts a time in which the leader did not read acknowledgements.
-    pub(super) fn on_leader_stalled(&mut self, duration: i64) {
+    /// Returns the time by which the next iteration must start.
+    #[inline]
+    pub(super) fn poll_timeout(&self) -> Option<i64> {
+        self.next_check
+    }
+
+    /// Must be called before the iteration's acknowledgements.
+    #[inline]
+    pub(super) fn on_iteration_start(&mut self, now: i64) {
+        let previous = std::mem::replace(&mut self.last_iteration, now);
+        let Some(due) = self.next_check.take_if(|due| now >= *due) else {
+            return;
+        };
+        let pause = if now - due > MAX_CHECK_DELAY {
+            now - previous
+        } else {
+            0
+        };
         let followers = self.followers.values_mut();
-        for (_, time) in followers.flat_map(|follower| &mut follower.meter.marks) {
-            *time += duration;
+        for (_, since) in followers.flat_map(|follower| &mut follower.meter.marks) {
+            *since += pause;
+            self.next_check = Some(now + CHECK_INTERVAL);
         }
     }
 
@@ -134,13 +172,13 @@ impl Follower {
         let lag = self.meter.take_sample(now)?;
         let peer = self.server.0;
         let event = advance(&mut self.episode, lag, now).map(|change| match change {
-            Change::Began { duration, peak } => Event::new(
+            Change::Began { slow_samples, duration, peak } => Event::new(
                 EventKind::FollowerLag { peer },
                 format!(
-                    "follower {peer} lags: it has acknowledged writes up to {} ms late for {} s, so its \
-                     clients may read stale data",
+                    "follower {peer} lags: it was up to {} ms late in {slow_samples} of the last {} s, so \
+                     its clients may read stale data",
                     peak / MILLISECOND,
-                    duration / SECOND
+                    duration / SECOND + 1
                 ),
             ),
             Change::Ended { duration, peak } => Event::new(
@@ -206,6 +244,7 @@ struct Episode {
     first: i64,
     last: i64,
     peak: i64,
+    slow_samples: u64,
     is_reported: bool,
     /// The times and lags of the slow samples in the last two windows.
     recent: VecDeque<(i64, i64)>,
@@ -213,8 +252,15 @@ struct Episode {
 
 #[derive(Debug, PartialEq)]
 enum Change {
-    Began { duration: i64, peak: i64 },
-    Ended { duration: i64, peak: i64 },
+    Began {
+        slow_samples: u64,
+        duration: i64,
+        peak: i64,
+    },
+    Ended {
+        duration: i64,
+        peak: i64,
+    },
 }
 
 impl Episode {
@@ -254,10 +300,12 @@ fn advance(episode: &mut Option<Episode>, lag: i64, now: i64) -> Option<Change> 
         first: now,
         last: now,
         peak: lag,
+        slow_samples: 0,
         is_reported: false,
         recent: VecDeque::new(),
     });
     episode.last = now;
+    episode.slow_samples += 1;
     episode.peak = episode.peak.max(lag);
     episode.recent.push_back((now, lag));
     (episode.recent).retain(|(time, _)| now - time < 2 * PROGRESS_WINDOW);
@@ -267,6 +315,7 @@ fn advance(episode: &mut Option<Episode>, lag: i64, now: i64) -> Option<Change> 
     }
     episode.is_reported = true;
     Some(Change::Began {
+        slow_samples: episode.slow_samples,
         duration,
         peak: episode.peak,
     })
@@ -329,6 +378,30 @@ mod tests {
         meter.on_ack(Zxid(3), 130);
         assert_eq!(meter.take_sample(500), Some(30));
         assert_eq!(meter.take_sample(900), Some(0));
+    }
+
+    #[test]
+    fn pause_of_the_leader_is_not_a_lag() {
+        for (is_paused, expected_ms) in [(false, 900), (true, 0)] {
+            let (link, stats) = (LinkId(1), Arc::<PeerStats>::default());
+            let mut lags = FollowerLags::new(Arc::new(EventRecord::start()));
+            lags.on_connected(link, ServerId(1), Arc::clone(&stats));
+            lags.on_ack(link, Zxid(1), 0);
+            lags.on_reached(Zxid(1), 0);
+            lags.on_iteration_start(SECOND);
+            lags.on_reached(Zxid(2), SECOND);
+            let acknowledged = SECOND + 900 * MILLISECOND;
+            while let Some(due) = lags
+                .poll_timeout()
+                .filter(|due| !is_paused && *due < acknowledged)
+            {
+                lags.on_iteration_start(due);
+            }
+            lags.on_iteration_start(acknowledged);
+            lags.on_ack(link, Zxid(2), acknowledged);
+            lags.sample_if_due(acknowledged);
+            assert_eq!(stats.time_lag().unwrap().current_ms, expected_ms);
+        }
     }
 
     #[test]

@@ -18,6 +18,7 @@ use ox_jute::decode;
 use ox_metrics::peers::PeerStats;
 use ox_metrics::stages::WriteStage;
 use ox_metrics::{Metrics, Summary};
+use ox_proto::time::MonotonicMs;
 use ox_proto::{LearnerInfo, PacketType, PeerState, QuorumPacket, ServerId, Zxid};
 use ox_replica::{
     ClientRequest, Core, CoreInput, CoreOutput, Database, ResponseInfo, ServerMode, TxnBatch,
@@ -105,11 +106,19 @@ impl WriteLatencyTracker {
         }
     }
 
+    /// Returns the time by which the next event loop iteration must start.
+    #[inline]
+    pub(crate) fn poll_timeout(&self) -> Option<MonotonicMs> {
+        let micros = self.lags.poll_timeout()?;
+        Some(MonotonicMs(micros / 1000 + 1))
+    }
+
     /// Records the start of an event loop iteration and its inputs.
     pub(crate) fn on_iteration_start(&mut self, inputs: &[CoreInput]) {
         self.now = self.clock.elapsed_micros();
         self.wall_ms = wall_ms();
         self.is_measured = false;
+        self.lags.on_iteration_start(self.now);
         let mut commits: Option<(Zxid, Zxid)> = None;
         for run in inputs
             .chunk_by(|one, next| ack_source(one).is_some() && ack_source(one) == ack_source(next))
@@ -216,7 +225,6 @@ impl WriteLatencyTracker {
     pub(crate) fn on_long_iteration(&mut self, workload: &Workload) {
         self.long_iteration = self.now..self.clock.elapsed_micros();
         let took = self.long_iteration.end - self.now;
-        self.lags.on_leader_stalled(took);
         if SLOW_REQUEST_THRESHOLD_MICROS <= took {
             tracing::warn!(
                 closed_sessions = workload.closed_sessions,
