@@ -30,7 +30,10 @@ pub(super) fn repetitions_are_folded_with_their_count() -> Result<(), SkipReason
     let filtered = cluster(&["events", &config, "--client", "127.0.0.1"]).stdout;
     for text in [&unfiltered, &filtered] {
         assert_eq!(text.matches("must try another server").count(), 1, "{text}");
-        assert_contains(text, &["  89 times since 20", "incorrect session password"]);
+        assert_contains(
+            text,
+            &["the last of 89 since 20", "incorrect session password"],
+        );
         for noise in [
             "recording since",
             "requested_timeout_ms",
@@ -40,7 +43,7 @@ pub(super) fn repetitions_are_folded_with_their_count() -> Result<(), SkipReason
             assert!(!text.contains(noise), "{text}");
         }
     }
-    assert_contains(&filtered, &["  9 times since 20"]);
+    assert_contains(&filtered, &["the last of 9 since 20"]);
     let json = cluster(&["events", &config, "--client", "127.0.0.1", "--json"]).json();
     let events = json["events"].as_array().into_iter().flatten();
     let of_client = events.filter(|event| event["client"] != Value::Null);

@@ -15,7 +15,7 @@ pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String
         let text = match entry.repetitions {
             Some(Repetitions { count, first_ms }) => {
                 let first = format_local_time(first_ms);
-                format!("{count} times since {first}: {}", entry.text)
+                format!("the last of {count} since {first}: {}", entry.text)
             }
             None => entry.text.clone(),
         };

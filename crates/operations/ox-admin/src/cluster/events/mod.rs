@@ -86,7 +86,9 @@ impl ClusterService {
                     member: *member,
                     clock_offset_ms: record.align_clock(&asked),
                     reach: record.reach,
-                    omitted_until_ms: record.omitted_until_ms.filter(|until| since_ms <= *until),
+                    omitted_until_ms: record
+                        .omitted_until_ms
+                        .filter(|until| since_ms <= *until && !record.summarizes_all),
                     lacks_losses: query.is_unfiltered() && record.losses.is_none(),
                 }),
                 Err(error) => timeline.missing.push(describe_missing(*member, error)),

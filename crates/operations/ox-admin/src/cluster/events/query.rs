@@ -102,10 +102,11 @@ pub(crate) fn read_own_record(context: &ServerContext, query: &EventQuery) -> Me
     }
     record.events.reverse();
     record.omitted = repetitions::summarize(omitted);
-    if let Some(series) = record.omitted.get(MAX_OMITTED_SERIES) {
-        record.omitted_until_ms = record.omitted_until_ms.max(Some(series.latest.time_ms));
-        record.omitted.truncate(MAX_OMITTED_SERIES);
-    }
+    record.summarizes_all =
+        record.omitted_until_ms.is_none() && record.omitted.len() <= MAX_OMITTED_SERIES;
+    let newest_ms = record.omitted.first().map(|series| series.latest.time_ms);
+    record.omitted_until_ms = record.omitted_until_ms.max(newest_ms);
+    record.omitted.truncate(MAX_OMITTED_SERIES);
     record
 }
 

@@ -16,6 +16,9 @@ const MIN_FOLDED: u64 = 4;
 /// A longer gap separates two series, so that the later one has its own onset.
 const MAX_GAP_MS: i64 = 600_000;
 
+/// The same for expiries, so that routine ones do not absorb a burst.
+const MAX_EXPIRY_GAP_MS: i64 = 60_000;
+
 /// What the events of one series have in common.
 #[derive(PartialEq, Eq, Hash)]
 struct SeriesKey {
@@ -28,13 +31,13 @@ struct SeriesKey {
 }
 
 impl SeriesKey {
-    /// Returns `None` for an event whose place in the timeline matters each time.
+    /// Returns `None` for an event whose place in the timeline or whose values matter each time.
     fn of(member: Option<i64>, event: &Event) -> Option<Self> {
         let peer = match event.kind {
             EventKind::PeerLost { peer }
             | EventKind::LearnerLost { peer }
             | EventKind::Synchronization { peer } => Some(peer),
-            EventKind::SlowSync | EventKind::Alarm | EventKind::DataState => None,
+            EventKind::Alarm | EventKind::DataState => None,
             EventKind::RepeatedLosses { .. } => return None,
             _ if Category::of(event) == Category::Ensemble => return None,
             _ => None,
@@ -87,12 +90,23 @@ pub(super) fn fold(entries: &mut [TimelineEntry]) {
     let mut open = HashMap::<SeriesKey, Vec<usize>>::new();
     let mut ended = Vec::new();
     for (index, entry) in entries.iter().enumerate() {
+        // What follows such an event may be its effect.
+        if matches!(
+            entry.event.kind,
+            EventKind::ElectionStarted { .. } | EventKind::Paused { .. }
+        ) {
+            ended.extend(open.drain().map(|(_, series)| series));
+        }
         let Some(key) = SeriesKey::of(entry.member, &entry.event) else {
             continue;
         };
         let series = open.entry(key).or_default();
         let previous_ms = series.last().map(|last| entries[*last].event.time_ms);
-        if previous_ms.is_some_and(|ms| entry.covered().first_ms - ms > MAX_GAP_MS) {
+        let max_gap_ms = match Category::of(&entry.event) {
+            Category::Expiry => MAX_EXPIRY_GAP_MS,
+            Category::Ensemble | Category::Session => MAX_GAP_MS,
+        };
+        if previous_ms.is_some_and(|ms| entry.covered().first_ms - ms > max_gap_ms) {
             ended.push(std::mem::take(series));
         }
         series.push(index);
@@ -162,6 +176,23 @@ mod tests {
                 (2000, 1, 2000),
                 (2001, 1, 2001)
             ]
+        );
+    }
+
+    #[test]
+    fn burst_of_expiries_keeps_its_own_time() {
+        let entry = |second: i64, kind| {
+            let mut event = Event::new(kind, "");
+            event.time_ms = second * 1000;
+            TimelineEntry::new(None, event)
+        };
+        let expired = EventKind::SessionExpired { timeout_ms: None };
+        let expiries = [90, 100, 100, 100, 101, 300].map(|second| entry(second, expired));
+        let mut entries = Vec::from(expiries);
+        entries.push(entry(95, EventKind::Paused { duration_ms: 4000 }));
+        assert_eq!(
+            shown(entries),
+            [(90, 1, 90), (95, 1, 95), (101, 4, 100), (300, 1, 300)]
         );
     }
 

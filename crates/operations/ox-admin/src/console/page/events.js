@@ -50,7 +50,7 @@ export function timeline({ events, elections, records, missing }) {
         String(member ?? ""),
         session && make("a", { href: `#/sessions/${session}` }, session),
         client,
-        (repetitions ? `${count(repetitions.count)} times since ${preciseTime(repetitions.first_ms)}: ` : "") + visible(text),
+        (repetitions ? `the last of ${count(repetitions.count)} since ${preciseTime(repetitions.first_ms)}: ` : "") + visible(text),
       ],
     })),
     ...elections.map(({ time_ms, leader, explanation }) => ({
