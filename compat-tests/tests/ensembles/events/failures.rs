@@ -123,6 +123,19 @@ pub(super) fn response_that_a_client_hangs_up_on_has_its_size() -> Result<(), Sk
         text.contains(", closed ").then_some(text)
     });
     assert_contains(&text, &["/tokens  Ok      1200020\n", "1.1 MiB sent"]);
+
+    // The doctor walks the tree to find that znode, and must leave no failures of its own.
+    let mut owner = connect(server.address());
+    let acl = [(31, "digest", ANN_DIGEST)];
+    owner.create("/private", b"", 0);
+    owner.call_expecting_success(op::SET_ACL, &set_acl_body("/private", &acl, -1));
+    let doctor = run_oxkeeper(&["doctor", "check", &config]);
+    assert_contains(
+        &String::from_utf8_lossy(&doctor.stdout),
+        &["JUTE-1", "/tokens"],
+    );
+    let text = cluster(&["events", &config, "--client", "127.0.0.1"]).stdout;
+    assert!(!text.contains("NoAuth"), "{text}");
     Ok(())
 }
 

@@ -232,6 +232,7 @@ impl Network for TcpNetwork {
         run_with_timeout(REQUEST_TIMEOUT + large_znodes::TIME_LIMIT, async {
             let client = self.open_session(server).await?;
             let found = large_znodes::search(&client).await;
+            let _ = client.exists(ox_server::requests::PROBE_PATH, false).await;
             let _ = client.close().await;
             Ok(found)
         })

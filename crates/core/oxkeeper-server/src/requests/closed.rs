@@ -17,6 +17,10 @@ use crate::clock::{ServerClock, wall_ms};
 /// The size of the records of each [`Ending`].
 const MAX_BYTES: usize = 2 << 20;
 
+/// `oxkeeper doctor` reads this path before it closes its session. The errors that it meets while it walks
+/// the tree are no client's, so its record is not kept.
+pub const PROBE_PATH: &str = "/zookeeper/oxkeeper-doctor";
+
 /// How a connection has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
@@ -121,5 +125,12 @@ impl ClosedConnections {
 
 /// A client that reconnects in a loop without sending a request displaces nothing.
 pub(super) fn is_worth_keeping(record: &RequestRecord, ending: Ending) -> bool {
-    !record.failures().is_empty() || ending == Ending::Disconnected && record.request_count() > 0
+    let has_failure = !record.failures().is_empty();
+    match ending {
+        Ending::Disconnected => has_failure || record.request_count() > 0,
+        Ending::SessionClosed => {
+            let mut paths = record.requests().map(|(request, _)| request.path);
+            has_failure && !paths.any(|path| path.to_string() == PROBE_PATH)
+        }
+    }
 }

@@ -9,6 +9,6 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-pub use closed::{ClosedConnections, Ending};
+pub use closed::{ClosedConnections, Ending, PROBE_PATH};
 pub(crate) use record::{RequestRecord, TailEvents};
 pub use report::{ConnectionReport, DenialReason, FailureReport, PathScope, RecentEntry, Traffic};
