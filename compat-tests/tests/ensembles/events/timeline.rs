@@ -92,14 +92,31 @@ pub(super) fn start_says_how_the_previous_run_ended() -> Result<(), SkipReason> 
     server.wait_for_exit(WAIT_TIMEOUT);
     std::fs::remove_dir(&obstacle).expect("remove the directory");
     setup.start()?.terminate();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("bind a port");
+    let port = taken
+        .local_addr()
+        .expect("a bound socket")
+        .port()
+        .to_string();
+    let admin = setup.clone().with_config("admin.enableServer", "true");
+    let failed = admin.with_config("admin.serverPort", &port).try_start()?;
+    failed.expect_err("the port is in use");
 
     let server = setup.start()?;
     let text = timeline();
-    assert_contains(&text, &["server failed: ", "log.1", "server stopped"]);
+    assert_contains(
+        &text,
+        &[
+            "server failed: ",
+            "log.1",
+            "server stopped",
+            "Address already in use",
+        ],
+    );
     assert!(!text.contains(NO_END), "{text}");
     wait_for("the saved start", || {
         let saved = std::fs::read_to_string(home.path().join("data/oxkeeper.events")).ok()?;
-        (saved.matches("server-started").count() == 3).then_some(())
+        (saved.matches("server-started").count() == 4).then_some(())
     });
     server.send_signal(Signal::KILL);
     server.wait_for_exit(WAIT_TIMEOUT);

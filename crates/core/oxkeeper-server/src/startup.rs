@@ -28,7 +28,7 @@ use crate::connection::listener;
 use crate::context::{CurrentConfig, ServerContext};
 use crate::control::ControlEndpoint;
 use crate::error::{FatalError, ServeError};
-use crate::events::EventRecord;
+use crate::events::{Event, EventKind, EventRecord};
 use crate::handler::HandlerSlot;
 use crate::pipeline::core_task::CoreTask;
 use crate::quorum::{PeerReceivers, QuorumTransport};
@@ -102,6 +102,7 @@ impl LoadedServer {
     ) -> Result<(Arc<ServerContext>, Arc<LifecycleSignals>), ServeError> {
         let Self { state, audit } = self;
         let context = Arc::clone(&state.context);
+        let _lock = Arc::clone(&state.lock);
         let ports = bind_ports(&context, service).await;
         match ports.and_then(|ports| state.spawn_tasks(ports, service)) {
             Ok(mut supervisor) => {
@@ -114,6 +115,11 @@ impl LoadedServer {
                 Ok((context, lifecycle))
             }
             Err(error) => {
+                let message = format!("server failed: {}", error.format_with_causes());
+                let events = &context.events;
+                events.store(Event::new(EventKind::ServerFailed, message));
+                events.start_saving(&context.config);
+                events.stop_saving().await;
                 // The startup error is the one to report.
                 let _ = spawn_blocking(move || audit_failed_start(audit)).await;
                 Err(error)
