@@ -72,6 +72,9 @@ pub struct Finding {
     /// Whether the finding describes a risk in the settings or the host, not something that happened.
     #[serde(skip)]
     pub(crate) is_risk: bool,
+    /// Whether a log shows that the server has started since the fault.
+    #[serde(skip)]
+    pub(crate) precedes_start: bool,
     /// The `jute.maxbuffer` that resolves the fault.
     #[serde(skip)]
     pub(crate) required_max_buffer: Option<usize>,
@@ -125,6 +128,7 @@ impl Finding {
             resolution: None,
             is_fatal: false,
             is_risk: false,
+            precedes_start: false,
             required_max_buffer: None,
             cause: None,
         }

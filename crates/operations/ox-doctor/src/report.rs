@@ -96,12 +96,13 @@ impl DiagnosticReport {
             .map(|found| (Section::Observation, found));
         let mut groups: BTreeMap<_, Vec<&Finding>> = BTreeMap::new();
         for (section, found) in findings.chain(observations) {
-            let key = (section, found.id, found.cause, found.resolution.as_deref());
+            let steps = found.resolution.as_deref();
+            let key = (section, found.precedes_start, found.id, found.cause, steps);
             groups.entry(key).or_default().push(found);
         }
         let must_save_first = self.findings.iter().any(|found| found.resolution.is_some());
         let mut needs_caution = self.has_ensemble;
-        for (at, ((section, id, cause, steps), found)) in groups.into_iter().enumerate() {
+        for (at, ((section, _, id, cause, steps), found)) in groups.into_iter().enumerate() {
             if at > 0 {
                 writeln!(out)?;
             }
@@ -191,6 +192,17 @@ mod tests {
         assert!(text.starts_with("LOG-2 (problem): corrupt transaction log\n  a record\\u{1b}[2J"));
         assert!(text.contains("\n\nPURGE-1 (warning)"));
         assert!(!text.contains(|c| c != '\n' && is_unsafe_to_display(c)));
+    }
+
+    #[test]
+    fn fault_before_the_last_start_comes_after_a_current_one() {
+        let mut earlier = Finding::new_problem(Id::Log2, "an earlier start");
+        earlier.precedes_start = true;
+        let report = DiagnosticReport {
+            findings: vec![earlier, Finding::new_problem(Id::Env1, "the last exit")],
+            ..DiagnosticReport::default()
+        };
+        assert!(render_report(&report).starts_with("ENV-1"));
     }
 
     #[test]

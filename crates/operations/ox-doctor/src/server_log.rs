@@ -301,7 +301,8 @@ impl LogScan {
             }
             let mut found = Finding::new_warning(id, matches.describe(path)).with_path(path);
             found.severity = severity;
-            if quoted.is_none() && matches.last_number < self.exits.last_start {
+            found.precedes_start = matches.last_number < self.exits.last_start;
+            if found.precedes_start {
                 found.what += ". The server has started since then";
             }
             // A server logs nothing about a response that its client refuses.

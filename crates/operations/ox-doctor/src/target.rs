@@ -101,8 +101,11 @@ impl CheckTarget {
     }
 
     fn from_config_file(path: &Path, flags: Vec<SystemProperty>) -> Result<Self, String> {
-        let named = path.file_name().and_then(|name| name.to_str());
-        if named.is_some_and(|name| name.starts_with("log.") || name.starts_with("snapshot.")) {
+        let name = path.file_name().unwrap_or_default();
+        let is_snapshot = name
+            .to_str()
+            .is_some_and(|name| name.starts_with("snapshot."));
+        if is_snapshot || parse_log_name(name).is_some() {
             return Err(format!(
                 "{} is a file in a data directory; pass the directory instead",
                 path.display()
