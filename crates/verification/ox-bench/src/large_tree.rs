@@ -354,17 +354,16 @@ fn has_terminator(path: &Path) -> io::Result<bool> {
     Ok(end == TERMINATOR)
 }
 
-/// Deletes all snapshots but the newest and syncs that one, which Apache ZooKeeper does not do. Its
-/// writeback would otherwise disturb the next measurement.
+/// Syncs the newest snapshot, which Apache ZooKeeper does not do. Its writeback would otherwise disturb
+/// the next measurement. Older snapshots stay, because a file system that discards freed blocks delays
+/// syncs by 100 ms or more while it deletes such a file.
 fn settle_disk(server_dir: &ServerDir) -> Result<(), Error> {
-    let mut snapshots = server_dir.list_files("snapshot.");
-    let (_, newest) = snapshots.pop().expect("the server started from a snapshot");
-    (snapshots
+    let newest = server_dir.newest_snapshot();
+    let (_, newest) = newest.expect("the server started from a snapshot");
+    [newest, server_dir.data_files_dir()]
         .iter()
-        .try_for_each(|(_, path)| fs::remove_file(path)))
-    .and_then(|()| File::open(newest)?.sync_all())
-    .and_then(|()| File::open(server_dir.data_files_dir())?.sync_all())
-    .map_err(Error::io("cleaning up the snapshots"))
+        .try_for_each(|path| File::open(path)?.sync_all())
+        .map_err(Error::io("syncing the snapshot"))
 }
 
 fn mebibytes(bytes: u64) -> f64 {
