@@ -87,8 +87,8 @@ fn restore_points_in_time(page: &mut Page, site: &Site) {
     let zxid = site.write("b");
     let time = first.run("date +%FT%T.%3N");
     first.run("oxkeeper shell -server localhost:2181 deleteall /app");
+    let history = Page::read("docs/operating/history-and-events.md").block("oxkeeper history");
     // A member can apply a transaction before its own log has it.
-    let history = page.block("oxkeeper history");
     ox_launch::wait_for("the deletion in the history", || {
         let output = first.run(&history);
         output.contains("deleted; previously \"b\"").then_some(())
