@@ -135,7 +135,7 @@ fn documented_symptoms_lead_to_their_faults() {
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operating/troubleshooting.md");
     let page = fs::read_to_string(page).unwrap();
     let mut checked = 0;
-    for table in page.split("| Symptom | Fault |\n").skip(1) {
+    for table in page.split("| Symptom | See |\n").skip(1) {
         for row in table.lines().take_while(|line| line.starts_with('|')) {
             let (symptoms, faults) = row.split_once(" | ").unwrap();
             let Some((link, _)) = faults.split_once("](../reference/faults.md#") else {
