@@ -101,6 +101,7 @@ while read -r file expected; do
 done <<'END'
 README.md good
 docs/operating/backup.md good
+compat-tests/excused-failures.md good
 docs/getting-started/testing.md good absent
 docker/chart/values.yaml good absent partial
 docs/reference/faults.md good killed absent partial
