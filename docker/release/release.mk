@@ -1,4 +1,4 @@
-# Releasing (docs/CONTRIBUTING.md#releasing), and the targets that only the workflows in .github need.
+# Releasing (docker/release/README.md), and the targets that only the workflows in .github need.
 
 ##@ Releasing and CI
 
