@@ -8,13 +8,6 @@ use super::site::{Site, assert_serves};
 pub(super) fn readme_can_be_followed() -> Result<(), SkipReason> {
     let mut page = Page::read("README.md");
     page.omit("make run", "it builds the server");
-    page.omit(
-        "kill -STOP",
-        "the suite events pauses a client without fixed delays",
-    );
-    for fragment in ["package.sh jars", "mvn test"] {
-        page.omit(fragment, "the suite test_servers runs it");
-    }
 
     let site = Site::create(0, "")?;
     let host = &site.scratch;
@@ -26,10 +19,10 @@ pub(super) fn readme_can_be_followed() -> Result<(), SkipReason> {
     host.wait_until_serving();
     run("oxkeeper shell create /app; oxkeeper shell create /app/config Apache");
 
-    let [check, block] = ["java-stand-in", "java.env"].map(|fragment| page.block(fragment));
+    // The README outlines the switch, and links to these commands.
     let mut guide = Page::read("docs/getting-started/migration.md");
-    assert_eq!(check, guide.block("java-stand-in"));
-    assert_eq!(block, guide.block("java.env"));
+    let [check, block] = ["java-stand-in", "java.env"].map(|fragment| guide.block(fragment));
+    assert!(check.starts_with(page.inline("oxkeeper trial check --stand-in zoo.cfg")));
     let output = host.run(&check);
     assert!(
         output.contains("\nready: ") && output.contains("other commands run /opt/jdk/bin/java"),
@@ -53,6 +46,10 @@ pub(super) fn concepts_page_can_be_followed() -> Result<(), SkipReason> {
     let site = Site::create(0, "")?;
     let host = &site.scratch;
     let mut quick_start = Page::read("docs/getting-started/quick-start.md");
+    quick_start.omit(
+        "kill -STOP",
+        "the suite events pauses a client without fixed delays",
+    );
     host.run(&quick_start.block("for id in"));
     let mut page = Page::read("docs/getting-started/concepts.md");
     let status = page.block("cluster status");

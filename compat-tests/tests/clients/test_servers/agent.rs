@@ -136,15 +136,16 @@ fn jars_without_zookeeper() -> Result<String, SkipReason> {
     Ok(class_path.join(":"))
 }
 
-pub(crate) fn maven_runs_the_readme_commands() -> Result<(), SkipReason> {
+pub(crate) fn maven_runs_the_guide_commands() -> Result<(), SkipReason> {
     cache::require_command("mvn")?;
     let project = TestProject::new();
     let root = cache::repository_root();
-    let readme = fs::read_to_string(root.join("README.md")).expect("read the file");
+    let guide = root.join("docs/getting-started/testing.md");
+    let guide = fs::read_to_string(guide).expect("read the file");
     let [build, test] = ["package.sh jars", "mvn test"].map(|command| {
-        let mut blocks = readme
+        let mut blocks = guide
             .split("```")
-            .filter_map(|block| block.strip_prefix("sh\n"));
+            .filter_map(|block| block.strip_prefix("bash\n"));
         blocks.find(|block| block.contains(command)).expect(command)
     });
     let script = format!(

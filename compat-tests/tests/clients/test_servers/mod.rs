@@ -46,7 +46,7 @@ fn short_tests() -> Vec<TestCase> {
 fn long_tests() -> Vec<TestCase> {
     test_cases![
         python::pip_installs_a_checkout,
-        agent::maven_runs_the_readme_commands,
+        agent::maven_runs_the_guide_commands,
         java::maven_resolves_the_artifacts,
         fixtures::java_fixtures_work_with_3_7_to_3_9,
         supervisor::repeated_starts_all_serve,
