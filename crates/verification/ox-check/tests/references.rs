@@ -18,6 +18,53 @@ const DATA_DIR_FIXTURES_PATH: &str = "compat-tests/fixtures/datadirs";
 
 const SOURCE_EXTENSIONS: [&str; 9] = ["rs", "py", "sh", "java", "go", "c", "js", "txt", "toml"];
 
+/// The pages and sections that released programs, service units, charts and crates refer to. Users
+/// of those releases still follow them, so a renamed heading keeps its old anchor as `<a id="..">`.
+const RELEASED_LINKS: &[&str] = &[
+    "docs/SECURITY.md#console-and-metrics",
+    "docs/getting-started/clickhouse.md",
+    "docs/getting-started/containers.md",
+    "docs/getting-started/embedding.md",
+    "docs/getting-started/install.md",
+    "docs/getting-started/kubernetes.md",
+    "docs/getting-started/migration.md",
+    "docs/getting-started/testing.md",
+    "docs/operating/availability.md",
+    "docs/operating/backup.md",
+    "docs/operating/logging.md#json",
+    "docs/operating/logging.md#log-files",
+    "docs/operating/monitoring.md",
+    "docs/operating/operator-mistakes.md",
+    "docs/operating/overload.md#disk-alarm",
+    "docs/operating/overload.md#early-snapshots-and-purges",
+    "docs/operating/overload.md#memory-limit",
+    "docs/operating/reconfiguration.md",
+    "docs/operating/recovery.md#a-damaged-copy-in-an-ensemble",
+    "docs/operating/recovery.md#a-member-runs-standalone",
+    "docs/operating/recovery.md#datalogdir-was-not-set-for-a-while",
+    "docs/operating/recovery.md#different-trees-after-a-migration",
+    "docs/operating/recovery.md#recover-from-a-lost-quorum",
+    "docs/operating/tls.md#host-name-verification",
+    "docs/operating/troubleshooting.md#oxkeeper-doctor",
+    "docs/operating/upgrading.md#from-03",
+    "docs/reference/configuration.md",
+    "docs/reference/differences.md",
+    "docs/reference/faults.md#tls-1-invalid-certificate",
+    "docs/reference/metrics.md",
+    "docs/reference/platforms.md",
+];
+
+#[test]
+fn every_link_of_a_released_program_resolves() {
+    let repository = Repository::open();
+    let readme = repository.root.join("README.md");
+    let problems: Vec<_> = RELEASED_LINKS
+        .iter()
+        .filter_map(|target| repository.check_link(&readme, target, ""))
+        .collect();
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}
+
 #[test]
 fn every_cited_document_and_chapter_exists() {
     let repository = Repository::open();
@@ -388,7 +435,7 @@ fn is_number(word: &str) -> bool {
     word.len() - number.len() <= 2 && number.starts_with(|c: char| c.is_ascii_digit())
 }
 
-/// Returns the link anchors (URL fragments) of the headings in a Markdown page.
+/// Returns the link anchors (URL fragments) of a Markdown page: its headings and `<a id>` tags.
 fn heading_anchors(markdown: &str) -> BTreeSet<String> {
     let kept = |c: &char| c.is_alphanumeric() || "-_ ".contains(*c);
     let anchor = |heading: &str| {
@@ -399,7 +446,11 @@ fn heading_anchors(markdown: &str) -> BTreeSet<String> {
             .collect::<String>()
             .replace(' ', "-")
     };
-    parse_headings(markdown).map(anchor).collect()
+    let tags = markdown
+        .lines()
+        .filter_map(|line| line.strip_prefix("<a id=\"")?.strip_suffix("\"></a>"));
+    let headings = parse_headings(markdown).map(anchor);
+    headings.chain(tags.map(str::to_owned)).collect()
 }
 
 fn parse_headings(markdown: &str) -> impl Iterator<Item = &str> {
