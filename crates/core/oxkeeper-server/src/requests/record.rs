@@ -25,13 +25,13 @@ const EVENT_FIELDS_BYTES: usize = 12;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RequestEntry {
     pub(super) received: i64,
-    xid: Xid,
+    /// The xid until the request is answered, and then the size of its response. A field for each would
+    /// cost every connection 256 bytes, because the rings would need a larger allocation.
+    xid_or_size: i32,
     pub(super) op: OpCode,
     pub(super) sets_watch: bool,
     /// The result, once the request has been answered.
     pub(super) result: ErrorCode,
-    /// The size of the response without its length prefix, once the request has been answered.
-    pub(super) response_bytes: u32,
     pub(super) path: ShortPath,
 }
 
@@ -103,18 +103,22 @@ impl<'a> TailEvents<'a> {
 impl RequestEntry {
     const EMPTY: Self = Self {
         received: 0,
-        xid: Xid(0),
+        xid_or_size: 0,
         op: OpCode::Error,
         sets_watch: false,
         result: ErrorCode::Ok,
-        response_bytes: 0,
         path: ShortPath::EMPTY,
     };
+
+    /// Returns the size of the response without its length prefix. The request must have been answered.
+    pub(super) fn response_bytes(&self) -> u32 {
+        self.xid_or_size.unsigned_abs()
+    }
 
     #[inline]
     fn set(&mut self, request: &ClientRequest) {
         self.received = request.received;
-        self.xid = request.xid;
+        self.xid_or_size = request.xid.0;
         self.op = request.op;
         self.result = ErrorCode::Ok;
         let (path, sets_watch) = match &request.work {
@@ -197,7 +201,7 @@ impl RequestRecord {
             && let Some(header) = frame.first_chunk::<PREFIXED_HEADER_BYTES>()
         {
             let entry = &mut rings.requests[slot(self.answered)];
-            entry.response_bytes = frame_body_len(frame).try_into().unwrap_or(u32::MAX);
+            entry.xid_or_size = frame_body_len(frame).try_into().unwrap_or(i32::MAX);
             let &[.., a, b, c, d] = header;
             if [a, b, c, d] != [0; 4]
                 && let Some(result) = ErrorCode::from_code(i32::from_be_bytes([a, b, c, d]))
@@ -215,7 +219,7 @@ impl RequestRecord {
             return;
         };
         // The header of a multi's response reports no error, and any of its operations can fail.
-        let is_failed = |number: &u64| rings.requests[slot(*number)].xid == failure.xid;
+        let is_failed = |number: &u64| rings.requests[slot(*number)].xid_or_size == failure.xid.0;
         if let Some(number) = (recorded.start.max(self.answered)..recorded.end).find(is_failed) {
             let entry = &mut rings.requests[slot(number)];
             entry.result = failure.error;

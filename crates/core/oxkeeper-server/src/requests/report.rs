@@ -305,7 +305,7 @@ impl RecentEntry {
             sets_watch: request.sets_watch,
             path: path_text(&request.path),
             result: is_answered.then(|| result_name(request.result)),
-            response_bytes: is_answered.then_some(request.response_bytes),
+            response_bytes: is_answered.then(|| request.response_bytes()),
         }
     }
 }

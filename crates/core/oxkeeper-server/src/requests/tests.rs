@@ -151,6 +151,10 @@ fn oldest_unanswered_request_outlasts_the_ring() {
 #[test]
 fn distinct_failures_are_counted_and_outlast_successes() {
     let mut record = new_record();
+    assert!(
+        record.heap_bytes() <= 1280,
+        "every connection pays for the next size class"
+    );
     for number in [1, 2, 1, 3, 4, 1, 5] {
         exchange(&mut record, OpCode::GetData, number, ErrorCode::NoNode);
     }
