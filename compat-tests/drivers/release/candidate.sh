@@ -64,7 +64,7 @@ output=$(candidate flaky) || true
 assert_equal "${output##*$'\n'}" "3 passed, 0 failed, 2 skipped"
 assert_contains "$output" $'flaky: failed, then passed\nkilled: interrupted after a failure, then passed'
 for text in "for Oxkeeper $version, on" "FIRST=$(tail -n 1 ../seeds)\` | passed | 7 | 0 | 0 |" \
-    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' 'not part of the run: `long`' \
+    '`absent` skipped `pods`: requires root' '`partial` skipped `arm`: no qemu' '| `long` | `make long` | no record |' \
     '`flaky` that failed on this code: 1.'; do
     assert_contains "$(<$page)" "$text"
 done
@@ -87,6 +87,15 @@ assert_contains "$output" "long (optional, not counted): failed"
 assert_equal "$(suites_run_by candidate long)" long
 assert_equal "$(suites_run_by candidate all)" ""
 assert_contains "$(<$page)" "| \`kafka\` | 0 failures | $version |"
+
+echo "== a suite without an attempt keeps its row"
+row=$(grep '^| `long` |' $page)
+mv ../state ../saved
+candidate good >/dev/null || true
+assert_contains "$(<$page)" "$row"
+rm -r ../state
+mv ../saved ../state
+candidate >/dev/null
 
 echo "== committing the results repeats no suite, and leaves them unchanged"
 commit_all .

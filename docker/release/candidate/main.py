@@ -71,13 +71,14 @@ def read_version() -> str:
 
 def verify(state: Path) -> None:
     """Raises unless every required suite has passed for HEAD. Runs and writes nothing."""
-    suites = read_suites(state / read_version())
+    version = read_version()
+    suites = read_suites(state / version)
     if not report(suites, []):
         raise CandidateError(
             "not every required suite has passed for this commit: run 'make release-candidate',"
             " with SUITES=<names> to repeat failed or skipped suites"
         )
-    if not tables.is_current(suites):
+    if not tables.is_current(version, suites):
         raise CandidateError(f"{RESULTS_PAGE} is outdated: run 'make release-candidate' and commit")
 
 

@@ -37,46 +37,53 @@ def failure_lines(suite: Suite, result: Attempt) -> list[str]:
     return [line] if count else []
 
 
-def row(suite: Suite, result: Attempt) -> str:
+def row(version: str, suite: Suite, result: Attempt) -> str:
     command = shlex.join(suite.command(result.seed))
     counts = [str(count) for count in result.totals] or [""] * 3
-    details = [str(math.ceil((result.seconds or 0) / 60)), f"`{result.commit}`"]
+    details = [str(math.ceil((result.seconds or 0) / 60)), f"`{result.commit}`", version]
     return f"| `{suite.name}` | `{command}` | {' | '.join([result.verdict, *counts, *details])} |"
 
 
-def summary(version: str, suites: list[Suite]) -> str:
+def earlier_row(suite: Suite, table: str) -> str:
+    """Returns the row of a suite that has not run on this code. It keeps its commit and version."""
+    start = f"| `{suite.name}` |"
+    blank = f"{start} `{shlex.join(['make', *suite.arguments])}` | no record |" + " |" * 6
+    return next((line for line in table.splitlines() if line.startswith(start)), blank)
+
+
+def summary(version: str, suites: list[Suite], previous: str) -> str:
     cores = len(os.sched_getaffinity(0))
     lines = [
-        f"These results are for Oxkeeper {version}, on {cores} {platform.machine()} cores.",
+        f"This table was written for Oxkeeper {version}, on {cores} {platform.machine()} cores.",
+        "An optional suite keeps its last result until it runs again.",
         "The durations include any builds and downloads.",
         "",
-        "| Suite | Command | Result | Passed | Failed | Skipped | Minutes | Commit |",
-        "| --- " * 8 + "|",
+        "| Suite | Command | Result | Passed | Failed | Skipped | Minutes | Commit | Oxkeeper |",
+        "| --- " * 9 + "|",
     ]
-    notes, optional = [], []
+    notes = []
     for suite in suites:
         if result := suite.result():
-            lines.append(row(suite, result))
+            lines.append(row(version, suite, result))
             notes += skip_lines(suite, result) + failure_lines(suite, result)
-        elif suite.is_required:
-            notes.append(f"- `{suite.name}` is required, but has not run on this code.")
         else:
-            optional.append(f"`{suite.name}`")
-    if optional:
-        notes.append(f"- These optional suites were not part of the run: {', '.join(optional)}.")
+            lines.append(earlier_row(suite, previous))
+            if suite.is_required:
+                notes.append(f"- `{suite.name}` is required, but has not run on this code.")
     return "\n".join([*lines, "", *notes]).rstrip() + "\n"
 
 
-def is_current(suites: list[Suite]) -> bool:
+def is_current(version: str, suites: list[Suite]) -> bool:
     """Returns whether the page has the current result of every required suite."""
     page = RESULTS_PAGE.read_text()
     required = [(suite, suite.result()) for suite in suites if suite.is_required]
-    return all(result and row(suite, result) in page for suite, result in required)
+    return all(result and row(version, suite, result) in page for suite, result in required)
 
 
 def write(version: str, suites: list[Suite]) -> None:
     before, _, rest = RESULTS_PAGE.read_text().partition(BEGIN)
-    RESULTS_PAGE.write_text(before + BEGIN + summary(version, suites) + rest[rest.index(END) :])
+    previous, _, after = rest.partition(END)
+    RESULTS_PAGE.write_text(before + BEGIN + summary(version, suites, previous) + END + after)
     for suite in suites:
         # The rows of a short form lack Apache's results.
         result = None if suite.is_required else suite.result()
