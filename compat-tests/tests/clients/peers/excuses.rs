@@ -118,6 +118,28 @@ pub(super) const EXCUSES: &[Excuse] = &[
             runs: 32,
         },
     },
+    // Apache: 2 of 20.
+    Excuse {
+        tests: &["TestReconfiguration.testBasicGetConfig"],
+        cause: ENSEMBLE_TRACKER_RACE,
+        messages: &["> but was: <127.0.0.1:"],
+        kind: Race {
+            failures: 1,
+            runs: 20,
+        },
+    },
+    // Apache: 0 of 14. With a pause of 20 ms before the listener is added, both servers miss the event in
+    // 20 of 20 rounds. With the listener added first, Oxkeeper misses it in 0 of 100.
+    Excuse {
+        tests: &["TestEnabledSessionExpiredState.testInjectedWatchedEvent"],
+        cause: "the test adds its listener after it starts the client, which may have connected \
+                by then",
+        messages: &["expected: <null> but was: <CONNECTED>"],
+        kind: Race {
+            failures: 1,
+            runs: 14,
+        },
+    },
     // Apache: 2 of 5.
     Excuse {
         tests: &["TestIntegration_DNSHostProviderReconnect"],
