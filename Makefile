@@ -9,7 +9,7 @@ TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
 # The binary that is shipped and benchmarked.
 RELEASE := $(TARGET)/release/oxkeeper
 
-# Builds in a third of the time by skipping LTO. Used for experiments and for the budgets.
+# Builds in a third of the time by skipping LTO across crates. Used for experiments and for the budgets.
 QUICK := $(TARGET)/quick/oxkeeper
 
 # The targets that `make help` lists first.
