@@ -276,7 +276,7 @@ fn measure_idle_snapshot(
     Ok(started.elapsed())
 }
 
-/// Measures the light load while no snapshot is in progress.
+/// Measures the light load while no snapshot is in progress. Returns the round with the median p99.
 fn measure_latency(
     plan: &BenchmarkPlan,
     server_dir: &ServerDir,
@@ -284,13 +284,29 @@ fn measure_latency(
 ) -> Result<LoadResult, Error> {
     /// The reads that warm up a JVM. The writes that triggered a snapshot have done so already.
     const WARM_UP_READS: u64 = 50_000;
+    /// A single stall of the disk decides the p99 of a round.
+    const ROUNDS: usize = 5;
     settle_disk(server_dir)?;
+    wait_for_fast_syncs(server_dir)?;
     let get = RequestTemplate::read(OpCode::GetData, &part_path_prefix(0), PART_DIGITS);
     for _ in 0..WARM_UP_READS / PARTS_PER_TABLE {
         load::send_numbered_requests(pool, &get, PARTS_PER_TABLE)?;
     }
     let is_done = |due| plan.measure * 6 <= due;
-    load::run_fixed_rate(pool, REQUESTS_PER_SECOND, is_done, requests(9))
+    let rounds =
+        (0..ROUNDS).map(|_| load::run_fixed_rate(pool, REQUESTS_PER_SECOND, is_done, requests(9)));
+    let mut rounds = rounds.collect::<Result<Vec<_>, _>>()?;
+    rounds.sort_by(|one, other| one.quantile(0.99).total_cmp(&other.quantile(0.99)));
+    let p99 = Vec::from_iter(
+        rounds
+            .iter()
+            .map(|round| format_number(round.quantile(0.99))),
+    );
+    print_line(format!(
+        "p99 of each round without a snapshot, µs: {}",
+        p99.join("; ")
+    ));
+    Ok(rounds.swap_remove(ROUNDS / 2))
 }
 
 /// Runs the light load for the duration of a snapshot.
@@ -355,8 +371,7 @@ fn has_terminator(path: &Path) -> io::Result<bool> {
 }
 
 /// Syncs the newest snapshot, which Apache ZooKeeper does not do. Its writeback would otherwise disturb
-/// the next measurement. Older snapshots stay, because a file system that discards freed blocks delays
-/// syncs by 100 ms or more while it deletes such a file.
+/// the next measurement. Older snapshots stay, because deleting them would delay syncs too.
 fn settle_disk(server_dir: &ServerDir) -> Result<(), Error> {
     let newest = server_dir.newest_snapshot();
     let (_, newest) = newest.expect("the server started from a snapshot");
@@ -364,6 +379,29 @@ fn settle_disk(server_dir: &ServerDir) -> Result<(), Error> {
         .iter()
         .try_for_each(|path| File::open(path)?.sync_all())
         .map_err(Error::io("syncing the snapshot"))
+}
+
+/// Waits until syncs have been fast for a while. A virtual disk can stall them for about 100 ms at a
+/// time, several seconds after it has written a snapshot, even if no server is running.
+fn wait_for_fast_syncs(server_dir: &ServerDir) -> Result<(), Error> {
+    const SLOW_SYNC: Duration = Duration::from_millis(25);
+    const QUIET_TIME: Duration = Duration::from_secs(10);
+    /// A disk that is always slow is measured as it is.
+    const MAX_WAIT: Duration = Duration::from_secs(60);
+    let path = server_dir.data_files_dir().with_file_name("sync-probe");
+    let file = File::create(path).map_err(Error::io("creating the sync probe"))?;
+    let started = Instant::now();
+    let mut quiet_since = started;
+    interrupt::wait_until("fast syncs", || {
+        let sync_started = Instant::now();
+        file.write_all_at(VALUE, 0)
+            .and_then(|()| file.sync_data())
+            .map_err(Error::io("syncing the probe"))?;
+        if sync_started.elapsed() > SLOW_SYNC {
+            quiet_since = Instant::now();
+        }
+        Ok(quiet_since.elapsed() >= QUIET_TIME || started.elapsed() >= MAX_WAIT)
+    })
 }
 
 fn mebibytes(bytes: u64) -> f64 {
