@@ -369,7 +369,8 @@ fn console_enforces_acls() -> Result<(), SkipReason> {
         ("znode?path=none", 404),
         ("znode", 400),
         ("session?id=0x1", 404),
-        ("session?id=1", 400),
+        ("session?id=1", 404),
+        ("session?id=one", 400),
         ("nothing", 404),
     ] {
         assert_eq!(

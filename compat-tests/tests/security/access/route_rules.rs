@@ -135,7 +135,7 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
     cluster_command("diagnostics", &[""], DisclosureRule::Superuser(&[Session])),
     cluster_command(
         "path-users",
-        &[r#", "path": "/""#, r#", "path": "/", "recursive": true"#],
+        &[r#", "path": "/", "recursive": true"#],
         DisclosureRule::Superuser(&[]),
     ),
     cluster_command(
