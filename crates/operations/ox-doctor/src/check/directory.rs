@@ -177,7 +177,15 @@ fn inspect_directories(
     }
     let base = snapshots::check_snapshots(&dirs, report)?;
     let is_log_missing = survey.missing.is_some();
-    let last = check_logs(place, &dirs, &base, is_log_missing, with_digests, report)?;
+    let last = check_logs(
+        place,
+        config,
+        &dirs,
+        &base,
+        is_log_missing,
+        with_digests,
+        report,
+    )?;
     let zxid = last.map_or(Zxid::ZERO, |(zxid, _)| zxid);
     let mut loads = !report.findings[before..].iter().any(|found| found.is_fatal);
     let digest_mismatch = with_digests
@@ -216,6 +224,7 @@ fn inspect_directories(
 /// Checks the logs after `base`. Returns the last usable zxid and its time, if a snapshot can be loaded.
 fn check_logs(
     server_dirs: &ServerDirs,
+    config: Option<&Config>,
     dirs: &DataDirs,
     base: &snapshots::ReplayBase,
     is_log_missing: bool,
@@ -239,7 +248,7 @@ fn check_logs(
     if with_digests && let Err(error) = digests::verify_tree_digests(server_dirs, base, report) {
         report.unchecked.push(error.to_string());
     }
-    space::check_disk_space(server_dirs, dirs, base, &history, report)?;
+    space::check_disk_space(server_dirs, config, dirs, base, &history, report)?;
     if history.logs.is_empty()
         && (base.zxid().counter() > 0 || is_log_missing)
         && !is_just_restored(server_dirs)

@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
+use ox_config::Config;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{DataDirs, IoContext, IoFailure};
 use rustix::fs::statvfs;
@@ -15,13 +17,14 @@ use crate::id::Id;
 use crate::report::DiagnosticReport;
 use crate::target::ServerDirs;
 
-/// The number of snapshots above which automatic purging is assumed to be disabled.
+/// The number of surplus snapshots above which automatic purging is assumed not to run.
 const SNAPSHOT_COUNT_THRESHOLD: usize = 30;
 
 const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 pub(super) fn check_disk_space(
     server_dirs: &ServerDirs,
+    config: Option<&Config>,
     dirs: &DataDirs,
     base: &ReplayBase,
     history: &LogHistory,
@@ -29,7 +32,19 @@ pub(super) fn check_disk_space(
 ) -> Result<(), IoFailure> {
     let snapshot = base.newest.as_ref().map(|file| file_size(&file.path));
     let (_, snapshots) = list_snapshot_files(&dirs.snap).unwrap_or_default();
-    let is_purged = snapshots.len() <= SNAPSHOT_COUNT_THRESHOLD;
+    let autopurge = config
+        .map(|config| &config.snapshots)
+        .and_then(|settings| Some((settings.purge_interval?, settings.retain)));
+    let is_purged = match autopurge {
+        Some((interval, retain)) => {
+            let times: Vec<SystemTime> = snapshots
+                .iter()
+                .filter_map(|file| file.path.metadata().ok()?.modified().ok())
+                .collect();
+            is_autopurge_working(&times, interval, retain)
+        }
+        None => snapshots.len() <= SNAPSHOT_COUNT_THRESHOLD,
+    };
     if !is_purged {
         let what = format!(
             "{} has {} snapshots. {}",
@@ -85,6 +100,20 @@ pub(super) fn check_disk_space(
     Ok(())
 }
 
+/// Returns whether the snapshots written at `times` are consistent with a purge in every
+/// `interval`. Ages count from the newest snapshot, because a stopped server does not purge.
+fn is_autopurge_working(times: &[SystemTime], interval: Duration, retain: usize) -> bool {
+    let Some(newest) = times.iter().max() else {
+        return true;
+    };
+    let purge_survivors = times.iter().filter(|time| {
+        newest
+            .duration_since(**time)
+            .is_ok_and(|age| age > interval)
+    });
+    purge_survivors.count() <= retain.saturating_add(SNAPSHOT_COUNT_THRESHOLD)
+}
+
 fn file_size(path: &Path) -> u64 {
     path.metadata().map_or(0, |found| found.len())
 }
@@ -97,4 +126,24 @@ fn days_until_full(dir: &Path, free: u64, history: &LogHistory) -> Option<u64> {
     let files = fs::read_dir(dir).ok()?.flatten();
     let bytes: u64 = files.map(|file| file_size(&file.path())).sum();
     free.checked_div(bytes / days)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_snapshots_that_a_purge_should_have_deleted_count() {
+        let is_working = |count: u64, seconds_apart: u64, retain: usize| {
+            let times: Vec<_> = (0..count)
+                .map(|index| SystemTime::UNIX_EPOCH + Duration::from_secs(index * seconds_apart))
+                .collect();
+            is_autopurge_working(&times, Duration::from_secs(3600), retain)
+        };
+        assert!(is_working(0, 10, 3));
+        assert!(is_working(363, 10, 3), "a busy hour");
+        assert!(is_working(100, 86_400, 100), "a long retention");
+        assert!(!is_working(720, 10, 3), "a missed purge");
+        assert!(!is_working(100, 86_400, 3), "no purge at all");
+    }
 }
