@@ -1,15 +1,15 @@
 //! Estimates what a purge would free, and recognizes logs that a purge cannot shrink.
 //!
-//! Invariant: no snapshot or log is read. The estimate assumes that the newest snapshots are valid.
+//! Invariant: no snapshot or log is decoded. The estimate assumes that the newest snapshots are valid.
 
-use std::os::unix::fs::MetadataExt;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_toolkit::snapshot::list_snapshot_files;
-use ox_txnlog::{
-    MIN_RETAINED_SNAPSHOTS, RealDisk, list_log_files, read_durable_log_position, shell_quote,
-};
+use ox_txnlog::{MIN_RETAINED_SNAPSHOTS, RealDisk, list_log_files, shell_quote};
 
 use crate::target::ServerDirs;
 
@@ -70,12 +70,13 @@ fn measure(dirs: &ServerDirs, volume: Option<&Path>) -> Usage {
     });
     let (old_logs, kept_logs) = logs.split_at(covered.saturating_sub(1));
     // The rest of the open log is only preallocated.
-    let position = read_durable_log_position(&RealDisk, &log_dir)
-        .ok()
-        .flatten();
-    let written = |path: &Path| match &position {
-        Some(position) if path.ends_with(&position.log) => size(path).min(position.offset),
-        _ => size(path),
+    let newest = kept_logs.last().map(|(path, _)| path.as_path());
+    let written = |path: &Path| {
+        if newest == Some(path) {
+            size(path).min(length_without_padding(path).unwrap_or(u64::MAX))
+        } else {
+            size(path)
+        }
     };
     let old_files = old
         .iter()
@@ -86,6 +87,28 @@ fn measure(dirs: &ServerDirs, volume: Option<&Path>) -> Usage {
         kept_snapshots: kept.iter().map(|file| size(&file.path)).sum(),
         kept_logs: kept_logs.iter().map(|(path, _)| written(path)).sum(),
     }
+}
+
+/// Returns the length of a file without its trailing zeros.
+fn length_without_padding(path: &Path) -> io::Result<u64> {
+    const CHUNK_BYTES: usize = 64 << 10;
+    let file = File::open(path)?;
+    let mut end = file.metadata()?.len();
+    let zeros = vec![0; CHUNK_BYTES];
+    let mut chunk = zeros.clone();
+    while end > 0 {
+        chunk.truncate(usize::try_from(end).unwrap_or(usize::MAX));
+        let start = end - chunk.len() as u64;
+        file.read_exact_at(&mut chunk, start)?;
+        // Comparing slices is much faster than searching them.
+        if !zeros.starts_with(&chunk)
+            && let Some(last) = chunk.iter().rposition(|byte| *byte != 0)
+        {
+            return Ok(start + last as u64 + 1);
+        }
+        end = start;
+    }
+    Ok(0)
 }
 
 #[cfg(test)]
@@ -115,5 +138,17 @@ mod tests {
         let later = ["snapshot.5", "log.6", "snapshot.9", "log.a", "snapshot.c"];
         assert_eq!(add(&later), (100, 300, 300));
         assert_eq!(add(&["snapshot.f"]), (300, 300, 200));
+    }
+
+    #[test]
+    fn preallocation_is_not_counted_as_log_data() {
+        let root = tempfile::tempdir().unwrap();
+        let dir = root.path().join(VERSION_DIR_NAME);
+        fs::create_dir(&dir).unwrap();
+        let mut log = vec![1; 70_000];
+        log.resize(300_000, 0);
+        fs::write(dir.join("log.1"), log).unwrap();
+        let dirs = ServerDirs::from_paths(root.path(), None).unwrap();
+        assert_eq!(measure(&dirs, None).kept_logs, 70_000);
     }
 }
