@@ -28,8 +28,8 @@ const MAX_WORD_RESPONSE_BYTES: usize = 256 << 10;
 const WRONG_DIGEST_ADVICE: &str =
     "The digest user name or password does not match the server's superDigest";
 
-const CREDENTIALS_ADVICE: &str = "Pass the member's zoo.cfg on its machine, or a superuser's \
-    credentials with --digest-auth-file or in CLIENT_JVMFLAGS";
+const CREDENTIALS_ADVICE: &str = "Pass the member's zoo.cfg on its machine, or --data-dir if it \
+    has none, or a superuser's credentials with --digest-auth-file or in CLIENT_JVMFLAGS";
 
 const MISSING_SCHEME_ADVICE: &str = "This also applies to a superuser. Authenticate with one of \
     them, or pass the member's zoo.cfg on its machine to use its token";
@@ -96,7 +96,15 @@ impl Target {
         } = match TargetKind::of(member) {
             _ if is_config_file => ServerTarget::from_config(member, options)?,
             TargetKind::Servers => ServerTarget::resolve(member, options)?,
-            _ => return Err(format!("{member}: expected a zoo.cfg file or HOST:PORT").into()),
+            _ => {
+                let reason = match Path::new(member).metadata() {
+                    Ok(_) => String::new(),
+                    Err(error) => format!("{error}; "),
+                };
+                return Err(
+                    format!("{member}: {reason}expected a zoo.cfg file or HOST:PORT").into(),
+                );
+            }
         };
         let endpoint = select_server(&servers, words.tls.as_ref())?;
         let mut data_dir = arguments.data_dir.clone().ok_or(None);
