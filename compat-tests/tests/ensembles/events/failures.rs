@@ -160,6 +160,8 @@ pub(super) fn closing_request_is_a_failure_with_its_reason() -> Result<(), SkipR
         let mut bytes = if follows_write { write } else { Vec::new() };
         bytes.extend(encode_request(2, 777, &JuteWriter::new()));
         client.connection().send(&bytes);
+        // The record and the event are stored separately, so wait for both.
+        wait_for_text(&config, client.session, "closing connection");
         let text = wait_for_text(&config, client.session, ", closed ");
         let reason = "operation 777 is not supported";
         assert_eq!(text.matches(reason).count(), 2, "{text}");
