@@ -34,10 +34,9 @@ final class KafkaDriver extends Driver {
         settings.put("acks", "all");
         settings.put("group.id", LOAD);
         settings.put("auto.offset.reset", "earliest");
-        // The admin client may fetch its metadata before both brokers have registered, and then know only the one that is killed.
-        var adminSettings = (Properties) settings.clone();
-        adminSettings.put("metadata.recovery.strategy", "rebootstrap");
-        admin = Admin.create(adminSettings);
+        // A client may fetch its metadata while only one broker is registered, and then know only the one that is stopped.
+        settings.put("metadata.recovery.strategy", "rebootstrap");
+        admin = Admin.create(settings);
     }
 
     @Override
