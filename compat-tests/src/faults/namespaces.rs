@@ -53,6 +53,17 @@ pub fn reexec_in_namespaces() -> Result<(), SkipReason> {
     Err(SkipReason(format!("cannot create namespaces: {error}")))
 }
 
+/// Returns the words that run a command in a network namespace of its own, with only loopback.
+/// There are none if [`reexec_in_namespaces`] could not create namespaces.
+pub fn private_network_prefix() -> &'static [&'static str] {
+    const SCRIPT: &str = "ip link set lo up && exec \"$@\"";
+    if std::env::var_os(IN_NAMESPACE_VAR).is_some() {
+        &["unshare", "--net", "sh", "-c", SCRIPT, "sh"]
+    } else {
+        &[]
+    }
+}
+
 fn set_up_namespaces() -> Result<(), String> {
     run(&["ip", "link", "set", "lo", "up"])?;
     fs::create_dir_all(NETNS_DIR).map_err(|error| error.to_string())?;

@@ -15,7 +15,7 @@ use std::thread;
 use compat_tests::comparison::check_results;
 use compat_tests::faults::namespaces::reexec_in_namespaces;
 use compat_tests::server::ServerKind;
-use compat_tests::suite::{self, SkipReason, TestCase};
+use compat_tests::suite::{self, SkipReason, TestCase, print_line};
 use suites::ClientTestSuite;
 
 pub(crate) fn tests() -> Vec<TestCase> {
@@ -30,7 +30,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
 }
 
 fn run_case(suite: &ClientTestSuite) -> Result<(), SkipReason> {
-    let home = tempfile::tempdir().expect("create a temporary directory");
+    let mut home = tempfile::tempdir().expect("create a temporary directory");
     let run = |kind: ServerKind| {
         let home = home.path().join(kind.to_string());
         fs::create_dir(&home).expect("create the directory");
@@ -48,9 +48,17 @@ fn run_case(suite: &ClientTestSuite) -> Result<(), SkipReason> {
         )
     };
     let reference = reference.expect("the suite does not panic")?;
-    check_results(suite.subject, &here?, Some(&reference), |test| {
+    let here = here?;
+    // The servers' logs are kept if the check fails.
+    home.disable_cleanup(true);
+    print_line(format!(
+        "   after a failure, logs are kept in {}",
+        home.path().display()
+    ));
+    check_results(suite.subject, &here, Some(&reference), |test| {
         let home = tempfile::tempdir().expect("create a temporary directory");
         (suite.run)(ServerKind::under_test(), home.path(), Some(test)).expect("repeat the test")
     });
+    home.disable_cleanup(false);
     Ok(())
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use compat_tests::apache::ApacheVersion;
 use compat_tests::comparison::{SuiteInfo, TestOutcome, TestOutcomes};
+use compat_tests::faults::namespaces::private_network_prefix;
 use compat_tests::ports::ReservedPort;
 use compat_tests::programs::{command_with_timeout, compile_java_sources, driver_source_path};
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
@@ -237,7 +238,9 @@ fn run_junit(
 ) -> Result<TestOutcomes, SkipReason> {
     fs::create_dir(work_dir).expect("create the directory");
     let outcomes = work_dir.join("outcomes");
-    let mut java = command_with_timeout(WAIT_TIMEOUT, system_java_path()?);
+    // These tests do not reserve their ports, so JVMs that run in parallel must not share a network.
+    let mut java = command_with_timeout(WAIT_TIMEOUT, "env");
+    java.args(private_network_prefix()).arg(system_java_path()?);
     java.arg(format!("-Dbuild.test.dir={}", work_dir.display()));
     java.args(["-Xmx512m", "-cp", class_path, "RunTests"]);
     java.arg(jar).arg(&outcomes).args(selection);
