@@ -375,6 +375,10 @@ impl Outbox {
         let Some(backlog) = &mut self.backlog else {
             return;
         };
+        // The charge for an empty queue could block the requests that keep this backlog alive.
+        if backlog.chunks.is_empty() {
+            backlog.chunks.shrink_to_fit();
+        }
         let queue_bytes = backlog.chunks.capacity() * size_of::<Chunk>();
         let is_mostly_events = backlog.response_bytes < backlog.len / 2;
         backlog.charge.resize(

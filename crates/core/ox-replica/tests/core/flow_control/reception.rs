@@ -6,6 +6,8 @@ use ox_replica::{AccountUsage, EvictionReason, MemoryWait, OutputCharge};
 use super::*;
 use crate::test_driver::{TIMEOUT_MS, large_memory, memory_with};
 
+const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
+
 #[test]
 fn lagging_watcher_reads_and_writes() {
     let (memory, database) = (large_memory(), database());
@@ -124,7 +126,6 @@ fn large_responses_wait_at_the_ceiling_in_order_but_requests_do_not() {
 
 #[test]
 fn requests_that_fill_the_output_account_still_run() {
-    const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
     let (memory, database) = (memory_with(50_000, MB), database());
     let full = OutputCharge::new(&memory, 50_000);
     let mut client = Client::new(&memory);
@@ -134,6 +135,23 @@ fn requests_that_fill_the_output_account_still_run() {
     drop(full);
     assert!(!memory.is_below_ceiling());
     client.driver.socket_room = usize::MAX;
+    assert_eq!(client.send(&database, &[]), Wait::Input);
+    assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn drained_backlog_does_not_block_the_requests_behind_it() {
+    let (memory, database) = (memory_with(50_000, MB), database());
+    let mut client = Client::new(&memory);
+    for _ in 0..300 {
+        queue_events(&memory, [&mut client], 2000);
+    }
+    let wait = client.send(&database, &[read(0), PING.repeat(1000)].concat());
+    assert_eq!(wait, Wait::Memory(MemoryWait::Response));
+
+    client.driver.socket_room = usize::MAX;
+    client.send(&database, &[]);
+    assert_eq!(client.driver.outbox.unsent_bytes(), 0);
     assert_eq!(client.send(&database, &[]), Wait::Input);
     assert_eq!(memory.usage(), AccountUsage::default());
 }
