@@ -71,7 +71,8 @@ RUN_SUITES = $(OX_TEST) --nocapture --timeout 28800 --test-threads $(or $(OX_LAN
 .PHONY: test-programs
 test-programs:
 	@mkdir -p $(TARGET)
-	cargo test $(ALL) --no-run --message-format=json-render-diagnostics >$(PROGRAMS)
+	cargo test $(ALL) --no-run --message-format=json-render-diagnostics >$(PROGRAMS).$$$$; \
+	    mv $(PROGRAMS).$$$$ $(PROGRAMS)
 
 .PHONY: lint
 lint:
