@@ -100,6 +100,10 @@ fn mixed_ensemble_starts_from_a_copy_of_apache() -> Result<(), SkipReason> {
         command.arg("-Rp").arg(copy.join("version-2"));
         assert_succeeds(command.arg(dir.expect("dataDir is set")));
     }
+    // Apache rewrites `/zookeeper/config` only as a follower, so it must lose the first election.
+    ensemble.start(1)?;
+    ensemble.start(2)?;
+    ensemble.wait_until_all_serving();
     ensemble.start_all()?;
     for address in ensemble.client_addresses() {
         tree::assert_trees_equal("the copy", &read_tree(address), &expected);
