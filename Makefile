@@ -162,9 +162,9 @@ compat-sequences: OX_LANES ?= $(or $(OX_CLUSTERS),4)
 compat-sequences: test-programs fetch ## run random operator actions on real servers and replay them on Apache; SEEDS=300, FIRST=1
 	OX_SEQUENCES=$(SEEDS) OX_SEED=$(FIRST) $(RUN_SUITES) runbooks::random_sequences
 
-# The commits of 0.1 to 0.6, from which a running ensemble can be upgraded, and to which it can be rolled back.
-LATEST_RELEASE := 846bc300
-RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94 7230e353 $(LATEST_RELEASE)
+# The commits of 0.1 to 0.7, from which a running ensemble can be upgraded, and to which it can be rolled back.
+LATEST_RELEASE := dad2673d
+RELEASES := 6a9a9e0 5027a2d 0f49a94c 88e88e94 7230e353 846bc300 $(LATEST_RELEASE)
 # The packages and the chart are upgraded from this release.
 PREVIOUS := $(lastword $(RELEASES))
 RELEASED_BINS := $(RELEASES:%=$(TARGET)/oxkeeper-%)
