@@ -434,7 +434,8 @@ fn history_of_deleted_znodes_needs_a_known_acl() -> Result<(), SkipReason> {
     let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path())
         .with_config("admin.enableServer", "true")
         .with_config("admin.serverPort", &port.number().to_string())
-        .with_config("admin.rateLimiterIntervalInMS", "0");
+        .with_config("admin.rateLimiterIntervalInMS", "0")
+        .with_config("admin.snapshot.enabled", "true");
     let server = setup.start()?;
     let mut ann = connect_as(&server, "ann:secret");
     create_znode(&mut ann, "/public", b"", 0);
@@ -521,6 +522,7 @@ fn slow_and_oversized_bodies_are_refused() -> Result<(), SkipReason> {
         .with_config("admin.serverPort", &port.number().to_string())
         .with_config("admin.console", "write")
         .with_config("admin.idleTimeout", "1000")
+        .with_config("admin.restore.enabled", "true")
         .start()?;
     for (target, length, status) in [
         ("POST /console/api/change", 100, 408),

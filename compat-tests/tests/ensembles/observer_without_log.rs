@@ -110,6 +110,7 @@ fn observer_restarts_after_a_snapshot_download() -> Result<(), SkipReason> {
     let mut ensemble = plan
         .with_config("syncEnabled", "false")
         .with_config("admin.rateLimiterIntervalInMS", "0")
+        .with_config("admin.snapshot.enabled", "true")
         .write_configs(home.path());
     ensemble.set_config_value(OBSERVER_SID, "admin.enableServer", "true");
     ensemble.set_config_value(OBSERVER_SID, "admin.serverPort", &port.number().to_string());

@@ -124,7 +124,13 @@ pub(crate) fn leases_during_a_restore() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let mut ensemble = configure_ensemble(home.path());
     let port = ReservedPort::reserve();
-    ensemble.set_config_value(2, "admin.enableServer", "true");
+    for key in [
+        "admin.enableServer",
+        "admin.snapshot.enabled",
+        "admin.restore.enabled",
+    ] {
+        ensemble.set_config_value(2, key, "true");
+    }
     ensemble.set_config_value(2, "admin.serverPort", &port.number().to_string());
     ensemble.start_all()?;
     assert_eq!(ensemble.wait_for_leader(), 2);

@@ -50,6 +50,8 @@ fn start_with_admin_server(port: &ReservedPort) -> Result<(TempDir, Server), Ski
     let started = start(|setup| {
         setup
             .with_config("admin.enableServer", "true")
+            .with_config("admin.snapshot.enabled", "true")
+            .with_config("admin.restore.enabled", "true")
             .with_config("admin.serverAddress", "127.0.0.1")
             .with_config("admin.serverPort", &port.number().to_string())
             .with_config("admin.rateLimiterIntervalInMS", "0")

@@ -276,9 +276,13 @@ fn fix_checksum(cluster: &mut RunbookCluster) -> StepResult {
 fn admin_server_restore(cluster: &mut RunbookCluster) -> StepResult {
     cache::require_command("curl")?;
     let ports = VOTER_IDS.map(|_| ReservedPort::reserve());
-    cluster
-        .ensemble
-        .set_config_on_all("admin.enableServer", "true");
+    for key in [
+        "admin.enableServer",
+        "admin.snapshot.enabled",
+        "admin.restore.enabled",
+    ] {
+        cluster.ensemble.set_config_on_all(key, "true");
+    }
     cluster
         .ensemble
         .set_config_on_all("admin.serverAddress", "127.0.0.1");

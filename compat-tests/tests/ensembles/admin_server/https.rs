@@ -31,6 +31,7 @@ fn start(
     let port = ReservedPort::reserve();
     let mut setup = ServerSetup::new(kind, work_dir)
         .with_config("admin.enableServer", "true")
+        .with_config("admin.snapshot.enabled", "true")
         .with_config("admin.serverPort", &port.number().to_string());
     for (key, value) in authority.config_entries("ssl.quorum", "server", STORE_FORMAT) {
         setup = setup.with_config(&key, &value);

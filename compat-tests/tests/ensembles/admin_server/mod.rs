@@ -38,6 +38,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         large_reports::slow_reader_gets_the_whole_report,
         snapshots::snapshots_are_interchangeable_with_apache,
         snapshots::snapshot_rejections_match_apache,
+        snapshots::snapshot_and_restore_need_a_superuser_by_default,
         snapshots::restore_is_durable_and_visible_to_clients,
         snapshots::leader_restores_the_entire_ensemble,
         all_command_aliases_are_supported,

@@ -18,11 +18,18 @@ const IP_AUTH_HEADER: &str = "Authorization: ip";
 /// The values of `snapshot.compression.method`.
 const COMPRESSION_METHODS: [&str; 3] = ["", "gz", "snappy"];
 
+/// Returns a setup in which `snapshot` and `restore` follow Apache ZooKeeper's rule.
 pub(crate) fn admin_server_setup(
     kind: ServerKind,
     work_dir: &Path,
     port: &ReservedPort,
 ) -> ServerSetup {
+    default_access_setup(kind, work_dir, port)
+        .with_config("admin.snapshot.enabled", "true")
+        .with_config("admin.restore.enabled", "true")
+}
+
+fn default_access_setup(kind: ServerKind, work_dir: &Path, port: &ReservedPort) -> ServerSetup {
     ServerSetup::new(kind, work_dir)
         .with_config("admin.enableServer", "true")
         .with_config("admin.serverPort", &port.number().to_string())
@@ -206,6 +213,61 @@ pub(crate) fn snapshot_rejections_match_apache() -> Result<(), SkipReason> {
     Ok(())
 }
 
+pub(crate) fn snapshot_and_restore_need_a_superuser_by_default() -> Result<(), SkipReason> {
+    const SUPER_DIGEST_KEY: &str = "DigestAuthenticationProvider.superDigest";
+    const SUPERUSER: &str = "Authorization: digest super:secret";
+    const ANN: &str = "Authorization: digest ann:secret";
+    require_command("curl")?;
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let file = home.path().join("snapshot").display().to_string();
+    // Each key opens only its own command.
+    for opened in ["neither", "snapshot", "restore"] {
+        let port = ReservedPort::reserve();
+        let mut setup = default_access_setup(
+            ServerKind::Oxkeeper,
+            &home.path().join(format!("{opened}-open")),
+            &port,
+        )
+        .with_config(SUPER_DIGEST_KEY, "super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
+        if opened != "neither" {
+            setup = setup.with_config(&format!("admin.{opened}.enabled"), "true");
+        }
+        let server = start(&setup, &port)?;
+        let url = |name: &str| format!("http://127.0.0.1:{}/commands/{name}", port.number());
+        let request = |command: &str, header: &str| {
+            let upload = format!("@{file}");
+            let response = if command == "snapshot" {
+                run_curl(&["--header", header, &url("snap?streaming=false")])
+            } else {
+                run_curl(&["--header", header, "--data-binary", &upload, &url(command)])
+            };
+            response.expect("receive an HTTP response")
+        };
+        let download = run_curl(&["--header", SUPERUSER, "--output", &file, &url("snapshot")]);
+        assert_eq!(download.expect("receive an HTTP response").status, 200);
+        Client::connect(server.address()).create("/later", b"", 0);
+        let exists = || Client::connect(server.address()).get("/later").is_some();
+
+        for command in ["snapshot", "restore"] {
+            if command == opened {
+                assert_eq!(request(command, ANN).status, 200, "{command}");
+                continue;
+            }
+            for (header, status) in [(ANN, 403), (IP_AUTH_HEADER, 403), ("Accept: */*", 401)] {
+                let refused = request(command, header);
+                assert_eq!(refused.status, status, "{command}, {header}");
+                for way in [SUPER_DIGEST_KEY, &format!("admin.{command}.enabled=true")] {
+                    assert!(refused.body.contains(way), "{way}: {}", refused.body);
+                }
+            }
+        }
+        assert_eq!(exists(), opened != "restore");
+        assert_eq!(request("restore", SUPERUSER).status, 200);
+        assert!(!exists());
+    }
+    Ok(())
+}
+
 pub(crate) fn restore_is_durable_and_visible_to_clients() -> Result<(), SkipReason> {
     require_command("curl")?;
     let home = tempfile::tempdir().expect("create a temporary directory");
@@ -285,7 +347,11 @@ pub(crate) fn leader_restores_the_entire_ensemble() -> Result<(), SkipReason> {
         ServerKind::Oxkeeper,
         ServerKind::Oxkeeper,
     ];
-    let (home, mut ensemble, ports) = write_configs(EnsembleBuilder::with_voters(&kinds));
+    let (home, mut ensemble, ports) = write_configs(
+        EnsembleBuilder::with_voters(&kinds)
+            .with_config("admin.snapshot.enabled", "true")
+            .with_config("admin.restore.enabled", "true"),
+    );
     ensemble.start_all()?;
     ensemble.wait_until_all_serving();
     let (leader, follower) = (ensemble.wait_for_leader(), ensemble.learner_ids()[0]);

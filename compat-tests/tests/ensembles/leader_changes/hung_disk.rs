@@ -38,6 +38,7 @@ fn check_hung_disk(choose_member: fn(&Cluster) -> ServerId) -> Result<(), SkipRe
         cluster.ensemble.update_setup(sid, |setup| {
             setup
                 .with_config("admin.enableServer", "true")
+                .with_config("admin.snapshot.enabled", "true")
                 .with_config("admin.idleTimeout", "600000")
                 .with_config("admin.serverAddress", "127.0.0.1")
                 .with_config("admin.serverPort", &port.number().to_string())

@@ -241,7 +241,11 @@ pub(super) const ROUTE_CASES: &[RouteCase] = &[
         DisclosureRule::Aggregate,
     ),
     http_post_route("/commands/shed_connections", &[r#"{"percentage": 0}"#]),
-    exempt_route("/commands/snapshot", &[Value, Name, QuotaName, TopName]),
+    http_get_route(
+        "/commands/snapshot",
+        &[""],
+        DisclosureRule::Superuser(&[Value, Name, QuotaName, TopName]),
+    ),
     aggregate_route("/commands/stat_reset"),
     aggregate_route("/commands/stats"),
     aggregate_route("/commands/system_properties"),

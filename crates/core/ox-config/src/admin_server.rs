@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use super::keys;
+use super::keys::{self, Key};
 use super::listen::{ListenConfig, resolve_bind_address};
 use super::reader::{ConfigReader, RawSetting};
 use super::tls::{self, HttpTls};
@@ -22,10 +22,10 @@ pub struct AdminServerSettings {
     /// `IPAuthenticationProvider.usexforwardedfor`: whether the client address is read from the
     /// `X-Forwarded-For` header.
     pub behind_proxy: bool,
-    /// `admin.snapshot.enabled`: whether the `snapshot` command is enabled.
-    pub snapshots: bool,
-    /// `admin.restore.enabled`: whether the `restore` command is enabled.
-    pub restores: bool,
+    /// `admin.snapshot.enabled`: who may run the `snapshot` command.
+    pub snapshots: CommandAccess,
+    /// `admin.restore.enabled`: who may run the `restore` command.
+    pub restores: CommandAccess,
     /// `admin.rateLimiterIntervalInMS`: the minimum interval between rate-limited commands. As in
     /// Apache ZooKeeper, it is in milliseconds for `restore` and in microseconds for `snapshot`.
     pub rate_interval: u64,
@@ -33,6 +33,28 @@ pub struct AdminServerSettings {
     pub url: String,
     /// `admin.console`: the access level of the web console.
     pub console: ConsoleAccess,
+}
+
+/// Who may run a command that reads or replaces the whole tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CommandAccess {
+    /// Nobody, because the command's key is `false`.
+    Disabled,
+    /// Only a superuser. This is the default, because anyone may change the default ACL of `/`.
+    Superuser,
+    /// Any identity with all permissions on `/`, as in Apache ZooKeeper, because the key is `true`.
+    RootPermissions,
+}
+
+impl CommandAccess {
+    fn read(reader: &mut ConfigReader, key: Key) -> Self {
+        match reader.read_explicit_bool(key) {
+            None => Self::Superuser,
+            Some(true) => Self::RootPermissions,
+            Some(false) => Self::Disabled,
+        }
+    }
 }
 
 /// The access level of the web console.
@@ -73,8 +95,8 @@ impl AdminServerSettings {
         let port = reader.read_number(keys::ADMIN_SERVER_PORT);
         let idle_ms: i32 = reader.read_number_at_least(keys::ADMIN_IDLE_TIMEOUT, 1);
         let behind_proxy = reader.read_bool(keys::USE_X_FORWARDED_FOR);
-        let snapshots = reader.read_bool(keys::ADMIN_SNAPSHOT_ENABLED);
-        let restores = reader.read_bool(keys::ADMIN_RESTORE_ENABLED);
+        let snapshots = CommandAccess::read(reader, keys::ADMIN_SNAPSHOT_ENABLED);
+        let restores = CommandAccess::read(reader, keys::ADMIN_RESTORE_ENABLED);
         let rate_interval: u64 =
             reader.read_number_at_least(keys::ADMIN_RATE_LIMITER_INTERVAL_IN_MS, 0);
         let url = reader.read_string(keys::ADMIN_COMMAND_URL);

@@ -52,7 +52,7 @@ mod tls;
 mod unused_settings;
 mod value;
 
-pub use admin_server::{AdminServerSettings, ConsoleAccess};
+pub use admin_server::{AdminServerSettings, CommandAccess, ConsoleAccess};
 pub use audit::AuditSettings;
 pub use clickhouse::{ClickHouseSettings, KeeperCommand};
 pub use client::{ClientConfig, ClientSources};

@@ -224,6 +224,12 @@ impl ConfigReader {
         self.parse_bool(key, default, key.place == KeySource::File)
     }
 
+    /// Parses a boolean like [`Self::read_bool`], but returns `None` if the key is not set.
+    pub(crate) fn read_explicit_bool(&mut self, key: Key) -> Option<bool> {
+        self.read_setting(key)?;
+        Some(self.read_bool_or(key, false))
+    }
+
     /// Parses a boolean like [`Self::read_bool`], but an invalid value in the file is always an error.
     pub(crate) fn read_strict_bool(&mut self, key: Key) -> bool {
         let is_in_file = self.file.contains_key(&key.to_string());

@@ -164,8 +164,7 @@ fn read_quorum_tls(
             millis.unwrap_or_else(|| QUORUM_KEY_NAMES.detection.default_value()),
         ),
         accepts_joiners: !is_requested && reader.read_bool(keys::RECONFIG_ENABLED),
-        checks_source: hosts::read_explicit_bool(reader, QUORUM_KEY_NAMES.client_host)
-            == Some(true),
+        checks_source: reader.read_explicit_bool(QUORUM_KEY_NAMES.client_host) == Some(true),
     })
 }
 

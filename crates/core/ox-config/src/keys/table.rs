@@ -572,10 +572,12 @@ key_table! {
             "Accept both HTTP and HTTPS");
         ADMIN_NEED_CLIENT_AUTH = key("admin.needClientAuth", Property, Bool, Value("false"), Supported,
             "Require a client certificate. Requires HTTPS");
-        ADMIN_SNAPSHOT_ENABLED = key("admin.snapshot.enabled", Property, Bool, Value("true"), Supported,
-            "Enable the `snapshot` command");
-        ADMIN_RESTORE_ENABLED = key("admin.restore.enabled", Property, Bool, Value("true"), Supported,
-            "Enable the `restore` command");
+        ADMIN_SNAPSHOT_ENABLED = key("admin.snapshot.enabled", Property, Bool, Derived("superusers only"), Supported,
+            "True allows the `snapshot` command to any identity with all permissions on `/`, as in \
+             Apache ZooKeeper. False disables it");
+        ADMIN_RESTORE_ENABLED = key("admin.restore.enabled", Property, Bool, Derived("superusers only"), Supported,
+            "True allows the `restore` command to any identity with all permissions on `/`, as in \
+             Apache ZooKeeper. False disables it");
         ADMIN_RATE_LIMITER_INTERVAL_IN_MS = key("admin.rateLimiterIntervalInMS", Property, Int, Value("300000"), Supported,
             "Minimum interval between restores in milliseconds. As in Apache ZooKeeper, the same \
              number counts as microseconds for snapshots");

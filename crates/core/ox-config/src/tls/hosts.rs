@@ -9,7 +9,7 @@ use ox_tls::{CertificateInfo, HostVerificationRules, StoreFile, TlsContextSettin
 
 use super::profile::{ListenerRole, ListenerTlsProfile, QUORUM_KEY_NAMES};
 use crate::ensemble::EnsembleSettings;
-use crate::keys::{self, Key};
+use crate::keys;
 use crate::problem_kind::WRONG_HOST_PREFIX;
 use crate::reader::ConfigReader;
 
@@ -22,8 +22,8 @@ pub(super) fn read_hostname_verification(
 ) -> (bool, bool) {
     let keys = &profile.keys;
     let fips = reader.read_bool(keys::FIPS_MODE);
-    let server = read_explicit_bool(reader, keys.host);
-    let client = read_explicit_bool(reader, keys.client_host);
+    let server = reader.read_explicit_bool(keys.host);
+    let client = reader.read_explicit_bool(keys.client_host);
     if reader.is_true(keys.reverse_lookup) && is_tls_enabled {
         let text = "no effect: reverse DNS lookups are not supported";
         reader.warn_about_key(keys.reverse_lookup, text);
@@ -40,11 +40,6 @@ pub(super) fn read_hostname_verification(
     (outgoing, incoming)
 }
 
-pub(super) fn read_explicit_bool(reader: &mut ConfigReader, key: Key) -> Option<bool> {
-    reader.read_setting(key)?;
-    Some(reader.read_bool_or(key, false))
-}
-
 /// Enables quorum hostname verification by default, as Apache ZooKeeper 3.9.6 does. Verification
 /// stays disabled if this member's own certificate would fail it.
 pub(super) fn apply_default_quorum_hostname_verification(
@@ -52,7 +47,7 @@ pub(super) fn apply_default_quorum_hostname_verification(
     ensemble: &EnsembleSettings,
     settings: &mut TlsContextSettings,
 ) {
-    if read_explicit_bool(reader, QUORUM_KEY_NAMES.host) == Some(false) {
+    if reader.read_explicit_bool(QUORUM_KEY_NAMES.host) == Some(false) {
         return;
     }
     let hosts = own_hosts(ensemble);
@@ -79,8 +74,9 @@ pub(super) fn apply_default_quorum_hostname_verification(
         }
         settings.host_rules = HostVerificationRules::Jdk;
         settings.check_server_host = true;
-        settings.check_client_host =
-            read_explicit_bool(reader, QUORUM_KEY_NAMES.client_host).unwrap_or(true);
+        settings.check_client_host = reader
+            .read_explicit_bool(QUORUM_KEY_NAMES.client_host)
+            .unwrap_or(true);
     }
     let stores = [
         (

@@ -5,7 +5,6 @@
 
 use std::path::PathBuf;
 
-use super::hosts::read_explicit_bool;
 use super::profile::TlsKeyNames;
 use crate::keys::{self, KeySource};
 use crate::reader::ConfigReader;
@@ -32,7 +31,7 @@ pub(super) fn read_crl_path(
     is_tls_enabled: bool,
 ) -> Option<PathBuf> {
     let location = reader.read_non_empty(keys.crl_location);
-    let requested = read_explicit_bool(reader, keys.crl);
+    let requested = reader.read_explicit_bool(keys.crl);
     let ocsp = reader.read_bool(keys.ocsp);
     if !is_tls_enabled {
         return None;

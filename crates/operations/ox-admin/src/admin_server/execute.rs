@@ -25,12 +25,13 @@ use crate::json::{self, DetailLevel, ResponseFields};
 /// Returns an error unless the server is serving and the caller is authorized.
 pub(super) fn require_serving_and_authorized(
     server: &AdminServer,
+    command: Command,
     remote_client: &RemoteClient,
     headers: &HeaderMap,
 ) -> Result<(), CommandError> {
     let status = server.context.status.lock().clone();
     require_serving(&status)?;
-    authorization::require_root_permissions(&server.context, remote_client, headers)
+    authorization::authorize(server, command, remote_client, headers)
 }
 
 fn require_serving(status: &ServerStatus) -> Result<ServerMode, CommandError> {
@@ -155,7 +156,7 @@ pub(super) async fn execute_command(
             observers::list_observers(&server.core.observer_reports().await)
         }
         Command::Restore => {
-            require_serving_and_authorized(server, remote_client, request.headers())?;
+            require_serving_and_authorized(server, command, remote_client, request.headers())?;
             let body = RequestBody::new(request.into_body(), server.settings.idle_timeout);
             restore::handle_restore_command(server, body).await?
         }
@@ -183,7 +184,7 @@ pub(super) async fn execute_command(
             ResponseFields::default()
         }
         Command::ShedConnections => {
-            require_serving_and_authorized(server, remote_client, request.headers())?;
+            require_serving_and_authorized(server, command, remote_client, request.headers())?;
             let body = RequestBody::new(request.into_body(), server.settings.idle_timeout);
             shed::shed_connections(context, body).await?
         }

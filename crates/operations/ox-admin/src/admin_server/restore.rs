@@ -42,10 +42,6 @@ pub(super) async fn handle_restore_command(
     body: RequestBody,
 ) -> Result<ResponseFields, CommandError> {
     let refused = |status, error: &str| CommandError::new(status, error.to_owned());
-    if !server.settings.restores {
-        let error = "The restore command is disabled";
-        return Err(refused(StatusCode::SERVICE_UNAVAILABLE, error));
-    }
     require_leader_or_standalone(&server.context)?;
     server.restores.try_acquire()?;
     let Ok(_guard) = server.restoring.try_lock() else {

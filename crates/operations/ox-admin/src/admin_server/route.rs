@@ -110,8 +110,12 @@ async fn handle_command(
         Command::Snapshot => {
             let query = request.uri().query().unwrap_or_default().to_owned();
             let summary = build_json_response(command.name(), Ok(ResponseFields::default()));
-            match execute::require_serving_and_authorized(server, remote_client, request.headers())
-            {
+            match execute::require_serving_and_authorized(
+                server,
+                command,
+                remote_client,
+                request.headers(),
+            ) {
                 Ok(()) => snapshot::handle_snapshot_command(server, &query, summary).await,
                 Err(refused) => Err(refused),
             }

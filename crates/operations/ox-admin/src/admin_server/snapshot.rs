@@ -27,9 +27,6 @@ pub(super) async fn handle_snapshot_command(
 ) -> Result<HttpResponse, CommandError> {
     let unavailable =
         |error: &str| CommandError::new(StatusCode::SERVICE_UNAVAILABLE, error.to_owned());
-    if !server.settings.snapshots {
-        return Err(unavailable("The snapshot command is disabled"));
-    }
     if !server.context.status.lock().has_leader() {
         let error = "Cannot take a snapshot without a leader: this server may have uncommitted \
          transactions";

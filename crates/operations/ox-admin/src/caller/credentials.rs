@@ -90,6 +90,13 @@ impl<'a> RequestCredentials<'a> {
         (!ids.is_empty()).then_some(ids)
     }
 
+    /// Returns whether the `Authorization` header has a password with which the console would sign in
+    /// a superuser. That includes a SASL superuser.
+    pub(crate) fn has_superuser_password(&self, context: &ServerContext) -> bool {
+        let ids = self.header_ids(context, false);
+        ids.is_ok_and(|ids| super::is_superuser(&ids))
+    }
+
     pub(super) fn client_address(&self) -> SocketAddr {
         let peer = canonical_address(self.from.address);
         SocketAddr::new(self.address.unwrap_or(peer.ip()), peer.port())
