@@ -69,6 +69,12 @@ pub fn budget_binary() -> Result<PathBuf, SkipReason> {
     path.ok_or_else(|| SkipReason("needs an optimized build: run make test-full".into()))
 }
 
+/// Returns the binary of an earlier release, which `make compat-upgrade` builds.
+pub fn released_binary() -> Result<PathBuf, SkipReason> {
+    let path = std::env::var_os("OX_RELEASED_BIN").map(PathBuf::from);
+    path.ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))
+}
+
 /// A server's configuration and command line, which can be used to start the server repeatedly on
 /// the same data.
 #[derive(Clone, Debug)]

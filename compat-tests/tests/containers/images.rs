@@ -383,7 +383,12 @@ fn root_acl_is_set_even_if_the_first_start_is_killed() -> Result<(), SkipReason>
 fn bitnami_variables_enable_client_and_quorum_tls() -> Result<(), SkipReason> {
     engine()?;
     let stores = create_temp_dir();
-    CertificateAuthority::new(stores.path())?.issue("own", "CN=zk", CertificateValidity::Now);
+    CertificateAuthority::new(stores.path())?.issue_with_extension(
+        "own",
+        "CN=zk",
+        CertificateValidity::Now,
+        "san=dns:zk1,dns:zk2,dns:zk3",
+    );
     let mut options = vec![
         volume_option(stores.path(), "/certs"),
         THREE_SERVERS_OPTION.into(),

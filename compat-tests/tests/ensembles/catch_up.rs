@@ -2,13 +2,11 @@
 //!
 //! The ensembles have the default `preAllocSize`, and their only snapshots are of the empty tree.
 
-use std::path::PathBuf;
-
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::faults::router::{LinkConditions, PacketRouter};
 use compat_tests::faults::tracer::{AttachedTracer, FaultInjection, SyscallFault, require_strace};
 use compat_tests::ports::ReservedPort;
-use compat_tests::server::ServerKind;
+use compat_tests::server::{ServerKind, released_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::synchronization::{SyncMethod, sync_methods_since_startup};
 use compat_tests::test_cases;
@@ -35,9 +33,7 @@ fn with_follower(kind: ServerKind) -> Ensemble {
 }
 
 fn released_follower() -> Result<(), SkipReason> {
-    let binary = std::env::var_os("OX_RELEASED_BIN").map(PathBuf::from);
-    let binary = binary
-        .ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))?;
+    let binary = released_binary()?;
     let mut ensemble = with_follower(OXKEEPER);
     ensemble.update_setup(LEARNER, |setup| setup.with_binary(&binary));
     check_catch_up(ensemble)

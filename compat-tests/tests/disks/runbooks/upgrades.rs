@@ -5,14 +5,13 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::Instant;
 
 use compat_tests::ensemble::{DIGEST_MISMATCH_MESSAGE, ServerId, wait_for};
 use compat_tests::load::WriterProgress;
-use compat_tests::server::{ServerKind, oxkeeper_binary};
+use compat_tests::server::{ServerKind, oxkeeper_binary, released_binary};
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 use compat_tests::wire::{Client, JuteWriter, op};
@@ -58,11 +57,6 @@ enum ServerVersion {
     Released,
     Current,
     Apache,
-}
-
-fn released_binary() -> Result<PathBuf, SkipReason> {
-    let path = std::env::var_os("OX_RELEASED_BIN").map(PathBuf::from);
-    path.ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))
 }
 
 /// Sets the server version that these members will run after their next start.

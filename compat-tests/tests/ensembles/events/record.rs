@@ -1,13 +1,12 @@
 //! Tests what the log and the event record contain, and what bounds them.
 
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::Command;
 use std::thread;
 
 use compat_tests::ensemble::{Ensemble, wait_for};
 use compat_tests::programs::run_oxkeeper;
-use compat_tests::server::{ServerKind, ServerSetup};
+use compat_tests::server::{ServerKind, ServerSetup, released_binary};
 use compat_tests::suite::{SkipReason, count_from_env, print_line};
 use compat_tests::wire::{
     Client, Connection, WAIT_TIMEOUT, connect_request, op, session_password, set_data_body,
@@ -248,16 +247,14 @@ pub(super) fn apache_member_is_named_and_undisturbed() -> Result<(), SkipReason>
 }
 
 pub(super) fn released_member_is_named_and_undisturbed() -> Result<(), SkipReason> {
-    let binary = std::env::var_os("OX_RELEASED_BIN");
-    let binary = binary
-        .ok_or_else(|| SkipReason("OX_RELEASED_BIN is not set: run make compat-upgrade".into()))?;
+    let binary = released_binary()?;
     // Members keep an event record since 0.5.
     let help = Command::new(&binary)
         .args(["help", "cluster", "events"])
         .output();
     let has_record = help.expect("run the release").status.success();
     let mut ensemble = build_mixed_ensemble();
-    ensemble.update_setup(2, |setup| setup.with_binary(Path::new(&binary)));
+    ensemble.update_setup(2, |setup| setup.with_binary(&binary));
     check_mixed_ensemble(ensemble, if has_record { 1 } else { 2 })
 }
 

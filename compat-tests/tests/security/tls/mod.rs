@@ -12,8 +12,11 @@ mod shell;
 mod tls_server;
 mod verification;
 
+use compat_tests::server::released_binary;
 use compat_tests::suite::TestCase;
 use compat_tests::test_cases;
+
+use verification::Preparation;
 
 pub(crate) fn tests() -> Vec<TestCase> {
     test_cases![
@@ -42,8 +45,20 @@ pub(crate) fn tests() -> Vec<TestCase> {
         certificate_acceptance::certificate_verdicts_of_apache,
         certificate_acceptance::system_cas_do_not_authenticate_clients,
         certificate_acceptance::client_address_in_the_common_name,
-        verification::host_verification_is_decided_at_startup,
-        verification::rolling_upgrade_with_mixed_certificates,
+        verification::member_with_a_wrong_certificate_verifies_and_warns,
+        verification::member_with_a_wrong_certificate_is_rejected_until_it_is_reissued,
+        "apache_with_a_shared_certificate_is_replaced_without_verification" => {
+            verification::upgrade_with_a_shared_certificate(None, Preparation::TurnOff)
+        },
+        "apache_with_a_shared_certificate_is_replaced_after_reissuing" => {
+            verification::upgrade_with_a_shared_certificate(None, Preparation::Reissue)
+        },
+        "released_with_a_shared_certificate_upgrades_without_verification" => {
+            verification::upgrade_with_a_shared_certificate(Some(&released_binary()?), Preparation::TurnOff)
+        },
+        "released_with_a_shared_certificate_upgrades_after_reissuing" => {
+            verification::upgrade_with_a_shared_certificate(Some(&released_binary()?), Preparation::Reissue)
+        },
         verification::separate_client_and_server_stores_with_apache,
         verification::revoked_certificates_are_refused_after_a_reload,
         verification::sighup_does_not_stop_a_server_without_tls,

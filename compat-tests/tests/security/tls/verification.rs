@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use compat_tests::apache::ApacheVersion;
-use compat_tests::ensemble::{Ensemble, EnsembleBuilder, wait_for};
+use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
 use compat_tests::ports::ReservedPort;
 use compat_tests::server::{ServerKind, ServerSetup, oxkeeper_binary};
 use compat_tests::suite::SkipReason;
@@ -18,7 +18,7 @@ use crate::tls::tls_server::{has_response, send_srvr_over_tls};
 const KEY_STORE_LOCATION_KEY: &str = "ssl.quorum.keyStore.location";
 const HOSTNAME_VERIFICATION_KEY: &str = "ssl.quorum.hostnameVerification";
 const OTHER_HOST_SAN: &str = "subjectAltName=DNS:app.example.com";
-const VERIFICATION_DISABLED_MESSAGE: &str = "host name verification is disabled on this member";
+const WRONG_HOST_MESSAGE: &str = "CN=app,O=Example is not for 127.0.0.1";
 
 fn quorum_tls_ensemble_builder(pki: &TestPki, kinds: &[ServerKind]) -> EnsembleBuilder {
     let trusted = pki.write("trust.pem", &pki.read("root.crt"));
@@ -27,7 +27,7 @@ fn quorum_tls_ensemble_builder(pki: &TestPki, kinds: &[ServerKind]) -> EnsembleB
         .with_config("ssl.quorum.trustStore.location", &trusted)
 }
 
-pub(crate) fn host_verification_is_decided_at_startup() -> Result<(), SkipReason> {
+pub(crate) fn member_with_a_wrong_certificate_verifies_and_warns() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
     pki.issue_leaf_certificate("member", LOOPBACK_SAN);
@@ -54,10 +54,10 @@ pub(crate) fn host_verification_is_decided_at_startup() -> Result<(), SkipReason
 
     ensemble.kill(1);
     start(&mut ensemble)?;
-    assert_eq!(admitted(), [true, true], "the exception");
-    ensemble.wait_for_log(1, VERIFICATION_DISABLED_MESSAGE);
+    assert_eq!(admitted(), [true, false], "after a restart");
+    ensemble.wait_for_log(1, WRONG_HOST_MESSAGE);
     ensemble.kill(1);
-    for args in [&["serve", "--check-config"][..], &["doctor", "check"]] {
+    let run = |ensemble: &Ensemble, args: &[&str]| {
         let mut command = Command::new(oxkeeper_binary());
         let output = command
             .args(args)
@@ -66,12 +66,32 @@ pub(crate) fn host_verification_is_decided_at_startup() -> Result<(), SkipReason
         let output = output.expect("the binary exists");
         let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        (output.status.code(), text)
+    };
+    for args in [
+        &["serve", "--check-config"][..],
+        &["doctor", "check"],
+        &["trial", "check"],
+    ] {
+        let (code, text) = run(&ensemble, args);
         assert!(
-            text.contains(VERIFICATION_DISABLED_MESSAGE)
-                && text.contains(HOSTNAME_VERIFICATION_KEY),
+            text.contains(WRONG_HOST_MESSAGE) && text.contains(HOSTNAME_VERIFICATION_KEY),
             "{args:?}: {text}"
         );
+        match args[0] {
+            "serve" => assert_eq!(code, Some(0), "{text}"),
+            "trial" => assert_eq!(code, Some(3), "{text}"),
+            _ => assert!(text.contains("TLS-1"), "{text}"),
+        }
     }
+
+    ensemble.set_config_value(1, HOSTNAME_VERIFICATION_KEY, "false");
+    start(&mut ensemble)?;
+    assert_eq!(admitted(), [true, true], "without verification");
+    ensemble.kill(1);
+    let (code, text) = run(&ensemble, &["trial", "check"]);
+    assert_eq!(code, Some(0), "{text}");
+    ensemble.set_config_value(1, HOSTNAME_VERIFICATION_KEY, "true");
 
     let line = format!("0.0.0.0:{quorum}:{election}");
     ensemble.set_config_value(1, "server.1", &line);
@@ -80,58 +100,103 @@ pub(crate) fn host_verification_is_decided_at_startup() -> Result<(), SkipReason
     Ok(())
 }
 
-/// Enables host name verification with a rolling restart, as described in docs/operating/tls.md.
-/// Initially no server verifies host names, and the third server has a certificate for another
-/// host. Every member must accept a write after each restart.
-pub(crate) fn rolling_upgrade_with_mixed_certificates() -> Result<(), SkipReason> {
+/// The two ways to prepare an ensemble for verification in docs/operating/tls.md.
+#[derive(Clone, Copy)]
+pub(crate) enum Preparation {
+    TurnOff,
+    Reissue,
+}
+
+/// Replaces three servers that share a certificate for another host, one at a time. They run Apache
+/// ZooKeeper 3.9.5, or the Oxkeeper release `binary`.
+pub(crate) fn upgrade_with_a_shared_certificate(
+    binary: Option<&Path>,
+    preparation: Preparation,
+) -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
     let pki = TestPki::new(&home.path().join("pki"))?;
-    let (named, unnamed) = (
-        pki.issue_leaf_certificate("member", LOOPBACK_SAN),
-        pki.issue_leaf_certificate("app", OTHER_HOST_SAN),
-    );
-    let plan = quorum_tls_ensemble_builder(&pki, &[ServerKind::Apache(ApacheVersion::V3_9_5); 3])
-        .with_config(KEY_STORE_LOCATION_KEY, &named);
-    let mut ensemble = plan.write_configs(home.path());
-    ensemble.set_config_value(3, KEY_STORE_LOCATION_KEY, &unnamed);
-    ensemble.start_all()?;
-    let mut writes = 0;
-    let mut restart = |ensemble: &mut Ensemble, sid, lines: &[(&str, &str)]| {
-        ensemble.stop(sid);
-        for (key, value) in lines {
-            ensemble.set_config_value(sid, key, value);
-        }
-        ensemble.start_as(sid, ServerKind::Oxkeeper)?;
-        ensemble.wait_until_all_serving();
-        for address in ensemble.client_addresses() {
-            writes += 1;
-            let mut client = Client::connect(address);
-            client.create(&format!("/{writes}"), b"", 0);
-            client.close();
-        }
-        Ok(())
+    pki.issue_leaf_certificate("member", LOOPBACK_SAN);
+    pki.issue_leaf_certificate("app", OTHER_HOST_SAN);
+    let install = |name: &str| pki.write("own.pem", &pki.read(&format!("{name}.pem")));
+    let old = match binary {
+        Some(_) => ServerKind::Oxkeeper,
+        None => ServerKind::Apache(ApacheVersion::V3_9_5),
     };
-
-    // The exception keeps this member in the ensemble without any new setting.
-    restart(&mut ensemble, 3, &[])?;
-    ensemble.wait_for_log(3, VERIFICATION_DISABLED_MESSAGE);
-    for sid in [1, 2] {
-        restart(&mut ensemble, sid, &[(HOSTNAME_VERIFICATION_KEY, "false")])?;
+    let mut ensemble = quorum_tls_ensemble_builder(&pki, &[old; 3])
+        .with_config(KEY_STORE_LOCATION_KEY, &install("app"))
+        .write_configs(home.path());
+    let members = ensemble.server_ids();
+    if let Some(binary) = binary {
+        for &sid in &members {
+            ensemble.update_setup(sid, |setup| setup.with_binary(binary));
+        }
     }
-    restart(&mut ensemble, 3, &[(KEY_STORE_LOCATION_KEY, &named)])?;
-    assert!(!ensemble.read_log(3).contains(VERIFICATION_DISABLED_MESSAGE));
-    for sid in [1, 2] {
-        restart(&mut ensemble, sid, &[(HOSTNAME_VERIFICATION_KEY, "true")])?;
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serving();
+
+    match preparation {
+        Preparation::TurnOff => ensemble.set_config_on_all(HOSTNAME_VERIFICATION_KEY, "false"),
+        Preparation::Reissue => {
+            install("member");
+            for &sid in &members {
+                if binary.is_some() {
+                    ensemble.wait_for_log(sid, "reloaded the TLS keys");
+                } else {
+                    restart_under_writes(&mut ensemble, sid, old)?;
+                }
+            }
+        }
+    }
+    for &sid in &members {
+        ensemble.update_setup(sid, |setup| setup.with_binary(&oxkeeper_binary()));
+        restart_under_writes(&mut ensemble, sid, ServerKind::Oxkeeper)?;
     }
     ensemble.assert_members_consistent();
+    Ok(())
+}
 
-    ensemble.stop(3);
-    ensemble.set_config_value(3, KEY_STORE_LOCATION_KEY, &unnamed);
-    ensemble.start(3)?;
+/// Restarts a member as `kind`. The others must accept a write while it is down, and it must rejoin.
+fn restart_under_writes(
+    ensemble: &mut Ensemble,
+    sid: ServerId,
+    kind: ServerKind,
+) -> Result<(), SkipReason> {
+    const SEQUENTIAL: i32 = 2;
+    let write = |ensemble: &Ensemble, sid| {
+        let mut client = Client::connect(ensemble.client_address(sid));
+        client.create("/written", b"", SEQUENTIAL);
+        client.close();
+    };
+    ensemble.stop(sid);
+    ensemble.wait_until_all_serving();
+    write(ensemble, sid % 3 + 1);
+    ensemble.start_as(sid, kind)?;
+    ensemble.wait_until_all_serving();
+    write(ensemble, sid);
+    Ok(())
+}
+
+pub(crate) fn member_with_a_wrong_certificate_is_rejected_until_it_is_reissued()
+-> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let pki = TestPki::new(&home.path().join("pki"))?;
+    let named = pki.issue_leaf_certificate("member", LOOPBACK_SAN);
+    pki.issue_leaf_certificate("app", OTHER_HOST_SAN);
+    let install = |name: &str| pki.write("own.pem", &pki.read(&format!("{name}.pem")));
+    let mut ensemble = quorum_tls_ensemble_builder(&pki, &[ServerKind::Oxkeeper; 3])
+        .with_config(KEY_STORE_LOCATION_KEY, &named)
+        .write_configs(home.path());
+    ensemble.set_config_value(3, KEY_STORE_LOCATION_KEY, &install("app"));
+    for sid in ensemble.server_ids() {
+        ensemble.start(sid)?;
+    }
     for sid in [1, 2] {
         ensemble.wait_for_log(sid, "CN=app,O=Example does not match 127.0.0.1");
     }
     assert_eq!(ensemble.query_role(3), None);
+
+    install("member");
+    ensemble.wait_until_all_serving();
     Ok(())
 }
 

@@ -31,8 +31,10 @@ pub(crate) const EXPIRED_CRL_SUFFIX: &str = ", so certificates from that CA are 
 pub enum WarningKind {
     /// The contents of the `myid` file.
     MyId,
-    /// A weak or mismatched certificate, an expired CRL or a missing trust store.
+    /// A weak certificate, an expired CRL or a missing trust store.
     Certificate,
+    /// A quorum certificate that does not name the host in this member's `server.N` line.
+    WrongHost,
     /// This member's `server.N` line has no address of this host.
     ForeignAddress,
     /// The setting is valid, but must be the same on the other servers.
@@ -62,17 +64,15 @@ impl ConfigWarning {
     pub fn kind(&self) -> WarningKind {
         let text = self.text.as_str();
         let is_about_certificate = text.ends_with(EXPIRED_CRL_SUFFIX)
-            || [
-                WEAK_CERTIFICATE_PREFIX,
-                WRONG_HOST_PREFIX,
-                NO_TRUST_STORE_PREFIX,
-            ]
-            .iter()
-            .any(|prefix| text.starts_with(prefix));
+            || [WEAK_CERTIFICATE_PREFIX, NO_TRUST_STORE_PREFIX]
+                .iter()
+                .any(|prefix| text.starts_with(prefix));
         if is_my_id_file(&self.origin) {
             WarningKind::MyId
         } else if is_tls_key(&self.key) && is_about_certificate {
             WarningKind::Certificate
+        } else if is_tls_key(&self.key) && text.starts_with(WRONG_HOST_PREFIX) {
+            WarningKind::WrongHost
         } else if text.ends_with(FOREIGN_ADDRESS_SUFFIX) {
             WarningKind::ForeignAddress
         } else if text == MUST_MATCH {

@@ -165,9 +165,13 @@ pub(super) fn check_member(
     let _identity = pid.and_then(|pid| adopt_server_user(pid, &mut report));
     match launch.load() {
         Ok(config) => {
+            let is_checked_below = |warning: &ConfigWarning| {
+                warning.kind() == WarningKind::RelativePath
+                    || quorum_tls::is_own_certificate_rejected(&config, warning)
+            };
             let warnings = config.warnings.iter();
             add_config_warnings(
-                warnings.filter(|warning| warning.kind() != WarningKind::RelativePath),
+                warnings.filter(|warning| !is_checked_below(warning)),
                 &mut report,
             );
             check_relative_dirs(

@@ -514,9 +514,7 @@ key_table! {
              keys for this");
         TLS_HOSTNAME_VERIFICATION = key("hostnameVerification", Property, Bool, Derived("see description"), Supported,
             "Verify the host name of the server on outgoing connections. On by default in \
-             clients. Between servers it is on by default, unless `fips-mode` is on and this \
-             server's certificate does not match its `server.N` line. False also disables \
-             `clientHostnameVerification`");
+             clients and between servers. False also disables `clientHostnameVerification`");
         TLS_CLIENT_HOSTNAME_VERIFICATION = key("clientHostnameVerification", Property, Bool, Derived("see description"), Supported,
             "Verify the host name of the peer on incoming connections. Off by default on the \
              client port; between servers it follows `hostnameVerification`");

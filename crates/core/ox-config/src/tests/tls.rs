@@ -237,51 +237,44 @@ fn member_with_host(host: &str, extra_lines: &str) -> ConfigFixture {
 }
 
 #[test]
-fn hostname_verification_is_enabled_unless_own_certificate_would_fail() {
+fn hostname_verification_is_enabled_unless_turned_off() {
     const VERIFICATION_ENABLED_LINE: &str = "ssl.quorum.hostnameVerification=true";
     const VERIFICATION_DISABLED_LINE: &str = "ssl.quorum.hostnameVerification=false";
     const CLIENT_VERIFICATION_ENABLED_LINE: &str = "ssl.quorum.clientHostnameVerification=true";
     const CLIENT_VERIFICATION_DISABLED_LINE: &str = "ssl.quorum.clientHostnameVerification=false";
     let (named, other) = ("127.0.0.1", "127.0.0.9");
-    for (host, more, expected, warning) in [
-        (named, "", (true, true), None),
-        (named, "fips-mode=false", (true, true), None),
-        (named, VERIFICATION_DISABLED_LINE, (false, false), None),
+    for (host, more, expected, warns) in [
+        (named, "", (true, true), false),
+        (named, "fips-mode=false", (true, true), false),
+        (named, VERIFICATION_DISABLED_LINE, (false, false), false),
         (
             named,
             CLIENT_VERIFICATION_DISABLED_LINE,
             (true, false),
-            None,
+            false,
         ),
-        (other, "", (false, false), Some("verification is disabled")),
-        (other, VERIFICATION_DISABLED_LINE, (false, false), None),
+        (other, "", (true, true), true),
+        (other, VERIFICATION_DISABLED_LINE, (false, false), false),
+        (other, VERIFICATION_ENABLED_LINE, (true, true), true),
+        (other, CLIENT_VERIFICATION_ENABLED_LINE, (true, true), true),
         (
             other,
-            VERIFICATION_ENABLED_LINE,
-            (true, true),
-            Some("will reject it"),
+            CLIENT_VERIFICATION_DISABLED_LINE,
+            (true, false),
+            true,
         ),
-        (
-            other,
-            CLIENT_VERIFICATION_ENABLED_LINE,
-            (false, true),
-            Some("that it connects to"),
-        ),
-        (other, "fips-mode=false", (true, true), Some("may reject")),
-        ("0.0.0.0", "", (true, true), None),
-        ("[::]", "", (true, true), None),
-        ("0", "", (true, true), None),
+        (other, "fips-mode=false", (true, true), true),
+        ("0.0.0.0", "", (true, true), false),
+        ("[::]", "", (true, true), false),
+        ("0", "", (true, true), false),
     ] {
         let config = member_with_host(host, more).expect_config();
         let settings = config.tls.quorum.unwrap().settings;
         let found = (settings.check_server_host, settings.check_client_host);
         assert_eq!(found, expected, "{host} {more}");
-        let mut texts = config.warnings.iter().map(|warning| &warning.text);
-        match (texts.find(|text| text.contains("is not for")), warning) {
-            (None, None) => {}
-            (Some(text), Some(part)) if text.contains(part) => {}
-            (text, _) => panic!("{host} {more}: {text:?}"),
-        }
+        let mut kinds = config.warnings.iter().map(ConfigWarning::kind);
+        let has_warning = kinds.any(|kind| kind == WarningKind::WrongHost);
+        assert_eq!(has_warning, warns, "{host} {more}");
     }
 }
 

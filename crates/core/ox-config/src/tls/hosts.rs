@@ -1,7 +1,6 @@
 //! Hostname verification settings.
 //!
-//! Invariant: quorum hostname verification is decided once, at startup. Reloading a store does not
-//! change it. Source: `SSLContextAndOptions.java` of 3.9.6.
+//! Source: `SSLContextAndOptions.java` of 3.9.6.
 
 use std::net::IpAddr;
 
@@ -40,59 +39,38 @@ pub(super) fn read_hostname_verification(
     (outgoing, incoming)
 }
 
-/// Enables quorum hostname verification by default, as Apache ZooKeeper 3.9.6 does. Verification
-/// stays disabled if this member's own certificate would fail it.
+/// Enables quorum hostname verification unless it is turned off, as Apache ZooKeeper 3.9.6 does, and
+/// warns if this member's own certificates would fail it.
 pub(super) fn apply_default_quorum_hostname_verification(
     reader: &mut ConfigReader,
     ensemble: &EnsembleSettings,
     settings: &mut TlsContextSettings,
 ) {
-    if reader.read_explicit_bool(QUORUM_KEY_NAMES.host) == Some(false) {
+    let names = &QUORUM_KEY_NAMES;
+    if reader.read_explicit_bool(names.host) == Some(false) {
         return;
     }
-    let hosts = own_hosts(ensemble);
-    let fips = reader.read_bool(keys::FIPS_MODE);
-    if fips {
-        if let Some(mismatch) =
-            hostname_mismatch_warning(&settings.key_store, &hosts, HostVerificationRules::Jdk)
-        {
-            let effect = match (settings.check_server_host, settings.check_client_host) {
-                (false, false) => {
-                    "host name verification is disabled on this member, so any certificate from \
-                     the CA can join the ensemble, and "
-                }
-                (false, true) => "this member does not verify the hosts that it connects to, and ",
-                (true, _) => "",
-            };
-            let text = format!(
-                "{mismatch}: {effect}members that verify host names will reject it; reissue the \
-                 certificate and restart, or set {}=false on every member",
-                QUORUM_KEY_NAMES.host
-            );
-            reader.warn_about_key(QUORUM_KEY_NAMES.key_store.location, text);
-            return;
-        }
+    settings.check_server_host = true;
+    settings.check_client_host = reader.read_explicit_bool(names.client_host).unwrap_or(true);
+    if reader.read_bool(keys::FIPS_MODE) {
         settings.host_rules = HostVerificationRules::Jdk;
-        settings.check_server_host = true;
-        settings.check_client_host = reader
-            .read_explicit_bool(QUORUM_KEY_NAMES.client_host)
-            .unwrap_or(true);
     }
-    let stores = [
-        (
-            (!fips).then_some(&settings.key_store),
-            QUORUM_KEY_NAMES.key_store.location,
-        ),
+    let hosts = own_hosts(ensemble);
+    for (store, key) in [
+        (Some(&settings.key_store), names.key_store.location),
         (
             settings.client_key_store.as_ref(),
-            QUORUM_KEY_NAMES.client_key_store.location,
+            names.client_key_store.location,
         ),
-    ];
-    for (store, key) in stores {
+    ] {
         if let Some(mismatch) =
-            store.and_then(|one| hostname_mismatch_warning(one, &hosts, settings.host_rules))
+            store.and_then(|store| hostname_mismatch_warning(store, &hosts, settings.host_rules))
         {
-            let text = format!("{mismatch}: other members may reject it");
+            let text = format!(
+                "{mismatch}: other members may reject it; reissue the certificate, or set \
+                 {}=false on every member",
+                names.host
+            );
             reader.warn_about_key(key, text);
         }
     }

@@ -138,7 +138,7 @@ fn is_reminder(warning: &ConfigWarning) -> bool {
 fn warning_fault_id(warning: &ConfigWarning) -> Id {
     match warning.kind() {
         WarningKind::MyId => Id::Id1,
-        WarningKind::Certificate => Id::Tls1,
+        WarningKind::Certificate | WarningKind::WrongHost => Id::Tls1,
         WarningKind::ForeignAddress => Id::Port1,
         _ => Id::Cfg2,
     }

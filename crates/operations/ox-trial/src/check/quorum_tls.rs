@@ -1,22 +1,32 @@
-//! Checks that Oxkeeper would accept the other members' quorum certificates.
+//! Checks that Oxkeeper members would accept each other's quorum certificates.
 //!
-//! Invariant: only a certificate that the server's own handshake rejects is a blocker. Nothing is
+//! Invariant: only a certificate that the server's own verification rejects is a blocker. Nothing is
 //! sent after the handshake, so no election connection is replaced.
 
 use std::time::Duration;
 
 use ox_command::four_letter_word::connect;
 use ox_command::session::background_runtime;
-use ox_config::{Config, KnownHosts};
+use ox_config::{Config, ConfigWarning, KnownHosts, WarningKind};
 use ox_proto::{EnsembleMember, PeerAddress};
 use ox_server::QuorumCredentials;
-use ox_tls::{HandshakeError, QuorumTls};
+use ox_tls::{HandshakeError, HostVerificationRules, QuorumTls};
 use ox_txnlog::CallerError;
 use tokio::time::timeout;
 
 use super::report::Report;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns whether `warning` means that a member that connects to this one would reject it. A client
+/// certificate, and any certificate with `fips-mode=false`, may instead name the host's address.
+pub(super) fn is_own_certificate_rejected(config: &Config, warning: &ConfigWarning) -> bool {
+    warning.kind() == WarningKind::WrongHost
+        && warning.key.ends_with("ssl.quorum.keyStore.location")
+        && config.tls.quorum.as_ref().is_some_and(|tls| {
+            tls.connects_with_tls && tls.settings.host_rules == HostVerificationRules::Jdk
+        })
+}
 
 /// Checks the certificates. The other members are contacted only if this one `is_running`.
 pub(super) fn check(
@@ -30,6 +40,14 @@ pub(super) fn check(
     let (Some(ensemble), Some(tls)) = (&config.ensemble, tls) else {
         return Ok(());
     };
+    for warning in &config.warnings {
+        if is_own_certificate_rejected(config, warning) {
+            report.add_warning_as_blocker(
+                warning,
+                "follow 'Upgrading from servers that do not verify' in docs/operating/tls.md",
+            );
+        }
+    }
     let runtime = background_runtime()?;
     for (id, member) in KnownHosts::read(ensemble)
         .resolve(&ensemble.members)

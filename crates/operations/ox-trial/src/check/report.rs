@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
-use ox_config::{ConfigProblem, SettingOrigin};
+use ox_config::{ConfigProblem, ConfigWarning, SettingOrigin};
 use ox_proto::Zxid;
 use ox_toolkit::output::write_json_line;
 use ox_toolkit::srvr::Mode;
@@ -150,6 +150,12 @@ impl Report {
     pub(super) fn add_setting_blocker(&mut self, problem: &ConfigProblem, remedy: &str) {
         let topic = Topic::setting(&problem.origin, &problem.key);
         self.blockers.push((Finding::new(problem, remedy), topic));
+    }
+
+    /// Adds a blocker for a setting with which the server starts, but would not serve.
+    pub(super) fn add_warning_as_blocker(&mut self, warning: &ConfigWarning, remedy: &str) {
+        let topic = Topic::setting(&warning.origin, &warning.key);
+        self.blockers.push((Finding::new(warning, remedy), topic));
     }
 
     pub(super) fn add_setting_warning(
