@@ -127,7 +127,6 @@ pub(super) fn suggested_settings_keep_the_logs_and_the_admin_server() -> Result<
     );
     let expected = [
         "znode.container.maxNeverUsedIntervalMs=0",
-        "multiRead.maxResponseBytes=0",
         "logFile=DIR/logs/a b.txt",
         "auditLogFile=DIR/logs/trail",
         "admin.enableServer=true",
@@ -187,7 +186,6 @@ pub(super) fn root_check_uses_the_permissions_of_the_server() -> Result<(), Skip
         paste_settings(dir, &text),
         [
             "znode.container.maxNeverUsedIntervalMs=0",
-            "multiRead.maxResponseBytes=0",
             "auditLogFile=DIR/data/zookeeper_audit.log"
         ]
     );

@@ -41,6 +41,20 @@ const ADMIN_SERVER_DEFAULT: Change = Change {
     setting: None,
 };
 
+/// This is listed only if the source may run its AdminServer. The settings that restore Apache
+/// ZooKeeper's rule are not suggested, because they bypass every ACL while `/` has its default one.
+const SNAPSHOT_COMMANDS: Change = Change {
+    releases: &[(3, 9, 0)..(4, 0, 0)],
+    applies: |config| {
+        is_unset(config, "admin.snapshot.enabled") || is_unset(config, "admin.restore.enabled")
+    },
+    what: "Apache ZooKeeper 3.9 and later allow the AdminServer's snapshot and restore to any identity \
+           with all permissions on /, but by default Oxkeeper requires a superuser",
+    remedy: "if a job uses them, such as a scheduled snapshot, give it a superuser's credentials; see \
+             'Snapshot and restore' in docs/operating/monitoring.md",
+    setting: None,
+};
+
 const CHANGES: &[Change] = &[
     Change {
         releases: &[OLDEST..(4, 0, 0)],
@@ -107,8 +121,8 @@ const CHANGES: &[Change] = &[
                reads, but Oxkeeper returns BadArguments above 64 MiB",
         remedy: "multiRead.maxResponseBytes=0 keeps the behaviour of those releases, but gives up the \
                  protection against CVE-2026-100302: one small request can make the server build a \
-                 response of up to 2 GiB. Omit it unless clients read over 64 MiB in one request",
-        setting: Some(("multiRead.maxResponseBytes", "0")),
+                 response of up to 2 GiB. Set it only if clients read over 64 MiB in one request",
+        setting: None,
     },
     Change {
         releases: &[OLDEST..(3, 5, 0)],
@@ -183,10 +197,19 @@ fn find_changes(
     knows_ports: bool,
 ) -> impl Iterator<Item = &'static Change> {
     let admin_server = (!knows_ports).then_some(&ADMIN_SERVER_DEFAULT);
-    CHANGES.iter().chain(admin_server).filter(move |change| {
-        let differs = |release| change.releases.iter().any(|range| range.contains(&release));
-        release.is_none_or(differs) && config.is_none_or(change.applies)
-    })
+    let may_run_admin_server = config.is_none_or(|config| {
+        let is_default = release < Some((3, 10, 0)) && is_unset(config, "admin.enableServer");
+        is_default || config.admin_server.is_some()
+    });
+    let snapshot_commands = may_run_admin_server.then_some(&SNAPSHOT_COMMANDS);
+    CHANGES
+        .iter()
+        .chain(admin_server)
+        .chain(snapshot_commands)
+        .filter(move |change| {
+            let differs = |release| change.releases.iter().any(|range| range.contains(&release));
+            release.is_none_or(differs) && config.is_none_or(change.applies)
+        })
 }
 
 /// Returns the changes for a migration from `version`. What is unknown excludes no change.
@@ -250,6 +273,17 @@ mod tests {
             ((3, 8, 3), "dataLogDir=/logs", "size of dataDir", true),
             ((3, 8, 4), "dataLogDir=/logs", "size of dataDir", false),
             ((3, 8, 3), "", "size of dataDir", false),
+            ((3, 8, 6), "", "superuser", false),
+            ((3, 9, 5), "", "superuser", true),
+            ((3, 9, 5), "admin.enableServer=false", "superuser", false),
+            ((3, 10, 0), "", "superuser", false),
+            ((3, 10, 0), "admin.enableServer=true", "superuser", true),
+            (
+                (3, 9, 5),
+                "admin.snapshot.enabled=true\nadmin.restore.enabled=false",
+                "superuser",
+                false,
+            ),
         ] {
             let dir = tempfile::tempdir().unwrap();
             let text = format!(
@@ -284,24 +318,21 @@ mod tests {
     }
 
     #[test]
-    fn multi_read_limit_is_lifted_only_for_an_older_source_and_with_its_risk() {
+    fn suggested_settings_weaken_no_protection() {
         let dir = tempfile::tempdir().unwrap();
         let text = format!("dataDir={}\nclientPort=2181", dir.path().display());
-        let config = Config::from_text(&text).unwrap();
-        for (release, expected) in [
-            (Some((3, 9, 6)), true),
-            (Some((3, 9, 7)), false),
-            (None, false),
-        ] {
-            let mut report = Report::default();
-            report_changes(&config, release, &mut report);
-            let is_lifted = report
-                .settings
-                .iter()
-                .any(|line| line.contains("multiRead"));
-            assert_eq!(is_lifted, expected, "{release:?}");
+        let mut report = Report::default();
+        report_changes(
+            &Config::from_text(&text).unwrap(),
+            Some((3, 9, 6)),
+            &mut report,
+        );
+        assert_eq!(report.settings, [format!("{KEEP_CONTAINERS_KEY}=0")]);
+        for risk in ["CVE-2026-100302", "superuser"] {
+            assert!(
+                report.changes().any(|change| change.remedy.contains(risk)),
+                "{risk}"
+            );
         }
-        let mut changes = find_changes(Some(&config), Some((3, 9, 6)), true);
-        assert!(changes.any(|change| change.remedy.contains("CVE-2026-100302")));
     }
 }
