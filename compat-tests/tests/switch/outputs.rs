@@ -125,6 +125,13 @@ pub(super) fn suggested_settings_keep_the_logs_and_the_admin_server() -> Result<
             && !text.contains("will not write"),
         "{text}"
     );
+    for part in [
+        "-Xmx128m, stops applying",
+        "limits the tree to",
+        "memoryLimitInMb",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
     let expected = [
         "znode.container.maxNeverUsedIntervalMs=0",
         "logFile=DIR/logs/a b.txt",

@@ -183,6 +183,9 @@ pub(super) fn check_member(
             check_certificates(&config, &mut report);
             let server = source::check(&config, process.as_ref(), canary.is_some(), &mut report);
             report.is_running = server.is_some();
+            if !report.runs_oxkeeper {
+                jvm.check_heap_limit(&config, &launch, &mut report);
+            }
             host::check_ports(&config, server.as_ref(), &mut report);
             host::check_permissions(&config, is_draft, &mut report);
             quorum_tls::check(&config, server.is_some(), &mut report)?;

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use indicatif::HumanBytes;
 use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
 use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{JavaCommand, JvmOption, OptionError};
 
-use super::report::Report;
+use super::report::{Finding, Report};
 
 const ORIGIN: SettingOrigin = SettingOrigin::Variable("the running JVM");
 
@@ -109,6 +110,27 @@ impl RunningJvm {
                 );
             }
         }
+    }
+
+    /// Reports that the JVM's heap limit stops applying, and which limit takes its place.
+    pub(super) fn check_heap_limit(&self, config: &Config, launch: &Launch, report: &mut Report) {
+        let options = launch.options.iter().chain(self.options());
+        let old = match options
+            .map(|option| &option.text)
+            .rfind(|text| text.starts_with("-Xmx"))
+        {
+            Some(option) => format!("the JVM's heap limit, {option},"),
+            None => "the JVM's heap limit (-Xmx)".to_owned(),
+        };
+        let new = match ox_server::tree_memory_limit(&config.overload) {
+            Some(bytes) => format!("limits the tree to {}", HumanBytes(bytes as u64)),
+            None => "does not limit the tree".to_owned(),
+        };
+        report.add_change(Finding::new(
+            format!("{old} stops applying, and Oxkeeper {new}"),
+            "if other programs share this host's memory, set memoryLimitInMb, or run the server in a \
+             cgroup with a memory limit; see docs/operating/overload.md#memory-limit",
+        ));
     }
 
     pub(super) fn properties(&self) -> impl Iterator<Item = SystemProperty> {
