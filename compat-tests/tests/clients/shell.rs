@@ -32,6 +32,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         shell_extensions::command_file_is_read_as_editors_save_it,
         shell_extensions::oversized_line_is_refused,
         shell_extensions::surplus_words_are_reported,
+        shell_extensions::set_acl_drops_only_words_that_are_not_acl_entries,
+        shell_extensions::script_with_a_refused_line_continues_and_fails,
         shell_extensions::session_without_ephemerals_is_closed,
         shell_extensions::exit_does_not_wait_for_a_hung_server,
         shell_extensions::terminal_lists_completions_and_keeps_typos_short,

@@ -223,7 +223,7 @@ pub(crate) fn quiet_mode_prints_only_values() -> Result<(), SkipReason> {
 
 pub(crate) fn line_that_is_not_utf8_is_a_failed_command() -> Result<(), SkipReason> {
     let mut fixture = Fixture::start()?;
-    let message = "Line 2 of standard input is not valid UTF-8";
+    let message = "Line 2 of standard input was not run. It is not valid UTF-8";
     fixture.client.create("/a", b"", 0);
     let script = b"set /a 1\r\nset /a \xb6\xa9\xb5\xa5\r\ncreate -s /a/\r\nredo 2\r\n";
     for option in ["-q", "--json"] {
@@ -231,7 +231,7 @@ pub(crate) fn line_that_is_not_utf8_is_a_failed_command() -> Result<(), SkipReas
     }
     assert_eq!(fixture.run("-q ls /a").success(), "");
     let printed = fixture.run_script("--no-prompt", script);
-    assert!(printed.err.contains(message), "{printed:?}");
+    printed.failure(message);
     assert_eq!(fixture.run("-q ls /a").success().lines().count(), 2);
     let last = fixture.run_script("--no-prompt", b"\nset /a caf\xe9");
     last.failure(message);
@@ -309,6 +309,58 @@ pub(crate) fn surplus_words_are_reported() -> Result<(), SkipReason> {
         fixture.run(&command).failure("Refusing to run setAcl");
     }
     assert!(fixture.run("-q getAcl /a").success().ends_with(": cdrwa\n"));
+    Ok(())
+}
+
+pub(crate) fn set_acl_drops_only_words_that_are_not_acl_entries() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    for (number, surplus) in [
+        "# comment",
+        "#note: read-only",
+        "0",
+        "0 # see: wiki",
+        "-v 0 -v 7",
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        fixture.client.create(&format!("/{number}"), b"", 0);
+        let script = format!("setAcl /{number} world:anyone:r {surplus}\nls /\n");
+        let printed = fixture.run_script("--no-prompt", script);
+        assert!(printed.err.contains("Ignoring"), "{surplus}: {printed:?}");
+        assert_eq!(printed.code, Some(0), "{surplus}: {printed:?}");
+        let acl = fixture.run(&format!("-q getAcl /{number}")).success();
+        assert!(acl.ends_with(": r\n"), "{surplus}: {acl}");
+    }
+    Ok(())
+}
+
+pub(crate) fn script_with_a_refused_line_continues_and_fails() -> Result<(), SkipReason> {
+    let mut fixture = Fixture::start()?;
+    fixture.client.create("/a", b"", 0);
+    let lines = [
+        "setAcl /a world:anyone:r, ip:127.0.0.1:cdrwa # comment",
+        "deleteall /a # comment",
+        "delete /a copy",
+    ];
+    for (number, line) in lines.into_iter().enumerate() {
+        for (ending, name) in [("", "end"), ("quit\n", "quit")] {
+            let script = format!("ls /\r\n\n{line}\ncreate /{name}{number}\n{ending}");
+            let printed = fixture.run_script("--no-prompt", script);
+            printed.failure("Line 3 of standard input was not run. Refusing to run");
+            assert!(
+                fixture.client.get(&format!("/{name}{number}")).is_some(),
+                "{line}"
+            );
+        }
+    }
+    let printed = fixture.run_script("--dry-run", "delete /a\nls /\n");
+    printed.failure("Line 1 of standard input was not run");
+    assert!(fixture.run("-q getAcl /a").success().ends_with(": cdrwa\n"));
+
+    // As in zkCli, a command that only fails does not decide the exit code.
+    let printed = fixture.run_script("--no-prompt", "delete /missing\nls /\n");
+    assert_eq!(printed.code, Some(0), "{printed:?}");
     Ok(())
 }
 

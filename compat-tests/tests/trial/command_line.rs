@@ -152,8 +152,8 @@ pub(super) fn shell_refuses_ambiguous_deletions() -> Result<(), SkipReason> {
     client.create("/jobs", b"", 0);
     let shell = |arguments: &str| run(home.path(), &format!("shell -server zoo.cfg {arguments}"));
     shell("--dry-run deleteall /jobs").expect(1, &["unknown option --dry-run"]);
-    shell("deleteall /jobs copy").expect(1, &["deleteall path"]);
-    shell("delete /jobs copy").expect(1, &["delete [-v version] path"]);
+    shell("deleteall /jobs copy").expect(1, &["Refusing to run deleteall"]);
+    shell("delete /jobs copy").expect(1, &["Refusing to run delete"]);
     shell("--dry-run ls /").expect(0, &["jobs"]);
     Ok(())
 }

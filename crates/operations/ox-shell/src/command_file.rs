@@ -18,24 +18,18 @@ pub(crate) fn max_line_bytes(max_buffer: Option<usize>) -> usize {
 
 #[derive(Debug)]
 pub(crate) enum InputError {
-    /// One line is not UTF-8, and later lines can still be read. A terminal's lines have no number.
-    Encoding {
-        line: Option<u64>,
-    },
+    /// One line is not UTF-8, and later lines can still be read.
+    Encoding,
     /// The rest of this line has not been read.
-    TooLong {
-        line: u64,
-    },
-    TooManyWords {
-        line: u64,
-    },
+    TooLong,
+    TooManyWords,
     Io(io::Error),
 }
 
 pub(crate) struct CommandFile<R> {
     input: R,
     max_line_bytes: usize,
-    line_number: u64,
+    is_at_start: bool,
     /// Whether the previous line ended in CR, so that an LF belongs to it.
     is_after_cr: bool,
 }
@@ -45,7 +39,7 @@ impl<R: BufRead> CommandFile<R> {
         Self {
             input,
             max_line_bytes,
-            line_number: 0,
+            is_at_start: true,
             is_after_cr: false,
         }
     }
@@ -53,19 +47,16 @@ impl<R: BufRead> CommandFile<R> {
     /// Returns the next line, or `None` at the end of input. As in zkCli, a line ends in LF, CRLF
     /// or CR.
     pub(crate) fn next_line(&mut self) -> Result<Option<String>, InputError> {
-        self.line_number += 1;
-        let line = self.line_number;
         let Some(mut bytes) = self.read_line()? else {
             return Ok(None);
         };
-        if line == 1 && bytes.starts_with(BYTE_ORDER_MARK) {
+        if std::mem::take(&mut self.is_at_start) && bytes.starts_with(BYTE_ORDER_MARK) {
             bytes.drain(..BYTE_ORDER_MARK.len());
         }
         bytes.shrink_to_fit();
-        let text =
-            String::from_utf8(bytes).map_err(|_| InputError::Encoding { line: Some(line) })?;
+        let text = String::from_utf8(bytes).map_err(|_| InputError::Encoding)?;
         if has_too_many_words(&text) {
-            return Err(InputError::TooManyWords { line });
+            return Err(InputError::TooManyWords);
         }
         Ok(Some(text))
     }
@@ -88,8 +79,7 @@ impl<R: BufRead> CommandFile<R> {
                 .position(|byte| matches!(byte, b'\r' | b'\n'));
             let length = end.unwrap_or(available.len());
             if length > self.max_line_bytes - bytes.len() {
-                let line = self.line_number;
-                return Err(InputError::TooLong { line });
+                return Err(InputError::TooLong);
             }
             bytes.extend_from_slice(&available[..length]);
             if let Some(end) = end {
@@ -117,10 +107,7 @@ mod tests {
             for expected in ["1234", "", "1234", "1234", "", "1234"] {
                 assert_eq!(file.next_line().unwrap().as_deref(), Some(expected));
             }
-            assert!(matches!(
-                file.next_line(),
-                Err(InputError::TooLong { line: 7 })
-            ));
+            assert!(matches!(file.next_line(), Err(InputError::TooLong)));
         }
     }
 
@@ -129,9 +116,6 @@ mod tests {
         let input = format!("{0}\n{0}a\n", "a ".repeat(MAX_WORDS));
         let mut file = CommandFile::new(input.as_bytes(), usize::MAX);
         assert!(file.next_line().unwrap().is_some());
-        assert!(matches!(
-            file.next_line(),
-            Err(InputError::TooManyWords { line: 2 })
-        ));
+        assert!(matches!(file.next_line(), Err(InputError::TooManyWords)));
     }
 }

@@ -18,6 +18,8 @@ pub(crate) enum CommandError {
     Options(OptionError),
     /// An error detected on the client side.
     Message(String),
+    /// A safeguard refused a command that zkCli would run.
+    Refused(String),
     /// An error that aborts the command without printing a message or changing the exit code.
     Silent,
     /// The shell has no session. As in zkCli, the error is printed to stdout and the exit code is
@@ -51,7 +53,7 @@ impl fmt::Display for CommandError {
             // The dispatcher prints the usage of the command.
             Self::Usage | Self::Silent => Ok(()),
             Self::Options(error) => write!(f, "{}: {error}", error.exception_class()),
-            Self::Message(text) => f.write_str(text),
+            Self::Message(text) | Self::Refused(text) => f.write_str(text),
             Self::NotConnected => f.write_str("Not connected"),
             Self::Output(error) => write!(f, "Cannot write to standard output: {error}"),
             Self::Request { error, path } => {

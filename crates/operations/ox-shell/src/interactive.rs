@@ -31,7 +31,7 @@ const INITIAL_CONNECT_WAIT: Duration = Duration::from_secs(1);
 const MAX_REMEMBERED_BYTES: usize = 16 << 20;
 
 /// Runs commands until end of input or `quit`, and returns the exit code. In the scripting
-/// modes, a script stops at the first failed command.
+/// modes, a script stops at the first failed command. In any mode, it fails if a line was refused.
 pub(crate) async fn run(shell: &mut Shell, invocation: &ShellInvocation) -> u8 {
     let no_prompt = invocation.no_prompt;
     shell.console.print_banner("Welcome to ZooKeeper!");
@@ -44,8 +44,13 @@ pub(crate) async fn run(shell: &mut Shell, invocation: &ShellInvocation) -> u8 {
     let _ = timeout(INITIAL_CONNECT_WAIT, shell.connected_client()).await;
     let max_line_bytes = max_line_bytes(invocation.max_buffer());
     let (requests, mut lines) = spawn_input_thread(shell.console.mode, max_line_bytes);
-    let stop_on_failure = shell.console.is_scripting() && !io::stdin().is_terminal();
-    while !(shell.quit_requested || stop_on_failure && shell.exit_code != 0) {
+    let is_script = !io::stdin().is_terminal();
+    let stop_on_failure = shell.console.is_scripting() && is_script;
+    for number in 1_u64.. {
+        if shell.quit_requested || (stop_on_failure && shell.exit_code != 0) {
+            break;
+        }
+        shell.script_line = is_script.then_some(number);
         let client = shell
             .require_session()
             .ok()
@@ -62,21 +67,21 @@ pub(crate) async fn run(shell: &mut Shell, invocation: &ShellInvocation) -> u8 {
         };
         let line = match line {
             Ok(line) => line,
-            Err(InputError::Encoding { line }) => {
-                reject_line(shell, line);
+            Err(InputError::Encoding) => {
+                reject_encoding(shell);
                 continue;
             }
             // The line may never end, so it is not skipped.
-            Err(InputError::TooLong { line }) => {
+            Err(InputError::TooLong) => {
                 shell.console.print_error(&format!(
-                    "Line {line} of standard input is longer than {max_line_bytes} bytes, so it \
+                    "Line {number} of standard input is longer than {max_line_bytes} bytes, so it \
                      and the later lines were not run; for a larger value, raise -Djute.maxbuffer"
                 ));
                 return 1;
             }
-            Err(InputError::TooManyWords { line }) => {
+            Err(InputError::TooManyWords) => {
                 shell.console.print_error(&format!(
-                    "Line {line} of standard input has more than {MAX_WORDS} words, so it and \
+                    "Line {number} of standard input has more than {MAX_WORDS} words, so it and \
                      the later lines were not run; quote a value that contains spaces"
                 ));
                 return 1;
@@ -93,7 +98,11 @@ pub(crate) async fn run(shell: &mut Shell, invocation: &ShellInvocation) -> u8 {
             commands::run(shell, words).await;
         }
     }
-    shell.exit_code
+    if shell.has_skipped_line {
+        1
+    } else {
+        shell.exit_code
+    }
 }
 
 /// Adds a line to the history. A huge one only gets its number, so that its memory is freed.
@@ -106,16 +115,11 @@ fn remember(shell: &mut Shell, line: String) {
 }
 
 /// Fails a line that is not UTF-8. Its text is not printed, because it may contain a password.
-fn reject_line(shell: &mut Shell, number: Option<u64>) {
-    shell.console.print_error(&match number {
-        Some(number) => format!(
-            "Line {number} of standard input is not valid UTF-8, and was not run; \
-             convert the input to UTF-8"
-        ),
-        None => {
-            "The line is not valid UTF-8, and was not run; set the terminal's encoding to UTF-8"
-                .to_owned()
-        }
+fn reject_encoding(shell: &mut Shell) {
+    shell.refuse_line(if shell.script_line.is_some() {
+        "It is not valid UTF-8; convert the input to UTF-8"
+    } else {
+        "The line is not valid UTF-8, and was not run; set the terminal's encoding to UTF-8"
     });
     // A failed command has a number too, and `redo` refers to later commands by theirs.
     shell.history.push("(not valid UTF-8)".to_owned());
@@ -197,7 +201,7 @@ fn line_reader(runtime: Handle, mode: OutputMode, max_line_bytes: usize) -> Line
                 }
                 Err(ReadlineError::Interrupted | ReadlineError::Eof) => return None,
                 Err(ReadlineError::Io(error)) if error.kind() == ErrorKind::InvalidData => {
-                    return Some(Err(InputError::Encoding { line: None }));
+                    return Some(Err(InputError::Encoding));
                 }
                 Err(error) => return Some(Err(InputError::Io(io::Error::other(error)))),
                 Ok(line) => line,

@@ -63,6 +63,10 @@ pub(crate) struct Shell {
     pub(crate) quit_requested: bool,
     /// The exit code of the last command.
     pub(crate) exit_code: u8,
+    /// The number of the current line, if the commands come from a file or a pipe.
+    pub(crate) script_line: Option<u64>,
+    /// Whether a line of that script was not run, although zkCli would run it.
+    pub(crate) has_skipped_line: bool,
 }
 
 impl Shell {
@@ -89,6 +93,8 @@ impl Shell {
             history: Vec::new(),
             quit_requested: false,
             exit_code: 0,
+            script_line: None,
+            has_skipped_line: false,
         };
         shell
             .console
@@ -271,6 +277,15 @@ impl Shell {
             _ => {}
         }
         None
+    }
+
+    /// Reports that the current line is not run, although zkCli would run it.
+    pub(crate) fn refuse_line(&mut self, reason: &str) {
+        self.has_skipped_line = self.script_line.is_some();
+        self.console.print_error(&match self.script_line {
+            Some(number) => format!("Line {number} of standard input was not run. {reason}"),
+            None => reason.to_owned(),
+        });
     }
 
     pub(crate) fn on_auth_failed(&mut self) {

@@ -173,17 +173,13 @@ const COMMANDS: &[CommandSpec] = &[
         OptionSet::new(&[value_option("v")]),
         1,
     ),
-    CommandSpec {
-        // zkCli ignores further arguments, so that an unquoted `/a copy` deletes `/a`.
-        max_args: 1,
-        ..define_command(
-            CommandKind::DeleteAll,
-            "deleteall",
-            "path [-b batch size]",
-            OptionSet::new(&[value_option("b")]),
-            1,
-        )
-    },
+    define_command(
+        CommandKind::DeleteAll,
+        "deleteall",
+        "path [-b batch size]",
+        OptionSet::new(&[value_option("b")]),
+        1,
+    ),
     define_command(
         CommandKind::DelQuota,
         "delquota",
@@ -444,6 +440,10 @@ async fn run_command(shell: &mut Shell, mut words: Vec<String>) -> u8 {
             1
         }
         Err(CommandError::Silent) => shell.exit_code,
+        Err(CommandError::Refused(reason)) => {
+            shell.refuse_line(&reason);
+            1
+        }
         Err(error) => {
             shell.console.print_command_error(&error);
             1
@@ -478,7 +478,7 @@ async fn dispatch_command(
     if let Some(option) = &shell.unknown_option
         && command.kind.changes_data()
     {
-        return Err(CommandError::Message(format!(
+        return Err(CommandError::Refused(format!(
             "Refusing to run {} with the unknown option {option}",
             command.name
         )));

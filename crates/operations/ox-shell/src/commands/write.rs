@@ -142,10 +142,6 @@ pub(super) async fn run_delete(shell: &mut Shell, parsed: &ParsedCommandLine) ->
     let [path, rest @ ..] = &parsed.args[..] else {
         return Err(CommandError::Usage);
     };
-    // Any other argument is probably the rest of an unquoted path.
-    if rest.iter().any(|word| word.parse::<i32>().is_err()) {
-        return Err(CommandError::Usage);
-    }
     // Like zkCli, ignore the deprecated positional version.
     if !rest.is_empty() {
         warn_deprecated(shell, "delete path [version]", "delete [-v version] path");
