@@ -22,7 +22,8 @@ pub trait Platform: Sync {
     fn preallocate(&self, file: &File, offset: u64, length: u64) -> io::Result<()>;
 
     /// Returns whether an allocated range can be written through a memory mapping without running
-    /// out of space, and made durable with `msync`. The fallback returns false.
+    /// out of space, and made durable with `msync`, after which the next write updates the file's
+    /// modification time. The fallback returns false.
     fn supports_mapped_writes(&self, file: &File) -> io::Result<bool>;
 
     /// Opens a file for reading and writing, bypassing the page cache. Unsupported by the fallback.

@@ -32,6 +32,9 @@ mod processes;
 /// The extended attribute that stores a file's POSIX ACL.
 const ACL_XATTR: &str = "system.posix_acl_access";
 
+/// The file system type of ext2, ext3 and ext4.
+const EXT_SUPER_MAGIC: fs::FsWord = 0xef53;
+
 const DESCRIPTOR_DIR: &str = "/proc/self/fd";
 
 pub(crate) struct Linux;
@@ -42,12 +45,12 @@ impl Platform for Linux {
         Ok(fs::fallocate(file, flags, offset, length)?)
     }
 
-    /// Only ext2 to ext4 and tmpfs are known to overwrite allocated blocks in place. Other file
+    /// Only ext2 to ext4 are known to overwrite allocated blocks in place. Other file
     /// systems use copy-on-write, either always or after a reflink copy, which plain `cp` may create.
     /// Copy-on-write allocates new blocks, so a write through a memory mapping kills the process if
-    /// the volume is full.
+    /// the volume is full. On tmpfs, such a write does not update the modification time.
     fn supports_mapped_writes(&self, file: &File) -> io::Result<bool> {
-        Ok(matches!(fs::fstatfs(file)?.f_type, 0xef53 | 0x0102_1994))
+        Ok(fs::fstatfs(file)?.f_type == EXT_SUPER_MAGIC)
     }
 
     fn open_direct(&self, path: &Path) -> io::Result<File> {

@@ -155,7 +155,9 @@ impl TxnLog {
         let segment_options = SegmentOptions {
             chunk: config.preallocate,
             sync: config.force_sync,
-            mapped: config.preallocate > 0,
+            // A store updates the modification time only if a sync has cleaned its page, and
+            // programs such as rsync skip a file whose size and time are unchanged.
+            mapped: config.preallocate > 0 && config.force_sync,
         };
         Self {
             dirs: dirs.clone(),

@@ -1,3 +1,4 @@
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 use super::*;
@@ -67,6 +68,31 @@ fn synced_records_are_recovered() {
         ..small_config()
     };
     assert_records_are_recovered(unsynced, &batches, 150);
+}
+
+/// Programs such as rsync skip a file whose size and modification time are unchanged.
+#[test]
+fn every_batch_updates_the_modification_time() {
+    let in_memory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
+    for root in [tempfile::tempdir().unwrap(), in_memory.unwrap()] {
+        for force_sync in [true, false] {
+            let dir = root.path().join(force_sync.to_string());
+            let dirs = DataDirs::open(&dir, &dir, true).unwrap();
+            let config = LogConfig {
+                force_sync,
+                ..small_config()
+            };
+            let mut log = TxnLog::create(&dirs, config);
+            for zxid in 1..=5 {
+                append_records(&mut log, [zxid], 100);
+                log.sync().unwrap();
+                let file = fs::File::open(dirs.log.join("log.1")).unwrap();
+                let modified = file.metadata().unwrap().modified().unwrap();
+                assert_ne!(modified, UNIX_EPOCH, "{}, record {zxid}", dir.display());
+                file.set_modified(UNIX_EPOCH).unwrap();
+            }
+        }
+    }
 }
 
 /// A store through the mapping would end the process with SIGBUS.
