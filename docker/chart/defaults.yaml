@@ -98,7 +98,10 @@ tls:
     passwordsSecretName: ""
     passwordsSecretKeystoreKey: keystore-password
     passwordsSecretTruststoreKey: truststore-password
-  quorum: *tls
+  quorum:
+    <<: *tls
+    # With none or want, anyone who can reach the quorum port joins without a certificate.
+    auth: need
 
 persistence:
   enabled: true

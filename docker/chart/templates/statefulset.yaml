@@ -29,14 +29,7 @@ spec:
   template:
     metadata:
       labels: {{ include "oxkeeper.render" (list $ (merge (include "oxkeeper.selector" . | fromJson) .Values.podLabels .Values.commonLabels)) }}
-      {{- /* Release 0.2 has no certManager values, and a different checksum restarts every pod. */}}
-      {{- $tls := deepCopy .Values.tls }}
-      {{- range $side := pick $tls "client" "quorum" }}
-      {{- if not (and (kindIs "map" $side.certManager) $side.certManager.enabled) }}
-      {{- $_ := unset $side "certManager" }}
-      {{- end }}
-      {{- end }}
-      {{- $checksum := dict "checksum/secrets" (list .Values.auth $tls | toJson | sha256sum) }}
+      {{- $checksum := dict "checksum/secrets" (list .Values.auth .Values.tls | toJson | sha256sum) }}
       annotations: {{ include "oxkeeper.render" (list $ (merge $checksum .Values.podAnnotations)) }}
     spec:
       serviceAccountName: {{ include "oxkeeper.serviceAccount" . }}

@@ -22,7 +22,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         rendered_manifests::migration_keeps_the_replica_count,
         rendered_manifests::a_scale_up_assigns_tokens_to_the_added_pods,
         rendered_manifests::cert_manager_resources_are_stable_and_linked,
-        rendered_manifests::default_secrets_checksum_is_unchanged,
+        rendered_manifests::quorum_tls_requires_certificates_by_default,
         rendered_manifests::security_context_adapts_to_openshift,
         rendered_manifests::disruption_budget_keeps_the_quorum,
         alert_rules::alert_rules_fire_on_missing_pods,
