@@ -1,7 +1,7 @@
 //! The command history that is kept between interactive sessions.
 //!
-//! Invariants: only the owner can read the file, and it contains no `addauth` command or digest
-//! ACL. The history is a convenience, so I/O errors only disable it.
+//! Invariants: only the owner can read the file, and it contains no znode value, `addauth` command or
+//! digest ACL. The history is a convenience, so I/O errors only disable it.
 
 use std::env;
 use std::fs::{self, File, Permissions};
@@ -61,7 +61,7 @@ impl HistoryFile {
         Ok((Self(file), entries))
     }
 
-    /// Appends a command, unless it may contain credentials.
+    /// Appends a command, unless it may contain credentials or a value.
     pub(crate) fn append(&mut self, line: &str) {
         if is_storable(line) {
             let _ = self.0.write_all(format!("{line}\n").as_bytes());
@@ -76,6 +76,7 @@ fn is_storable(line: &str) -> bool {
     let is_command = |word: &String| commands::command_names().any(|name| name == word);
     line.len() <= MAX_ENTRY_BYTES
         && words.first().is_some_and(is_command)
+        && !matches!(words[0].as_str(), "create" | "set")
         && !line.starts_with(' ')
         && !line.contains(char::is_control)
         && !lowercase.contains("addauth")
@@ -90,7 +91,7 @@ fn has_acl_with_secret(words: &[String]) -> bool {
         return false;
     };
     let mut entries = arguments.iter().flat_map(|argument| argument.split(','));
-    matches!(command.as_str(), "create" | "setAcl" | "cp")
+    matches!(command.as_str(), "setAcl" | "cp")
         && entries.any(|entry| entry.matches(':').count() >= 3)
 }
 
@@ -110,7 +111,9 @@ mod tests {
             "setAcl /a DIGEST:bob:secret",
             "setAcl /a auth:bob:secret:cdrwa",
             "cp -a digets:bob:aGFzaA==:r /a /b",
-            " set /password secret",
+            "set /password secret",
+            "create /password secret",
+            " get /private",
             "ls /\nset /password secret",
         ] {
             assert!(!is_storable(line), "{line}");
