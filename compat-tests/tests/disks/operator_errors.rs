@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use compat_tests::ensemble::{Ensemble, EnsembleBuilder, ServerId, wait_for};
+use compat_tests::programs::expect_success;
 use compat_tests::server::{ServerKind, ServerSetup};
 use compat_tests::suite::{SkipReason, TestCase, print_line};
 use compat_tests::test_cases;
@@ -594,7 +595,7 @@ fn rolled_back_majority_reuses_an_epoch() -> Result<(), SkipReason> {
 }
 
 /// Checks that a member proves its history to be superseded after it has missed several leaders, and
-/// deletes the entry after the minimum age although autopurge is off.
+/// that only a purge deletes the entry after the minimum age.
 fn missed_leaders_leave_only_an_expiring_entry() -> Result<(), SkipReason> {
     let plan = EnsembleBuilder::with_voters(&[ServerKind::under_test(); 3])
         .with_property("zookeeper.forceSnapshotSync", "true");
@@ -631,9 +632,31 @@ fn missed_leaders_leave_only_an_expiring_entry() -> Result<(), SkipReason> {
         "{entry:?}"
     );
 
-    let eight_days_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
-    let backdated = fs::File::open(&entry).and_then(|dir| dir.set_modified(eight_days_ago));
-    backdated.expect("set the modification time");
+    // The second entry is one whose history the leader has not proven to have.
+    let unproven = quarantine.join("99-superseded");
+    let backdate = |entry: &Path| {
+        let eight_days_ago = SystemTime::now() - Duration::from_secs(8 * 24 * 3600);
+        let backdated = fs::File::open(entry).and_then(|dir| dir.set_modified(eight_days_ago));
+        backdated.expect("set the modification time");
+    };
+    let create_unproven = || {
+        fs::create_dir_all(unproven.join("version-2")).expect("create the entry");
+        backdate(&unproven);
+    };
+    backdate(&entry);
+    create_unproven();
+    start(&mut ensemble, &[absent])?;
+    write(&ensemble, "without-autopurge");
+    ensemble.stop(absent);
+    assert!(entry.exists() && unproven.exists());
+
+    let config = ensemble.home_dir(absent).join("zoo.cfg");
+    let printed = expect_success(&["purge", &config.to_string_lossy(), "-n", "3"]);
+    assert!(printed.contains("99-superseded"), "{printed}");
+    assert!(!entry.exists() && !unproven.exists());
+
+    create_unproven();
+    ensemble.set_config_value(absent, "autopurge.purgeInterval", "1");
     ensemble.start(absent)?;
     ensemble.wait_for_log(absent, "deleted an expired superseded entry");
     Ok(())

@@ -3,8 +3,10 @@
 use std::io::{IsTerminal as _, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::SystemTime;
 
 use ox_toolkit::output::write_json_line;
+use ox_txnlog::quarantine::delete_expired_entries;
 use ox_txnlog::{CallerError, DataDirs, DirError, MIN_RETAINED_SNAPSHOTS};
 use serde_json::json;
 
@@ -65,7 +67,8 @@ fn purge_old_files(arguments: &PurgeArgs) -> Result<Vec<PathBuf>, CallerError> {
         }
         dirs => dirs?,
     };
-    let deleted = ox_txnlog::purge_old_files(&dirs, arguments.count)?;
+    let mut deleted = ox_txnlog::purge_old_files(&dirs, arguments.count)?;
+    deleted.extend(delete_expired_entries(&dirs, SystemTime::now())?);
     // Any output makes cron send mail.
     if deleted.is_empty() && std::io::stderr().is_terminal() {
         eprintln!(

@@ -364,12 +364,14 @@ impl LoadedState {
             requested_snapshots,
             stop.clone(),
         ));
-        tasks.spawn(purge::run_quarantine_expiry(
-            Arc::clone(storage),
-            Arc::clone(&context.status),
-            stop.clone(),
-        ));
         let snapshots = context.config.snapshots.clone();
+        if snapshots.purge_interval.is_some() {
+            tasks.spawn(purge::run_quarantine_expiry(
+                Arc::clone(storage),
+                Arc::clone(&context.status),
+                stop.clone(),
+            ));
+        }
         tasks.spawn(purge::run_autopurge(
             Arc::clone(storage),
             snapshots,

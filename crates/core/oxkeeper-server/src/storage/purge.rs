@@ -1,4 +1,4 @@
-//! Deletes old snapshots and logs if autopurge is enabled, and expired quarantine entries.
+//! Deletes old snapshots and logs, and expired quarantine entries, if autopurge is enabled.
 //!
 //! Source: `DatadirCleanupManager.java`; storage.md 7.4.
 
