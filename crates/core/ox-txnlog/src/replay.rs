@@ -594,7 +594,9 @@ impl LogReplayer<'_> {
                     Some(_) if tail.damage == EntryDefect::Truncated => false,
                     Some(_) => offset - tail.offset <= MAX_BATCH_BYTES as u64,
                     // A lost page reads as zeros, as does a page copied before it was written.
-                    // Valid records may follow either.
+                    // Valid records may follow either. A zeroed sector of acknowledged data looks
+                    // the same, so what Apache ZooKeeper rejects is rejected here too.
+                    None if tail.damage.is_fatal_in_apache() => false,
                     None => tail.is_half_copied || tail.damage == EntryDefect::Zeros,
                 };
                 if !is_torn {

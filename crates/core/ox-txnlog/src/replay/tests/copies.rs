@@ -141,7 +141,7 @@ fn read_during_writes(
 
 proptest! {
     #[test]
-    fn log_can_be_copied_at_any_speed_during_writes(
+    fn copy_during_writes_has_all_earlier_records_or_fails_a_checksum(
         lengths in proptest::collection::vec(prop_oneof![50_usize..600, 600_usize..9000], 5..40),
         written in 0_usize..30_000,
         piece in (1_usize..64).prop_map(|sectors| sectors * 512),
@@ -155,6 +155,12 @@ proptest! {
         let test_dir = TestDir::new();
         test_dir.write_log_file(1, &read_during_writes(&bytes, written, piece, &more));
         let before = offsets[1..].iter().filter(|&&end| end <= written).count();
+        if let Err(error) = test_dir.try_replay() {
+            // Apache ZooKeeper rejects this copy too.
+            let is_checksum = matches!(error, ReplayError::Corrupt { damage: EntryDefect::Checksum, .. });
+            prop_assert!(is_checksum, "{error}");
+            return Ok(());
+        }
         let found = test_dir.replay_all_zxids();
         prop_assert!(is_prefix_of_original_zxids(&found));
         prop_assert!(found.len() >= before, "{} of {before}", found.len());
@@ -193,4 +199,17 @@ fn corruption_not_caused_by_copying_is_rejected_in_a_copy() {
     bytes[16 + 163 * 50 + 100] ^= 1;
     fs::write(&path, bytes).unwrap();
     assert!(copy.try_replay().is_err());
+}
+
+#[test]
+fn zeroed_sector_before_valid_records_is_rejected_in_a_copy() {
+    let mut busy = ActiveLog::new(vec![(2000, 20, false)]);
+    busy.pieces = 40;
+    let copy = busy.copy_during_writes(4096, false);
+    let log = File::options()
+        .write(true)
+        .open(copy.dirs.log.join("log.1"));
+    log.unwrap().write_all_at(&[0; 512], 2560).unwrap();
+    let text = copy.try_replay().unwrap_err().to_string();
+    assert!(text.contains("checksum"), "{text}");
 }
