@@ -41,7 +41,7 @@ pub(crate) struct HistoryArgs {
     #[arg(long, value_name = "TIME|DURATION", value_parser = time::parse_since)]
     since: Option<i64>,
     /// Only changes by this operation: create, setData, setACL, delete or closeSession. May be
-    /// repeated
+    /// repeated. With setData or setACL, also prints the command that undoes the last such change
     #[arg(long, value_name = "NAME", value_parser = operation::parse_operation)]
     op: Vec<OpCode>,
     /// The dataLogDir, if zoo.cfg sets one
@@ -102,7 +102,7 @@ fn print_history(
         .then(|| WriterSummary::new(&arguments.path, &addresses));
     let mut sink = RecordingSink {
         printer: &mut printer,
-        path: &arguments.path,
+        arguments,
         listed: &mut listed,
         writers: writers.as_mut(),
     };
@@ -146,17 +146,14 @@ fn print_history(
     for line in users {
         eprintln!("{}", escape_for_display(&line));
     }
-    // A failed deletion may have removed only descendants.
-    if !arguments.json && (printer.events > 0 || !is_filtered) {
-        printer.out.flush()?;
+    if !arguments.json {
         let advice = UndoAdvice {
             arguments,
             scope: &scope,
             directory: &directory,
             addresses: &addresses,
-            listed: &listed,
         };
-        for line in advice.describe()? {
+        for line in advice.describe(listed)? {
             eprintln!("{}", escape_message(&line));
         }
     }

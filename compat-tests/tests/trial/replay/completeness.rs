@@ -433,7 +433,6 @@ fn history_names_the_enclosing_deletion() -> Result<(), SkipReason> {
     let expected = [
         "removed 4 znodes",
         "--undo 0x7..0xa --session 0x1 --path /app ",
-        "--undo 0x7..0xa --session 0x1 --path /app/a/x ",
     ];
     run(dir, "history . /app/a/x").expect(0, &expected);
     write_log(dir, 1, 1, DAY_MS, txns);

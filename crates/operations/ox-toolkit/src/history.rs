@@ -11,21 +11,21 @@ mod deletion;
 mod ephemerals;
 mod initial_state;
 mod known_state;
+mod overwrites;
 mod print;
 mod shortened_lists;
 mod stored_acls;
-mod undo_ranges;
 mod writers;
 
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
-use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, Zxid};
+use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, TxnRecord, Zxid};
 use ox_txnlog::CallerError;
 
 use crate::directory::DataDirListing;
 use crate::logs::lacks_epoch_start;
-use crate::operation::is_within_subtree;
+use crate::operation::{flatten_operations, is_within_subtree};
 use crate::records::{LogContinuity, RecordCursor, RecordEntry};
 use crate::snapshot::OwnerKind;
 use crate::sync_markers::DurableLogPositions;
@@ -35,13 +35,10 @@ use initial_state::InitialState;
 use shortened_lists::SuspectedLists;
 
 pub use addresses::SessionAddresses;
-pub use deletion::{
-    MAX_PAUSE_BETWEEN_ATTEMPTS_MS, RepeatedDeletions, SubtreeDeletion, find_enclosing_deletion,
-    find_last_deletions, list_deletion_transactions,
-};
+pub use deletion::{DeletionCounts, SubtreeDeletion, find_enclosing_deletion};
 pub use known_state::{KnownState, VersionedData};
+pub use overwrites::{SessionOverwrites, examine_overwrites};
 pub use print::HistoryPrinter;
-pub use undo_ranges::{ChangeFilter, RangeSearch, find_undo_ranges};
 pub use writers::{Activity, Measure, Writer, WriterSummary, WriterTable};
 
 /// How often one snapshot is read. Without a limit, every gap in a corrupt log would cost a read.
@@ -77,6 +74,11 @@ pub enum ChangeKind {
 }
 
 impl ChangeKind {
+    /// Returns whether the change replaces a value or an ACL.
+    pub fn is_overwrite(self) -> bool {
+        matches!(self, Self::DataSet | Self::AclSet)
+    }
+
     /// Returns whether `op` makes this kind of change. The variants of an operation, such as
     /// `create` and `create2`, are equivalent.
     pub fn is_made_by(self, op: OpCode) -> bool {
@@ -214,6 +216,35 @@ pub fn read_znode_history(
 
 fn is_error_txn(txn: &Txn) -> bool {
     matches!(txn, Txn::Error(_))
+}
+
+/// An operation of a client's successful transaction.
+struct ClientChange<'a> {
+    kind: ChangeKind,
+    path: &'a str,
+    creates_ephemeral: bool,
+}
+
+fn list_changes(record: &TxnRecord) -> impl Iterator<Item = ClientChange<'_>> {
+    let mut operations = flatten_operations(&record.txn);
+    if record.header.client_id == SessionId::NONE || operations.iter().any(is_error_txn) {
+        operations = &[];
+    }
+    operations.iter().filter_map(|operation| {
+        let (kind, creates_ephemeral) = match operation {
+            Txn::Create(create) | Txn::Create2(create) => (ChangeKind::Created, create.ephemeral),
+            Txn::CreateContainer(_) | Txn::CreateTtl(_) => (ChangeKind::Created, false),
+            Txn::Delete(_) | Txn::DeleteContainer(_) => (ChangeKind::Deleted, false),
+            Txn::SetData(_) => (ChangeKind::DataSet, false),
+            Txn::SetAcl(_) => (ChangeKind::AclSet, false),
+            _ => return None,
+        };
+        Some(ClientChange {
+            kind,
+            path: operation.path()?,
+            creates_ephemeral,
+        })
+    })
 }
 
 struct HistoryTracker<'a> {

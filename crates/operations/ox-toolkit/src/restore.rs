@@ -26,7 +26,7 @@ pub use plan::{
 pub use point_in_time::{ResolveError, RestorePoint, parse_restore_point};
 pub use sequence::SequenceCounterUpdate;
 pub use sessions::{EndedSessions, end_sessions};
-pub use state::{DigestMismatch, IncomingSnapshot, RebuiltState, RestoreError};
+pub use state::{DigestMismatch, IncomingSnapshot, RebuiltState, RestoreError, can_replay_from};
 pub use subtree::{NoSuchZnode, retain_only_subtree};
 pub use target::{RestoreTarget, TargetError};
 pub use undo::{

@@ -1,90 +1,69 @@
-//! Records which of the listed changes can be undone.
+//! Records the last listed changes, which are the candidates for an undo.
 
-use std::collections::{HashMap, HashSet};
 use std::io::Write;
 
 use ox_proto::path::ZOOKEEPER_PATH;
 use ox_proto::{SessionId, StatPersisted, Zxid};
 use ox_toolkit::history::{
-    ChangeKind, HistoryPrinter, HistorySink, KnownState, WriterSummary, ZnodeChangeEvent,
+    ChangeKind, HistoryPrinter, HistorySink, KnownState, SessionOverwrites, WriterSummary,
+    ZnodeChangeEvent,
 };
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::snapshot::OwnerKind;
 use ox_txnlog::CallerError;
 
-/// The maximum number of sessions whose last overwrite is remembered.
-const MAX_SESSIONS: usize = 10_000;
+use super::HistoryArgs;
+
+/// The maximum number of sessions whose overwrites are described.
+const MAX_SESSIONS: usize = 5;
 
 #[derive(Default)]
 pub(super) struct ListedChanges {
-    /// The last change of a value or an ACL by each session.
-    pub(super) overwrites: HashMap<SessionId, LastOverwrite>,
-    /// The last deletion of the requested znode, if the znode was ephemeral.
-    pub(super) ephemeral_deletion: Option<Zxid>,
-    /// The last listed deletion of a descendant by a client, with its path.
-    pub(super) descendant_deletion: Option<(Zxid, String)>,
-    /// The znodes that the current transaction has created. Its writes to them overwrite nothing.
-    created: HashSet<String>,
-    current: Zxid,
-}
-
-#[derive(Clone, Copy)]
-pub(super) struct LastOverwrite {
-    pub(super) zxid: Zxid,
-    pub(super) time: i64,
+    /// The last deletion of the requested znode by a client, unless the znode was ephemeral.
+    pub(super) deletion: Option<(Zxid, SessionId)>,
+    /// The last overwrite by each of the last sessions, oldest first, if `--op` selects overwrites.
+    pub(super) overwrites: Vec<SessionOverwrites>,
+    /// The last creation of the requested znode.
+    created_at: Zxid,
 }
 
 impl ListedChanges {
-    fn on_change(&mut self, event: &ZnodeChangeEvent<'_>, is_listed: bool, requested: &str) {
-        if std::mem::replace(&mut self.current, event.zxid) != event.zxid {
-            self.created.clear();
+    fn on_change(&mut self, event: &ZnodeChangeEvent<'_>, arguments: &HistoryArgs) {
+        let is_requested = event.path == arguments.path;
+        if is_requested && event.kind == ChangeKind::Created {
+            self.created_at = event.zxid;
+        }
+        if !arguments.passes_filters(event.time, event.kind)
+            || is_within_subtree(event.path, ZOOKEEPER_PATH)
+        {
+            return;
         }
         let is_ephemeral = matches!(event.znode_kind(), Some(OwnerKind::Ephemeral(_)));
-        match event.kind {
-            ChangeKind::Created => {
-                self.created.insert(event.path.to_owned());
+        if event.kind == ChangeKind::Deleted {
+            // A znode that existed only within one transaction cannot be restored.
+            if is_requested && !event.is_cleanup && event.zxid != self.created_at {
+                self.deletion = (!is_ephemeral).then_some((event.zxid, event.session));
             }
-            ChangeKind::Deleted if is_ephemeral && event.path == requested => {
-                self.ephemeral_deletion = Some(event.zxid);
+        } else if event.kind.is_overwrite() && !arguments.op.is_empty() {
+            if !arguments.recursive {
+                self.overwrites.clear();
             }
-            ChangeKind::Deleted
-                if is_listed
-                    && !is_ephemeral
-                    && !event.is_cleanup
-                    && event.path != requested
-                    && !self.created.contains(event.path)
-                    && !is_within_subtree(event.path, ZOOKEEPER_PATH) =>
-            {
-                self.descendant_deletion = Some((event.zxid, event.path.to_owned()));
+            if !is_ephemeral {
+                self.overwrites.retain(|last| last.session != event.session);
+                if self.overwrites.len() == MAX_SESSIONS {
+                    self.overwrites.remove(0);
+                }
+                let last = SessionOverwrites::new(event.session, event.zxid, event.time);
+                self.overwrites.push(last);
             }
-            ChangeKind::DataSet | ChangeKind::AclSet
-                if is_listed
-                    && !is_ephemeral
-                    && !self.created.contains(event.path)
-                    && !is_within_subtree(event.path, ZOOKEEPER_PATH) =>
-            {
-                self.on_overwrite(event);
-            }
-            _ => {}
         }
-    }
-
-    fn on_overwrite(&mut self, event: &ZnodeChangeEvent<'_>) {
-        if self.overwrites.len() >= MAX_SESSIONS {
-            let mut zxids: Vec<_> = self.overwrites.values().map(|last| last.zxid).collect();
-            let median = *zxids.select_nth_unstable(MAX_SESSIONS / 2).1;
-            self.overwrites.retain(|_, last| last.zxid >= median);
-        }
-        let (zxid, time) = (event.zxid, event.time);
-        self.overwrites
-            .insert(event.session, LastOverwrite { zxid, time });
     }
 }
 
-/// Prints a history, and records its changes for the advice and the table that follow it.
+/// Prints a history, and records its changes for the commands and the table that follow it.
 pub(super) struct RecordingSink<'a, 'p, W> {
     pub(super) printer: &'a mut HistoryPrinter<'p, W>,
-    pub(super) path: &'a str,
+    pub(super) arguments: &'a HistoryArgs,
     pub(super) listed: &'a mut ListedChanges,
     pub(super) writers: Option<&'a mut WriterSummary<'p>>,
 }
@@ -103,7 +82,7 @@ impl<W: Write> HistorySink for RecordingSink<'_, '_, W> {
         let printed = self.printer.events;
         self.printer.on_change(event)?;
         let is_listed = self.printer.events > printed;
-        self.listed.on_change(event, is_listed, self.path);
+        self.listed.on_change(event, self.arguments);
         if is_listed && let Some(writers) = &mut self.writers {
             writers.on_change(event);
         }

@@ -1,344 +1,160 @@
-//! Describes the last deletions or overwrites of a znode, with the commands that undo them.
+//! Prints the commands that undo the changes that the operator has selected.
 //!
-//! Invariant: no command undoes a creation, or a change that `--since` or `--op` excludes.
+//! Invariant: the listed files can carry out each command, and a command for overwrites reverts
+//! nothing else.
 
-use std::cmp::Reverse;
-use std::collections::BTreeSet;
-
-use ox_proto::{SessionId, TxnHeader, Zxid};
+use ox_proto::{SessionId, Zxid};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::history::{
-    ChangeKind, HistoryScope, MAX_PAUSE_BETWEEN_ATTEMPTS_MS, RangeSearch, RepeatedDeletions,
-    SessionAddresses, SubtreeDeletion, find_enclosing_deletion, find_last_deletions,
-    find_undo_ranges, list_deletion_transactions,
+    HistoryScope, SessionAddresses, SessionOverwrites, examine_overwrites, find_enclosing_deletion,
 };
-use ox_toolkit::text::{escape_for_display, format_count};
+use ox_toolkit::restore::{ZxidRange, can_replay_from};
+use ox_toolkit::text::format_count;
 use ox_toolkit::time::format_local_time;
-use ox_txnlog::{IoFailure, shell_quote};
+use ox_txnlog::{CallerError, shell_quote};
 
 use super::HistoryArgs;
 use super::listed::ListedChanges;
-
-/// The maximum number of repeated deletions, of sessions and of other subtrees that are listed.
-const MAX_LISTED: usize = 5;
+use crate::access::TargetKind;
 
 pub(super) struct UndoAdvice<'a> {
     pub(super) arguments: &'a HistoryArgs,
     pub(super) scope: &'a HistoryScope,
     pub(super) directory: &'a DataDirListing,
     pub(super) addresses: &'a SessionAddresses,
-    pub(super) listed: &'a ListedChanges,
 }
 
 impl UndoAdvice<'_> {
-    /// Returns the lines to print, or none if there is nothing to undo.
-    pub(super) fn describe(&self) -> Result<Vec<String>, IoFailure> {
-        let deletions = self.find_deletions()?;
-        let last = deletions.as_ref().and_then(|found| found.attempts.last());
-        let deleted_at = last.map_or(Zxid::ZERO, |last| last.last);
-        let mut lines = self.describe_overwrites(deleted_at)?;
-        if let Some((deletions, last)) = deletions.as_ref().zip(last) {
-            if lines.is_empty() {
-                lines = self.describe_deletions(deletions)?;
-            } else {
-                lines.push(format!(
-                    "Before that, a deletion of {} {}. For the command that undoes it, run this \
-                     with --op delete.",
-                    last.subtree,
-                    self.summarize(last)
-                ));
-            }
-        }
-        if let Some(path) = self.find_descendant_deleted_last(deleted_at) {
-            if !lines.is_empty() {
-                lines.insert(0, "The following applies to earlier changes.".to_owned());
-            }
-            lines.insert(
-                0,
-                format!(
-                    "{path} was deleted last. To undo that, run oxkeeper history for that path."
-                ),
-            );
-        }
-        Ok(lines)
-    }
-
-    /// Returns the descendant whose deletion follows the zxid `after` and all listed overwrites.
-    fn find_descendant_deleted_last(&self, after: Zxid) -> Option<&str> {
-        let (zxid, path) = self.listed.descendant_deletion.as_ref()?;
-        let mut overwrites = self.listed.overwrites.values();
-        (*zxid > after && overwrites.all(|last| last.zxid < *zxid)).then_some(path.as_str())
-    }
-
-    /// Returns the last deletions of the znode, unless the filters exclude them.
-    fn find_deletions(&self) -> Result<Option<RepeatedDeletions>, IoFailure> {
-        if !self.arguments.passes_filters(i64::MAX, ChangeKind::Deleted) {
-            return Ok(None);
-        }
-        let found = find_last_deletions(self.directory, &self.scope.path)?;
-        Ok(found.filter(|found| {
-            found.attempts.last().is_some_and(|last| {
-                self.arguments
-                    .passes_filters(last.time, ChangeKind::Deleted)
-                    && self.listed.ephemeral_deletion != Some(last.last)
-            })
-        }))
-    }
-
-    /// Describes the listed overwrites that follow the zxid `after`.
-    fn describe_overwrites(&self, after: Zxid) -> Result<Vec<String>, IoFailure> {
-        let sessions = self.listed.overwrites.iter();
-        let mut sessions: Vec<_> = sessions.filter(|(_, last)| last.zxid > after).collect();
-        sessions.sort_by_key(|(_, last)| Reverse(last.zxid));
-        let has_more = sessions.len() > MAX_LISTED;
-        sessions.truncate(MAX_LISTED);
-        sessions.reverse();
-        let searches = sessions.iter().map(|&(session, last)| {
-            let is_wanted = move |header: &TxnHeader, kind, path: &str| {
-                kind != ChangeKind::Deleted
-                    && (after < header.zxid && header.zxid <= last.zxid)
-                    && self.scope.contains_path(path)
-                    && self.arguments.passes_filters(header.time, kind)
-            };
-            RangeSearch::new(&self.scope.path, [*session].into(), Box::new(is_wanted))
-        });
-        let mut searches: Vec<_> = searches.collect();
-        find_undo_ranges(self.directory, &mut searches)?;
+    /// Returns the lines to print, or none if nothing is selected.
+    pub(super) fn describe(&self, mut listed: ListedChanges) -> Result<Vec<String>, CallerError> {
         let mut lines = Vec::new();
-        for ((session, last), search) in sessions.iter().zip(&searches) {
-            if search.ranges.is_empty() {
-                if search.omitted > 0 {
-                    lines.push(format!(
-                        "Overwritten by {}, last in transaction {}.",
-                        self.describe_session(**session),
-                        last.zxid
-                    ));
-                    lines.extend(self.format_command(search));
-                }
-                continue;
-            }
-            lines.push(format!(
-                "Overwritten by {} in {}, the last at {}. To preview undoing that, run:",
-                self.describe_session(**session),
-                format_count(search.transaction_count(), "transaction"),
-                format_local_time(last.time),
-            ));
-            lines.extend(self.format_command(search));
+        if let Some(deleted_by) = listed.deletion {
+            lines = self.describe_deletion(deleted_by)?;
         }
-        if has_more && !lines.is_empty() {
-            lines.push(
-                "Other sessions made earlier overwrites. To undo several sessions at once, give \
-                 --undo the zxids of their first and last change. List them in --session, or omit \
-                 it to select every client in that range."
-                    .to_owned(),
-            );
-        }
-        Ok(lines)
-    }
-
-    fn describe_deletions(&self, own: &RepeatedDeletions) -> Result<Vec<String>, IoFailure> {
-        let path = &self.scope.path;
-        let Some((ancestor, whole)) = find_enclosing_deletion(self.directory, path)? else {
-            return self.describe_attempts(path, own);
-        };
-        let mut lines = vec![format!("{path} was last deleted as part of {ancestor}.")];
-        lines.extend(self.describe_attempts(&ancestor, &whole)?);
-        // The ancestor's deletion must be selected too, or it would count as a conflict.
-        let last = Vec::from_iter(whole.attempts.last());
-        let only = self.search_deletions(&ancestor, &last, Some(path))?;
-        if let Some(search) = only.filter(|search| !search.ranges.is_empty()) {
-            lines.push(format!("To preview restoring only {path}, run:"));
-            lines.extend(self.format_command(&search));
-        }
-        Ok(lines)
-    }
-
-    fn describe_attempts(
-        &self,
-        root: &str,
-        deletions: &RepeatedDeletions,
-    ) -> Result<Vec<String>, IoFailure> {
-        let is_listed = |deletion: &&SubtreeDeletion| {
-            self.arguments
-                .passes_filters(deletion.start_time, ChangeKind::Deleted)
-        };
-        let mut attempts: Vec<_> = deletions.attempts.iter().filter(is_listed).collect();
-        let mut lines = Vec::new();
-        if let Some(first) = deletions.attempts.first().filter(|first| !is_listed(first)) {
-            lines.push(format!(
-                "A deletion in {root} began at {}. To undo it, use an earlier --since.",
-                format_local_time(first.start_time)
-            ));
-        }
-        let Some(search) = self.search_deletions(root, &attempts, None)? else {
-            return Ok(lines);
-        };
-        if search.ranges.is_empty() && search.omitted == 0 {
-            return Ok(lines);
-        }
-        lines.extend(self.summarize_attempts(root, &attempts, !search.ranges.is_empty()));
-        lines.extend(self.format_command(&search));
-        if let Some(larger) = deletions.larger.as_ref().filter(is_listed) {
-            attempts.insert(0, larger);
-            let all = self.search_deletions(root, &attempts, None)?;
-            if let Some(all) = all.filter(|all| all.ranges != search.ranges) {
-                lines.push(format!(
-                    "An earlier deletion in {root} {}. If that was a mistake too, run this instead:",
-                    self.summarize(larger)
-                ));
-                lines.extend(self.format_command(&all));
-            }
-        }
-        lines.extend(describe_other_subtrees(&search.other_subtrees));
-        Ok(lines)
-    }
-
-    /// Finds the ranges of deletions within `root`, optionally for only one subtree.
-    fn search_deletions(
-        &self,
-        root: &str,
-        deletions: &[&SubtreeDeletion],
-        only: Option<&str>,
-    ) -> Result<Option<RangeSearch<'_>>, IoFailure> {
-        let (Some(first), Some(last)) = (deletions.first(), deletions.last()) else {
-            return Ok(None);
-        };
-        if !self
-            .arguments
-            .passes_filters(first.start_time, ChangeKind::Deleted)
-        {
-            return Ok(None);
-        }
-        let transactions = list_deletion_transactions(self.directory, root, deletions)?;
-        let sessions = transactions.values().copied().collect();
-        let is_common = deletions.iter().all(|other| other.subtree == last.subtree);
-        let subtree = only.unwrap_or(if is_common { &last.subtree } else { root });
-        let is_wanted = move |header: &TxnHeader, kind, _: &str| {
-            transactions.contains_key(&header.zxid)
-                && self.arguments.passes_filters(header.time, kind)
-        };
-        // For one subtree, the ranges still extend to the deletion of its ancestors.
-        let searched = if only.is_some() { root } else { subtree };
-        let mut search = RangeSearch::new(searched, sessions, Box::new(is_wanted));
-        search.related_times = Some(
-            first
-                .start_time
-                .saturating_sub(MAX_PAUSE_BETWEEN_ATTEMPTS_MS)
-                ..=last.time.saturating_add(MAX_PAUSE_BETWEEN_ATTEMPTS_MS),
-        );
-        find_undo_ranges(self.directory, std::slice::from_mut(&mut search))?;
-        subtree.clone_into(&mut search.subtree);
-        Ok(Some(search))
-    }
-
-    fn summarize_attempts(
-        &self,
-        root: &str,
-        attempts: &[&SubtreeDeletion],
-        has_command: bool,
-    ) -> Vec<String> {
-        let [first, later @ ..] = attempts else {
-            return Vec::new();
-        };
-        if later.is_empty() {
-            let advice = if has_command {
-                " To preview undoing it, run:"
+        let is_listed = |time, kind| self.arguments.passes_filters(time, kind);
+        let sessions = &mut listed.overwrites;
+        examine_overwrites(self.directory, self.scope, is_listed, sessions)?;
+        for overwrites in sessions {
+            lines.push(self.describe_overwrites(overwrites));
+            if let Some(why) = self.find_objection(overwrites) {
+                lines.push(why.to_owned());
             } else {
-                ""
-            };
-            let summary = self.summarize(first);
-            return vec![format!(
-                "The last deletion of {} {summary}.{advice}",
-                first.subtree
-            )];
+                let (range, path) = (overwrites.range, &self.scope.path);
+                lines.extend(self.format_command(range, [overwrites.session], path)?);
+            }
         }
-        let (omitted, listed) = later.split_at(later.len().saturating_sub(MAX_LISTED));
-        let mut lines = vec![
-            format!("There were {} deletions in {root}:", attempts.len()),
-            format!("  The first {}.", self.summarize(first)),
-        ];
-        if !omitted.is_empty() {
-            lines.push(format!("  ({} omitted)", omitted.len()));
-        }
-        for next in listed {
-            lines.push(format!("  The next {}.", self.summarize(next)));
-        }
-        lines.extend(has_command.then(|| "To preview undoing them, run:".to_owned()));
-        lines
+        Ok(lines)
     }
 
-    fn describe_session(&self, session: SessionId) -> String {
-        match self.addresses.address_of(session) {
-            Some(address) => format!("session {session} from {address}"),
-            None => format!("session {session}"),
-        }
-    }
-
-    fn summarize(&self, deletion: &SubtreeDeletion) -> String {
-        let failure = if deletion.has_failed {
-            ", and failed with NotEmpty"
+    fn describe_deletion(&self, deleted_by: (Zxid, SessionId)) -> Result<Vec<String>, CallerError> {
+        let (path, since) = (&self.scope.path, self.arguments.since);
+        let Some(deletion) = find_enclosing_deletion(self.directory, path, deleted_by, since)?
+        else {
+            return Ok(Vec::new());
+        };
+        let (subtree, counts) = (&deletion.subtree, deletion.counts);
+        let subject = if subtree == path {
+            format!("The last deletion of {path}")
         } else {
-            ""
+            format!("{path} was last deleted as part of {subtree}. That deletion")
         };
-        format!(
-            "removed {} in {} ({}, {}){failure}",
-            format_count(deletion.znodes, "znode"),
-            format_count(deletion.transactions, "transaction"),
-            format_local_time(deletion.time),
-            self.describe_session(deletion.session),
-        )
-    }
-
-    /// Returns the command, and a line about the transactions that it lacks.
-    fn format_command(&self, search: &RangeSearch<'_>) -> Vec<String> {
-        let mut lines = Vec::new();
-        if !search.ranges.is_empty() {
-            let mut command = format!(
-                "  oxkeeper restore {}",
-                shell_quote(&self.arguments.data_dir)
-            );
-            if let Some(dir) = &self.arguments.data_log_dir {
-                command += &format!(" --data-log-dir {}", shell_quote(dir));
-            }
-            command += &format!(" --undo {}", join(&search.ranges));
-            if search.sessions.len() <= MAX_LISTED || search.has_other_sessions {
-                command += &format!(" --session {}", join(&search.sessions));
-            }
-            let subtree = shell_quote(search.subtree.as_ref());
-            lines.push(format!("{command} --path {subtree} --into HOST:PORT"));
-        }
-        if search.omitted > 0 {
+        let mut lines = vec![format!(
+            "{subject} removed {} in {} ({}).",
+            format_count(counts.znodes, "znode"),
+            format_count(counts.transactions, "transaction"),
+            self.describe_author(deletion.last.time, deletion.last.client_id),
+        )];
+        if counts.writes > 0 {
             lines.push(format!(
-                "No command is given for {} mixed with creations or unlisted changes. To undo those \
-                 too, give --undo the zxids of the first and last change. That also deletes the \
-                 znodes that were created in that range.",
-                format_count(search.omitted, "transaction")
+                "It also created or overwrote {}. These changes are undone too.",
+                format_count(counts.writes, "znode")
             ));
         }
-        lines
+        if counts.omitted > 0 {
+            lines.push(format!(
+                "It does not include {} in {subtree}.",
+                format_count(counts.omitted, "other deletion")
+            ));
+        }
+        lines.extend(self.format_command(deletion.range, deletion.sessions, subtree)?);
+        Ok(lines)
     }
-}
 
-fn join<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
-    let items: Vec<_> = items.into_iter().map(|item| item.to_string()).collect();
-    items.join(",")
-}
+    fn describe_overwrites(&self, overwrites: &SessionOverwrites) -> String {
+        let (path, range) = (&self.scope.path, overwrites.range);
+        let author = self.describe_author(overwrites.time, overwrites.session);
+        if self.scope.is_recursive {
+            format!("One session made listed changes in {range} ({author}).")
+        } else {
+            format!(
+                "The last listed change to {path} is {} ({author}).",
+                range.last
+            )
+        }
+    }
 
-fn describe_other_subtrees(subtrees: &BTreeSet<String>) -> Option<String> {
-    let names = subtrees.iter().take(MAX_LISTED);
-    let names: Vec<_> = names
-        .map(|path| escape_for_display(path).to_string())
-        .collect();
-    let more = if subtrees.len() > MAX_LISTED {
-        " and others"
-    } else {
-        ""
-    };
-    (!names.is_empty()).then(|| {
-        format!(
-            "Within an hour, the same session also deleted {}{more}. To undo that, run oxkeeper \
-             history for each path.",
-            names.join(", ")
-        )
-    })
+    /// Returns why a command could revert more than a mistake.
+    fn find_objection(&self, overwrites: &SessionOverwrites) -> Option<&'static str> {
+        if !self.scope.is_recursive {
+            return overwrites.has_other_changes.then_some(
+                "No command is printed, because that transaction made other changes to the znode \
+                 or its descendants.",
+            );
+        }
+        if overwrites.has_ephemerals {
+            Some(
+                "No command is printed, because the session has had ephemeral znodes, and may be \
+                 an application's own. List the one wrong znode, without --recursive.",
+            )
+        } else if !overwrites.is_fully_logged {
+            Some(
+                "No command is printed, because the logs do not cover the whole session, which may \
+                 be an application's own. List the one wrong znode, without --recursive.",
+            )
+        } else {
+            overwrites.has_other_changes.then_some(
+                "No command is printed, because the session made other changes in that range, and \
+                 may be an application's own. List the one wrong znode, without --recursive.",
+            )
+        }
+    }
+
+    fn describe_author(&self, time: i64, session: SessionId) -> String {
+        let time = format_local_time(time);
+        match self.addresses.address_of(session) {
+            Some(address) => format!("{time}, session {session} from {address}"),
+            None => format!("{time}, session {session}"),
+        }
+    }
+
+    /// Returns the command with its introduction, or what is needed instead.
+    fn format_command(
+        &self,
+        range: ZxidRange,
+        sessions: impl IntoIterator<Item = SessionId>,
+        subtree: &str,
+    ) -> Result<Vec<String>, CallerError> {
+        if !can_replay_from(self.directory, range.first)? {
+            return Ok(vec![format!(
+                "These files cannot undo {range}, because they lack an earlier snapshot or later \
+                 records. Use another member's files, or a backup from before {}; see \"Undoing \
+                 from a backup\" in the manual.",
+                range.first
+            )]);
+        }
+        let source = shell_quote(&self.arguments.data_dir).to_string();
+        let mut command = format!("  oxkeeper restore {source}");
+        if let Some(dir) = &self.arguments.data_log_dir {
+            command += &format!(" --data-log-dir {}", shell_quote(dir));
+        }
+        let sessions: Vec<_> = sessions.into_iter().map(|id| id.to_string()).collect();
+        let has_config = TargetKind::of(&self.arguments.data_dir) == TargetKind::Config;
+        command += &format!(
+            " --undo {range} --session {} --path {} --into {}",
+            sessions.join(","),
+            shell_quote(subtree.as_ref()),
+            if has_config { &source } else { "HOST:PORT" }
+        );
+        Ok(vec!["To preview the undo, run:".to_owned(), command])
+    }
 }

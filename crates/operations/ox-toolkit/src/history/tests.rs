@@ -161,7 +161,7 @@ fn initial_state_comes_from_the_snapshot() {
 #[test]
 fn previous_value_is_unknown_after_a_gap() {
     let root = tempfile::tempdir().unwrap();
-    let write = |name: &str, records: &[ox_proto::TxnRecord]| {
+    let write = |name: &str, records: &[TxnRecord]| {
         fs::write(root.path().join(name), encode_log_file(records)).unwrap();
     };
     write("log.1", &[make_record(1, make_create_txn("/a", "1"))]);

@@ -27,6 +27,7 @@ use crate::time::format_local_time;
 pub use image::IncomingSnapshot;
 use image::{TREE_OPTIONS, random_hash_seed};
 pub(super) use replay::StepwiseReplay;
+pub use replay::can_replay_from;
 
 /// The data tree and sessions (with timeouts in milliseconds) rebuilt from a snapshot and
 /// transaction logs.

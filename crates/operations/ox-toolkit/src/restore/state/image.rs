@@ -60,8 +60,7 @@ fn new_image_loader() -> SnapshotTreeLoader {
 /// before ZooKeeper 3.6 do not record this zxid, so it is derived from the znode stats, which
 /// reflect every change except ACL updates.
 fn last_included_zxid(tree: &DataTree, tail: &SnapshotTail) -> Zxid {
-    let stored = tail.digest.map(|digest| digest.zxid).max(tail.last_zxid);
-    stored.unwrap_or_else(|| {
+    stored_last_zxid(tail).unwrap_or_else(|| {
         let mut last = 0;
         let mut paths = vec![path::ROOT_PATH.to_owned()];
         while let Some(path) = paths.pop() {
@@ -73,6 +72,11 @@ fn last_included_zxid(tree: &DataTree, tail: &SnapshotTail) -> Zxid {
         }
         Zxid(last)
     })
+}
+
+/// Returns the zxid of the last included transaction, if the snapshot records it.
+pub(super) fn stored_last_zxid(tail: &SnapshotTail) -> Option<Zxid> {
+    tail.digest.map(|digest| digest.zxid).max(tail.last_zxid)
 }
 
 /// A fuzzy snapshot being received from a leader.

@@ -14,6 +14,12 @@ pub struct ZxidRange {
     pub last: Zxid,
 }
 
+impl ZxidRange {
+    pub fn contains(&self, zxid: Zxid) -> bool {
+        (self.first..=self.last).contains(&zxid)
+    }
+}
+
 impl FromStr for ZxidRange {
     type Err = String;
 
@@ -47,9 +53,8 @@ impl UndoSelection {
     /// Returns whether the transaction is selected. The server's own deletions never are.
     pub(super) fn contains(&self, header: &TxnHeader) -> bool {
         let session = header.client_id;
-        let is_in = |range: &ZxidRange| (range.first..=range.last).contains(&header.zxid);
         session != SessionId::NONE
-            && self.ranges.iter().any(is_in)
+            && self.ranges.iter().any(|range| range.contains(header.zxid))
             && (self.sessions.is_empty() || self.sessions.binary_search(&session).is_ok())
     }
 }
