@@ -19,7 +19,7 @@ pub(crate) use destination::Destination;
 pub(crate) use omissions::count_znodes;
 pub(crate) use ox_command::chroot::{ignore_chroot, prefixed_path, take_chroot};
 pub(crate) use ox_command::session::{background_runtime, open_session, with_session};
-pub(crate) use undo::{fetch_last_zxid, undo_changes};
+pub(crate) use undo::{LAGGING_MEMBER_DELAY, fetch_last_zxid, undo_changes};
 pub(crate) use walk::{RemoteTreeWalker, read_znode};
 
 /// Rejects paths in the reserved `/zookeeper` subtree.

@@ -4,7 +4,6 @@
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
 
 use jiff::Timestamp;
 use ox_proto::{SessionId, Zxid, path};
@@ -28,9 +27,6 @@ use crate::data_files::DataFiles;
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{self, Destination, prefixed_path};
-
-/// How long an undo waits for a lagging member to log the ensemble's last transaction.
-const LAGGING_MEMBER_DELAY: Duration = Duration::from_secs(2);
 
 const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore point remain valid. If \
     this restore discards writes, restart all clients, or a lock can have two holders. Stop them before \
@@ -247,7 +243,7 @@ fn run_undo(
     };
     let mut goals = read_goals()?;
     if goals.ends_before(committed) {
-        std::thread::sleep(LAGGING_MEMBER_DELAY);
+        std::thread::sleep(remote_tree::LAGGING_MEMBER_DELAY);
         goals = read_goals()?;
     }
     for warning in &goals.warnings {

@@ -30,6 +30,6 @@ pub use state::{DigestMismatch, IncomingSnapshot, RebuiltState, RestoreError, ca
 pub use subtree::{NoSuchZnode, retain_only_subtree};
 pub use target::{RestoreTarget, TargetError};
 pub use undo::{
-    Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, UndoSelection, UpdateRequest,
-    ZnodeUpdate, ZxidRange,
+    Increments, KeepReason, Landmark, LiveZnode, UndoGoal, UndoGoals, UndoPlan, UndoSelection,
+    UpdateRequest, ZnodeUpdate, ZxidRange,
 };

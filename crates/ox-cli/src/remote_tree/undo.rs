@@ -8,9 +8,10 @@ mod report;
 
 use std::collections::{HashSet, VecDeque};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use ox_client::{Client, Error};
-use ox_proto::path::parent_path;
+use ox_proto::path::{ROOT_PATH, parent_path};
 use ox_proto::{ErrorCode, Zxid};
 use ox_toolkit::restore::{
     Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate,
@@ -39,6 +40,9 @@ const PREFETCH_COUNT: usize = 32;
 /// The cost of the increments above which the preview states it.
 const NOTABLE_COST_BYTES: usize = 10_000_000;
 
+/// How long an undo waits for a member to log, or the ensemble to commit, the last transaction.
+pub(crate) const LAGGING_MEMBER_DELAY: Duration = Duration::from_secs(2);
+
 /// Returns the last zxid that the ensemble has committed.
 pub(crate) fn fetch_last_zxid(destination: &Destination) -> Result<Zxid, CallerError> {
     with_session(&destination.target, async |client: &Client| {
@@ -57,6 +61,14 @@ pub(crate) fn undo_changes(
     out: &mut BufferedStdout,
 ) -> Result<ExitCode, CallerError> {
     with_session(&destination.target, async |client: &Client| {
+        if let Some(why) = find_other_history(client, goals).await? {
+            return Err(format!(
+                "{} does not have the history of these logs: {why}. Nothing was changed. Pass \
+                 --into the zoo.cfg of the member that wrote them",
+                client.host()
+            )
+            .into());
+        }
         let mut plan = compare_with_live_znodes(client, &goals.goals).await?;
         let creates_znodes = plan.updates.iter().any(ZnodeUpdate::is_creation);
         // Only the logs can show that another client has deleted a znode since.
@@ -105,6 +117,36 @@ pub(crate) fn undo_changes(
         applier.apply(plan).await?;
         Ok(report.finish()?)
     })
+}
+
+/// Returns the evidence that the server's history is not that of the logs, if there is any. The
+/// session must have been opened, and have synced, after the logs were read.
+async fn find_other_history(
+    client: &Client,
+    goals: &UndoGoals,
+) -> Result<Option<String>, CallerError> {
+    if client.session().last_zxid < goals.log_end {
+        // The logs can end with proposals that are not committed yet.
+        tokio::time::sleep(LAGGING_MEMBER_DELAY).await;
+        client.sync(ROOT_PATH).await?;
+    }
+    let (reached, end) = (client.session().last_zxid, goals.log_end);
+    if reached < end {
+        return Ok(Some(format!(
+            "they end at {end}, but it is only at {reached}"
+        )));
+    }
+    for landmark in &goals.landmarks {
+        let path = escape_for_display(&landmark.path).to_string();
+        match client.exists(&landmark.path, false).await {
+            Ok(Some(stat)) if landmark.is_contradicted_by(&stat) => {
+                return Ok(Some(format!("the stat of {path} contradicts them")));
+            }
+            Ok(_) | Err(Error::Server(ErrorCode::NoAuth)) => {}
+            Err(error) => return Err(operation_error(&path, &error)),
+        }
+    }
+    Ok(None)
 }
 
 async fn compare_with_live_znodes(

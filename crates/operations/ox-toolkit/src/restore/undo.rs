@@ -5,12 +5,14 @@
 //! reads longer logs, so it can do less than an earlier preview, but never more.
 
 mod goal;
+mod landmarks;
 mod plan;
 mod selection;
 mod tracker;
 mod update;
 
 pub use goal::{KeepReason, LiveZnode, UndoGoal};
+pub use landmarks::Landmark;
 pub use plan::UndoPlan;
 pub use selection::{UndoSelection, ZxidRange};
 pub use tracker::UndoGoals;

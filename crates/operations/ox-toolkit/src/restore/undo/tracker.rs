@@ -9,6 +9,7 @@ use ox_tree::{DataTree, OwnerKind};
 use ox_txnlog::CallerError;
 
 use super::goal::{LaterChanges, LoggedZnode, Run, UndoGoal};
+use super::landmarks::Landmark;
 use super::selection::UndoSelection;
 use crate::directory::DataDirListing;
 use crate::operation::{flatten_operations, is_within_subtree};
@@ -27,6 +28,7 @@ pub struct UndoGoals {
     pub warnings: Vec<String>,
     /// The last transaction in the logs.
     pub log_end: Zxid,
+    pub landmarks: Vec<Landmark>,
 }
 
 impl UndoGoals {
@@ -239,6 +241,7 @@ impl<'a> Tracker<'a> {
             notes,
             warnings: Vec::new(),
             log_end: tree.last_zxid(),
+            landmarks: Landmark::list(tree, &self.selection.subtree),
         }
     }
 
