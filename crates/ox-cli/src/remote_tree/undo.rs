@@ -28,8 +28,8 @@ use crate::progress::ProgressIndicator;
 use apply::UndoApplier;
 use report::UndoReport;
 
-const APPLICATIONS_NOTE: &str = "applications that saw the deletion may need a restart, and files \
-    that they have deleted do not come back";
+const APPLICATIONS_NOTE: &str = "applications may need a restart to see the undo, and files that \
+    they have deleted do not come back";
 
 const CREDENTIALS_NOTE: &str = "some recreated znodes have a restrictive ACL. Without credentials for \
     it, they come back at version 0 and without their children; see --digest-auth-file and --cert";
@@ -91,9 +91,8 @@ pub(crate) fn undo_changes(
         for note in goals.notes.iter().chain(&plan.notes) {
             report.print_note(note)?;
         }
-        if creates_znodes {
-            report.print_note(APPLICATIONS_NOTE)?;
-        }
+        report.print_note(APPLICATIONS_NOTE)?;
+        report.warn_application_values(&plan.application_values)?;
         let mut updates = plan.updates.iter();
         if updates.any(ZnodeUpdate::creates_protected_znode) {
             report.print_note(CREDENTIALS_NOTE)?;

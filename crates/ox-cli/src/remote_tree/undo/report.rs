@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::output::{BufferedStdout, ignore_broken_pipe};
 
-/// The exit code if a znode is kept, or is the subject of a warning.
+/// The exit code if a znode is kept, or its version or counter is not restored at once.
 const EXIT_INCOMPLETE: u8 = 3;
 
 pub(super) struct UndoReport<'a> {
@@ -68,6 +68,20 @@ impl<'a> UndoReport<'a> {
             escape_for_display(path)
         );
         self.warn(path, &warning)
+    }
+
+    /// Warns of overwriting these values. The undo is still complete, so the exit code is unchanged.
+    pub(super) fn warn_application_values(&mut self, paths: &[String]) -> io::Result<()> {
+        let [first, _, ..] = paths else {
+            return Ok(());
+        };
+        let warning = format!(
+            "the undo overwrites {}, such as {}, that a session with ephemeral znodes wrote. If they \
+             are an application's own state, it can lose data. Undo only the wrong znode instead",
+            format_count(paths.len(), "value"),
+            escape_for_display(first)
+        );
+        self.warn(first, &warning)
     }
 
     /// Gives up raising a number of `update`, and says so if that makes a difference.

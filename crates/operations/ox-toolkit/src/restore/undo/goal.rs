@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use ox_proto::{Acl, Stat};
+use ox_proto::{Acl, SessionId, Stat};
 use ox_tree::{DataTree, OwnerKind};
 
 use super::update::ZnodeUpdate;
@@ -130,6 +130,10 @@ pub struct UndoGoal {
     pub(super) counter: i32,
     /// The zxid of the last selected change.
     pub(super) changed_at: i64,
+    /// The session of the last selected change to the value.
+    pub(super) writer: Option<SessionId>,
+    /// Whether that session has had ephemeral znodes.
+    pub(super) writer_has_ephemerals: bool,
     /// Whether an unselected transaction has deleted an ancestor since then.
     pub(super) is_orphan: bool,
     /// The state in which the znode is recreated if only its descendants need it.

@@ -19,6 +19,8 @@ pub struct UndoPlan {
     pub acls: Vec<AclUpdate>,
     pub kept: Vec<(String, KeepReason)>,
     pub notes: Vec<String>,
+    /// The znodes whose overwritten value comes from a session that has had ephemeral znodes.
+    pub application_values: Vec<String>,
     /// The number of live children of each znode that has an update, if it has any.
     children: HashMap<String, i32>,
 }
@@ -30,6 +32,10 @@ impl UndoPlan {
         let children = live.map_or(0, |live| live.stat.num_children);
         if decision.update.is_some() && children > 0 {
             self.children.insert(goal.path.clone(), children);
+        }
+        let update = decision.update.as_ref();
+        if goal.writer_has_ephemerals && update.is_some_and(ZnodeUpdate::is_overwrite) {
+            self.application_values.push(goal.path.clone());
         }
         self.updates.extend(decision.update);
         self.acls.extend(decision.acl);

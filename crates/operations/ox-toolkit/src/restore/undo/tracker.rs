@@ -1,6 +1,6 @@
 //! Derives the goals of an undo by comparing each znode before and after each transaction.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
 
 use ox_proto::path::{ROOT_PATH, ZOOKEEPER_PATH, parent_path};
@@ -51,6 +51,8 @@ impl UndoGoals {
         let (first, last) = first.zip(last).ok_or("no range is selected")?;
         let mut replay = StepwiseReplay::before(directory, first)?;
         let mut tracker = Tracker::new(selection);
+        let owners = replay.state.tree.sessions_with_ephemerals();
+        tracker.ephemeral_owners.extend(owners);
         while let Some(entry) = replay.next_entry()? {
             let header = entry.record.header;
             let touched = if header.zxid >= first {
@@ -58,6 +60,10 @@ impl UndoGoals {
             } else {
                 Vec::new()
             };
+            let operations = flatten_operations(&entry.record.txn);
+            if operations.iter().any(is_ephemeral_creation) {
+                tracker.ephemeral_owners.insert(header.client_id);
+            }
             replay.apply(entry)?;
             for (path, before) in touched {
                 let after = LoggedZnode::read(&replay.state.tree, &path);
@@ -87,6 +93,10 @@ impl UndoGoals {
     }
 }
 
+fn is_ephemeral_creation(txn: &Txn) -> bool {
+    matches!(txn, Txn::Create(create) | Txn::Create2(create) if create.ephemeral)
+}
+
 /// The deletions of a znode that has goals among its descendants.
 #[derive(Default)]
 struct Removals {
@@ -100,6 +110,8 @@ struct Tracker<'a> {
     selection: &'a UndoSelection,
     goals: BTreeMap<String, UndoGoal>,
     removals: HashMap<String, Removals>,
+    /// The sessions that have had an ephemeral znode since the snapshot.
+    ephemeral_owners: HashSet<SessionId>,
     ephemeral_changes: u64,
     reserved_changes: u64,
 }
@@ -110,6 +122,7 @@ impl<'a> Tracker<'a> {
             selection,
             goals: BTreeMap::new(),
             removals: HashMap::new(),
+            ephemeral_owners: HashSet::new(),
             ephemeral_changes: 0,
             reserved_changes: 0,
         }
@@ -155,6 +168,9 @@ impl<'a> Tracker<'a> {
         if is_selected && is_inside && !has_ephemeral {
             let goal = self.goal_mut(path);
             goal.changed_at = header.zxid.0;
+            if change.affects_value() {
+                goal.writer = Some(header.client_id);
+            }
             change.add_to_runs(goal);
         } else {
             if let Some(goal) = self.goals.get_mut(path) {
@@ -209,6 +225,8 @@ impl<'a> Tracker<'a> {
         let mut staying = Vec::new();
         for goal in self.goals.values_mut() {
             goal.logged = LoggedZnode::read(tree, &goal.path).map(Box::new);
+            let owners = &self.ephemeral_owners;
+            goal.writer_has_ephemerals = goal.writer.is_some_and(|id| owners.contains(&id));
             let mut removals = ancestors(&goal.path).filter_map(|path| self.removals.get(path));
             goal.is_orphan = removals.any(|removals| removals.by_other_at > goal.changed_at);
             // These are not recreated, so a client's new znode of that name must not be raised.

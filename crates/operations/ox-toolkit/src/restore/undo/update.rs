@@ -178,6 +178,10 @@ impl ZnodeUpdate {
         !acl.iter().any(is_open)
     }
 
+    pub(super) fn is_overwrite(&self) -> bool {
+        matches!(self.action, Action::Set { .. })
+    }
+
     pub fn is_deletion(&self) -> bool {
         matches!(self.action, Action::Delete)
     }
