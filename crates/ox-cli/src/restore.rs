@@ -24,6 +24,7 @@ use serde_json::json;
 use crate::access::ClientOptions;
 use crate::backup::streams::BackupInputs;
 use crate::data_files::DataFiles;
+use crate::memory_budget::{memory_budget, run_with_limit};
 use crate::output::{self, BufferedStdout};
 use crate::progress::ProgressIndicator;
 use crate::remote_tree::{self, Destination, prefixed_path};
@@ -136,29 +137,13 @@ fn run_restore(
         return run_undo(arguments, server, inputs, &sources, out);
     }
     let progress = ProgressIndicator::show("reading");
-    let mut past = match arguments.at {
-        Some(at) => {
-            let zxid = at.resolve_to_zxid(&source, Timestamp::now().as_millisecond())?;
-            let loaded = RebuiltState::load(&source, zxid);
-            let is_exact = loaded
-                .as_ref()
-                .is_ok_and(|past| past.tree.last_zxid() == zxid);
-            if let RestorePoint::ZxidOrTimestamp { time, .. } = at
-                && !is_exact
-            {
-                return Err(format!(
-                    "--at {number}: the number is ambiguous. If it is a Unix \
-                     timestamp, use --at {}; if it is a zxid, use --at {zxid}",
-                    format_utc_time(time),
-                    number = zxid.0,
-                )
-                .into());
-            }
-            loaded?
-        }
-        None if are_backups => RebuiltState::load_latest(&source)?,
-        None => return Err("--at is required to restore from a data directory".into()),
-    };
+    // A restore into a directory may be the only way back, so it can use all the memory.
+    let limit = arguments.into.as_ref().and_then(|_| memory_budget());
+    let at = arguments.at;
+    if at.is_none() && !are_backups {
+        return Err("--at is required to restore from a data directory".into());
+    }
+    let mut past = run_with_limit(limit, move || load_state(&source, at))?;
     drop(progress);
     let last = past.tree.last_zxid();
     if arguments.at.is_none() && last < end {
@@ -218,6 +203,33 @@ fn run_restore(
     Ok(ExitCode::SUCCESS)
 }
 
+/// Rebuilds the state at the restore point, or else the latest one.
+fn load_state(
+    source: &DataDirListing,
+    at: Option<RestorePoint>,
+) -> Result<RebuiltState, CallerError> {
+    let Some(at) = at else {
+        return Ok(RebuiltState::load_latest(source)?);
+    };
+    let zxid = at.resolve_to_zxid(source, Timestamp::now().as_millisecond())?;
+    let loaded = RebuiltState::load(source, zxid);
+    let is_exact = loaded
+        .as_ref()
+        .is_ok_and(|past| past.tree.last_zxid() == zxid);
+    if let RestorePoint::ZxidOrTimestamp { time, .. } = at
+        && !is_exact
+    {
+        return Err(format!(
+            "--at {number}: the number is ambiguous. If it is a Unix \
+             timestamp, use --at {}; if it is a zxid, use --at {zxid}",
+            format_utc_time(time),
+            number = zxid.0,
+        )
+        .into());
+    }
+    Ok(loaded?)
+}
+
 fn run_undo(
     arguments: &RestoreArgs,
     server: &str,
@@ -236,13 +248,16 @@ fn run_undo(
     remote_tree::reject_reserved_path(&selection.subtree)?;
     // The logs are listed after this, so that those of a serving member reach it.
     let committed = remote_tree::fetch_last_zxid(&destination)?;
+    let memory_limit = memory_budget();
     let read_goals = || {
         let _progress = ProgressIndicator::show("reading");
         let source = DataDirListing::open_all(sources.iter().map(PathBuf::as_path))?;
-        UndoGoals::read(&source, &selection)
+        let selection = selection.clone();
+        run_with_limit(memory_limit, move || UndoGoals::read(&source, &selection))
     };
     let mut goals = read_goals()?;
     if goals.ends_before(committed) {
+        drop(goals);
         std::thread::sleep(remote_tree::LAGGING_MEMBER_DELAY);
         goals = read_goals()?;
     }
@@ -252,6 +267,7 @@ fn run_undo(
     remote_tree::undo_changes(
         &goals,
         committed,
+        memory_limit,
         &destination,
         arguments.yes,
         arguments.json,

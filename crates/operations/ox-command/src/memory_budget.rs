@@ -36,15 +36,21 @@ pub fn run_with_limit<T: Send + 'static>(
             Err(RecvTimeoutError::Timeout) => {}
             received => return received?,
         }
-        if ox_platform::current().resident_memory() > Some(limit) {
-            return Err(format!(
-                "stopped to protect this host: the data needs more than {}, which is half of the \
-                 available memory. Run this command on a host with more free memory",
-                HumanBytes(limit)
-            )
-            .into());
-        }
+        check_limit(limit)?;
     }
+}
+
+/// Fails if this process uses more than `limit` bytes.
+pub fn check_limit(limit: u64) -> Result<(), CallerError> {
+    if ox_platform::current().resident_memory() > Some(limit) {
+        return Err(format!(
+            "stopped to protect this host: the data needs more than {}, which is half of the \
+             available memory. Run this command on a host with more free memory",
+            HumanBytes(limit)
+        )
+        .into());
+    }
+    Ok(())
 }
 
 #[cfg(all(test, target_os = "linux"))]

@@ -23,6 +23,7 @@ use super::change::MAX_REQUEST_BYTES;
 use super::counter_budget::CounterBudget;
 use super::status_probe::StatusProbe;
 use super::{Destination, operation_error, with_session};
+use crate::memory_budget::check_limit;
 use crate::output::BufferedStdout;
 use crate::progress::ProgressIndicator;
 use apply::UndoApplier;
@@ -51,10 +52,12 @@ pub(crate) fn fetch_last_zxid(destination: &Destination) -> Result<Zxid, CallerE
 }
 
 /// Prints the changes that take the znodes to their goals, and applies them if `confirmed` is set.
-/// `committed` is the ensemble's last zxid from before the logs were read.
+/// `committed` is the ensemble's last zxid from before the logs were read. `memory_limit` applies
+/// until the plan is complete.
 pub(crate) fn undo_changes(
     goals: &UndoGoals,
     committed: Zxid,
+    memory_limit: Option<u64>,
     destination: &Destination,
     confirmed: bool,
     json: bool,
@@ -69,7 +72,7 @@ pub(crate) fn undo_changes(
             )
             .into());
         }
-        let mut plan = compare_with_live_znodes(client, &goals.goals).await?;
+        let mut plan = compare_with_live_znodes(client, &goals.goals, memory_limit).await?;
         let creates_znodes = plan.updates.iter().any(ZnodeUpdate::is_creation);
         // Only the logs can show that another client has deleted a znode since.
         if creates_znodes && goals.ends_before(committed) {
@@ -151,6 +154,7 @@ async fn find_other_history(
 async fn compare_with_live_znodes(
     client: &Client,
     goals: &[UndoGoal],
+    memory_limit: Option<u64>,
 ) -> Result<UndoPlan, CallerError> {
     let _progress = ProgressIndicator::show("comparing");
     let mut plan = UndoPlan::default();
@@ -158,7 +162,12 @@ async fn compare_with_live_znodes(
     let mut pending = VecDeque::new();
     // The children of a missing znode need not be read.
     let mut missing = HashSet::new();
-    loop {
+    for step in 0.. {
+        if let Some(limit) = memory_limit
+            && step % PREFETCH_COUNT == 0
+        {
+            check_limit(limit)?;
+        }
         for goal in unread.by_ref().take(PREFETCH_COUNT - pending.len()) {
             let read = read_live_znode(client.clone(), goal.path().to_owned(), goal.needs_acl());
             if missing.contains(parent_path(goal.path())) {
