@@ -104,6 +104,17 @@ fn restore_points_in_time(page: &mut Page, site: &Site) {
     first.run(&undo);
     first.run(&format!("{undo} {}", page.inline("--yes")));
     site.assert_serves("b");
+    site.write("wrong");
+    let history = format!("{} 2>&1", page.block("--op setData"));
+    let undo = ox_launch::wait_for("the wrong value in the history", || {
+        let output = first.run(&history);
+        let command = output.lines().find(|line| line.contains("--undo"))?;
+        output
+            .contains("set to \"wrong\"")
+            .then(|| command.to_owned())
+    });
+    first.run(&format!("{undo} --yes"));
+    site.assert_serves("b");
     for fragment in ["delete /controller", "latest_producer_id_block"] {
         page.omit(fragment, "make compat-apps runs it with Kafka");
     }
