@@ -44,7 +44,8 @@ impl MockCgroup {
         setup.with_outer_wrapper(&self.wrapper())
     }
 
-    fn wrapper(&self) -> Vec<&str> {
+    /// Returns the words that precede a command which is to see this limit.
+    pub fn wrapper(&self) -> Vec<&str> {
         let dir = self.0.path().to_str().expect("the path is UTF-8");
         let unshare = ["unshare", "--mount", "--propagation", "private"];
         [&unshare[..], &["sh", "-c", MOUNT_SCRIPT, "sh", dir]].concat()

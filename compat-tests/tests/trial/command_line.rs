@@ -170,7 +170,7 @@ pub(super) fn history_prints_the_command_that_undoes_deleteall() -> Result<(), S
     run(dir, "shell -server zoo.cfg deleteall /app -b 2").expect(0, &[]);
     let history = run(dir, "history zoo.cfg /app").expect(0, &["5 znodes in 3 transactions"]);
     let (_, undo) = history.rsplit_once("oxkeeper ").expect("a command");
-    run(dir, &undo.trim().replace("HOST:PORT", "zoo.cfg --yes")).expect(0, &["Applied 5 changes"]);
+    run(dir, &format!("{} --yes", undo.trim())).expect(0, &["Applied 5 changes"]);
     // Recreating the children raises their parent's restored counter again.
     let expected = before
         .replace("sequence 3", "sequence 6")

@@ -36,18 +36,23 @@ use sessions::{
     apache_members_agree_if_only_some_end_sessions, members_agree_if_only_some_end_sessions,
     running_clients_expire_after_restore,
 };
+use undo::guards::{
+    only_a_restore_into_a_server_is_limited_to_half_the_memory,
+    purged_deletion_is_undone_with_a_backup, undo_refuses_another_history,
+    undo_warns_of_an_applications_values, undo_works_through_a_lagging_follower,
+};
 use undo::random::random_undos_keep_unselected_changes;
 use undo::repeated_deletion_is_attributed_and_undone;
 use undo::scenarios::{
     bad_deployment_is_reverted_except_for_a_fix, ephemeral_znodes_get_no_undo_advice,
-    later_deletion_and_low_version_are_named, outdated_logs_recreate_no_znode,
+    low_version_of_a_recreated_znode_is_named, outdated_logs_recreate_no_znode,
     undo_refuses_bad_ranges_and_missing_permissions, undone_deletion_keeps_versions_and_counters,
     versions_beyond_a_limit_are_named,
 };
 use writers::writer_of_large_temporary_values_is_in_the_table;
 
 pub(crate) fn tests() -> Vec<TestCase> {
-    test_cases![
+    let mut tests = test_cases![
         apache_opens_every_earlier_state,
         subtree_is_restored_into_a_running_server,
         protected_queue_keeps_its_order,
@@ -64,11 +69,21 @@ pub(crate) fn tests() -> Vec<TestCase> {
         versions_beyond_a_limit_are_named,
         undo_refuses_bad_ranges_and_missing_permissions,
         outdated_logs_recreate_no_znode,
-        later_deletion_and_low_version_are_named,
+        low_version_of_a_recreated_znode_is_named,
         random_undos_keep_unselected_changes,
         writer_of_large_temporary_values_is_in_the_table,
         ephemeral_znodes_get_no_undo_advice,
-    ]
+        only_a_restore_into_a_server_is_limited_to_half_the_memory,
+        purged_deletion_is_undone_with_a_backup,
+        undo_refuses_another_history,
+        undo_warns_of_an_applications_values,
+    ];
+    let on_network = test_cases![undo_works_through_a_lagging_follower];
+    tests.extend(suite::with_setup(
+        faults::namespaces::reexec_in_namespaces,
+        on_network,
+    ));
+    tests
 }
 
 /// Configures a server that expires no sessions or znodes during a test.

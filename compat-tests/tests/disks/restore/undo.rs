@@ -1,5 +1,6 @@
 //! Follows the output of `history` after a deletion, and tests `restore --undo`.
 
+pub(super) mod guards;
 mod oracle;
 pub(super) mod random;
 pub(super) mod scenarios;
@@ -29,13 +30,8 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
     app.create("/jobs/between", b"old", 0);
     delete(&mut first, "/jobs/b");
     delete(&mut first, "/jobs");
-    for path in ["/", "/jobs", "/jobs/b"] {
-        expect_exit(
-            &["history", &config, path],
-            0,
-            &["of /jobs removed 2 znodes", "--path /jobs "],
-        );
-    }
+    let text = expect_exit(&["history", &config, "/jobs", "--recursive"], 0, &[]);
+    assert!(!text.contains("undo"), "{text}");
     delete(&mut second, "/jobs/between");
     delete(&mut second, "/jobs");
     let culprit = format!("{:#x} from 127.0.0.1", second.session);
@@ -48,18 +44,12 @@ pub(super) fn repeated_deletion_is_attributed_and_undone() -> Result<(), SkipRea
     let text = expect_exit(
         &history,
         0,
-        &["2 deletions", "first removed 2 znodes", &culprit],
+        &["of /jobs removed 4 znodes in 4 transactions", &culprit],
     );
     assert!(!text.contains("--server-log"), "{text}");
-    for line in text
-        .lines()
-        .filter(|line| line.contains("oxkeeper restore"))
-    {
-        let options = line.split(' ').skip_while(|word| *word != "--undo");
-        let mut command = vec!["restore", &config, "--yes"];
-        command.extend(options.map(|word| if word == "HOST:PORT" { &config } else { word }));
-        expect_exit(&command, 3, &["Applied", "keep   /jobs/a: "]);
-    }
+    let (_, command) = text.split_once("  oxkeeper ").expect("a command");
+    let command = Vec::from_iter(command.split_whitespace().chain(["--yes"]));
+    expect_exit(&command, 3, &["Applied", "keep   /jobs/a: "]);
     for (name, value) in [
         ("a", "new"),
         ("after", "new"),

@@ -45,7 +45,10 @@ impl Printed {
                 printed.changes.insert(("raise".into(), path.into()));
             }
             printed.kept.extend(text("kept").zip(text("reason")));
-            printed.warned.extend(text("path"));
+            // This warning does not mean that anything is missing.
+            if text("warning").is_some_and(|warning| !warning.starts_with("the undo overwrites")) {
+                printed.warned.extend(text("path"));
+            }
         }
         let errors = String::from_utf8_lossy(&output.stderr);
         printed.is_interrupted = errors.contains("the undo was interrupted");

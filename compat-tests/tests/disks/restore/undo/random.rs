@@ -1,6 +1,9 @@
-//! Undoes random parts of random histories, with concurrent writers and interruptions.
+//! Undoes random parts of random histories, with concurrent writers and interruptions, and runs
+//! the commands that `history` prints.
 //!
 //! `OX_UNDO_SEEDS` sets the number of seeds, and `OX_UNDO_FIRST` the first one.
+
+mod advice;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read, Write};
@@ -39,6 +42,8 @@ pub(in crate::restore) fn random_undos_keep_unselected_changes() -> Result<(), S
         let server = setup.start()?;
         for &seed in seeds {
             run_seed(seed, &setup, &server, &mut totals);
+            advice::undo_deletion(seed, &setup, &server, &mut totals);
+            advice::undo_overwrites(seed, &setup, &server, &mut totals);
         }
         server.kill();
     }
@@ -64,6 +69,7 @@ fn run_seed(
             root: root.clone(),
             names: ["a".into(), "b".into(), last_name.clone()],
             values: 0,
+            is_plain: false,
         })
         .collect();
     let sessions: Vec<i64> = writers.iter().map(|writer| writer.client.session).collect();
@@ -148,6 +154,8 @@ struct Writer {
     root: String,
     names: [String; 3],
     values: usize,
+    /// Whether to avoid restrictive ACLs, and znodes that the server deletes.
+    is_plain: bool,
 }
 
 impl Writer {
@@ -221,6 +229,9 @@ impl Writer {
     }
 
     fn permissions(&mut self) -> i32 {
+        if self.is_plain {
+            return 31;
+        }
         // The restricted ones lack the write, create or delete permission.
         [31, 31, 31, 31, 31, 31, 31, 29, 27, 23][self.random.random_range(0..10)]
     }
@@ -238,8 +249,8 @@ impl Writer {
         match self.random.random_range(0..12) {
             0 => self.client.call(op::CREATE, &body.write_int(1)),
             1 => self.client.call(op::CREATE, &body.write_int(2)),
-            2 | 3 => self.client.call(op::CREATE_CONTAINER, &body.write_int(4)),
-            4 => {
+            2 | 3 if !self.is_plain => self.client.call(op::CREATE_CONTAINER, &body.write_int(4)),
+            4 if !self.is_plain => {
                 let ttl = [30, 600_000][self.random.random_range(0..2)];
                 self.client
                     .call(op::CREATE_TTL, &body.write_int(5).write_long(ttl))

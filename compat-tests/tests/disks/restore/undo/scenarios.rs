@@ -7,17 +7,17 @@ use tempfile::TempDir;
 
 use crate::export::expect_exit;
 
-const EPHEMERAL: i32 = 1;
+pub(super) const EPHEMERAL: i32 = 1;
 const SEQUENTIAL: i32 = 2;
 
-struct Site {
-    server: Server,
-    config: String,
+pub(super) struct Site {
+    pub(super) server: Server,
+    pub(super) config: String,
     _home: TempDir,
 }
 
 impl Site {
-    fn start() -> Result<Self, SkipReason> {
+    pub(super) fn start() -> Result<Self, SkipReason> {
         let home = tempfile::tempdir().expect("create a temporary directory");
         let setup = ServerSetup::new(ServerKind::under_test(), home.path());
         Ok(Self {
@@ -27,44 +27,45 @@ impl Site {
         })
     }
 
-    fn connect<const N: usize>(&self) -> [Client; N] {
+    pub(super) fn connect<const N: usize>(&self) -> [Client; N] {
         [(); N].map(|()| Client::connect(self.server.address()))
     }
 
     /// Returns the output of `history`, and the options of the commands that it prints.
-    fn history(&self, options: &str) -> (String, Vec<String>) {
+    pub(super) fn history(&self, options: &str) -> (String, Vec<String>) {
         let mut command = vec!["history", &self.config];
         command.extend(options.split(' '));
         let text = expect_exit(&command, 0, &[]);
         let commands = text.lines().filter_map(|line| {
             let (_, options) = line.strip_prefix("  oxkeeper restore ")?.split_once(' ')?;
-            Some(options.replace(" --into HOST:PORT", ""))
+            let options = options.strip_suffix(&format!(" --into {}", self.config));
+            Some(options.expect("the command names the zoo.cfg").to_owned())
         });
         let commands = commands.collect();
         (text, commands)
     }
 
     #[track_caller]
-    fn restore(&self, options: &str, code: i32, fragments: &[&str]) -> String {
+    pub(super) fn restore(&self, options: &str, code: i32, fragments: &[&str]) -> String {
         let mut command = vec!["restore", &self.config, "--into", &self.config];
         command.extend(options.split(' '));
         expect_exit(&command, code, fragments)
     }
 }
 
-fn set(client: &mut Client, path: &str, value: &str) -> i64 {
+pub(super) fn set(client: &mut Client, path: &str, value: &str) -> i64 {
     let body = set_data_body(path, value.as_bytes(), -1);
     client.call_expecting_success(op::SET_DATA, &body).zxid
 }
 
-fn delete(client: &mut Client, paths: &[&str]) {
+pub(super) fn delete(client: &mut Client, paths: &[&str]) {
     for path in paths {
         let body = JuteWriter::new().write_string(path).write_int(-1);
         client.call_expecting_success(op::DELETE, &body);
     }
 }
 
-fn read(client: &mut Client, path: &str) -> Option<(String, i32)> {
+pub(super) fn read(client: &mut Client, path: &str) -> Option<(String, i32)> {
     let (data, stat) = client.get(path)?;
     let value = String::from_utf8(data.unwrap_or_default()).expect("text");
     Some((value, stat.version))
@@ -97,7 +98,10 @@ pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Resul
     );
     assert!(site.history("/app/lock").1.is_empty());
     let (text, commands) = site.history("/app");
-    assert!(text.contains("also deleted /other. "), "{text}");
+    assert!(
+        text.contains("not include 5 other deletions in /app."),
+        "{text}"
+    );
     let [command] = &commands[..] else {
         panic!("{text}");
     };
@@ -108,8 +112,9 @@ pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Resul
     );
     assert_eq!(read(&mut app, "/app"), None);
 
-    let (_, commands) = site.history("/app/offset");
-    site.restore(&format!("{} --yes", commands[1]), 0, &["Applied 2 changes"]);
+    assert_eq!(site.history("/app/offset").1, commands);
+    let part = command.replace("--path /app", "--path /app/offset --yes");
+    site.restore(&part, 0, &["Applied 2 changes"]);
     // An application recreates its parent before the undo.
     app.create("/app/ids", b"new", 0);
     site.restore(&old, 0, &["# /app/ids is kept"]);
@@ -124,11 +129,9 @@ pub(in crate::restore) fn undone_deletion_keeps_versions_and_counters() -> Resul
     assert_eq!(read(&mut app, "/other"), None);
 
     set(&mut app, "/app/offset", "bad");
-    let (text, commands) = site.history("/app/offset");
-    assert!(
-        text.contains("--op delete") && commands.len() == 1,
-        "{text}"
-    );
+    assert_eq!(site.history("/app/offset").1, commands);
+    let (text, commands) = site.history("/app/offset --op setData");
+    assert_eq!(commands.len(), 1, "{text}");
     site.restore(
         &commands[0],
         0,
@@ -150,13 +153,14 @@ pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Resul
     for path in &paths {
         set(&mut deployment, path, &value("bad"));
         if path == "/app/100" {
-            deployment.create("/app/created", b"", 0);
-            set(&mut deployment, "/app", "unlisted");
+            deployment.create("/outside", b"", 0);
+            set(&mut deployment, "/app", "bad");
         }
     }
+    deployment.create("/app/created", b"", 0);
     set(&mut operator, "/app/7", "fixed");
 
-    let (text, commands) = site.history("/app/8");
+    let (text, commands) = site.history("/app/8 --op setData");
     assert!(
         text.contains("xbad\" (703 bytes), version 1; previously ...\""),
         "{text}"
@@ -166,8 +170,16 @@ pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Resul
         0,
         &["xgood\" (704 bytes), currently ...\"", "Planned 1 change "],
     );
-    site.restore(&site.history("/app").1[0], 0, &["Planned 1 change "]);
-    let (text, commands) = site.history("/app --recursive");
+    site.restore(
+        &site.history("/app --op setData").1[0],
+        0,
+        &["Planned 1 change "],
+    );
+    for options in ["/app/8", "/app --recursive", "/app --recursive --op setACL"] {
+        let (text, _) = site.history(options);
+        assert!(!text.contains("undo"), "{text}");
+    }
+    let (text, commands) = site.history("/app --recursive --op setData");
     assert_eq!(commands.len(), 2, "{text}");
     let command = format!("{} --yes", commands[0]);
     site.restore(
@@ -185,6 +197,13 @@ pub(in crate::restore) fn bad_deployment_is_reverted_except_for_a_fix() -> Resul
     }
     assert!(read(&mut app, "/app/created").is_some());
     site.restore(&command, 3, &["Applied 0 changes"]);
+
+    // The deployment's range would now include a creation.
+    set(&mut deployment, "/app/8", "worse");
+    let (text, commands) = site.history("/app --recursive --op setData");
+    assert!(text.contains("made other changes in that range"), "{text}");
+    let session = format!("{:#x}", deployment.session);
+    assert!(!commands.concat().contains(&session), "{text}");
     Ok(())
 }
 
@@ -293,7 +312,7 @@ pub(in crate::restore) fn outdated_logs_recreate_no_znode() -> Result<(), SkipRe
     Ok(())
 }
 
-pub(in crate::restore) fn later_deletion_and_low_version_are_named() -> Result<(), SkipReason> {
+pub(in crate::restore) fn low_version_of_a_recreated_znode_is_named() -> Result<(), SkipReason> {
     let site = Site::start()?;
     let [mut app, mut operator] = site.connect();
     app.create("/app", b"", 0);
@@ -302,8 +321,7 @@ pub(in crate::restore) fn later_deletion_and_low_version_are_named() -> Result<(
         set(&mut app, "/app/state", value);
     }
     delete(&mut operator, &["/app/state"]);
-    let (text, _) = site.history("/app --recursive");
-    assert!(text.contains("/app/state was deleted last."), "{text}");
+    assert!(site.history("/app --recursive").1.is_empty());
     let command = &site.history("/app/state").1[0];
     app.create("/app/state", b"", 0);
     set(&mut app, "/app/state", "c");
@@ -322,7 +340,11 @@ pub(in crate::restore) fn ephemeral_znodes_get_no_undo_advice() -> Result<(), Sk
     }
     app.create("/app/leader", b"", EPHEMERAL);
     app.close();
-    for options in ["/app/leader", "/app/leader --op delete", "/app --recursive"] {
+    for options in [
+        "/app/leader",
+        "/app/leader --op delete --op setData",
+        "/app --recursive --op delete --op setData",
+    ] {
         let (text, _) = site.history(options);
         assert!(text.contains("deleted") && !text.contains("undo"), "{text}");
     }
