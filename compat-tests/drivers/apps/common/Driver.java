@@ -74,6 +74,16 @@ public abstract class Driver {
         throw new AssertionError("this driver does not count restarts");
     }
 
+    /** Changes a setting that the application stores in ZooKeeper, through the application's own API. */
+    void configure(String value) throws Exception {
+        throw new AssertionError("this driver has no setting");
+    }
+
+    /** Throws unless the application behaves as that setting's value requires. */
+    void requireInEffect(String value) throws Exception {
+        throw new AssertionError("this driver has no setting");
+    }
+
     /** Throws unless all that was acknowledged is there. Returns what the pieces of work are called. */
     abstract String verify(List<Integer> works, List<String> changes) throws Exception;
 
@@ -106,6 +116,8 @@ public abstract class Driver {
                 workAsNewClient(done());
                 acknowledged(0);
             }
+            case "configure" -> configure(words[1]);
+            case "uses" -> requireInEffect(words[1]);
             case "whole" -> whole();
             case "prepare" -> prepare();
             case "begin" -> begin(load);

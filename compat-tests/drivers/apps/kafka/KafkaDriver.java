@@ -9,11 +9,15 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.serialization.IntegerDeserializer;
 import org.apache.kafka.common.serialization.IntegerSerializer;
 
@@ -21,6 +25,9 @@ import org.apache.kafka.common.serialization.IntegerSerializer;
 final class KafkaDriver extends Driver {
     private static final String LOAD = "load";
     private static final int PARTITIONS = 4;
+    /** The topic whose retention is changed, and one whose records always expire. */
+    private static final String AGED = "aged", EXPIRING = "expiring";
+    private static final long RECORD_AGE_MS = 3_600_000;
     private final Set<Integer> consumed = ConcurrentHashMap.newKeySet();
     private final Properties settings = new Properties();
     private Admin admin;
@@ -95,6 +102,41 @@ final class KafkaDriver extends Driver {
         short replicas = (short) admin.describeCluster().nodes().get().size();
         admin.createTopics(List.of(new NewTopic(name, 1, replicas))).all().get();
         return "a topic is made";
+    }
+
+    @Override
+    void configure(String retentionMs) throws Exception {
+        for (String topic : List.of(AGED, EXPIRING)) {
+            if (!admin.listTopics().names().get().contains(topic)) {
+                var assigned = new NewTopic(topic, Map.of(0, List.of(1, 2)));
+                String retention = topic.equals(AGED) ? retentionMs : "1";
+                admin.createTopics(List.of(assigned.configs(Map.of("retention.ms", retention)))).all().get();
+            }
+        }
+        var change = new AlterConfigOp(new ConfigEntry("retention.ms", retentionMs), AlterConfigOp.OpType.SET);
+        admin.incrementalAlterConfigs(Map.of(new ConfigResource(ConfigResource.Type.TOPIC, AGED), List.of(change))).all().get();
+    }
+
+    /** Observes the deletion of an old record, because describeConfigs reports what ZooKeeper has. */
+    @Override
+    void requireInEffect(String retentionMs) throws Exception {
+        long offset = sendOldRecord(AGED);
+        // These deletions show that the leader has run complete retention checks since then.
+        for (int round = 0; round < 3; round++) {
+            long expiring = sendOldRecord(EXPIRING);
+            await(() -> require(firstOffset(EXPIRING) > expiring, "no retention check yet"));
+        }
+        boolean isKept = firstOffset(AGED) <= offset;
+        check(isKept == Long.parseLong(retentionMs) > RECORD_AGE_MS, "the old record is " + (isKept ? "kept" : "deleted"));
+    }
+
+    private long sendOldRecord(String topic) throws Exception {
+        return producer.send(new ProducerRecord<>(topic, 0, System.currentTimeMillis() - RECORD_AGE_MS, 0, 0)).get().offset();
+    }
+
+    private long firstOffset(String topic) throws Exception {
+        var partition = new TopicPartition(topic, 0);
+        return admin.listOffsets(Map.of(partition, OffsetSpec.earliest())).partitionResult(partition).get().offset();
     }
 
     @Override

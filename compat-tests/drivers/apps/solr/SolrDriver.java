@@ -15,6 +15,7 @@ import org.apache.solr.embedded.JettySolrRunner;
 /** Adds documents to two shards of two replicas, and makes collections. The leader is the Overseer. */
 final class SolrDriver extends Driver {
     private static final String LOAD = "load";
+    private static final String ALIAS = "current";
     private CloudSolrClient client;
 
     /** A node with its home in the current folder. Argument: its port. */
@@ -70,6 +71,23 @@ final class SolrDriver extends Driver {
     String change(String name) throws Exception {
         create(name, 1);
         return "a collection is made";
+    }
+
+    @Override
+    void configure(String collection) throws Exception {
+        CollectionAdminRequest.createAlias(ALIAS, collection).process(client);
+    }
+
+    /** Lets each node resolve the alias. The collections differ in their number of documents. */
+    @Override
+    void requireInEffect(String collection) throws Exception {
+        client.commit(LOAD);
+        long documents = client.query(collection, new SolrQuery("*:*")).getResults().getNumFound();
+        check(documents > 0 == collection.equals(LOAD), collection + " has " + documents + " documents");
+        for (String node : List.of("node-1", "node-2")) {
+            String response = get(node, "/solr/" + ALIAS + "/select?q=*:*&rows=0");
+            require(response.contains("\"numFound\":" + documents + ","), response);
+        }
     }
 
     @Override

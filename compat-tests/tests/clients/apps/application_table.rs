@@ -94,6 +94,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         repairs::restore_all_data_under_kafka,
     ),
     new_scenario(
+        "kafka-retention",
+        &KAFKA_APP,
+        ResultTable::Repairs,
+        repairs::undo_wrong_kafka_retention,
+    ),
+    new_scenario(
         "kafka-tls",
         &KAFKA_APP,
         ResultTable::Faults,
@@ -122,6 +128,12 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         &SOLR_APP,
         ResultTable::Faults,
         faults::run_standard_faults,
+    ),
+    new_scenario(
+        "solr-alias",
+        &SOLR_APP,
+        ResultTable::Repairs,
+        repairs::undo_wrong_solr_alias,
     ),
     new_scenario(
         "solr-restore",

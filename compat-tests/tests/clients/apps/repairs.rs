@@ -68,6 +68,7 @@ pub(crate) fn undo_kafka_topic_deletion(run: &mut ScenarioRun) -> Result<(), Ski
     run.retry_command("whole");
     run.trigger_zookeeper_operation();
     run.steps.report_step("the deletion is undone");
+    restart_in_turn(run, &BROKERS);
 
     // After the restarts, this broker leads every partition.
     run.processes.stop(BROKERS[0]);
@@ -76,6 +77,87 @@ pub(crate) fn undo_kafka_topic_deletion(run: &mut ScenarioRun) -> Result<(), Ski
         .report_step("a broker is stopped, and the other takes over");
     run.stop_and_verify_workload();
     Ok(())
+}
+
+pub(crate) fn undo_wrong_kafka_retention(run: &mut ScenarioRun) -> Result<(), SkipReason> {
+    const DAY_MS: &str = "86400000";
+    run.start_idle_application()?;
+    run.retry_command(&format!("configure {DAY_MS}"));
+    write_with_new_clients(run);
+    restart_in_turn(run, &BROKERS);
+    write_with_new_clients(run);
+    run.retry_command("configure 60000");
+    run.retry_command("uses 60000");
+    run.steps.report_step("retention.ms is wrong");
+
+    undo_last_value(run, "/config/topics/aged", "60000");
+    restart_in_turn(run, &BROKERS);
+    run.retry_command(&format!("uses {DAY_MS}"));
+    run.steps.report_step("the old retention is in effect");
+    write_with_new_clients(run);
+    run.trigger_zookeeper_operation();
+    run.processes.stop(BROKERS[0]);
+    write_with_new_clients(run);
+    run.steps
+        .report_step("a broker is stopped, and the other takes over");
+    run.stop_and_verify_workload();
+    Ok(())
+}
+
+pub(crate) fn undo_wrong_solr_alias(run: &mut ScenarioRun) -> Result<(), SkipReason> {
+    run.start_idle_application()?;
+    write_with_new_clients(run);
+    run.retry_command("configure load");
+    run.retry_command("make later");
+    let indexes = list_solr_indexes(run);
+    assert_eq!(indexes.len(), 5, "{indexes:?}");
+    run.retry_command("configure later");
+    run.retry_command("uses later");
+    run.steps.report_step("the alias is wrong");
+
+    undo_last_value(run, "/aliases.json", "later");
+    run.retry_command("uses load");
+    run.steps.report_step("the old alias is in effect");
+    restart_in_turn(run, &SOLR_NODES);
+    run.retry_command("uses load");
+    assert_eq!(list_solr_indexes(run), indexes, "Solr has deleted an index");
+    run.steps.report_step("every index is still on disk");
+    write_with_new_clients(run);
+    run.trigger_zookeeper_operation();
+    run.stop_and_verify_workload();
+    Ok(())
+}
+
+/// Follows the manual's procedure for a znode whose value contains `wrong`.
+fn undo_last_value(run: &mut ScenarioRun, path: &str, wrong: &str) {
+    let home = run.ensemble.home_dir(run.ensemble.wait_for_leader());
+    let config = home.join("zoo.cfg").display().to_string();
+    let history = |line: &str| {
+        let words = line.split_whitespace().skip(1);
+        let words = words.map(|word| if word == "zoo.cfg" { &config } else { word });
+        oxkeeper(&Vec::from_iter(words), 0)
+    };
+    let documented = read_manual_block("/app/config --op setData").replace("/app/config", path);
+    let listing = run.retry_until_ok(|_| {
+        let listing = history(&documented);
+        if listing.contains(wrong) {
+            Ok(listing)
+        } else {
+            Err(listing)
+        }
+    });
+    // The application has made the change in a session that also writes its own state.
+    for options in ["", "--op setData"] {
+        let survey = history(&format!(
+            "oxkeeper history zoo.cfg / --recursive --since 1h {options}"
+        ));
+        assert!(!survey.contains("oxkeeper restore"), "{survey}");
+    }
+    let (_, command) = listing.split_once("  oxkeeper ").expect("a command");
+    let words = Vec::from_iter(command.split_whitespace().chain(["--yes"]));
+    let applied = oxkeeper(&words, 0);
+    assert!(applied.contains("Applied 1 change "), "{applied}");
+    run.steps.report_step("the change is undone");
 }
 
 pub(crate) fn restore_all_data_under_kafka(run: &mut ScenarioRun) -> Result<(), SkipReason> {
@@ -202,8 +284,8 @@ fn restore_backup(run: &mut ScenarioRun, backup: &str) -> Result<(), SkipReason>
     Ok(())
 }
 
-/// Runs the code block of the manual that contains `fragment`.
-fn run_manual_commands(run: &ScenarioRun, fragment: &str) {
+/// Returns the lines of the manual's code block that contains `fragment`.
+fn read_manual_block(fragment: &str) -> String {
     let page = repository_root().join("docs/operating/backup.md");
     let page = fs::read_to_string(page).expect("read the page");
     let mut blocks = page.split("```").skip(1).step_by(2);
@@ -211,7 +293,11 @@ fn run_manual_commands(run: &ScenarioRun, fragment: &str) {
         .find(|block| block.contains(fragment))
         .expect("the manual has the block");
     let (_, commands) = block.split_once('\n').expect("the block has lines");
-    let commands = commands.replace("localhost:2181", &leader_address(run));
+    commands.to_owned()
+}
+
+fn run_manual_commands(run: &ScenarioRun, fragment: &str) {
+    let commands = read_manual_block(fragment).replace("localhost:2181", &leader_address(run));
     let script = format!("oxkeeper() {{ \"$0\" \"$@\"; }}\n{commands}");
     assert_succeeds(
         Command::new("bash")
