@@ -64,6 +64,20 @@ impl UndoAdvice<'_> {
             format_count(counts.transactions, "transaction"),
             self.describe_author(deletion.last.time, deletion.last.client_id),
         )];
+        if deletion.sessions.len() > 1 {
+            lines.push(format!(
+                "It includes the deletions of {}, so check the preview for znodes that an \
+                 application deleted on purpose.",
+                format_count(deletion.sessions.len() - 1, "earlier session")
+            ));
+        }
+        if counts.may_be_incomplete {
+            lines.push(
+                "The logs lack records from the minute before it, so it may have removed more \
+                 znodes; see \"Undoing from a backup\" in the manual."
+                    .to_owned(),
+            );
+        }
         if counts.writes > 0 {
             lines.push(format!(
                 "It also created or overwrote {}. These changes are undone too.",

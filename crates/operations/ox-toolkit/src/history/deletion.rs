@@ -48,6 +48,8 @@ pub struct DeletionCounts {
     pub writes: usize,
     /// The deletions by clients in all other transactions.
     pub omitted: usize,
+    /// Whether records are missing so shortly before the range that the deletion may have begun there.
+    pub may_be_incomplete: bool,
 }
 
 /// Returns the largest recursive deletion that includes the deletion of `path` by the transaction
@@ -92,8 +94,17 @@ fn count_changes(
     let mut counts = DeletionCounts::default();
     let mut subtree = Subtree::new(&deletion.subtree);
     let mut records = RecordCursor::starting_after(directory, None);
+    let mut follows_purge = !directory.starts_at_first_txn();
+    let mut gap_time = None;
     while let Some(entry) = records.next_entry()? {
         let (header, effect) = (entry.record.header, subtree.apply(&entry));
+        if std::mem::take(&mut follows_purge) || matches!(entry.before, LogContinuity::Missing(_)) {
+            gap_time = Some(header.time);
+        }
+        if header.zxid == deletion.range.first {
+            counts.may_be_incomplete =
+                gap_time.is_some_and(|time| header.time.saturating_sub(time) <= MAX_PAUSE_MS);
+        }
         if deletion.range.contains(header.zxid) && deletion.sessions.contains(&header.client_id) {
             counts.znodes += effect.deletions;
             counts.transactions += usize::from(effect.deletions > 0);

@@ -1,3 +1,5 @@
+use std::ops::Range;
+
 use ox_proto::{CloseSessionTxn, CreateTxn, DeleteTxn, ErrorTxn, MultiTxn};
 
 use super::*;
@@ -27,6 +29,20 @@ fn parse_operation(word: &str) -> Txn {
 
 /// Describes the last deletion of `path` in a log of sessions, times in seconds and transactions.
 fn find(log: &[(i64, i64, &str)], path: &str) -> String {
+    let found = find_without(log, path, 0..0);
+    format!(
+        "{} {} by {:?}: {} deleted, {} written, {} omitted",
+        found.subtree,
+        found.range,
+        Vec::from_iter(found.sessions.iter().map(|session| session.0)),
+        found.counts.znodes,
+        found.counts.writes,
+        found.counts.omitted
+    )
+}
+
+/// Returns that deletion from files that lack the records with the indexes `missing`.
+fn find_without(log: &[(i64, i64, &str)], path: &str, missing: Range<usize>) -> SubtreeDeletion {
     let mut records = Vec::new();
     let mut deleted_by = None;
     for (zxid, &(session, seconds, text)) in (1..).zip(log) {
@@ -45,19 +61,37 @@ fn find(log: &[(i64, i64, &str)], path: &str) -> String {
         }
     }
     let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("log.1"), encode_log_file(&records)).unwrap();
+    for part in [&records[..missing.start], &records[missing.end..]] {
+        if let Some(first) = part.first() {
+            let name = format!("log.{:x}", first.header.zxid.0);
+            std::fs::write(dir.path().join(name), encode_log_file(part)).unwrap();
+        }
+    }
     let directory = DataDirListing::open(dir.path(), None).unwrap();
     let found = find_enclosing_deletion(&directory, path, deleted_by.unwrap(), None);
-    let found = found.unwrap().unwrap();
-    format!(
-        "{} {} by {:?}: {} deleted, {} written, {} omitted",
-        found.subtree,
-        found.range,
-        Vec::from_iter(found.sessions.iter().map(|session| session.0)),
-        found.counts.znodes,
-        found.counts.writes,
-        found.counts.omitted
-    )
+    found.unwrap().unwrap()
+}
+
+#[test]
+fn deletion_shortly_after_missing_records_may_be_incomplete() {
+    let log = [
+        (2, 0, "=/status"),
+        (2, 0, "=/status"),
+        (2, 0, "=/status"),
+        (1, 100, "-/app/a"),
+        (1, 100, "-/app/b"),
+        (1, 100, "-/app"),
+    ];
+    for (missing, expected) in [
+        (0..0, false),
+        (0..2, false),
+        (1..2, false),
+        (0..4, true),
+        (1..4, true),
+    ] {
+        let counts = find_without(&log, "/app", missing.clone()).counts;
+        assert_eq!(counts.may_be_incomplete, expected, "{missing:?}");
+    }
 }
 
 #[test]
