@@ -7,7 +7,7 @@ use std::time::Duration;
 use compat_tests::suite::{SkipReason, TestCase};
 use compat_tests::test_cases;
 
-use super::plan::{Group, Link, Operation, Plan, Watch};
+use super::plan::{Group, Link, Member, Operation, Plan, Watch};
 use super::run::Measures;
 
 const MIN_RATE_RATIO: f64 = 2.0 / 3.0;
@@ -112,11 +112,15 @@ fn operations_with_delay(plan: &Plan, group: &Group, operations: usize, delay: D
 fn excused_delay(plan: &Plan, group: &Group) -> Duration {
     let round_trip = Duration::from_millis(plan.member_link.round_trip_ms);
     let mut delay = intake_delay(plan, group);
-    if group.operations.contains(&Operation::Sync) {
-        // A linearizable sync needs a round trip from the leader to a quorum.
+    if group.operations.contains(&Operation::Sync) && needs_confirmation(plan, group) {
         delay += round_trip;
     }
     delay
+}
+
+/// Returns whether a linearizable sync needs a round trip from the leader to a quorum.
+fn needs_confirmation(plan: &Plan, group: &Group) -> bool {
+    plan.voters > 3 || matches!(group.member, Member::Leader | Member::Observer)
 }
 
 /// Above the intake limit, a member logs a burst of large writes at half that limit per sync. The disk
@@ -151,6 +155,7 @@ pub(super) fn tests() -> Vec<TestCase> {
         each_measure_fails_beyond_its_margin,
         best_run_is_compared_with_apaches_worst,
         sync_is_excused_for_one_round_trip,
+        sync_on_a_follower_of_three_is_not_excused,
         only_writes_beyond_the_intake_limit_are_excused,
     ]
 }
@@ -217,6 +222,21 @@ fn sync_is_excused_for_one_round_trip() -> Result<(), SkipReason> {
     assert_eq!(count(Operation::Sync, example(33, 90, 0, 0)), 0);
     assert_eq!(count(Operation::Sync, example(17, 170, 0, 1)), 3);
     assert_eq!(count(Operation::GetData, example(33, 90, 0, 0)), 2);
+    Ok(())
+}
+
+fn sync_on_a_follower_of_three_is_not_excused() -> Result<(), SkipReason> {
+    for (voters, member, expected_ms) in [
+        (3, Member::FirstFollower, 0),
+        (3, Member::Observer, 80),
+        (5, Member::FirstFollower, 80),
+    ] {
+        let mut plan = example_plan(Operation::Sync);
+        plan.voters = voters;
+        plan.groups[0].member = member;
+        let delay = excused_delay(&plan, &plan.groups[0]);
+        assert_eq!(delay.as_millis(), expected_ms, "{member:?} of {voters}");
+    }
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 mod activity;
 mod audit;
 mod clickhouse;
+mod confirmations;
 mod connection;
 mod digests;
 mod ensemble;

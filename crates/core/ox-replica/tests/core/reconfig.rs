@@ -12,7 +12,7 @@ use crate::server::*;
 
 /// Starts an ensemble of three voters and an observer, each with one client. ACL checks are
 /// disabled.
-fn start_ensemble() -> TestEnsemble {
+pub(crate) fn start_ensemble() -> TestEnsemble {
     let mut settings = CoreSettings {
         reconfig_enabled: true,
         ..test_settings()
@@ -25,7 +25,7 @@ fn start_ensemble() -> TestEnsemble {
     e
 }
 
-fn reconfig_request(joining: &str, leaving: &str) -> Request {
+pub(crate) fn reconfig_request(joining: &str, leaving: &str) -> Request {
     let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     Request::Write(WriteOperation::Reconfig(ReconfigRequest {
         joining_servers: some(joining),
@@ -35,7 +35,7 @@ fn reconfig_request(joining: &str, leaving: &str) -> Request {
     }))
 }
 
-fn format_server_line(sid: i64, role: &str) -> String {
+pub(crate) fn format_server_line(sid: i64, role: &str) -> String {
     format!("server.{sid}={}:{role};h{sid}:3", member_line(sid))
 }
 

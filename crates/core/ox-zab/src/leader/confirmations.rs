@@ -1,7 +1,8 @@
 //! Responses that a leader withholds until a quorum has confirmed that it still leads.
 //!
 //! Leadership is confirmed for a request if a quorum echoes a round that was sent after the request
-//! arrived, or acknowledges a later proposal. Requests that arrive during a round share the next.
+//! arrived, or acknowledges a later proposal. Requests that arrive during a round share the next. A
+//! forwarded barrier needs no round if its follower and the leader are a quorum (decision 0039).
 //!
 //! Invariant: a barrier is released before the commit of any later proposal. A `sync` is released
 //! after the commits of all earlier proposals, and a revalidation after those that the core names.
@@ -103,7 +104,11 @@ impl Leader {
         if !self.accepts_requests() {
             return None;
         }
-        let round = self.request_round();
+        let round = if link.is_some_and(|link| self.forms_quorum_with(link)) {
+            self.confirmations.confirmed
+        } else {
+            self.request_round()
+        };
         Some(Barrier {
             after: self.broadcast.last_proposed(),
             awaits,
@@ -111,6 +116,19 @@ impl Leader {
             link,
             response,
         })
+    }
+
+    /// Returns whether this server and the learner on `link` are a quorum. Both were in this epoch
+    /// after a request on that link was sent, so no later leader had committed anything by then.
+    fn forms_quorum_with(&self, link: LinkId) -> bool {
+        let mut pair = self.quorums.new_ack_tracker();
+        pair.add(self.own);
+        if let Some(handler) = self.handlers.get(link)
+            && handler.votes
+        {
+            pair.add(handler.server);
+        }
+        pair.has_all_quorums()
     }
 
     /// Handles REVALIDATE, which is either a probe or a request for the core.
