@@ -77,6 +77,9 @@ impl DataTree {
         let subs: Vec<TxnOutcome> = txns
             .iter()
             .map(|txn| match txn {
+                // In a DIFF, Apache ZooKeeper marks the operations before the failure as errors but keeps
+                // their bodies, so the length of the path appears as the code.
+                Txn::Error(error) if error.err > 0 => TxnOutcome::from_error_code(ErrorCode::Ok),
                 Txn::Error(error) => {
                     past_error = true;
                     TxnOutcome::from_error_code(to_error_code(error.err))

@@ -188,7 +188,7 @@ impl FailedWrite {
         };
         let index = match txn {
             Txn::Multi(multi) => (multi.txns.iter())
-                .position(|part| matches!(part, Txn::Error(error) if error.err != 0)),
+                .position(|part| matches!(part, Txn::Error(error) if error.err < 0)),
             _ => None,
         };
         let (path, version, op) = match write {

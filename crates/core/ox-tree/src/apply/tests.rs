@@ -518,6 +518,18 @@ fn multi_with_an_error_applies_nothing() {
 }
 
 #[test]
+fn failed_multi_from_an_apache_diff_keeps_its_result_codes() {
+    let path_length = 2;
+    let txns = [path_length, -110, -2].map(build_error_txn).into();
+    let outcome = apply_txn(&mut new_tree(), 3, Txn::Multi(MultiTxn { txns }));
+    let codes: Vec<i32> = outcome.subs.iter().map(|sub| sub.error.code()).collect();
+    assert_eq!(
+        (codes, outcome.error),
+        (vec![0, -110, -2], ErrorCode::NodeExists)
+    );
+}
+
+#[test]
 fn multi_operations_see_each_other() {
     let mut tree = new_tree();
     let check = Txn::Check(CheckVersionTxn {
