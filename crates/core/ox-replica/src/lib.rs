@@ -34,7 +34,7 @@ pub use flow_control::eviction::{Eviction, EvictionReason, Evictor, Holding, Out
 pub use flow_control::limits::FlowLimits;
 pub use flow_control::memory::{AccountLimits, AccountUsage, ClientMemory, OutputCharge};
 pub use flow_control::outbox::{Outbox, Tail};
-pub use flow_control::output_buffers::EventCache;
+pub use flow_control::output_buffers::{Allocation, EventCache};
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};
 pub use output::batch::TxnBatch;
 pub use output::events::{CoreEvent, DetachReason, Refusal};

@@ -19,7 +19,7 @@ use super::activity::ActivityMonitor;
 use super::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
 use super::reception::Reception;
 use crate::flow_control::connection_memory::ConnectionMemory;
-use crate::flow_control::memory::ClientMemory;
+use crate::flow_control::memory::{AccountUsage, ClientMemory};
 
 /// The next decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +108,11 @@ impl ConnectionFlow {
             has_more_input: false,
             is_reading: false,
         }
+    }
+
+    /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
+    pub fn usage(&self) -> AccountUsage {
+        self.memory.usage()
     }
 
     /// Returns the driver's next action.

@@ -10,7 +10,7 @@ use std::task::Waker;
 use ox_proto::time::MonotonicMs;
 
 use super::account::Ticket;
-use super::memory::ClientMemory;
+use super::memory::{AccountUsage, ClientMemory};
 use super::outbox::Outbox;
 use super::stalls::StallTimer;
 
@@ -82,6 +82,21 @@ impl ConnectionMemory {
     #[inline]
     pub(crate) fn shared(&self) -> &ClientMemory {
         &self.shared
+    }
+
+    /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
+    pub(crate) fn usage(&self) -> AccountUsage {
+        let awaited_input = match self.upload.as_ref().map(|upload| upload.state) {
+            Some(UploadState::Admitted { promised, .. }) => promised,
+            _ => 0,
+        };
+        AccountUsage {
+            output: self.blocked_input_bytes,
+            events: 0,
+            windows: self.window_bytes,
+            input: self.input_bytes,
+            awaited_input,
+        }
     }
 
     /// Returns the current size of the window, of which `held` bytes are in use.

@@ -5,14 +5,15 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 
 use super::account::Ticket;
 use super::eviction::Holding;
 use super::memory::{ClientMemory, OutputCharge};
-use super::output_buffers::{EventCache, charge_buffer, hold_copy};
+use super::output_buffers::{Allocation, Buffer, EventCache, charge_buffer, hold_copy};
 use crate::reads::sharing::Splice;
 
 /// The initial capacity of a tail. A new buffer is more likely to be in the CPU cache than an idle one.
@@ -52,9 +53,16 @@ struct Backlog {
 
 #[derive(Debug)]
 struct Chunk {
-    bytes: Bytes,
+    buffer: Buffer,
+    unsent: Range<usize>,
     response_bytes: usize,
     queued: Ticket,
+}
+
+impl Chunk {
+    fn bytes(&self) -> &[u8] {
+        &self.buffer[self.unsent.clone()]
+    }
 }
 
 impl Tail {
@@ -67,47 +75,51 @@ impl Tail {
 
 impl Backlog {
     fn push(&mut self, chunk: Chunk) {
-        if !chunk.bytes.is_empty() {
-            self.len += chunk.bytes.len();
+        if !chunk.unsent.is_empty() {
+            self.len += chunk.unsent.len();
             self.response_bytes += chunk.response_bytes;
             self.chunks.push_back(chunk);
         }
     }
 
     /// Appends `buffer` with its shared copies. Its `event_bytes` precede the first copy.
-    fn push_spliced(&mut self, mut buffer: Bytes, mut event_bytes: usize, splices: Vec<Splice>) {
+    fn push_spliced(&mut self, buffer: &Buffer, mut event_bytes: usize, splices: Vec<Splice>) {
         let memory = Arc::clone(self.charge.memory());
         let queued = memory.next_ticket();
-        let mut push = |bytes: Bytes| {
-            let response_bytes = bytes.len() - std::mem::take(&mut event_bytes);
+        let mut push = |buffer: Buffer, unsent: Range<usize>| {
+            let response_bytes = unsent.len() - std::mem::take(&mut event_bytes);
             self.push(Chunk {
-                bytes,
+                buffer,
+                unsent,
                 response_bytes,
                 queued,
             });
         };
         let mut position = 0;
         for Splice { offset, copy } in splices {
-            push(buffer.split_to(offset - position));
-            push(hold_copy(&memory, copy));
+            push(buffer.clone(), position..offset);
+            let whole = 0..copy.bytes().len();
+            push(hold_copy(&memory, copy), whole);
             position = offset;
         }
-        push(buffer);
+        push(buffer.clone(), position..buffer.len());
     }
 
     fn advance(&mut self, mut count: usize) {
         self.len -= count;
-        self.is_stalled &= count == 0;
+        if count > 0 {
+            self.is_stalled = false;
+        }
         while count > 0
             && let Some(chunk) = self.chunks.front_mut()
         {
-            let sent = count.min(chunk.bytes.len());
-            chunk.bytes.advance(sent);
+            let sent = count.min(chunk.unsent.len());
+            chunk.unsent.start += sent;
             count -= sent;
-            let response_bytes = chunk.response_bytes.min(chunk.bytes.len());
+            let response_bytes = chunk.response_bytes.min(chunk.unsent.len());
             self.response_bytes -= chunk.response_bytes - response_bytes;
             chunk.response_bytes = response_bytes;
-            if chunk.bytes.is_empty() {
+            if chunk.unsent.is_empty() {
                 self.chunks.pop_front();
             }
         }
@@ -171,7 +183,12 @@ impl Outbox {
         bytes: Vec<u8>,
         splices: Vec<Splice>,
     ) {
-        self.push_uncharged(memory, charge_buffer(memory, bytes, 0), splices);
+        self.seal_tail(memory, Vec::new()).push_spliced(
+            &charge_buffer(memory, bytes, 0),
+            0,
+            splices,
+        );
+        self.update_charge();
     }
 
     /// Like [`Self::push_buffer`], for a buffer that counts against another budget.
@@ -181,8 +198,11 @@ impl Outbox {
         bytes: Bytes,
         splices: Vec<Splice>,
     ) {
-        self.seal_tail(memory, Vec::new())
-            .push_spliced(bytes, 0, splices);
+        self.seal_tail(memory, Vec::new()).push_spliced(
+            &Buffer::Uncharged(Arc::new(bytes)),
+            0,
+            splices,
+        );
         self.update_charge();
     }
 
@@ -196,9 +216,10 @@ impl Outbox {
             self.tail.event_bytes += events.len();
         } else {
             let backlog = self.seal_tail(cache.memory, Vec::new());
-            let (bytes, queued) = cache.get_or_insert(events);
+            let (buffer, queued) = cache.get_or_insert(events);
             backlog.push(Chunk {
-                bytes,
+                buffer,
+                unsent: 0..events.len(),
                 response_bytes: 0,
                 queued,
             });
@@ -220,7 +241,7 @@ impl Outbox {
             && let Some(gap) = backlog.gap.take()
         {
             let mut later = backlog.chunks.split_off(gap);
-            backlog.push_spliced(charge_buffer(memory, bytes, 0), 0, splices);
+            backlog.push_spliced(&charge_buffer(memory, bytes, 0), 0, splices);
             backlog.chunks.append(&mut later);
             self.update_charge();
         }
@@ -232,7 +253,7 @@ impl Outbox {
             && let Some(gap) = backlog.gap.take()
         {
             for chunk in backlog.chunks.drain(gap..) {
-                backlog.len -= chunk.bytes.len();
+                backlog.len -= chunk.unsent.len();
                 backlog.response_bytes -= chunk.response_bytes;
             }
             self.tail = Tail::default();
@@ -255,12 +276,14 @@ impl Outbox {
     /// Returns all but the first `sent` bytes of `tail` to the front of the queue.
     pub fn put_back(&mut self, memory: &Arc<ClientMemory>, tail: Tail, sent: usize) {
         let response_bytes = tail.bytes.len() - tail.event_bytes;
-        let bytes = charge_buffer(memory, tail.bytes, tail.event_bytes).slice(sent..);
+        let unsent = sent..tail.bytes.len();
+        let buffer = charge_buffer(memory, tail.bytes, tail.event_bytes);
         let backlog = self.backlog(memory);
         let newer = backlog.chunks.len();
         backlog.push(Chunk {
-            response_bytes: response_bytes.min(bytes.len()),
-            bytes,
+            response_bytes: response_bytes.min(unsent.len()),
+            buffer,
+            unsent,
             queued: memory.next_ticket(),
         });
         backlog.chunks.rotate_left(newer);
@@ -283,8 +306,8 @@ impl Outbox {
         let mut slices = [IoSlice::new(&[]); MAX_SLICES];
         let mut used = 0;
         for chunk in backlog.chunks.iter().take(MAX_SLICES) {
-            let length = chunk.bytes.len().min(limit);
-            slices[used] = IoSlice::new(&chunk.bytes[..length]);
+            let length = chunk.unsent.len().min(limit);
+            slices[used] = IoSlice::new(&chunk.bytes()[..length]);
             used += 1;
             limit -= length;
             if limit == 0 {
@@ -306,15 +329,29 @@ impl Outbox {
     /// Returns the unsent bytes in order.
     pub fn parts(&self) -> impl Iterator<Item = &[u8]> {
         let chunks = self.backlog.iter().flat_map(|backlog| &backlog.chunks);
-        chunks
-            .map(|chunk| &chunk.bytes[..])
-            .chain([self.tail.bytes()])
+        chunks.map(Chunk::bytes).chain([self.tail.bytes()])
+    }
+
+    /// Returns the memory that must be charged for the output. A shared block may appear several times.
+    pub fn allocations(&self) -> impl Iterator<Item = Allocation> {
+        self.backlog.iter().flat_map(|backlog| {
+            let own = Allocation {
+                address: std::ptr::from_ref(&**backlog).addr(),
+                bytes: backlog.chunks.capacity() * size_of::<Chunk>()
+                    + self.tail.bytes.capacity()
+                    + backlog.request_bytes,
+            };
+            let chunks = backlog.chunks.iter();
+            chunks
+                .filter_map(|chunk| chunk.buffer.allocation())
+                .chain([own])
+        })
     }
 
     /// Returns what disconnecting this client could free, or `None` if it holds nothing.
     pub fn holding(&self) -> Option<Holding> {
         let backlog = self.backlog.as_ref()?;
-        let has_events = |chunk: &&Chunk| chunk.response_bytes < chunk.bytes.len();
+        let has_events = |chunk: &&Chunk| chunk.response_bytes < chunk.unsent.len();
         Some(Holding {
             bytes: backlog.len + backlog.charge.bytes(),
             event_bytes: backlog.len - backlog.response_bytes,
@@ -356,7 +393,7 @@ impl Outbox {
         let backlog = self.backlog(memory);
         if !bytes.is_empty() {
             let buffer = charge_buffer(memory, bytes, event_bytes);
-            backlog.push_spliced(buffer, event_bytes, splices);
+            backlog.push_spliced(&buffer, event_bytes, splices);
         }
         backlog
     }

@@ -1,5 +1,6 @@
 //! Immutable buffers that count once as output, for as long as any connection has yet to send them.
 
+use std::ops::Deref;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,15 +15,52 @@ const OWNER_BYTES: usize = 80;
 /// The unused capacity that is never worth a reallocation.
 const MAX_IGNORED_SLACK_BYTES: usize = 512;
 
-struct ChargedBuffer {
-    bytes: Vec<u8>,
-    _charge: OutputCharge,
+/// The bytes of one or more chunks of output.
+#[derive(Clone, Debug)]
+pub(super) enum Buffer {
+    Owned(Arc<ChargedBuffer>),
+    Shared(Arc<HeldCopy>),
+    /// A buffer that counts against another budget.
+    Uncharged(Arc<Bytes>),
 }
 
-impl AsRef<[u8]> for ChargedBuffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
+/// A block of memory that an outbox keeps alive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Allocation {
+    /// Identifies a block that several outboxes share.
+    pub address: usize,
+    /// The capacity, including the part that is unused or has been sent.
+    pub bytes: usize,
+}
+
+impl Buffer {
+    pub(super) fn allocation(&self) -> Option<Allocation> {
+        let bytes = match self {
+            Self::Owned(buffer) => buffer.bytes.capacity() + OWNER_BYTES,
+            Self::Shared(held) => held.copy.bytes().len(),
+            Self::Uncharged(_) => return None,
+        };
+        let address = self.as_ptr().addr();
+        Some(Allocation { address, bytes })
     }
+}
+
+impl Deref for Buffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Owned(buffer) => &buffer.bytes,
+            Self::Shared(held) => held.copy.bytes(),
+            Self::Uncharged(bytes) => bytes,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct ChargedBuffer {
+    bytes: Vec<u8>,
+    _charge: OutputCharge,
 }
 
 /// Charges a buffer that contains `event_bytes` of watch events.
@@ -30,7 +68,7 @@ pub(super) fn charge_buffer(
     memory: &Arc<ClientMemory>,
     mut bytes: Vec<u8>,
     event_bytes: usize,
-) -> Bytes {
+) -> Buffer {
     if bytes.capacity() - bytes.len() > bytes.len().max(MAX_IGNORED_SLACK_BYTES) {
         bytes.shrink_to_fit();
     }
@@ -38,21 +76,16 @@ pub(super) fn charge_buffer(
     let is_mostly_events = event_bytes > bytes.len() / 2;
     let mut charge = OutputCharge::new(memory, 0);
     charge.resize(total, if is_mostly_events { total } else { 0 });
-    Bytes::from_owner(ChargedBuffer {
+    Buffer::Owned(Arc::new(ChargedBuffer {
         bytes,
         _charge: charge,
-    })
+    }))
 }
 
-struct HeldCopy {
+#[derive(Debug)]
+pub(super) struct HeldCopy {
     copy: Arc<SharedCopy>,
     memory: Arc<ClientMemory>,
-}
-
-impl AsRef<[u8]> for HeldCopy {
-    fn as_ref(&self) -> &[u8] {
-        self.copy.bytes()
-    }
 }
 
 impl Drop for HeldCopy {
@@ -64,19 +97,19 @@ impl Drop for HeldCopy {
 }
 
 /// Charges a shared copy, unless another response holds it already.
-pub(super) fn hold_copy(memory: &Arc<ClientMemory>, copy: Arc<SharedCopy>) -> Bytes {
+pub(super) fn hold_copy(memory: &Arc<ClientMemory>, copy: Arc<SharedCopy>) -> Buffer {
     if copy.add_holder() {
         memory.output.update_used(0, copy.bytes().len());
     }
     let memory = Arc::clone(memory);
-    Bytes::from_owner(HeldCopy { copy, memory })
+    Buffer::Shared(Arc::new(HeldCopy { copy, memory }))
 }
 
 /// The most recent buffer of watch events, which the next client with the same events shares.
 #[derive(Debug)]
 pub struct EventCache<'a> {
     pub(super) memory: &'a Arc<ClientMemory>,
-    last: Option<(Bytes, Ticket)>,
+    last: Option<(Buffer, Ticket)>,
 }
 
 impl<'a> EventCache<'a> {
@@ -86,8 +119,8 @@ impl<'a> EventCache<'a> {
         Self { memory, last: None }
     }
 
-    pub(super) fn get_or_insert(&mut self, events: &[u8]) -> (Bytes, Ticket) {
-        self.last.take_if(|(last, _)| last != events);
+    pub(super) fn get_or_insert(&mut self, events: &[u8]) -> (Buffer, Ticket) {
+        self.last.take_if(|(last, _)| **last != *events);
         let last = self.last.get_or_insert_with(|| {
             let buffer = charge_buffer(self.memory, events.to_vec(), events.len());
             (buffer, self.memory.next_ticket())

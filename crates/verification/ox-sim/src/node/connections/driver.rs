@@ -64,6 +64,10 @@ impl FlowDriver {
         })
     }
 
+    pub(super) fn flow(&self) -> &ConnectionFlow {
+        &self.flow
+    }
+
     pub(super) fn stepped_read(&self) -> Option<&SteppedRead> {
         match &self.wait {
             Some(Wait::Read(read)) => Some(read),

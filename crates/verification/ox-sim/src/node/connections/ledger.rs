@@ -1,7 +1,7 @@
 //! The simulator's own record of what a connection holds and waits for. The checks compare it with the
 //! server's accounts and evictions.
 
-use ox_replica::{ClientRequest, ConnectionAction, ConnectionState, MemoryWait, Outbox};
+use ox_replica::{ClientRequest, ConnectionAction, ConnectionState, MemoryWait};
 
 #[derive(Default)]
 pub(super) struct Ledger {
@@ -15,9 +15,6 @@ pub(super) struct Ledger {
     pub(super) may_have_window: bool,
     /// The memory for which the connection waited at the end of its last round.
     pub(super) awaited_memory: Option<MemoryWait>,
-    /// The number of bytes that have been sent since the outbox last held nothing. A buffer is freed only
-    /// when all of it has been sent.
-    pub(super) sent_from_backlog: usize,
     send_queue_bytes: usize,
     /// Whether the client has read something since the last activity check.
     has_read: bool,
@@ -90,12 +87,8 @@ impl Ledger {
         std::mem::take(&mut self.has_read)
     }
 
-    /// Records that the socket has accepted `count` bytes from `outbox`.
-    pub(super) fn on_write(&mut self, now: i64, outbox: &Outbox, count: usize, send_queue: usize) {
-        self.sent_from_backlog = match outbox.holding() {
-            Some(_) => self.sent_from_backlog + count,
-            None => 0,
-        };
+    /// Records that the socket has accepted `count` bytes.
+    pub(super) fn on_write(&mut self, now: i64, count: usize, send_queue: usize) {
         if count > 0 {
             self.progressed_at = now;
         }

@@ -63,9 +63,7 @@ impl TaskContext<'_> {
             .write(self.env, &mut state.outbox, self.memory)?;
         state.conditions.unacknowledged_bytes = self.env.net.bytes_to_client(state.socket.conn);
         let send_queue = state.conditions.unacknowledged_bytes;
-        state
-            .ledger
-            .on_write(self.env.now, &state.outbox, count, send_queue);
+        state.ledger.on_write(self.env.now, count, send_queue);
         Ok(count)
     }
 
