@@ -1,7 +1,8 @@
 //! Adds clients that read slowly, upload slowly or do not read while they send to some small plans, most
 //! of which also get accounts so small that a few requests fill them.
 
-use super::backpressure::watch_everything;
+use std::ops::Range;
+
 use crate::plan::{
     ClientOp, FaultTarget, InjectedFault, ScheduledFault, ScheduledOp, SimulationPlan, ZnodeMode,
 };
@@ -17,8 +18,37 @@ const STABLE_US: i64 = 9_500_000;
 /// How long the clients take to move to an episode's server.
 const MOVE_US: i64 = 150_000;
 
+/// One small plan in this many consecutive seeds runs each of the [`TOURS`].
+const TOUR_PERIOD: u64 = 16;
+
 /// About the memory that one queued event takes.
-const EVENT_BYTES: usize = 200;
+const EVENT_BYTES: usize = 185;
+
+/// The limit of the input account during a tour.
+const TOUR_INPUT_BYTES: usize = 256;
+
+/// Series of episodes that run without other faults, each with its output ceiling. Random plans reach
+/// their paths too rarely for [`SUFFICIENT_SEEDS`](crate::CodePath::SUFFICIENT_SEEDS).
+const TOURS: [(usize, [Script; 3]); 2] = [
+    (
+        2048,
+        [
+            |episode| episode.fall_silent(),
+            |episode| episode.upload_slowly(),
+            |episode| episode.stop_reading(),
+        ],
+    ),
+    (
+        16_384,
+        [
+            |episode| episode.watch_slowly(),
+            |episode| episode.reconnect_during_sync(),
+            |episode| episode.starve(),
+        ],
+    ),
+];
+
+type Script = fn(&mut Episode<'_>);
 
 /// The znodes with large values.
 const LARGE_ZNODES: [&str; 3] = ["/b0", "/b1", "/b2"];
@@ -28,9 +58,34 @@ struct Episode<'a> {
     plan: &'a mut SimulationPlan,
     random: &'a mut SeededRng,
     at: i64,
+    server: usize,
     /// The client that causes the pressure.
     client: usize,
     other: usize,
+}
+
+/// Replaces the faults of the plan with a tour, if its seed has one. Returns whether it has.
+pub(super) fn add_tour(plan: &mut SimulationPlan) -> bool {
+    let mut tours = (1..).zip(TOURS);
+    let Some((_, (ceiling, tour))) = tours.find(|(number, _)| plan.seed % TOUR_PERIOD == *number)
+    else {
+        return false;
+    };
+    let random = &mut SeededRng::for_stream(plan.seed, 27);
+    plan.faults.clear();
+    // Random watches would change the sizes of the backlogs.
+    let end = plan.healing.at;
+    plan.ops.retain(|op| op.at == 0 || op.at > end);
+    plan.setup.account_limits = Some((ceiling, TOUR_INPUT_BYTES));
+    // The leases run out during this restore.
+    plan.setup.restore_time = Some(3_000_000);
+    plan.setup.keeps_connections = true;
+    plan.setup.disk.1 = plan.setup.disk.1.min(10_000);
+    let mut episode = Episode::new(plan, random);
+    episode.plan.setup.clients[episode.client] = 900;
+    episode.plan.setup.clients[episode.other] = 2000;
+    episode.run(tour);
+    true
 }
 
 pub(super) fn add_slow_clients(plan: &mut SimulationPlan) {
@@ -38,52 +93,58 @@ pub(super) fn add_slow_clients(plan: &mut SimulationPlan) {
     if !random.chance_percent(40) {
         return;
     }
-    let client = random.next_below(2);
-    let setup = &mut plan.setup;
-    setup.low_limits = true;
-    setup.bounded_uploads = true;
-    setup.clients[client] = *random.choose(&[900, 1500, 2000]);
-    if random.chance_percent(50) {
+    if random.chance_percent(25) {
         // Under dense faults, few connections last long enough to be evicted.
         plan.faults.clear();
     }
-    let mut episode = Episode {
-        plan,
-        random,
-        at: 0,
-        client,
-        other: 1 - client,
-    };
-    for path in LARGE_ZNODES {
-        let (path, data, mode) = (path.to_owned(), String::new(), ZnodeMode::Persistent);
-        episode.add_op(0, 0, ClientOp::Create { path, data, mode });
-    }
+    let mut episode = Episode::new(plan, random);
     let has_low_accounts = episode.random.chance_percent(80);
     if has_low_accounts {
         let output = *episode.random.choose(&[1024, 2048, 4096]);
         episode.plan.setup.account_limits = Some((output, *episode.random.choose(&[256, 1024])));
     } else {
         // At the ceiling, such a client counts as stalled.
-        episode.plan.setup.blocking_clients = vec![client];
+        episode.plan.setup.blocking_clients = vec![episode.client];
         episode.at = STABLE_US;
         episode.send_reads_and_large_writes();
     }
-    for at in EPISODE_STARTS_US {
-        episode.begin(at);
-        match episode.random.next_below(6) {
-            0 => episode.stop_reading(),
-            1 => episode.watch_slowly(),
-            2 => episode.upload_slowly(),
-            3 => episode.read_growing_values(),
-            4 => episode.starve(),
-            _ => episode.send_reads_and_large_writes(),
-        }
-    }
-    plan.faults.sort_by_key(|fault| fault.at);
-    plan.ops.sort_by_key(|op| op.at);
+    let mut scripts = TOURS.map(|(_, scripts)| scripts).concat();
+    scripts.push(|episode| episode.read_growing_values());
+    scripts.push(|episode| episode.send_reads_and_large_writes());
+    let chosen = EPISODE_STARTS_US.map(|_| *episode.random.choose(&scripts));
+    episode.run(chosen);
 }
 
-impl Episode<'_> {
+impl<'a> Episode<'a> {
+    fn new(plan: &'a mut SimulationPlan, random: &'a mut SeededRng) -> Self {
+        let client = random.next_below(2);
+        plan.setup.low_limits = true;
+        plan.setup.bounded_uploads = true;
+        plan.setup.clients[client] = *random.choose(&[900, 1500, 2000]);
+        let mut episode = Self {
+            plan,
+            random,
+            at: 0,
+            server: 0,
+            client,
+            other: 1 - client,
+        };
+        for path in LARGE_ZNODES {
+            let (path, data, mode) = (path.to_owned(), String::new(), ZnodeMode::Persistent);
+            episode.add_op(0, 0, ClientOp::Create { path, data, mode });
+        }
+        episode
+    }
+
+    fn run(&mut self, scripts: [Script; 3]) {
+        for (at, script) in EPISODE_STARTS_US.into_iter().zip(scripts) {
+            self.begin(at);
+            script(self);
+        }
+        self.plan.faults.sort_by_key(|fault| fault.at);
+        self.plan.ops.sort_by_key(|op| op.at);
+    }
+
     /// Moves both clients to one server, where they stay.
     fn begin(&mut self, at: i64) {
         self.plan.ops.retain(|op| {
@@ -98,11 +159,13 @@ impl Episode<'_> {
             self.add_op(at, client, ClientOp::Idle { micros: 0 });
             self.add_op(at, client, ClientOp::MoveTo { server });
         }
+        self.server = server;
         self.at = at + MOVE_US;
     }
 
     fn stop_reading(&mut self) {
         self.write_large_values(self.at, self.other);
+        self.add_op(self.at, self.other, set(LARGE_ZNODES[0], self.ceiling()));
         self.add_fault(InjectedFault::StalledReader(self.client));
         for delay in [100_000, 200_000, 300_000] {
             for path in LARGE_ZNODES {
@@ -113,29 +176,66 @@ impl Episode<'_> {
         }
     }
 
-    /// A burst of events takes the output near its ceiling, and later ones keep it there.
-    fn watch_slowly(&mut self) {
+    /// Removes the random operations during the episode, and returns its period.
+    fn clear_period(&mut self) -> Range<i64> {
         let period = self.at..self.at + EPISODE_US - MOVE_US;
         self.plan.ops.retain(|op| !period.contains(&op.at));
-        watch_everything(self.plan, self.client, period.start, period.end);
-        let burst = (period.start..)
-            .step_by(10_000)
-            .take(4 + self.ceiling() / EVENT_BYTES);
-        for at in burst.chain(period.step_by(150_000)) {
-            self.add_op(at + 50_000, self.other, set("/d1", 1));
+        period
+    }
+
+    /// The client reads often enough not to count as stalled. Its backlog grows so slowly that it stays
+    /// between the ceiling and an overflow for the stall timeout.
+    fn watch_slowly(&mut self) {
+        let period = self.clear_period();
+        self.watch_large_znode();
+        self.at += 100_000;
+        let burst = (self.at..).step_by(5000).take(self.ceiling() / EVENT_BYTES);
+        for at in burst.chain((self.at..period.end).step_by(33_000)) {
+            self.add_op(at, self.other, set(LARGE_ZNODES[0], 1));
         }
-        let fault = InjectedFault::SlowLink {
+        self.add_fault(InjectedFault::SlowLink {
             machine: self.plan.setup.server_count() + self.client,
-            bytes_per_second: *self.random.choose(&[60, 120]),
-        };
-        self.add_fault(fault);
+            bytes_per_second: 400,
+        });
+    }
+
+    /// The client neither pings nor reads, while a few events back up.
+    fn fall_silent(&mut self) {
+        let period = self.clear_period();
+        self.watch_large_znode();
+        self.at += 100_000;
+        let micros = period.end - self.at;
+        self.add_op(self.at, self.client, ClientOp::Idle { micros });
+        self.add_fault(InjectedFault::StalledReader(self.client));
+        for at in (self.at..).step_by(30_000).take(8) {
+            self.add_op(at, self.other, set(LARGE_ZNODES[0], 1));
+        }
+    }
+
+    fn watch_large_znode(&mut self) {
+        let path = LARGE_ZNODES[0].to_owned();
+        let recursive = false;
+        self.add_op(self.at, self.client, ClientOp::AddWatch { path, recursive });
+    }
+
+    /// The sync waits for the other client's write, but the next handshake does not.
+    fn reconnect_during_sync(&mut self) {
+        let period = self.clear_period();
+        self.add_fault(InjectedFault::SlowDisksExceptFollower);
+        for at in period.step_by(300_000) {
+            let (path, server) = ("/".to_owned(), self.server);
+            self.add_op(at, self.other, set(LARGE_ZNODES[0], 1));
+            self.add_op(at + 15_000, self.client, ClientOp::Sync { path });
+            self.add_op(at + 25_000, self.client, ClientOp::MoveTo { server });
+        }
     }
 
     /// The upload slows down after its first bytes, and delays those of the other client.
     fn upload_slowly(&mut self) {
+        self.clear_period();
         let fault = InjectedFault::SlowUpload {
             client: self.client,
-            bytes_per_second: *self.random.choose(&[40, 40, 2000]),
+            bytes_per_second: *self.random.choose(&[40, 40, 40, 40, 40, 40, 40, 2000]),
         };
         self.add_op(self.at, self.client, set(LARGE_ZNODES[0], 1000));
         self.at += 1;
@@ -159,12 +259,13 @@ impl Episode<'_> {
 
     /// The client's pings queue behind a read that gets no memory.
     fn starve(&mut self) {
+        self.clear_period();
         self.write_large_values(self.at, self.other);
-        self.at += 100_000;
+        self.at += 200_000;
         self.add_fault(InjectedFault::MemoryPressure(FaultTarget::ServerOf(
             self.client,
         )));
-        for path in LARGE_ZNODES.repeat(10) {
+        for path in LARGE_ZNODES.repeat(15) {
             self.add_op(self.at + 1000, self.client, get(path));
         }
     }

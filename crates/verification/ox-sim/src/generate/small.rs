@@ -2,7 +2,7 @@
 
 use super::backpressure::add_backpressure;
 use super::session_lifetimes::add_session_scenario;
-use super::slow_clients::add_slow_clients;
+use super::slow_clients::{add_slow_clients, add_tour};
 use super::small_workload::generate_workload;
 use crate::disk::DiskFault;
 use crate::plan::{
@@ -34,7 +34,7 @@ pub fn generate_small_plan(seed: u64) -> SimulationPlan {
         setup,
     };
     add_backpressure(&mut plan);
-    if !add_session_scenario(&mut plan) {
+    if !add_tour(&mut plan) && !add_session_scenario(&mut plan) {
         add_slow_clients(&mut plan);
     }
     plan
