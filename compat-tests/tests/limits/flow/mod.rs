@@ -11,6 +11,7 @@ mod figures;
 mod fixture;
 mod kazoo;
 mod lab;
+mod lock_holders;
 mod pipeline;
 mod queued_reads;
 mod shared_link;
@@ -39,6 +40,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         slow_clients::slow_uploads_do_not_block_another_write,
         slow_clients::dead_client_expires_while_waiting_for_memory,
         slow_clients::steady_reader_keeps_its_session_and_frozen_one_expires,
+        lock_holders::unread_kazoo_holder_keeps_its_lock,
+        lock_holders::unread_kazoo_holder_with_events_keeps_its_lock,
         watchers::lagging_watcher_can_delete_its_lock,
         watchers::waiting_writer_receives_events,
         watchers::watcher_170_mb_behind_receives_every_event,

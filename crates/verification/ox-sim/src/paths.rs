@@ -41,12 +41,13 @@ pub enum CodePath {
     GrownResponse,
     StalledUpload,
     Starved,
+    Unread,
     EventOverflow,
 }
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
@@ -84,6 +85,7 @@ impl CodePath {
         Self::GrownResponse,
         Self::StalledUpload,
         Self::Starved,
+        Self::Unread,
         Self::EventOverflow,
     ];
 
@@ -130,6 +132,7 @@ impl CodePath {
             Self::GrownResponse => "reader of a grown response evicted",
             Self::StalledUpload => "stalled upload evicted",
             Self::Starved => "starved client evicted",
+            Self::Unread => "unread client evicted",
             Self::EventOverflow => "watcher evicted at an overflow",
         }
     }

@@ -281,6 +281,8 @@ pub enum InjectedFault {
     StalledReader(usize),
     /// A server's memory for clients is exhausted.
     MemoryPressure(FaultTarget),
+    /// The core of a server takes no requests, as when its disk stalls.
+    FullQueue(FaultTarget),
     /// A rate limit delays the requests of a server's clients.
     RateLimit(FaultTarget),
     /// An operator error modifies the member's data directory, and the member restarts when the
@@ -445,6 +447,9 @@ pub struct EnsembleSetup {
     /// The clients that do not read while they have bytes to send. Requires `bounded_uploads`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocking_clients: Vec<usize>,
+    /// The clients that neither ping nor time out while they keep sending requests, like kazoo.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untimed_clients: Vec<usize>,
     /// If set, the run ends with the AdminServer's restore of a snapshot, which takes this many
     /// microseconds to store.
     #[serde(default, skip_serializing_if = "Option::is_none")]

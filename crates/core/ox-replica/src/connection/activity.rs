@@ -5,10 +5,10 @@
 //! a large response counts too, because some clients do not ping meanwhile. A large send buffer is
 //! reported as writable only rarely, so the shrinking of its queue counts as receiving.
 //!
-//! A silent client is normally warned by its own timer. Invariant: it is disconnected after two thirds
-//! of the timeout only if it has a lease and its output is backed up, or if it gets output or waits for
-//! memory while its pings cannot arrive. Output alone is no reason, because it makes some clients
-//! postpone their ping.
+//! Invariant: a connection is closed after two thirds of the timeout if its pings cannot arrive, or if it
+//! is silent, has a lease and its output is backed up. A client's own timer is no substitute, because
+//! kazoo's does not run while it sends. Output alone is no reason, because it makes some clients postpone
+//! their ping.
 
 use ox_proto::time::{MonotonicMs, earlier};
 
@@ -19,6 +19,15 @@ use crate::sessions::lease::MIN_INTERVAL_MS;
 /// How often an unread socket is inspected per session timeout. The delay of a ping reduces the pause
 /// that its lease tolerates.
 const INPUT_CHECKS_PER_TIMEOUT: i64 = 32;
+
+/// Why a session has not been renewed for two thirds of its timeout.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Silence {
+    /// The receive queue is full, so only a new connection can keep the session.
+    Unread,
+    /// The client neither sends nor keeps up with its output.
+    Backlog,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct ActivityMonitor {
@@ -35,8 +44,6 @@ pub(super) struct ActivityMonitor {
     download_stall: StallTimer,
     /// Since when the receive queue may have been full, without any sign of the client.
     blocked_since: Option<MonotonicMs>,
-    /// Whether output has restarted the client's timer since then.
-    has_sent_while_blocked: bool,
     next_input_check: Option<MonotonicMs>,
     next_silence_check: Option<MonotonicMs>,
 }
@@ -125,36 +132,27 @@ impl ActivityMonitor {
         if has_new_input || may_be_blocked && has_sent && driver.is_writing() {
             driver.renew_session();
         } else if may_be_blocked {
-            self.has_sent_while_blocked =
-                blocked_since.is_some() && (has_sent || self.has_sent_while_blocked);
             self.blocked_since = blocked_since.or(Some(driver.now()));
         }
     }
 
-    /// Returns whether the client's pings have been unable to arrive for so long that only a new
-    /// connection can keep its session.
-    pub(super) fn must_resume(&self, driver: &impl ConnectionDriver) -> bool {
-        self.blocked_since
-            .is_some_and(|since| driver.now() >= warning_time(driver, since))
-    }
-
-    /// Disconnects a client that needs a warning.
-    pub(super) fn check_silence(&mut self, driver: &mut impl ConnectionDriver) {
-        let Some(since) = self.silent_since(driver) else {
-            return;
-        };
+    /// Returns why the connection must be closed now, if it must.
+    pub(super) fn check_silence(&mut self, driver: &impl ConnectionDriver) -> Option<Silence> {
         // Only a connection with a lease is reset in time if it has a backlog.
         let has_backlog = driver.is_writing() && driver.lease().is_some();
-        let is_blocked = self.blocked_since.is_some() && self.has_sent_while_blocked;
-        if !is_blocked && !has_backlog {
-            return;
-        }
-        let deadline = warning_time(driver, since);
+        let silence = if self.blocked_since.is_some() {
+            Silence::Unread
+        } else if has_backlog {
+            Silence::Backlog
+        } else {
+            return None;
+        };
+        let deadline = warning_time(driver, self.silent_since(driver)?);
         if driver.now() < deadline {
             self.next_silence_check = Some(deadline);
-        } else {
-            driver.disconnect_silent_client();
+            return None;
         }
+        Some(silence)
     }
 
     /// Returns the last known activity of a client that is owed a warning.

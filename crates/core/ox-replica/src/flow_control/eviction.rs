@@ -29,7 +29,7 @@ impl Holding {
     }
 }
 
-/// Why a client is disconnected for memory. It keeps its session.
+/// Why a client is disconnected by flow control. It keeps its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EvictionReason {
     /// The client has stopped reading.
@@ -42,9 +42,11 @@ pub enum EvictionReason {
     StalledUpload,
     /// A request has waited for memory so long that the session is about to expire.
     Starved,
+    /// The same for any other wait during which the socket is not read.
+    Unread,
 }
 
-/// The disconnection of one client for memory.
+/// The disconnection of one client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Eviction {
     /// The rule that applies.
@@ -55,38 +57,34 @@ pub struct Eviction {
 
 impl fmt::Display for Eviction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const LIMIT: &str = "buffer limit reached (output_limit)";
         let bytes = self.bytes;
-        let buffer = match self.reason {
-            EvictionReason::StalledUpload => "input buffer",
-            EvictionReason::Starved => "buffer",
-            _ => "output buffer",
-        };
-        write!(f, "{buffer} limit reached (output_limit): ")?;
         match self.reason {
-            EvictionReason::StalledReader => {
-                write!(
-                    f,
-                    "the client has stopped reading, with {bytes} bytes buffered"
-                )
-            }
+            EvictionReason::StalledReader => write!(
+                f,
+                "output {LIMIT}: the client has stopped reading, with {bytes} bytes buffered"
+            ),
             EvictionReason::SlowWatcher => write!(
                 f,
-                "the client is too far behind its watch events, with {bytes} bytes buffered"
+                "output {LIMIT}: the client is too far behind its watch events, with {bytes} bytes \
+                 buffered"
             ),
             EvictionReason::GrownResponse => write!(
                 f,
-                "the response to a pipelined read has grown to {bytes} bytes"
+                "output {LIMIT}: the response to a pipelined read has grown to {bytes} bytes"
             ),
-            EvictionReason::StalledUpload => {
-                write!(
-                    f,
-                    "a large request has stalled, with {bytes} bytes buffered"
-                )
-            }
+            EvictionReason::StalledUpload => write!(
+                f,
+                "input {LIMIT}: a large request has stalled, with {bytes} bytes buffered"
+            ),
             EvictionReason::Starved => write!(
                 f,
-                "a request has waited for memory for two thirds of the session timeout, with \
-                 {bytes} bytes buffered"
+                "{LIMIT}: a request has waited for memory for two thirds of the session timeout, \
+                 with {bytes} bytes buffered"
+            ),
+            EvictionReason::Unread => f.write_str(
+                "the client's pings could not be read for two thirds of the session timeout, because \
+                 its earlier requests wait for the disk, the quorum, a throttle or other clients",
             ),
         }
     }

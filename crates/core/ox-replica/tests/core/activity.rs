@@ -110,16 +110,18 @@ fn silent_client_with_a_backlog_is_warned_only_with_a_lease() {
 }
 
 #[test]
-fn client_without_output_is_left_to_its_own_timer() {
-    for unread_bytes in [0, FULL_QUEUE_BYTES] {
+fn client_without_output_is_warned_only_if_its_pings_cannot_arrive() {
+    for (unread_bytes, pings, expected) in [
+        (0, false, [Outcome::Expired, Outcome::Expired]),
+        (FULL_QUEUE_BYTES, false, [Outcome::Warned, Outcome::Warned]),
+        (FULL_QUEUE_BYTES, true, [Outcome::Kept, Outcome::Kept]),
+    ] {
         let scenario = Scenario {
             unread_bytes,
+            pings,
             ..Scenario::default()
         };
-        assert_eq!(
-            scenario.run_with_and_without_lease(),
-            [Outcome::Expired, Outcome::Expired]
-        );
+        assert_eq!(scenario.run_with_and_without_lease(), expected);
     }
 }
 
@@ -172,7 +174,12 @@ fn reader_behind_a_large_send_buffer_keeps_the_session_unless_it_is_frozen() {
             scenario.run_with_and_without_lease()
         });
         assert_eq!(outcomes[0], [Outcome::Kept, Outcome::Kept]);
-        assert_eq!(outcomes[1], [Outcome::Warned, Outcome::Expired]);
+        let without_lease = if unread_bytes > 0 {
+            Outcome::Warned
+        } else {
+            Outcome::Expired
+        };
+        assert_eq!(outcomes[1], [Outcome::Warned, without_lease]);
     }
 }
 

@@ -168,6 +168,9 @@ impl SimClient {
             ClientState::Dialing | ClientState::Handshaking(_) => {
                 self.drop_connection(env, history)
             }
+            ClientState::Connected(..) if self.has_no_timeout(env) => {
+                self.schedule_timer(env, self.granted_ms * 1000 / 3);
+            }
             ClientState::Connected(conn, _) => {
                 if self.granted_ms * 1000 * 2 / 3 < env.now - self.last_activity {
                     if (self.sent.front()).is_some_and(|it| env.stable_from <= it.sent_at) {
@@ -182,6 +185,12 @@ impl SimClient {
                 self.schedule_timer(env, self.granted_ms * 1000 / 3);
             }
         }
+    }
+
+    fn has_no_timeout(&self, env: &SimEnv) -> bool {
+        let is_recent =
+            |sent: &InFlightRequest| env.now - sent.sent_at < self.granted_ms * 1000 / 3;
+        env.setup.untimed_clients.contains(&self.index) && self.sent.back().is_some_and(is_recent)
     }
 
     fn start_connecting(&mut self, env: &mut SimEnv) {

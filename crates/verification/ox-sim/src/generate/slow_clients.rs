@@ -29,7 +29,7 @@ const TOUR_INPUT_BYTES: usize = 256;
 
 /// Series of episodes that run without other faults, each with its output ceiling. Random plans reach
 /// their paths too rarely for [`SUFFICIENT_SEEDS`](crate::CodePath::SUFFICIENT_SEEDS).
-const TOURS: [(usize, [Script; 3]); 2] = [
+const TOURS: [(usize, [Script; 3]); 3] = [
     (
         2048,
         [
@@ -43,6 +43,14 @@ const TOURS: [(usize, [Script; 3]); 2] = [
         [
             |episode| episode.watch_slowly(),
             |episode| episode.reconnect_during_sync(),
+            |episode| episode.starve(),
+        ],
+    ),
+    (
+        16_384,
+        [
+            |episode| episode.send_to_a_full_queue(),
+            |episode| episode.watch_slowly(),
             |episode| episode.starve(),
         ],
     ),
@@ -84,6 +92,7 @@ pub(super) fn add_tour(plan: &mut SimulationPlan) -> bool {
     let mut episode = Episode::new(plan, random);
     episode.plan.setup.clients[episode.client] = 900;
     episode.plan.setup.clients[episode.other] = 2000;
+    episode.plan.setup.untimed_clients = vec![episode.client];
     episode.run(tour);
     true
 }
@@ -216,6 +225,22 @@ impl<'a> Episode<'a> {
         let path = LARGE_ZNODES[0].to_owned();
         let recursive = false;
         self.add_op(self.at, self.client, ClientOp::AddWatch { path, recursive });
+    }
+
+    /// The client keeps writing while its server reads nothing. It may get events from another server.
+    fn send_to_a_full_queue(&mut self) {
+        let period = self.clear_period();
+        if self.random.chance_percent(50) {
+            self.watch_large_znode();
+        }
+        let server = (self.server + 1) % self.plan.setup.server_count();
+        self.add_op(self.at, self.other, ClientOp::MoveTo { server });
+        self.at += 50_000;
+        self.add_fault(InjectedFault::FullQueue(FaultTarget::Node(self.server)));
+        for at in (self.at..period.end).step_by(100_000) {
+            self.add_op(at, self.client, set(LARGE_ZNODES[1], 300));
+            self.add_op(at, self.other, set(LARGE_ZNODES[0], 1));
+        }
     }
 
     /// The sync waits for the other client's write, but the next handshake does not.

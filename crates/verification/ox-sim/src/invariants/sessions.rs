@@ -1,7 +1,8 @@
 //! Checks when sessions expire, from the traffic on their sockets.
 //!
 //! - P22: a client is warned before its session expires, by a close or by its own timer, unless
-//!   it has stopped sending while its output still flows.
+//!   it has stopped sending while its output still flows. Its timer does not count while the server
+//!   leaves its requests unread, because it may be busy sending.
 //! - P23: a session does not expire while its pings arrive, or within its timeout of a handshake.
 //! - P24: the session of a silent client expires.
 //!
@@ -37,6 +38,8 @@ struct ConnectionRecord {
     silent_receipt_ended_at: Option<i64>,
     /// Since when the output has been backed up, or the input blocked.
     congested_since: Option<i64>,
+    /// Since when the input has been blocked.
+    unread_since: Option<i64>,
     closed_at: Option<i64>,
 }
 
@@ -81,7 +84,15 @@ impl ConnectionRecord {
         let timed_out_at = self
             .timed_out_at
             .unwrap_or(last_output + self.timeout * 2 / 3);
-        let warning = now - closed_at.min(timed_out_at);
+        let is_unread = self
+            .unread_since
+            .is_some_and(|since| closed_at - since > self.timeout * 3 / 4);
+        let warning = now
+            - if is_unread {
+                closed_at
+            } else {
+                closed_at.min(timed_out_at)
+            };
         if (self.timeout / 5 - SCHEDULING_DELAY_US).max(0) < warning {
             Ok(None)
         } else if self.is_silent_receiver(now) {
@@ -121,6 +132,7 @@ impl SessionObserver {
             longest_silence: 0,
             silent_receipt_ended_at: None,
             congested_since: None,
+            unread_since: None,
             closed_at: None,
         };
         self.connections.insert(conn, record);
@@ -160,8 +172,10 @@ impl SessionObserver {
     }
 
     /// Records whether a waiting connection has backed-up output or blocked input.
-    pub(crate) fn on_wait(&mut self, now: i64, conn: ConnId, is_congested: bool) {
+    pub(crate) fn on_wait(&mut self, now: i64, conn: ConnId, is_writing: bool, is_unread: bool) {
         if let Some(record) = self.connections.get_mut(&conn) {
+            let is_congested = is_writing || is_unread;
+            record.unread_since = is_unread.then(|| record.unread_since.unwrap_or(now));
             record.congested_since = is_congested.then(|| record.congested_since.unwrap_or(now));
         }
     }
@@ -235,7 +249,7 @@ mod tests {
             if outputs.contains(&second) {
                 observer.on_output(second * SECOND, conn);
             }
-            observer.on_wait(second * SECOND, conn, is_congested);
+            observer.on_wait(second * SECOND, conn, is_congested, false);
         }
         observer.on_closing(11 * SECOND, conn);
         observer.check_expiry(12 * SECOND, session, |_, _| true)

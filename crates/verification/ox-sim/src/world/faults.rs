@@ -144,6 +144,11 @@ impl Simulation {
                     process.connections.no_memory_until = until;
                 }
             }
+            InjectedFault::FullQueue(target) => {
+                if let Some(process) = self.target_process(target) {
+                    process.connections.full_queue_until = until;
+                }
+            }
             InjectedFault::RateLimit(target) => {
                 if let Some(process) = self.target_process(target) {
                     process.connections.rate_limit_until = until;
@@ -471,6 +476,7 @@ impl Simulation {
             if let Some(process) = &mut node.process {
                 process.slow_until = now;
                 process.connections.no_memory_until = now;
+                process.connections.full_queue_until = now;
                 process.connections.rate_limit_until = now;
             }
             if is_down && !is_core {

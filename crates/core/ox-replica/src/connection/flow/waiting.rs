@@ -3,6 +3,7 @@
 use ox_proto::time::MonotonicMs;
 
 use super::{ConnectionFlow, Phase, Transition};
+use crate::connection::activity::Silence;
 use crate::connection::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
 use crate::connection::reception::check_upload;
 use crate::flow_control::eviction::{Eviction, EvictionReason};
@@ -140,16 +141,21 @@ impl ConnectionFlow {
         driver.with_outbox(|outbox| outbox.set_stalled(is_stalled));
         let now = driver.now();
         let large_read_bytes = driver.contended_large_read_bytes();
-        let (reason, bytes) =
-            if let Some(bytes) = check_upload(&mut self.memory, driver, now, self.is_reading) {
-                (EvictionReason::StalledUpload, bytes)
-            } else if is_stalled && large_read_bytes > 0 {
-                (EvictionReason::StalledReader, large_read_bytes)
-            } else if self.awaits_memory.is_some() && self.activity.must_resume(driver) {
-                (EvictionReason::Starved, self.memory.request_bytes())
-            } else {
-                return self.activity.check_silence(driver);
+        let (reason, bytes) = if let Some(bytes) =
+            check_upload(&mut self.memory, driver, now, self.is_reading)
+        {
+            (EvictionReason::StalledUpload, bytes)
+        } else if is_stalled && large_read_bytes > 0 {
+            (EvictionReason::StalledReader, large_read_bytes)
+        } else {
+            let reason = match self.activity.check_silence(driver) {
+                None => return,
+                Some(Silence::Backlog) => return driver.disconnect_silent_client(),
+                Some(Silence::Unread) if self.awaits_memory.is_some() => EvictionReason::Starved,
+                Some(Silence::Unread) => EvictionReason::Unread,
             };
+            (reason, self.memory.request_bytes())
+        };
         driver.evict(Eviction { reason, bytes });
     }
 }

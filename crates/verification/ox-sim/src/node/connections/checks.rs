@@ -83,10 +83,10 @@ pub(super) fn check_sleep(
 
 /// Checks a connection whose task must wait.
 pub(super) fn check_waiting_input(cx: &mut TaskContext<'_>, state: &mut SharedState) {
-    let is_congested = state.is_writing() || cx.limits.free_input_bytes <= state.unread_bytes();
+    let is_unread = state.unread_bytes() >= cx.limits.free_input_bytes;
     cx.env
         .sessions
-        .on_wait(cx.env.now, state.socket.conn, is_congested);
+        .on_wait(cx.env.now, state.socket.conn, state.is_writing(), is_unread);
     let limit = i64::from(state.timeout_ms) * 1000 / 8;
     if state.socket.unread_bytes() == 0 && !state.protocol.has_queued_requests() {
         // A partial packet need not count.

@@ -258,7 +258,9 @@ impl FlowDriver {
             cx.count(CodePath::InFlightLimit);
         }
         let mut time = cx.env.now;
-        if cx.has_memory_pressure && cx.env.disk.chance_percent(30) {
+        if time < cx.full_queue_until {
+            time = cx.set_timer(state, cx.full_queue_until);
+        } else if cx.has_memory_pressure && cx.env.disk.chance_percent(30) {
             time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
         }
         Some(Wait::Submit(requests, time))

@@ -1,7 +1,7 @@
 //! Evicts clients as the server does, and checks the cause of each eviction (C9).
 //!
 //! Nobody is evicted for output below the ceiling, for stalling while it reads, for events that it does
-//! not have, or for an upload that delays nobody.
+//! not have, for an upload that delays nobody, or for pings that can arrive.
 
 use ox_replica::{Eviction, EvictionReason, Evictor, Holding, MemoryWait, OutputHolders};
 use ox_session::ClientId;
@@ -51,6 +51,7 @@ fn path_for(eviction: Eviction) -> CodePath {
         EvictionReason::GrownResponse => CodePath::GrownResponse,
         EvictionReason::StalledUpload => CodePath::StalledUpload,
         EvictionReason::Starved => CodePath::Starved,
+        EvictionReason::Unread => CodePath::Unread,
     }
 }
 
@@ -151,6 +152,11 @@ impl ClientConnections {
                     .any(|other| other.state.ledger.awaited_memory == Some(MemoryWait::Upload)) =>
             {
                 Some("evicts an upload that delays nobody")
+            }
+            EvictionReason::Starved | EvictionReason::Unread
+                if state.socket.unread_bytes() < self.limits.free_input_bytes =>
+            {
+                Some("evicts a client whose pings can arrive")
             }
             EvictionReason::Starved if state.ledger.awaited_memory.is_none() => {
                 Some("evicts a client that does not wait for memory")

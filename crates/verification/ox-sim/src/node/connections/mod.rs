@@ -72,6 +72,8 @@ pub(crate) struct ClientConnections {
     clock: SimClock,
     /// The time until which the memory for clients is exhausted.
     pub(crate) no_memory_until: i64,
+    /// The time until which the core takes no requests.
+    pub(crate) full_queue_until: i64,
     /// The time until which a rate limit applies.
     pub(crate) rate_limit_until: i64,
 }
@@ -101,6 +103,7 @@ impl ClientConnections {
             process,
             clock,
             no_memory_until: 0,
+            full_queue_until: 0,
             rate_limit_until: 0,
         }
     }
@@ -268,6 +271,7 @@ impl ClientConnections {
                 limits: self.limits,
                 memory: &self.memory.accounts,
                 has_memory_pressure: self.memory.pressure.is_some(),
+                full_queue_until: self.full_queue_until,
                 is_core_busy,
             };
             let result = task.poll(&mut cx, state);

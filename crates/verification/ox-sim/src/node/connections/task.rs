@@ -32,6 +32,7 @@ pub(super) struct TaskContext<'a> {
     /// Whether the core is in a turn or waits for one, so that no large read can begin.
     pub(super) is_core_busy: bool,
     pub(super) has_rate_limit: bool,
+    pub(super) full_queue_until: i64,
 }
 
 impl TaskContext<'_> {
