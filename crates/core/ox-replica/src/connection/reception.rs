@@ -12,9 +12,6 @@ use super::driver::{ConnectionDriver, MemoryWait};
 use crate::flow_control::connection_memory::ConnectionMemory;
 use crate::flow_control::memory::MIN_PACKETS;
 
-/// A ping as clients send it: the length, the xid -2 and the opcode.
-const PING: [u8; 12] = [0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11];
-
 /// The input of one connection, between its socket and the core.
 #[derive(Debug, Default)]
 pub(super) struct Reception {
@@ -30,20 +27,12 @@ pub(super) struct Reception {
 struct DeferredInput {
     pieces: VecDeque<Vec<u8>>,
     len: usize,
-    /// Whether anything but pings has been deferred since the input was last empty.
-    has_requests: bool,
 }
 
 impl Reception {
     #[inline]
     pub(super) fn has_deferred_input(&self) -> bool {
         self.deferred.as_ref().is_some_and(|input| input.len > 0)
-    }
-
-    pub(super) fn may_have_deferred_write(&self) -> bool {
-        self.deferred
-            .as_ref()
-            .is_some_and(|input| input.has_requests)
     }
 
     /// Records that the queued requests wait for the client to read, or for room in the output account.
@@ -67,7 +56,6 @@ impl Reception {
     pub(super) fn defer(&mut self, bytes: &[u8], piece_bytes: usize) {
         let input = self.deferred.get_or_insert_default();
         input.len += bytes.len();
-        input.has_requests |= bytes.chunks(PING.len()).any(|packet| packet != PING);
         match input.pieces.back_mut() {
             Some(last) if last.len() + bytes.len() <= piece_bytes => last.extend_from_slice(bytes),
             _ => input.pieces.push_back(bytes.to_vec()),
@@ -82,7 +70,6 @@ impl Reception {
         let input = self.deferred.as_mut()?;
         let piece = input.pieces.pop_front()?;
         input.len -= piece.len();
-        input.has_requests &= input.len > 0;
         Some(piece)
     }
 

@@ -10,7 +10,7 @@ use crate::reads::estimate::EstimateSource;
 impl ConnectionFlow {
     /// Returns the size of the responses that may be added while the core has none of the requests.
     ///
-    /// Only a write gains from running ahead of the client. Without one, the connection stays a batch of
+    /// Only a decoded write gains from running ahead of the client. Without one, the connection stays a batch of
     /// reads ahead, which saves memory.
     #[inline]
     pub(super) fn room_for_responses(&self, driver: &mut impl ConnectionDriver) -> usize {
@@ -24,9 +24,7 @@ impl ConnectionFlow {
             limits.output_bytes
         };
         let window = self.memory.window(unsent);
-        if unsent >= usual
-            && (self.reception.may_have_deferred_write() || protocol.has_queued_write())
-        {
+        if unsent >= usual && protocol.has_queued_write() {
             window.saturating_sub(unsent).min(limits.output_bytes)
         } else {
             window.min(usual).saturating_sub(unsent)

@@ -19,15 +19,17 @@ fn lagging_watcher_reads_and_writes() {
 }
 
 #[test]
-fn reads_run_ahead_of_their_client_only_for_a_write() {
+fn reads_run_ahead_of_their_client_only_for_a_decoded_write() {
     let (memory, database) = (large_memory(), database());
-    let mut client = Client::new(&memory);
-    client.send(&database, &Vec::from_iter((0..5).flat_map(read)));
-    client.send(&database, &[8, -2, 11].map(i32::to_be_bytes).concat());
-    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 1);
-    client.send(&database, &write(900_000));
-    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 5);
-    assert_eq!(client.driver.in_flight, 1);
+    let reads: Vec<u8> = (0..5).flat_map(read).collect();
+    let [mut reader, mut writer] = [(); 2].map(|()| Client::new(&memory));
+    for _ in 0..2 {
+        assert_eq!(reader.send(&database, &reads), Wait::Input);
+        assert_eq!(reader.driver.outbox.unsent_bytes() / MB, 1);
+    }
+    writer.send(&database, &[reads, write(1)].concat());
+    assert_eq!(writer.driver.outbox.unsent_bytes() / MB, 5);
+    assert_eq!(writer.driver.in_flight, 1);
 }
 
 #[test]
@@ -51,7 +53,7 @@ fn full_window_defers_64_mib_of_requests_as_output() {
         writes += 1;
     }
     assert_eq!((writes, client.driver.in_flight), (67, 0));
-    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 17);
+    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 1);
     let usage = memory.usage();
     assert_eq!((usage.output / MB, usage.input), (68, 0));
 
