@@ -275,12 +275,19 @@ impl ConnectionState {
         partial + packets + self.waiting.len() * size_of::<ClientRequest>()
     }
 
-    /// Returns how much of the incomplete packet has yet to arrive, if it is a large one.
+    /// Returns how much of the incomplete packet is known to be missing.
+    #[inline]
+    fn missing_bytes(&self) -> usize {
+        let prefix = self.partial.first_chunk().copied();
+        let length = prefix.and_then(|prefix| usize::try_from(i32::from_be_bytes(prefix)).ok());
+        length.map_or(0, |length| (4 + length).saturating_sub(self.partial.len()))
+    }
+
+    /// Like [`Self::missing_bytes`], if the packet is a large one.
     #[inline]
     fn missing_upload_bytes(&self) -> Option<usize> {
-        let length = usize::try_from(i32::from_be_bytes(*self.partial.first_chunk()?)).ok()?;
-        (length > self.flow_limits.small_message_bytes)
-            .then(|| (4 + length).saturating_sub(self.partial.len()))
+        let missing = self.missing_bytes();
+        (self.partial.len() + missing > 4 + self.flow_limits.small_message_bytes).then_some(missing)
     }
 
     fn has_queued_write(&self) -> bool {

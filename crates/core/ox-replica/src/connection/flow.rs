@@ -80,7 +80,7 @@ pub struct ConnectionFlow {
     has_transfer_turn: bool,
     /// Whether the next send continues a large transfer.
     has_large_output: bool,
-    /// Whether the last receive may have left input behind.
+    /// Whether the last receive has completed requests, and may have left more behind.
     has_more_input: bool,
     /// Whether input ends the current wait.
     is_reading: bool,
@@ -240,7 +240,8 @@ impl ConnectionFlow {
         let limit = if has_turn {
             limits.input_bytes
         } else {
-            limits.free_input_bytes
+            // The rest of an incomplete request is only copied.
+            (limits.free_input_bytes + protocol.missing_bytes()).min(limits.input_bytes)
         };
         if !protocol.has_queued_requests() {
             return receive(limit);
@@ -271,6 +272,10 @@ impl ConnectionFlow {
         has_buffered_input: bool,
     ) {
         self.end_receiving(count, has_buffered_input);
+        if driver.protocol().partial_packet().len() >= count.max(1) {
+            // These bytes have completed no request, so they have cost no more than a copy.
+            self.has_more_input = false;
+        }
         if let Some(room) = &mut self.paused_room {
             *room = room.saturating_sub(count);
         }

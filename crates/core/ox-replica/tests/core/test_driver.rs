@@ -48,6 +48,8 @@ pub(crate) struct TestDriver {
     pub(crate) is_writing: bool,
     /// The number of requests that have gone to the core, which answers none.
     pub(crate) in_flight: usize,
+    /// The number of turns that the connection has waited for.
+    pub(crate) turns: usize,
     pub(crate) has_lease: bool,
     pub(crate) withholds_output: bool,
     pub(crate) is_rate_limited: bool,
@@ -82,6 +84,7 @@ impl TestDriver {
             unacknowledged_bytes: 1,
             is_writing: false,
             in_flight: 0,
+            turns: 0,
             has_lease: false,
             withholds_output: false,
             is_rate_limited: false,
@@ -175,7 +178,9 @@ impl TestDriver {
                     self.is_writing = self.outbox.unsent_bytes() > 0;
                     flow.on_sent(self, count);
                 }
-                ConnectionAction::AwaitTurn | ConnectionAction::AwaitTransferTurn => {}
+                ConnectionAction::AwaitTurn | ConnectionAction::AwaitTransferTurn => {
+                    self.turns += 1
+                }
                 ConnectionAction::AwaitConfirmation => return Wait::Confirmation,
                 ConnectionAction::AwaitActivity {
                     for_input,

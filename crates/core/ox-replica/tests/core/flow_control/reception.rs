@@ -33,6 +33,19 @@ fn reads_run_ahead_of_their_client_only_for_a_decoded_write() {
 }
 
 #[test]
+fn only_a_backlog_of_requests_needs_turns() {
+    let (memory, database) = (large_memory(), database());
+    for (count, bytes, turns) in [(1, 20_000, 0), (1, 900_000, 0), (1000, 200, 4)] {
+        let mut client = Client::new(&memory);
+        client.send(&database, &write(bytes).repeat(count));
+        assert_eq!(
+            (client.driver.in_flight, client.driver.turns),
+            (count, turns)
+        );
+    }
+}
+
+#[test]
 fn write_is_submitted_while_the_lease_withholds_output() {
     let (memory, database) = (large_memory(), database());
     let mut client = Client::new(&memory);
