@@ -522,7 +522,7 @@ fn partial_request() -> Vec<u8> {
 fn large_write_among_partial_requests() -> Result<(), SkipReason> {
     let mut stressed = StressedServer::start(|setup| setup.with_config("maxClientCnxns", "0"))?;
     stressed.growth = MAX_MEMORY_GROWTH_WITH_MANY_CLIENTS_BYTES;
-    let clients = connect_stalled_clients(&stressed, 50, &partial_request());
+    let clients = connect_stalled_clients(&stressed, 100, &partial_request());
     let mut writer = Client::connect(stressed.server.address());
     let started = Instant::now();
     writer.create("/long", &[b'x'; 900_000], 0);

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::server::{Server, ServerKind, ServerSetup};
 use compat_tests::suite::SkipReason;
 use compat_tests::wire::{JuteWriter, create_request_body, op};
@@ -17,11 +18,14 @@ const BAD_ARGUMENTS: i32 = -8;
 const MULTI_HEADER_BYTES: usize = 9;
 
 fn start_server(home: &Path, max_read_bytes: usize) -> Result<Server, SkipReason> {
+    server_setup(home, max_read_bytes).start()
+}
+
+fn server_setup(home: &Path, max_read_bytes: usize) -> ServerSetup {
     ServerSetup::new(ServerKind::Oxkeeper, home)
         .with_config(EXTENSIONS_KEY, "true")
         .with_config("clickhouse.maxReadBytes", &max_read_bytes.to_string())
         .with_config("maxSessionTimeout", "600000")
-        .start()
 }
 
 /// Returns the body of a multi or a multiRead whose operations all have the same opcode.
@@ -175,7 +179,7 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
     client.receive(3);
     assert!(!server.read_log().contains("(output_limit)"));
 
-    // Two reservations fill the budget, and single bytes do not keep them.
+    // Two reservations fill the account, and single bytes do not keep them.
     for mut stalled in [first, stall()] {
         thread::spawn(move || {
             while stalled.stream.write_all(&[0]).is_ok() {
@@ -192,7 +196,11 @@ pub(crate) fn stalled_large_read_blocks_no_other_client() -> Result<(), SkipReas
 /// Each response exceeds the memory limit for all other clients.
 pub(crate) fn unread_large_reads_are_bounded_and_block_no_bystander() -> Result<(), SkipReason> {
     let home = tempfile::tempdir().expect("create a temporary directory");
-    let server = start_server(home.path(), 141_000_000)?;
+    // With this memory, the account for large reads has its lowest limit.
+    let cgroup = MockCgroup::new(2048)?;
+    let server = cgroup
+        .confine(server_setup(home.path(), 141_000_000))
+        .start()?;
     let mut bystander = ExtendedClient::connect(&server, XID_64);
     create_large_znode(&mut bystander);
     let start_read = || {

@@ -21,7 +21,7 @@ pub(super) const OUTPUT_LIMIT: &str = "(output_limit)";
 /// The size of the large znodes and uploads, which is just below `jute.maxbuffer`.
 pub(super) const MEGABYTE: usize = 1_000_000;
 
-/// An available memory at which both accounts have their lowest ceiling, 16 MiB.
+/// An available memory at which the accounts have their lowest limits.
 const LOW_MEMORY_MIB: u64 = 64;
 const CLICKHOUSE_EXTENSIONS: &str = "zookeeper.clickhouse.extensions";
 
@@ -37,7 +37,7 @@ impl Standalone {
         Self::start_with(|setup| setup)
     }
 
-    /// Starts a server whose accounts are limited to 16 MiB each, and which rejects no write.
+    /// Starts a server whose output and requests are limited to 16 MiB each, and which rejects no write.
     pub(super) fn start_with_low_ceilings() -> Result<Self, SkipReason> {
         require_oxkeeper()?;
         let cgroup = MockCgroup::new(LOW_MEMORY_MIB)?;
@@ -172,6 +172,8 @@ pub(super) fn wait_for_empty_accounts(server: &Server) {
     for gauge in [
         "ext_client_output_bytes",
         "ext_client_input_bytes",
+        "ext_client_deferred_bytes",
+        "ext_client_large_read_bytes",
         "ext_client_window_bytes",
     ] {
         wait_for(&format!("{gauge} to return to 0"), || {

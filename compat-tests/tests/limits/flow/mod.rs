@@ -38,6 +38,8 @@ pub(crate) fn tests() -> Vec<TestCase> {
         accounts::accounts_are_released_after_a_leader_change,
         slow_clients::client_may_send_without_reading,
         slow_clients::slow_uploads_do_not_block_another_write,
+        slow_clients::slow_uploads_do_not_block_a_large_write_in_512_mib,
+        slow_clients::unread_multi_reads_do_not_block_another_one,
         slow_clients::dead_client_expires_while_waiting_for_memory,
         slow_clients::steady_reader_keeps_its_session_and_frozen_one_expires,
         lock_holders::unread_kazoo_holder_keeps_its_lock,

@@ -1,19 +1,22 @@
 //! Clients that upload slowly, read slowly, or do not read while they send.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use compat_tests::bulk::{self, Request};
 use compat_tests::ensemble::wait_for;
+use compat_tests::faults::mock_cgroup::MockCgroup;
 use compat_tests::suite::{SkipReason, check_latency};
 use compat_tests::wire::{Client, encode_request};
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 
 use super::fixture::{
-    MEGABYTE, Standalone, assert_nobody_was_evicted, connect, is_oxkeeper, wait_for_empty_accounts,
+    MEGABYTE, Standalone, assert_nobody_was_evicted, call, connect, is_oxkeeper,
+    wait_for_empty_accounts,
 };
-use super::pipeline::{Pipeline, get_data};
+use super::pipeline::{Pipeline, get_data, multi_read};
+use crate::memory::require_oxkeeper;
 use crate::throttles::fetch_metric;
 
 const PATH: &str = "/value";
@@ -21,9 +24,9 @@ const SHORT_SESSION_MS: i32 = 4000;
 const SHORT_SESSION: Duration = Duration::from_millis(SHORT_SESSION_MS as u64);
 
 /// Like kazoo, the client reads nothing until its request has left. The responses and the requests
-/// each exceed the socket buffers.
+/// each exceed the socket buffers. Needs a gigabyte of available memory.
 pub(super) fn client_may_send_without_reading() -> Result<(), SkipReason> {
-    const COUNT: usize = 20;
+    const COUNT: usize = 100;
     let fixture = Standalone::start()?;
     let mut client = fixture.connect();
     let value = vec![0; MEGABYTE];
@@ -40,6 +43,30 @@ pub(super) fn client_may_send_without_reading() -> Result<(), SkipReason> {
         assert_eq!(client.receive_reply().expect("receive a reply").error, 0);
     }
     wait_for_empty_accounts(&fixture.server);
+    Ok(())
+}
+
+/// The unread responses exceed the lowest limit of the account for large reads.
+pub(super) fn unread_multi_reads_do_not_block_another_one() -> Result<(), SkipReason> {
+    require_oxkeeper()?;
+    let cgroup = MockCgroup::new(4096)?;
+    let fixture = Standalone::start_with(|setup| cgroup.confine(setup))?;
+    let mut client = fixture.connect();
+    client.create(PATH, &vec![0; MEGABYTE], bulk::PERSISTENT);
+    let _readers = [(); 3].map(|()| {
+        let mut reader = fixture.connect();
+        let (opcode, body) = multi_read(&[PATH; 50]);
+        reader.send(opcode, &body);
+        let started = reader.connection().stream().read_exact(&mut [0; 4]);
+        started.expect("receive the start of the response");
+        reader
+    });
+    assert!(call(&mut client, &multi_read(&[PATH; 10])).body.len() > 10 * MEGABYTE);
+    assert_nobody_was_evicted(&fixture.server);
+    wait_for("the responses to be counted", || {
+        let used = fetch_metric(&fixture.server, "ext_client_large_read_bytes");
+        (used > (150 * MEGABYTE) as f64).then_some(())
+    });
     Ok(())
 }
 
@@ -106,16 +133,39 @@ fn set_nonblocking(client: &mut Client, nonblocking: bool) {
 }
 
 pub(super) fn slow_uploads_do_not_block_another_write() -> Result<(), SkipReason> {
-    let fixture = Standalone::start()?;
+    write_beside_slow_uploads(&Standalone::start()?, 40, 100_000, 200_000);
+    Ok(())
+}
+
+pub(super) fn slow_uploads_do_not_block_a_large_write_in_512_mib() -> Result<(), SkipReason> {
+    require_oxkeeper()?;
+    let cgroup = MockCgroup::new(512)?;
+    let fixture =
+        Standalone::start_with(|setup| cgroup.confine(setup).with_config("maxClientCnxns", "0"))?;
+    wait_for("the limits to follow the available memory", || {
+        let limit = fetch_metric(&fixture.server, "ext_client_output_limit_bytes");
+        (limit == f64::from(128 << 20)).then_some(())
+    });
+    write_beside_slow_uploads(&fixture, 55, 300_000, MEGABYTE);
+    Ok(())
+}
+
+/// The uploads cannot finish before the write of `bytes` has.
+fn write_beside_slow_uploads(
+    fixture: &Standalone,
+    count: usize,
+    initial_bytes: usize,
+    bytes: usize,
+) {
     let mut writer = fixture.connect();
     writer.create(PATH, b"", bulk::PERSISTENT);
-    let uploaders = Vec::from_iter((0..40).map(|_| fixture.connect()));
+    let uploaders = Vec::from_iter((0..count).map(|_| fixture.connect()));
     let upload = bulk::set_data(PATH, &vec![0; MEGABYTE]);
-    let mut uploads = SlowUploads::start(uploaders, &upload, 100_000);
+    let mut uploads = SlowUploads::start(uploaders, &upload, initial_bytes);
     // The server reads the uploads during this commit.
     writer.create("/other", b"", bulk::PERSISTENT);
 
-    let (opcode, body) = bulk::set_data("/other", &vec![0; 200_000]);
+    let (opcode, body) = bulk::set_data("/other", &vec![0; bytes]);
     writer.send(opcode, &body);
     let reply = wait_for("the write among the uploads", || {
         uploads.advance();
@@ -126,7 +176,6 @@ pub(super) fn slow_uploads_do_not_block_another_write() -> Result<(), SkipReason
     uploads.finish();
     assert_nobody_was_evicted(&fixture.server);
     wait_for_empty_accounts(&fixture.server);
-    Ok(())
 }
 
 /// Waiting must not renew a session, or a dead client would keep its locks.

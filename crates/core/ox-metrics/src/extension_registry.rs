@@ -28,7 +28,7 @@ metrics! {
         ext_resident_memory_alarm: Gauge,
         /// 1 if a file that a restart needs is missing, replaced or damaged, otherwise 0.
         ext_files_alarm: Gauge,
-        /// Unsent responses and watch events of all clients, and the requests that wait behind them, in bytes.
+        /// Unsent responses and watch events of all clients, in bytes.
         ext_client_output_bytes: Gauge,
         /// The ceiling for that output in bytes. At the ceiling, large responses wait and slow clients are disconnected.
         ext_client_output_limit_bytes: Gauge,
@@ -38,6 +38,14 @@ metrics! {
         ext_client_input_bytes: Gauge,
         /// The limit for that input in bytes, at which further large requests wait.
         ext_client_input_limit_bytes: Gauge,
+        /// Requests that wait for their client to read, or for room for their responses, in bytes.
+        ext_client_deferred_bytes: Gauge,
+        /// The limit for those requests in bytes, at which connections with a full window stop receiving.
+        ext_client_deferred_limit_bytes: Gauge,
+        /// Large multiRead responses and ClickHouse's large messages, including reservations, in bytes.
+        ext_client_large_read_bytes: Gauge,
+        /// The limit for large reads in bytes, at which further ones wait.
+        ext_client_large_read_limit_bytes: Gauge,
     }
 }
 

@@ -10,12 +10,12 @@
 
 mod activity;
 mod clickhouse;
+mod deferred;
 pub(crate) mod driver;
 pub(crate) mod flow;
 pub(crate) mod linger;
 mod oversized;
 mod pings;
-mod reception;
 mod window;
 
 use std::collections::{VecDeque, vec_deque};
@@ -244,7 +244,7 @@ impl ConnectionState {
         };
         let length = usize::try_from(i32::from_be_bytes([a, b, c, d])).unwrap_or(0);
         if self.limits.packet < length {
-            (self.clickhouse.as_ref()).map_or(0, |it| it.request_memory(length))
+            (self.clickhouse.as_ref()).map_or(0, |decoder| decoder.request_memory(length))
         } else {
             0
         }
@@ -265,7 +265,7 @@ impl ConnectionState {
     }
 
     /// Returns the memory that the queued requests and the incomplete packet take, apart from the
-    /// multiReads that have a budget of their own.
+    /// multiReads that count as large reads.
     #[inline]
     fn buffered_request_bytes(&self) -> usize {
         let is_large_read = self.large_read_bytes() > 0;

@@ -1,15 +1,11 @@
 //! Decides how much memory clients may hold, who waits for it, and who is disconnected. The server and
 //! the simulator perform the same decisions.
 //!
-//! [`memory::ClientMemory`] has two accounts, in actual bytes. *Output* holds unsent responses and watch
-//! events, and the requests that wait behind them. *Input* holds all other received requests.
-//! Invariants:
-//!
-//! - Below the ceiling, no client waits for another's output, and none is disconnected for it.
-//! - Receiving a request never waits for another client's output.
-//! - Every charge belongs to one buffer or connection, and is released when that is dropped.
+//! [`memory::ClientMemory`] has one account for each [`account::AccountKind`], and [`limits`] explains why
+//! every healthy client makes progress. Invariant: every charge and every place in a queue belongs to one
+//! buffer or connection, and is released when that is dropped.
 
-mod account;
+pub(crate) mod account;
 pub(crate) mod connection_memory;
 pub(crate) mod eviction;
 pub(crate) mod limits;

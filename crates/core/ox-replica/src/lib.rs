@@ -22,7 +22,7 @@ mod writes;
 
 pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
-pub use connection::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
+pub use connection::driver::{ConnectionAction, ConnectionDriver};
 pub use connection::flow::ConnectionFlow;
 pub use connection::linger::{LINGER_TIMEOUT, leased_linger};
 pub use connection::{
@@ -30,9 +30,10 @@ pub use connection::{
     PacketLimits, ProtocolError, ReadBatch, ReadStopReason, ReceiveStats,
 };
 pub use core::{Core, TrackedSessions};
+pub use flow_control::account::AccountKind;
 pub use flow_control::eviction::{Eviction, EvictionReason, Evictor, Holding, OutputHolders};
-pub use flow_control::limits::FlowLimits;
-pub use flow_control::memory::{AccountLimits, AccountUsage, ClientMemory, OutputCharge};
+pub use flow_control::limits::{AccountLimits, FlowLimits};
+pub use flow_control::memory::{AccountUsage, Charge, ClientMemory};
 pub use flow_control::outbox::{Outbox, Tail};
 pub use flow_control::output_buffers::{Allocation, EventCache};
 pub use input::{CloseReason, CoreCounters, CoreInput, CurrentTime};

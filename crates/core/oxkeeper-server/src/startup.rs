@@ -222,8 +222,7 @@ impl LoadedState {
             clients: ClientRegistry::new(
                 settings::connection_limits(&config),
                 // The memory monitor's first sample raises these limits.
-                ox_replica::AccountLimits::for_memory(0, 0, config.limits.jute_max_buffer),
-                (extensions.as_ref()).map_or(0, ox_replica::ClickHouseExtensions::max_reservation),
+                ox_replica::AccountLimits::for_memory(0, 0, config.limits.jute_max_buffer, 0),
             ),
             throttles: ServerThrottles::new(config.throttles.clone()),
             members: Arc::default(),

@@ -37,6 +37,7 @@ pub enum CodePath {
     BlockedSender,
     CoreSharedCopy,
     StalledReader,
+    StalledHolder,
     SlowWatcher,
     GrownResponse,
     StalledUpload,
@@ -47,7 +48,7 @@ pub enum CodePath {
 
 impl CodePath {
     /// All paths.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::OutputLimit,
         Self::SocketFull,
         Self::InFlightLimit,
@@ -81,6 +82,7 @@ impl CodePath {
         Self::BlockedSender,
         Self::CoreSharedCopy,
         Self::StalledReader,
+        Self::StalledHolder,
         Self::SlowWatcher,
         Self::GrownResponse,
         Self::StalledUpload,
@@ -128,6 +130,7 @@ impl CodePath {
             Self::BlockedSender => "client sends without reading",
             Self::CoreSharedCopy => "response of the core shares an earlier copy",
             Self::StalledReader => "stalled reader evicted",
+            Self::StalledHolder => "stalled reader evicted for waiting requests",
             Self::SlowWatcher => "slow watcher evicted",
             Self::GrownResponse => "reader of a grown response evicted",
             Self::StalledUpload => "stalled upload evicted",

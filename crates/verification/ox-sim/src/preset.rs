@@ -12,7 +12,6 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     min_window_bytes: 384,
     free_input_bytes: 192,
     input_bytes: 512,
-    deferred_input_bytes: 4096,
     small_message_bytes: 64,
     stall_timeout_ms: 200,
     min_upload_bytes: 16,

@@ -64,13 +64,6 @@ pub trait ConnectionDriver {
     /// `None` unless the client uses one of ClickHouse's stream encodings.
     fn encoded_block_bytes(&self) -> Option<usize>;
 
-    /// Reserves [`ConnectionState::large_read_bytes`] in the separate budget for large reads. Returns
-    /// false if the request must wait.
-    fn reserve_large_read(&mut self) -> bool;
-
-    /// Returns how much of that budget the connection holds while other clients wait for it.
-    fn contended_large_read_bytes(&self) -> usize;
-
     /// Records that the session is active now.
     fn renew_session(&mut self);
 
@@ -84,24 +77,12 @@ pub trait ConnectionDriver {
     fn evict(&mut self, eviction: Eviction);
 }
 
-/// The memory for which a connection waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemoryWait {
-    /// Room in the output account, for a large response.
-    Response,
-    /// Room in the output account, for the requests behind a full window.
-    DeferredInput,
-    /// Room in the input account.
-    Upload,
-    /// Room in the separate budget for large reads.
-    LargeReads,
-}
-
 /// What a driver must do before it polls its `ConnectionFlow` again. If the connection begins to
 /// close during any wait, the driver abandons the action and the flow.
 ///
 /// During every wait, it follows `ConnectionFlow::schedule_check`. While it waits for room in the core or
-/// for the rate limit, it also sends whenever `ConnectionFlow::may_send_while_waiting`.
+/// for the rate limit, it calls `ConnectionFlow::on_busy_wake_up` after each wake-up and whenever the socket
+/// has room, and then sends if `ConnectionFlow::may_send`.
 #[derive(Debug)]
 pub enum ConnectionAction {
     /// Read and decode at most this many bytes, and call `ConnectionFlow::on_received`.
@@ -122,7 +103,7 @@ pub enum ConnectionAction {
     ServeListing,
     /// Append a [`LargeRead`](crate::LargeRead) to the outbox, during which the core must get no input.
     /// Only its last step renews the session. Call `ConnectionFlow::on_large_reads_exhausted` if its
-    /// response does not fit.
+    /// response does not fit without `ConnectionFlow::reserve_large_response`.
     ServeLargeRead,
     /// Pass these requests to the core.
     Submit(Vec<ClientRequest>),
@@ -143,8 +124,6 @@ pub enum ConnectionAction {
     AwaitActivity {
         /// Whether input also ends the wait. Report it with `ConnectionFlow::on_readable`.
         for_input: bool,
-        /// The memory for which the connection waits. Such a wait must also end periodically.
-        for_memory: Option<MemoryWait>,
     },
     /// Close the connection.
     Close,

@@ -9,18 +9,40 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-/// A position in the order in which uploads, waits and buffers began.
+/// The purpose of an account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum AccountKind {
+    /// Unsent responses and watch events.
+    Output,
+    /// Requests that wait for their connection's output.
+    Deferred,
+    /// All other requests, from their first bytes until they reach the core.
+    Input,
+    /// Large multiRead responses, and ClickHouse's large requests and responses.
+    LargeReads,
+}
+
+/// A position in the order in which waits and buffers began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Ticket(pub(super) u64);
 
+/// What a connection waits to do. A response precedes all requests, because it releases its own request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Purpose {
+    Response,
+    Request,
+}
+
+pub(super) type Place = (Purpose, Ticket);
+
 #[derive(Debug, Default)]
-pub(super) struct Account {
+pub(crate) struct Account {
     limit: AtomicUsize,
     used: AtomicUsize,
     /// The bytes that are expected, but do not exist yet.
     promised: AtomicUsize,
     has_waiters: AtomicBool,
-    waiters: Mutex<BTreeMap<Ticket, Waker>>,
+    waiters: Mutex<BTreeMap<Place, Waker>>,
 }
 
 impl Account {
@@ -40,8 +62,19 @@ impl Account {
     }
 
     #[inline]
-    pub(super) fn has_waiters(&self) -> bool {
+    pub(crate) fn has_waiters(&self) -> bool {
         self.has_waiters.load(SeqCst)
+    }
+
+    #[inline]
+    pub(crate) fn is_below_limit(&self) -> bool {
+        self.used() < self.limit()
+    }
+
+    /// Returns whether a newcomer must wait, because of the limit or of earlier waiters.
+    #[inline]
+    pub(crate) fn is_full(&self) -> bool {
+        !self.is_below_limit() || self.has_waiters()
     }
 
     /// Returns the number of bytes that are neither used nor promised.
@@ -78,20 +111,19 @@ impl Account {
         }
     }
 
-    /// Adds a waiter. The caller must check for room afterwards, or it may miss a wake-up.
-    pub(super) fn join(&self, ticket: Ticket, waker: Waker) {
+    pub(super) fn join(&self, place: Place, waker: Waker) {
         let mut waiters = self.lock();
-        waiters.insert(ticket, waker);
+        waiters.insert(place, waker);
         self.has_waiters.store(true, SeqCst);
     }
 
-    pub(super) fn is_oldest(&self, ticket: Ticket) -> bool {
-        self.lock().keys().next() == Some(&ticket)
+    pub(super) fn is_oldest(&self, place: Place) -> bool {
+        self.lock().keys().next() == Some(&place)
     }
 
-    pub(super) fn leave(&self, ticket: Ticket) {
+    pub(super) fn leave(&self, place: Place) {
         let mut waiters = self.lock();
-        waiters.remove(&ticket);
+        waiters.remove(&place);
         self.has_waiters.store(!waiters.is_empty(), SeqCst);
         drop(waiters);
         self.wake_oldest();
@@ -105,7 +137,7 @@ impl Account {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Ticket, Waker>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Place, Waker>> {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

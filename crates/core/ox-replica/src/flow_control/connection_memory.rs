@@ -1,15 +1,14 @@
-//! One connection's share of the accounts, apart from its outbox: its window, its received requests,
-//! and its place among the waiters.
+//! One connection's share of the accounts, apart from its outbox: its window and its received requests.
 //!
 //! Invariant: an admitted upload can finish without more room, and one upload is always admitted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use std::task::Waker;
 
 use ox_proto::time::MonotonicMs;
 
-use super::account::Ticket;
+use super::account::AccountKind;
+use super::limits::MIN_LARGE_MESSAGES;
 use super::memory::{AccountUsage, ClientMemory};
 use super::outbox::Outbox;
 use super::stalls::StallTimer;
@@ -27,35 +26,29 @@ pub(crate) struct ConnectionMemory {
     /// The share of the output account that is promised to the reads in the core.
     window_bytes: usize,
     input_bytes: usize,
-    /// The size of the requests that are charged to the outbox instead.
-    blocked_input_bytes: usize,
-    /// The place among the reads that wait for room in the output account.
-    response_ticket: Option<Ticket>,
+    deferred_bytes: usize,
+    /// The reservation for a multiRead above the packet limit, until it has been served.
+    large_read_bytes: usize,
     upload: Option<Box<Upload>>,
 }
 
 /// A large request, from its first bytes until it is passed to the core.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Upload {
-    ticket: Ticket,
-    state: UploadState,
+    admission: Option<Admission>,
+    is_complete: bool,
     has_waited: bool,
     /// The number of bytes that have arrived since the last progress.
     recent_bytes: usize,
     stall: StallTimer,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum UploadState {
-    /// The upload has not needed admission yet.
-    Unrestricted,
-    Waiting,
-    /// The upload has been given `room`, of which it has yet to use `promised` bytes.
-    Admitted {
-        room: usize,
-        promised: usize,
-        source: RoomSource,
-    },
+/// The `room` that an upload has been given, of which it has yet to use `promised` bytes.
+#[derive(Clone, Copy, Debug)]
+struct Admission {
+    room: usize,
+    promised: usize,
+    source: RoomSource,
 }
 
 /// Where an admitted upload's room comes from.
@@ -73,29 +66,27 @@ impl ConnectionMemory {
             shared,
             window_bytes: 0,
             input_bytes: 0,
-            blocked_input_bytes: 0,
-            response_ticket: None,
+            deferred_bytes: 0,
+            large_read_bytes: 0,
             upload: None,
         }
     }
 
     #[inline]
-    pub(crate) fn shared(&self) -> &ClientMemory {
+    pub(crate) fn shared(&self) -> &Arc<ClientMemory> {
         &self.shared
     }
 
     /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
     pub(crate) fn usage(&self) -> AccountUsage {
-        let awaited_input = match self.upload.as_ref().map(|upload| upload.state) {
-            Some(UploadState::Admitted { promised, .. }) => promised,
-            _ => 0,
-        };
+        let admission = self.upload.as_ref().and_then(|upload| upload.admission);
         AccountUsage {
-            output: self.blocked_input_bytes,
-            events: 0,
             windows: self.window_bytes,
+            deferred: self.deferred_bytes,
             input: self.input_bytes,
-            awaited_input,
+            awaited_input: admission.map_or(0, |admission| admission.promised),
+            large_reads: self.large_read_bytes,
+            ..AccountUsage::default()
         }
     }
 
@@ -130,61 +121,39 @@ impl ConnectionMemory {
         self.window_bytes > 0
     }
 
-    /// Returns whether this connection may build a large response now.
-    #[inline]
-    pub(crate) fn has_room_for_response(&self) -> bool {
-        match self.response_ticket {
-            None => !self.shared.is_output_full(),
-            Some(ticket) => {
-                self.shared.has_room_for_oldest_waiter() && self.shared.output.is_oldest(ticket)
-            }
-        }
-    }
-
-    /// Joins the reads that wait for room, or keeps the place among them.
-    pub(crate) fn wait_for_response_room(&mut self, waker: impl FnOnce() -> Waker) {
-        if self.response_ticket.is_none() {
-            let ticket = *self.response_ticket.insert(self.shared.next_ticket());
-            self.shared.output.join(ticket, waker());
-        }
-        // The room may have come before this connection joined, or another wait has consumed its wake-up.
-        if self.has_room_for_response() {
-            self.shared.output.wake_oldest();
-        }
-    }
-
-    #[inline]
-    pub(crate) fn stop_waiting_for_response_room(&mut self) {
-        if let Some(ticket) = self.response_ticket.take() {
-            self.shared.output.leave(ticket);
-        }
-    }
-
     /// Returns the size of the received requests that are charged.
     pub(crate) fn request_bytes(&self) -> usize {
-        self.input_bytes + self.blocked_input_bytes
+        self.input_bytes + self.deferred_bytes
     }
 
     /// Charges the received requests, which take `bytes`. Those that wait for the connection's output
-    /// count as output, so that they delay no other client's requests.
+    /// count as deferred, so that they delay no other client's uploads.
     #[inline]
-    pub(crate) fn set_request_bytes(
-        &mut self,
-        bytes: usize,
-        waits_for_output: bool,
-        with_outbox: impl FnOnce(&dyn Fn(&mut Outbox)),
-    ) {
+    pub(crate) fn set_request_bytes(&mut self, bytes: usize, is_deferred: bool) {
         let is_counted = bytes > self.shared.limits.small_message_bytes || self.upload.is_some();
         let bytes = if is_counted { bytes } else { 0 };
-        let blocked = if waits_for_output { bytes } else { 0 };
-        let before = std::mem::replace(&mut self.input_bytes, bytes - blocked);
-        self.shared.input.update_used(before, self.input_bytes);
-        let before = std::mem::replace(&mut self.blocked_input_bytes, blocked);
-        if before != blocked {
-            let total = &self.shared.blocked_request_bytes;
-            total.fetch_add(blocked.wrapping_sub(before), SeqCst);
-            with_outbox(&|outbox| outbox.set_request_bytes(&self.shared, blocked));
+        let (input, deferred) = if is_deferred { (0, bytes) } else { (bytes, 0) };
+        let before = std::mem::replace(&mut self.input_bytes, input);
+        self.shared.input.update_used(before, input);
+        let before = std::mem::replace(&mut self.deferred_bytes, deferred);
+        self.shared.deferred.update_used(before, deferred);
+    }
+
+    #[inline]
+    pub(crate) fn set_large_read_bytes(&mut self, bytes: usize) {
+        let before = std::mem::replace(&mut self.large_read_bytes, bytes);
+        self.shared.large_reads.update_used(before, bytes);
+    }
+
+    /// Returns whether more of a large read may be received, which needs a reservation of `bytes`.
+    pub(crate) fn admit_large_read(&mut self, bytes: usize, is_next: bool) -> bool {
+        // The reservation for the previous request does not admit a larger one.
+        if self.large_read_bytes < bytes {
+            let account = &self.shared.large_reads;
+            let has_room = is_next && account.used() < account.limit() / MIN_LARGE_MESSAGES;
+            self.set_large_read_bytes(if has_room { bytes } else { 0 });
         }
+        self.large_read_bytes > 0
     }
 
     #[inline]
@@ -198,46 +167,35 @@ impl ConnectionMemory {
         self.upload.as_ref().is_some_and(|upload| upload.has_waited)
     }
 
-    /// Returns whether there is an upload that does not wait for admission.
+    /// Records whether a request is arriving, once all earlier ones have left the queue.
     #[inline]
-    pub(crate) fn is_receiving_upload(&self) -> bool {
-        let upload = self.upload.as_ref();
-        upload.is_some_and(|upload| upload.state != UploadState::Waiting)
+    pub(crate) fn set_uploading(&mut self, is_uploading: bool) {
+        if !is_uploading
+            || self
+                .upload
+                .as_ref()
+                .is_some_and(|upload| upload.is_complete)
+        {
+            self.end_upload();
+        }
+        if is_uploading {
+            self.upload.get_or_insert_default();
+        }
     }
 
-    /// Records that a large request has begun to arrive, unless that is known.
-    pub(crate) fn begin_upload(&mut self) {
-        self.upload.get_or_insert_with(|| {
-            Box::new(Upload {
-                ticket: self.shared.next_ticket(),
-                state: UploadState::Unrestricted,
-                has_waited: false,
-                recent_bytes: 0,
-                stall: StallTimer::default(),
-            })
-        });
-    }
-
-    /// Returns whether more of the upload may be received, which lacks `missing` bytes. Otherwise the
-    /// connection is woken when it should ask again.
+    /// Returns whether more of the upload may be received, which lacks `missing` bytes. It `is_next` if
+    /// no other upload has waited longer.
     ///
     /// An upload takes no room until its bytes arrive. Once half of the account is in use, the rest goes
     /// to the oldest uploads, enough for each to finish. A reserve lets smaller uploads pass, because
     /// each group of stalled ones ahead of them would cost a stall timeout.
-    pub(crate) fn admit_upload(&mut self, missing: usize, waker: impl FnOnce() -> Waker) -> bool {
+    pub(crate) fn admit_upload(&mut self, missing: usize, is_next: bool) -> bool {
         let (memory, input) = (&self.shared, &self.shared.input);
         let Some(upload) = &mut self.upload else {
             return true;
         };
-        match upload.state {
-            UploadState::Admitted { .. } => return true,
-            UploadState::Unrestricted
-                if !input.has_waiters() && input.free() > input.limit() / 2 =>
-            {
-                return true;
-            }
-            UploadState::Unrestricted => input.join(upload.ticket, waker()),
-            UploadState::Waiting => {}
+        if upload.admission.is_some() || !input.has_waiters() && input.free() > input.limit() / 2 {
+            return true;
         }
         // The first bytes of thousands of waiting uploads must not reduce the others to one at a time.
         let admitted = memory.admitted_bytes.load(SeqCst);
@@ -250,28 +208,27 @@ impl ConnectionMemory {
             (missing <= share).then_some(taken + missing)
         };
         let taken = &memory.taken_reserve_bytes;
-        let source = if has_room && input.is_oldest(upload.ticket) {
+        let source = if has_room && is_next {
             memory.admitted_bytes.fetch_add(missing, SeqCst);
             RoomSource::Queue
         } else if taken.fetch_update(SeqCst, SeqCst, take_share).is_ok() {
             RoomSource::Reserve
         } else {
-            upload.state = UploadState::Waiting;
             upload.has_waited = true;
             return false;
         };
-        upload.state = UploadState::Admitted {
+        upload.admission = Some(Admission {
             room: missing,
             promised: missing,
             source,
-        };
+        });
         input.update_promised(0, missing);
-        input.leave(upload.ticket);
         true
     }
 
-    /// Records that `count` bytes of the upload have arrived, and that `missing` have not.
-    pub(crate) fn on_upload_progress(&mut self, count: usize, missing: usize) {
+    /// Records that `count` bytes of the upload have arrived, and how many are `missing` unless it is
+    /// complete.
+    pub(crate) fn on_upload_progress(&mut self, count: usize, missing: Option<usize>) {
         let Some(upload) = &mut self.upload else {
             return;
         };
@@ -280,9 +237,10 @@ impl ConnectionMemory {
             upload.recent_bytes = 0;
             upload.stall = StallTimer::default();
         }
-        if let UploadState::Admitted { promised, .. } = &mut upload.state {
-            let before = std::mem::replace(promised, missing);
-            self.shared.input.update_promised(before, missing);
+        upload.is_complete = missing.is_none();
+        if let Some(Admission { promised, .. }) = &mut upload.admission {
+            let before = std::mem::replace(promised, missing.unwrap_or(0));
+            self.shared.input.update_promised(before, *promised);
         }
     }
 
@@ -293,44 +251,49 @@ impl ConnectionMemory {
         upload.is_some_and(|upload| upload.stall.observe(now, is_being_read) >= timeout_ms)
     }
 
-    /// Returns whether uploads wait for the account in which this connection holds bytes.
-    pub(crate) fn delays_other_uploads(&self) -> bool {
-        self.input_bytes > 0 && self.shared.input.has_waiters()
+    /// Returns the memory of the upload for which other requests wait.
+    pub(crate) fn contended_upload_bytes(&self) -> usize {
+        let shared = &self.shared;
+        usize::from(shared.input.has_waiters()) * self.input_bytes
+            + usize::from(shared.large_reads.has_waiters()) * self.large_read_bytes
+    }
+
+    /// Returns the memory for which other requests wait, and that only the client's reading can release.
+    /// The [`Evictor`](crate::Evictor) handles the output account.
+    pub(crate) fn contended_bytes(&self, outbox: &Outbox) -> usize {
+        let shared = &self.shared;
+        let mut bytes = 0;
+        if shared.deferred.has_waiters() && self.deferred_bytes > shared.limits.small_message_bytes
+        {
+            bytes += self.deferred_bytes;
+        }
+        if shared.large_reads.has_waiters() {
+            let blocks = outbox.allocations();
+            let responses = blocks.filter(|block| block.kind == AccountKind::LargeReads);
+            bytes += self.large_read_bytes + responses.map(|block| block.bytes).max().unwrap_or(0);
+        }
+        bytes
     }
 
     #[inline]
     pub(crate) fn end_upload(&mut self) {
-        let Some(upload) = self.upload.take() else {
-            return;
-        };
-        let input = &self.shared.input;
-        match upload.state {
-            UploadState::Unrestricted => {}
-            UploadState::Waiting => input.leave(upload.ticket),
-            UploadState::Admitted {
-                room,
-                promised,
-                source,
-            } => {
-                input.update_promised(promised, 0);
-                let total = match source {
-                    RoomSource::Queue => &self.shared.admitted_bytes,
-                    RoomSource::Reserve => &self.shared.taken_reserve_bytes,
-                };
-                total.fetch_sub(room, SeqCst);
-                input.wake_oldest();
-            }
+        if let Some(admission) = self.upload.take().and_then(|upload| upload.admission) {
+            let total = match admission.source {
+                RoomSource::Queue => &self.shared.admitted_bytes,
+                RoomSource::Reserve => &self.shared.taken_reserve_bytes,
+            };
+            total.fetch_sub(admission.room, SeqCst);
+            self.shared.input.update_promised(admission.promised, 0);
+            self.shared.input.wake_oldest();
         }
     }
 }
 
 impl Drop for ConnectionMemory {
     fn drop(&mut self) {
-        self.shared.input.update_used(self.input_bytes, 0);
-        let blocked = &self.shared.blocked_request_bytes;
-        blocked.fetch_sub(self.blocked_input_bytes, SeqCst);
+        self.set_request_bytes(0, false);
+        self.set_large_read_bytes(0);
         self.set_expected_bytes(0);
-        self.stop_waiting_for_response_room();
         self.end_upload();
     }
 }

@@ -15,7 +15,7 @@ use super::stalls::StallTimer;
 /// What one connection holds of the output account.
 #[derive(Clone, Copy, Debug)]
 pub struct Holding {
-    /// The unsent output and the requests behind it. Shared buffers count in full.
+    /// The unsent output. Shared buffers count in full.
     pub(super) bytes: usize,
     pub(super) event_bytes: usize,
     pub(super) oldest_event: Option<Ticket>,
@@ -23,7 +23,7 @@ pub struct Holding {
 }
 
 impl Holding {
-    /// Returns the size of the unsent output and of the requests behind it.
+    /// Returns the size of the unsent output.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,29 +1,24 @@
-//! The two accounts that all connections of a server share, and their limits.
+//! The accounts that all connections of a server share, and the handles that hold a part of them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::task::Waker;
 
-use super::account::{Account, Ticket};
-use super::limits::FlowLimits;
+use super::account::{Account, AccountKind, Place, Purpose, Ticket};
+use super::limits::{AccountLimits, FlowLimits};
 use crate::output::reads::OutputRoom;
-
-const MAX_CEILING_BYTES: usize = 2 << 30;
-const MIN_ACCOUNT_BYTES: usize = 16 << 20;
-
-/// The number of maximum-size requests that fit in each account, and behind a full window.
-pub(crate) const MIN_PACKETS: usize = 4;
 
 /// The memory that a server's clients hold.
 #[derive(Debug)]
 pub struct ClientMemory {
     pub(crate) limits: &'static FlowLimits,
-    pub(super) output: Account,
-    pub(super) input: Account,
+    pub(crate) output: Account,
+    pub(crate) deferred: Account,
+    pub(crate) input: Account,
+    pub(crate) large_reads: Account,
     /// The part of the output account that holds watch events.
     event_bytes: AtomicUsize,
-    /// The part of the output account that holds requests.
-    pub(super) blocked_request_bytes: AtomicUsize,
     /// The room that the oldest uploads have been given, until they reach the core.
     pub(super) admitted_bytes: AtomicUsize,
     /// The room that smaller uploads have taken from the reserve, until they reach the core.
@@ -31,42 +26,23 @@ pub struct ClientMemory {
     next_ticket: AtomicU64,
 }
 
-/// The limits of the two accounts, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AccountLimits {
-    /// The ceiling for responses and watch events.
-    pub output: usize,
-    /// The limit for requests.
-    pub input: usize,
-}
-
-/// The use of the two accounts, in bytes.
+/// The use of the accounts, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AccountUsage {
-    /// Responses, watch events, and the requests that wait behind them.
+    /// See [`AccountKind::Output`].
     pub output: usize,
-    /// The watch events among them.
+    /// The watch events in the output.
     pub events: usize,
     /// The part of the windows that is reserved for reads in the core.
     pub windows: usize,
-    /// Other requests that have been received in whole or in part.
+    /// See [`AccountKind::Deferred`].
+    pub deferred: usize,
+    /// See [`AccountKind::Input`].
     pub input: usize,
     /// The remainder of the admitted uploads.
     pub awaited_input: usize,
-}
-
-impl AccountLimits {
-    /// Returns the limits for a process that may use `available` bytes, of which the accounts can take
-    /// `spare` without raising the memory alarm. `max_packet` is `jute.maxbuffer`.
-    pub fn for_memory(available: usize, spare: usize, max_packet: usize) -> Self {
-        let minimum = MIN_ACCOUNT_BYTES.max(max_packet.saturating_mul(MIN_PACKETS));
-        // The output may exceed its ceiling by a quarter, and the input takes another quarter.
-        let output = (available / 4).min(MAX_CEILING_BYTES).min(spare / 3 * 2);
-        Self {
-            output: output.max(minimum),
-            input: (output / 4).max(minimum),
-        }
-    }
+    /// See [`AccountKind::LargeReads`].
+    pub large_reads: usize,
 }
 
 impl ClientMemory {
@@ -75,9 +51,10 @@ impl ClientMemory {
         let memory = Self {
             limits,
             output: Account::default(),
+            deferred: Account::default(),
             input: Account::default(),
+            large_reads: Account::default(),
             event_bytes: AtomicUsize::new(0),
-            blocked_request_bytes: AtomicUsize::new(0),
             admitted_bytes: AtomicUsize::new(0),
             taken_reserve_bytes: AtomicUsize::new(0),
             next_ticket: AtomicU64::new(0),
@@ -89,14 +66,18 @@ impl ClientMemory {
     /// Changes the limits. Nothing that is held is affected.
     pub fn set_limits(&self, limits: AccountLimits) {
         self.output.set_limit(limits.output);
+        self.deferred.set_limit(limits.deferred);
         self.input.set_limit(limits.input);
+        self.large_reads.set_limit(limits.large_reads);
     }
 
     /// Returns the current limits.
     pub fn account_limits(&self) -> AccountLimits {
         AccountLimits {
             output: self.output.limit(),
+            deferred: self.deferred.limit(),
             input: self.input.limit(),
+            large_reads: self.large_reads.limit(),
         }
     }
 
@@ -106,30 +87,33 @@ impl ClientMemory {
             output: self.output.used(),
             events: self.event_bytes(),
             windows: self.output.promised(),
+            deferred: self.deferred.used(),
             input: self.input.used(),
             awaited_input: self.input.promised(),
+            large_reads: self.large_reads.used(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn account(&self, kind: AccountKind) -> &Account {
+        match kind {
+            AccountKind::Output => &self.output,
+            AccountKind::Deferred => &self.deferred,
+            AccountKind::Input => &self.input,
+            AccountKind::LargeReads => &self.large_reads,
         }
     }
 
     /// Returns whether the output is below its ceiling.
     #[inline]
     pub fn is_below_ceiling(&self) -> bool {
-        self.output.used() < self.output.limit()
-    }
-
-    /// Returns whether the oldest waiting read may build its response.
-    ///
-    /// The requests in the account are released only by running. If they fill it, responses therefore
-    /// get a quarter of the ceiling on top.
-    pub fn has_room_for_oldest_waiter(&self) -> bool {
-        let (used, ceiling) = (self.output.used(), self.output.limit());
-        used < ceiling || used.saturating_sub(self.blocked_request_bytes.load(SeqCst)) < ceiling / 4
+        self.output.is_below_limit()
     }
 
     /// Returns whether new large responses must wait, because of the ceiling or of earlier waiters.
     #[inline]
     pub fn is_output_full(&self) -> bool {
-        !self.is_below_ceiling() || self.output.has_waiters()
+        self.output.is_full()
     }
 
     /// Returns whether watch events have taken the output a quarter above its ceiling, so that
@@ -163,32 +147,25 @@ fn overflow_limit(ceiling: usize) -> usize {
     ceiling.saturating_add(ceiling / 4)
 }
 
-/// Bytes that count as output until this is dropped.
+/// Bytes that count against an account until this is dropped.
 #[derive(Debug)]
-pub struct OutputCharge {
-    memory: Arc<ClientMemory>,
-    bytes: usize,
+pub struct Charge {
+    pub(super) memory: Arc<ClientMemory>,
+    pub(super) kind: AccountKind,
+    pub(super) bytes: usize,
     event_bytes: usize,
 }
 
-impl OutputCharge {
-    /// Charges `bytes` of responses, whether or not there is room.
-    pub fn new(memory: &Arc<ClientMemory>, bytes: usize) -> Self {
-        let mut charge = Self {
+impl Charge {
+    /// Charges `bytes`, whether or not there is room.
+    pub fn new(memory: &Arc<ClientMemory>, kind: AccountKind, bytes: usize) -> Self {
+        memory.account(kind).update_used(0, bytes);
+        Self {
             memory: Arc::clone(memory),
-            bytes: 0,
+            kind,
+            bytes,
             event_bytes: 0,
-        };
-        charge.resize(bytes, 0);
-        charge
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(super) fn memory(&self) -> &Arc<ClientMemory> {
-        &self.memory
+        }
     }
 
     /// Changes the charge to `bytes`, of which `event_bytes` hold watch events.
@@ -199,31 +176,53 @@ impl OutputCharge {
             self.memory.event_bytes.fetch_add(difference, SeqCst);
         }
         let before = std::mem::replace(&mut self.bytes, bytes);
-        self.memory.output.update_used(before, bytes);
+        self.memory.account(self.kind).update_used(before, bytes);
     }
 }
 
-impl Drop for OutputCharge {
+impl Drop for Charge {
     fn drop(&mut self) {
         self.resize(0, 0);
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// A place in an account's queue, which is given up when this is dropped.
+#[derive(Debug)]
+pub(crate) struct Waiter {
+    memory: Arc<ClientMemory>,
+    pub(crate) kind: AccountKind,
+    place: Place,
+}
 
-    #[test]
-    fn limits_follow_the_available_and_the_spare_memory() {
-        for (available, spare, max_packet, expected) in [
-            (512, 440, 1, (128, 32)),
-            (65_536, 60_000, 1, (2048, 512)),
-            (512, 90, 1, (60, 16)),
-            (512, 0, 1, (16, 16)),
-            (512, 0, 10, (40, 40)),
-        ] {
-            let limits = AccountLimits::for_memory(available << 20, spare << 20, max_packet << 20);
-            assert_eq!((limits.output >> 20, limits.input >> 20), expected);
+impl Waiter {
+    /// Joins the queue. The caller must check for room before it sleeps, or it may miss a wake-up.
+    pub(crate) fn join(
+        memory: &Arc<ClientMemory>,
+        kind: AccountKind,
+        purpose: Purpose,
+        waker: Waker,
+    ) -> Self {
+        let place = (purpose, memory.next_ticket());
+        memory.account(kind).join(place, waker);
+        Self {
+            memory: Arc::clone(memory),
+            kind,
+            place,
         }
+    }
+
+    pub(crate) fn is_oldest(&self) -> bool {
+        self.memory.account(self.kind).is_oldest(self.place)
+    }
+
+    /// Returns whether the account is below its limit, and this waiter is next.
+    pub(crate) fn has_room(&self) -> bool {
+        self.memory.account(self.kind).is_below_limit() && self.is_oldest()
+    }
+}
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        self.memory.account(self.kind).leave(self.place);
     }
 }

@@ -1,6 +1,6 @@
 //! The unsent responses and watch events of one connection.
 //!
-//! Invariants: bytes are sent in FIFO order. Everything is charged to the output account, except for a
+//! Invariants: bytes are sent in FIFO order. Everything is charged to an account, except for a
 //! small tail of a connection without a backlog. An empty outbox holds no memory.
 
 use std::collections::VecDeque;
@@ -8,12 +8,12 @@ use std::io::{self, IoSlice};
 use std::ops::Range;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::account::Ticket;
+use super::account::{AccountKind, Ticket};
 use super::eviction::Holding;
-use super::memory::{ClientMemory, OutputCharge};
-use super::output_buffers::{Allocation, Buffer, EventCache, charge_buffer, hold_copy};
+use super::memory::{Charge, ClientMemory};
+use super::output_buffers::{
+    Allocation, Buffer, EventCache, attach_charge, charge_buffer, hold_copy,
+};
 use crate::reads::sharing::Splice;
 
 /// The initial capacity of a tail. A new buffer is more likely to be in the CPU cache than an idle one.
@@ -42,13 +42,11 @@ struct Backlog {
     chunks: VecDeque<Chunk>,
     len: usize,
     response_bytes: usize,
-    /// The size of the requests that wait until the client has read more.
-    request_bytes: usize,
     /// The index at which an incomplete response belongs.
     gap: Option<usize>,
     is_stalled: bool,
-    /// Covers the requests, the tail and the queue itself. Each chunk has its own charge.
-    charge: OutputCharge,
+    /// Covers the tail and the queue itself. Each chunk has its own charge.
+    charge: Charge,
 }
 
 #[derive(Debug)]
@@ -84,7 +82,7 @@ impl Backlog {
 
     /// Appends `buffer` with its shared copies. Its `event_bytes` precede the first copy.
     fn push_spliced(&mut self, buffer: &Buffer, mut event_bytes: usize, splices: Vec<Splice>) {
-        let memory = Arc::clone(self.charge.memory());
+        let memory = Arc::clone(&self.charge.memory);
         let queued = memory.next_ticket();
         let mut push = |buffer: Buffer, unsent: Range<usize>| {
             let response_bytes = unsent.len() - std::mem::take(&mut event_bytes);
@@ -176,33 +174,24 @@ impl Outbox {
         });
     }
 
-    /// Appends responses that were built in a buffer of their own.
+    /// Appends responses that were built in a buffer of their own. Large ones keep their `reservation`,
+    /// and do not count as output.
     pub fn push_buffer(
         &mut self,
         memory: &Arc<ClientMemory>,
-        bytes: Vec<u8>,
+        mut bytes: Vec<u8>,
         splices: Vec<Splice>,
+        reservation: Option<Charge>,
     ) {
-        self.seal_tail(memory, Vec::new()).push_spliced(
-            &charge_buffer(memory, bytes, 0),
-            0,
-            splices,
-        );
-        self.update_charge();
-    }
-
-    /// Like [`Self::push_buffer`], for a buffer that counts against another budget.
-    pub fn push_uncharged(
-        &mut self,
-        memory: &Arc<ClientMemory>,
-        bytes: Bytes,
-        splices: Vec<Splice>,
-    ) {
-        self.seal_tail(memory, Vec::new()).push_spliced(
-            &Buffer::Uncharged(Arc::new(bytes)),
-            0,
-            splices,
-        );
+        bytes.shrink_to_fit();
+        let buffer = match reservation {
+            Some(charge) if bytes.len() > memory.limits.small_message_bytes => {
+                attach_charge(charge, bytes, 0)
+            }
+            _ => charge_buffer(memory, bytes, 0),
+        };
+        let backlog = self.seal_tail(memory, Vec::new());
+        backlog.push_spliced(&buffer, 0, splices);
         self.update_charge();
     }
 
@@ -337,14 +326,11 @@ impl Outbox {
         self.backlog.iter().flat_map(|backlog| {
             let own = Allocation {
                 address: std::ptr::from_ref(&**backlog).addr(),
-                bytes: backlog.chunks.capacity() * size_of::<Chunk>()
-                    + self.tail.bytes.capacity()
-                    + backlog.request_bytes,
+                bytes: backlog.chunks.capacity() * size_of::<Chunk>() + self.tail.bytes.capacity(),
+                kind: AccountKind::Output,
             };
             let chunks = backlog.chunks.iter();
-            chunks
-                .filter_map(|chunk| chunk.buffer.allocation())
-                .chain([own])
+            chunks.map(|chunk| chunk.buffer.allocation()).chain([own])
         })
     }
 
@@ -353,17 +339,11 @@ impl Outbox {
         let backlog = self.backlog.as_ref()?;
         let has_events = |chunk: &&Chunk| chunk.response_bytes < chunk.unsent.len();
         Some(Holding {
-            bytes: backlog.len + backlog.charge.bytes(),
+            bytes: backlog.len + backlog.charge.bytes,
             event_bytes: backlog.len - backlog.response_bytes,
             oldest_event: backlog.chunks.iter().find(has_events).map(|it| it.queued),
             is_stalled: backlog.is_stalled,
         })
-    }
-
-    /// Counts the requests that wait behind this output as a part of it.
-    pub(super) fn set_request_bytes(&mut self, memory: &Arc<ClientMemory>, bytes: usize) {
-        self.backlog(memory).request_bytes = bytes;
-        self.update_charge();
     }
 
     pub(crate) fn set_stalled(&mut self, is_stalled: bool) {
@@ -378,10 +358,9 @@ impl Outbox {
                 chunks: VecDeque::new(),
                 len: 0,
                 response_bytes: 0,
-                request_bytes: 0,
                 gap: None,
                 is_stalled: false,
-                charge: OutputCharge::new(memory, 0),
+                charge: Charge::new(memory, AccountKind::Output, 0),
             })
         })
     }
@@ -408,18 +387,14 @@ impl Outbox {
     #[inline(never)]
     fn update_backlog_charge(&mut self) {
         self.backlog
-            .take_if(|it| it.len == 0 && it.request_bytes == 0 && it.gap.is_none());
+            .take_if(|backlog| backlog.len == 0 && backlog.gap.is_none());
         let Some(backlog) = &mut self.backlog else {
             return;
         };
-        // The charge for an empty queue could block the requests that keep this backlog alive.
-        if backlog.chunks.is_empty() {
-            backlog.chunks.shrink_to_fit();
-        }
         let queue_bytes = backlog.chunks.capacity() * size_of::<Chunk>();
         let is_mostly_events = backlog.response_bytes < backlog.len / 2;
         backlog.charge.resize(
-            queue_bytes + backlog.request_bytes + self.tail.bytes.capacity(),
+            queue_bytes + self.tail.bytes.capacity(),
             if is_mostly_events { queue_bytes } else { 0 },
         );
     }

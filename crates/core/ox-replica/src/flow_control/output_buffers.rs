@@ -3,11 +3,10 @@
 use std::ops::Deref;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use ox_state::SharedCopy;
 
-use super::account::Ticket;
-use super::memory::{ClientMemory, OutputCharge};
+use super::account::{AccountKind, Ticket};
+use super::memory::{Charge, ClientMemory};
 
 /// The memory that the owner of a buffer takes, with its reference count.
 const OWNER_BYTES: usize = 80;
@@ -20,8 +19,6 @@ const MAX_IGNORED_SLACK_BYTES: usize = 512;
 pub(super) enum Buffer {
     Owned(Arc<ChargedBuffer>),
     Shared(Arc<HeldCopy>),
-    /// A buffer that counts against another budget.
-    Uncharged(Arc<Bytes>),
 }
 
 /// A block of memory that an outbox keeps alive.
@@ -31,17 +28,21 @@ pub struct Allocation {
     pub address: usize,
     /// The capacity, including the part that is unused or has been sent.
     pub bytes: usize,
+    /// The account that it counts against.
+    pub kind: AccountKind,
 }
 
 impl Buffer {
-    pub(super) fn allocation(&self) -> Option<Allocation> {
-        let bytes = match self {
-            Self::Owned(buffer) => buffer.bytes.capacity() + OWNER_BYTES,
-            Self::Shared(held) => held.copy.bytes().len(),
-            Self::Uncharged(_) => return None,
+    pub(super) fn allocation(&self) -> Allocation {
+        let (bytes, kind) = match self {
+            Self::Owned(buffer) => (buffer.bytes.capacity() + OWNER_BYTES, buffer.charge.kind),
+            Self::Shared(held) => (held.copy.bytes().len(), AccountKind::Output),
         };
-        let address = self.as_ptr().addr();
-        Some(Allocation { address, bytes })
+        Allocation {
+            address: self.as_ptr().addr(),
+            bytes,
+            kind,
+        }
     }
 }
 
@@ -52,7 +53,6 @@ impl Deref for Buffer {
         match self {
             Self::Owned(buffer) => &buffer.bytes,
             Self::Shared(held) => held.copy.bytes(),
-            Self::Uncharged(bytes) => bytes,
         }
     }
 }
@@ -60,26 +60,31 @@ impl Deref for Buffer {
 #[derive(Debug)]
 pub(super) struct ChargedBuffer {
     bytes: Vec<u8>,
-    _charge: OutputCharge,
+    charge: Charge,
 }
 
-/// Charges a buffer that contains `event_bytes` of watch events.
+/// Charges a buffer that contains `event_bytes` of watch events as output.
 pub(super) fn charge_buffer(
     memory: &Arc<ClientMemory>,
-    mut bytes: Vec<u8>,
+    bytes: Vec<u8>,
     event_bytes: usize,
 ) -> Buffer {
+    attach_charge(
+        Charge::new(memory, AccountKind::Output, 0),
+        bytes,
+        event_bytes,
+    )
+}
+
+/// Resizes `charge` to a buffer, which then owns it.
+pub(super) fn attach_charge(mut charge: Charge, mut bytes: Vec<u8>, event_bytes: usize) -> Buffer {
     if bytes.capacity() - bytes.len() > bytes.len().max(MAX_IGNORED_SLACK_BYTES) {
         bytes.shrink_to_fit();
     }
     let total = bytes.capacity() + OWNER_BYTES;
     let is_mostly_events = event_bytes > bytes.len() / 2;
-    let mut charge = OutputCharge::new(memory, 0);
     charge.resize(total, if is_mostly_events { total } else { 0 });
-    Buffer::Owned(Arc::new(ChargedBuffer {
-        bytes,
-        _charge: charge,
-    }))
+    Buffer::Owned(Arc::new(ChargedBuffer { bytes, charge }))
 }
 
 #[derive(Debug)]

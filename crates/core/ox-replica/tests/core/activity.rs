@@ -192,6 +192,6 @@ fn rate_limited_connection_sends_only_with_a_lease() {
         let mut flow = driver.new_flow();
         let wait = flow.poll_action(driver);
         assert!(matches!(wait, ConnectionAction::AwaitRateLimit));
-        assert_eq!(flow.may_send_while_waiting(driver), !withholds_output);
+        assert_eq!(flow.may_send(driver), !withholds_output);
     }
 }

@@ -7,9 +7,9 @@ use std::task::{Wake, Waker};
 
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AccountLimits, AuthSettings, ClientMemory, ConnectionAction, ConnectionDriver, ConnectionFlow,
-    ConnectionState, Database, DatabaseAccess, EstimateSource, Eviction, FlowLimits, MemoryWait,
-    Outbox, PacketLimits, PauseReason, SessionLease,
+    AccountKind, AccountLimits, AuthSettings, ClientMemory, ConnectionAction, ConnectionDriver,
+    ConnectionFlow, ConnectionState, Database, DatabaseAccess, EstimateSource, Eviction,
+    FlowLimits, Outbox, PacketLimits, PauseReason, SessionLease,
 };
 use ox_session::ClientId;
 
@@ -18,7 +18,13 @@ use crate::large_operations::read_context;
 pub(crate) const TIMEOUT_MS: i32 = 6000;
 
 pub(crate) fn memory_with(output: usize, input: usize) -> Arc<ClientMemory> {
-    ClientMemory::new(&FlowLimits::DEFAULT, AccountLimits { output, input })
+    let limits = AccountLimits {
+        output,
+        deferred: output,
+        input,
+        large_reads: input,
+    };
+    ClientMemory::new(&FlowLimits::DEFAULT, limits)
 }
 
 pub(crate) fn large_memory() -> Arc<ClientMemory> {
@@ -37,7 +43,7 @@ impl Wake for WakeFlag {
 /// A driver whose renewals are confirmed at once.
 pub(crate) struct TestDriver {
     memory: Arc<ClientMemory>,
-    protocol: ConnectionState,
+    pub(crate) protocol: ConnectionState,
     wake_flag: Arc<WakeFlag>,
     pub(crate) outbox: Outbox,
     /// The socket's receive queue.
@@ -64,7 +70,7 @@ pub(crate) struct TestDriver {
 pub(crate) enum Wait {
     Input,
     Socket,
-    Memory(MemoryWait),
+    Memory(AccountKind),
     Confirmation,
 }
 
@@ -166,6 +172,10 @@ impl TestDriver {
                     });
                     flow.on_reads_served(self, reason);
                 }
+                ConnectionAction::ServeLargeRead => match flow.reserve_large_response(1) {
+                    Some(_) => drop(self.protocol.pop_request()),
+                    None => flow.on_large_reads_exhausted(self),
+                },
                 ConnectionAction::Submit(requests) => self.in_flight += requests.len(),
                 ConnectionAction::EstimateAndSubmit => {
                     let session = reader.session;
@@ -182,10 +192,7 @@ impl TestDriver {
                     self.turns += 1
                 }
                 ConnectionAction::AwaitConfirmation => return Wait::Confirmation,
-                ConnectionAction::AwaitActivity {
-                    for_input,
-                    for_memory,
-                } => match for_memory {
+                ConnectionAction::AwaitActivity { for_input } => match flow.awaited_account() {
                     Some(memory) => return Wait::Memory(memory),
                     None if !for_input => return Wait::Socket,
                     None if self.input.is_empty() => return Wait::Input,
@@ -272,14 +279,6 @@ impl ConnectionDriver for TestDriver {
 
     fn encoded_block_bytes(&self) -> Option<usize> {
         None
-    }
-
-    fn reserve_large_read(&mut self) -> bool {
-        true
-    }
-
-    fn contended_large_read_bytes(&self) -> usize {
-        0
     }
 
     fn renew_session(&mut self) {

@@ -1,7 +1,6 @@
 //! The state of client connections that connection tasks share with the core.
 
 pub(crate) mod client;
-pub(crate) mod large_reads;
 pub(crate) mod message;
 pub(crate) mod ports;
 pub(crate) mod read_gate;
@@ -18,7 +17,6 @@ use ox_replica::{AccountLimits, ClientMemory, FlowLimits};
 use tokio::sync::Semaphore;
 
 use crate::requests::ClosedConnections;
-use large_reads::LargeReadBudget;
 use message::CoreMessage;
 use ports::ClientAddresses;
 use read_gate::ReadGate;
@@ -48,7 +46,6 @@ pub struct ClientRegistry {
     pub(crate) removal_turns: TurnQueue,
     pub(crate) read_gate: ReadGate,
     pub(crate) memory: Arc<ClientMemory>,
-    pub(crate) large_reads: Arc<LargeReadBudget>,
     /// Limits the number of closed connections that are waiting for their client to disconnect.
     /// Such connections no longer count against the regular connection limits.
     pub(crate) lingering: Semaphore,
@@ -58,13 +55,8 @@ pub struct ClientRegistry {
 }
 
 impl ClientRegistry {
-    /// Creates an empty set of connections. `max_large_read` is the largest reservation for one of
-    /// ClickHouse's reads.
-    pub(crate) fn new(
-        limits: ConnectionLimits,
-        accounts: AccountLimits,
-        max_large_read: usize,
-    ) -> Self {
+    /// Creates an empty set of connections.
+    pub(crate) fn new(limits: ConnectionLimits, accounts: AccountLimits) -> Self {
         Self {
             table: ConnectionTable::new(limits),
             addresses: Arc::default(),
@@ -76,7 +68,6 @@ impl ClientRegistry {
             removal_turns: TurnQueue::new(),
             read_gate: ReadGate::new(),
             memory: ClientMemory::new(&FlowLimits::DEFAULT, accounts),
-            large_reads: Arc::new(LargeReadBudget::new(max_large_read)),
             lingering: Semaphore::new(MAX_LINGERING_CONNECTIONS),
             cut_off_filter: OnceLock::new(),
             request_filter: OnceLock::new(),

@@ -138,8 +138,15 @@ fn describe_cause(
             let (usage, limits) = (memory.usage(), memory.account_limits());
             let message = format!(
                 "closing connection: {eviction}. All clients now hold {} of {} bytes of output, and \
-                 {} of {} bytes of input",
-                usage.output, limits.output, usage.input, limits.input
+                 {} of {} bytes of input. Deferred requests take {} of {} bytes, and large reads {} of {}",
+                usage.output,
+                limits.output,
+                usage.input,
+                limits.input,
+                usage.deferred,
+                limits.deferred,
+                usage.large_reads,
+                limits.large_reads
             );
             return Some((Dropped, message.into()));
         }

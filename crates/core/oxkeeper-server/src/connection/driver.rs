@@ -36,7 +36,7 @@ impl ClientConnection {
                 }
                 ConnectionAction::Decode(bytes) => self.decode_input(&bytes)?,
                 ConnectionAction::ServeReads { batch, size_limit } => {
-                    let reason = self.execute_reads(&context, session, batch, size_limit);
+                    let reason = self.execute_reads(&flow, &context, session, batch, size_limit);
                     flow.on_reads_served(self, reason);
                 }
                 ConnectionAction::ServeListing => {
@@ -65,7 +65,6 @@ impl ClientConnection {
                     let count = self.send()?;
                     flow.on_sent(self, count);
                     drop(turn.take());
-                    self.release_served_request();
                 }
                 ConnectionAction::AwaitTurn => {
                     turn = Some(
@@ -94,17 +93,13 @@ impl ClientConnection {
                     drop(turn.take());
                     Box::pin(self.wait_for_rate_limit(&mut flow)).await?;
                 }
-                ConnectionAction::AwaitActivity {
-                    for_input,
-                    for_memory,
-                } => {
+                ConnectionAction::AwaitActivity { for_input } => {
+                    drop(turn.take());
                     if self.pending_loss.is_some() && self.advance_loss() {
                         continue;
                     }
                     client.set_read_paused(!for_input);
-                    if let Some(memory) = for_memory {
-                        Box::pin(self.wait_for_memory(&mut flow, memory)).await?;
-                    } else if poll_fn(|cx| self.poll_activity(cx, &mut flow, for_input)).await? {
+                    if poll_fn(|cx| self.poll_activity(cx, &mut flow, for_input)).await? {
                         flow.on_readable();
                     }
                 }
@@ -174,18 +169,6 @@ impl ConnectionDriver for ClientConnection {
 
     fn encoded_block_bytes(&self) -> Option<usize> {
         self.socket.large_block_bytes()
-    }
-
-    fn reserve_large_read(&mut self) -> bool {
-        self.reserve_large_request()
-    }
-
-    fn contended_large_read_bytes(&self) -> usize {
-        if self.context.clients.large_reads.is_under_pressure() {
-            self.large_reads.bytes()
-        } else {
-            0
-        }
     }
 
     fn evict(&mut self, eviction: Eviction) {

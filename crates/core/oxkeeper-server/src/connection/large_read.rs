@@ -17,12 +17,11 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use super::listing::SLICE_DURATION;
 use super::reads::ReadRecorder;
 use super::{ClientConnection, CloseReason};
-use crate::clients::large_reads::Purpose;
 
 /// The size above which decoding or freeing a multiRead takes more than about a millisecond.
 const LARGE_REQUEST_BYTES: usize = 256 << 10;
 
-/// The size up to which a multiRead is answered while larger responses have filled their budget. It
+/// The size up to which a multiRead is answered while larger responses have filled their account. It
 /// is then counted like any other response.
 const MAX_UNRESERVED_MULTI_READ_BYTES: usize = 2 << 20;
 
@@ -64,7 +63,7 @@ impl ClientConnection {
         // Other responses may have used up the memory meanwhile.
         let (Some(session), true) = (
             self.client.session_id(),
-            context.clients.memory.has_room_for_oldest_waiter(),
+            context.clients.memory.is_below_ceiling(),
         ) else {
             return Ok(());
         };
@@ -73,10 +72,9 @@ impl ClientConnection {
             return Ok(());
         };
         let (mut reservation, mut max_response_size) = (None, usize::MAX);
-        let budget = &context.clients.large_reads;
         match (&request.work, &context.clickhouse) {
             (RequestPayload::ClickHouseRead(_), Some(extensions)) => {
-                reservation = budget.try_reserve(extensions.max_response_size(), Purpose::Response);
+                reservation = flow.reserve_large_response(extensions.max_response_size());
                 if reservation.is_none() {
                     max_response_size = self.protocol.max_unreserved_response();
                 }
@@ -84,7 +82,7 @@ impl ClientConnection {
             (RequestPayload::Request(Request::Read(ReadOperation::MultiRead(_))), _) => {
                 let limit = context.storage.database.read().limits.multi_read.max_bytes;
                 let limit = limit.unwrap_or(MultiReadLimits::DEFAULT_BYTES);
-                reservation = budget.try_reserve(limit.min(i32::MAX as usize), Purpose::Response);
+                reservation = flow.reserve_large_response(limit.min(i32::MAX as usize));
                 if reservation.is_none() {
                     max_response_size = MAX_UNRESERVED_MULTI_READ_BYTES;
                 }
@@ -107,7 +105,7 @@ impl ClientConnection {
                 LargeReadProgress::More => {}
                 LargeReadProgress::Complete => break,
                 LargeReadProgress::TooLong => {
-                    flow.on_large_reads_exhausted();
+                    flow.on_large_reads_exhausted(self);
                     return Ok(());
                 }
                 LargeReadProgress::Changed => {
@@ -125,7 +123,9 @@ impl ClientConnection {
             recorder.record(request, &out, None, activity);
             recorder.finish(activity);
         });
-        self.queue_built_response(out, Vec::new(), reservation);
+        self.client.with_open_outbox(|outbox, _| {
+            outbox.push_buffer(&context.clients.memory, out, Vec::new(), reservation);
+        });
         drop((gate, read));
         if let Some(request) = self.protocol.pop_request()
             && LARGE_REQUEST_BYTES < request.size

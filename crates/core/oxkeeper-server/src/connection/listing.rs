@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ox_replica::{ListingProgress, ListingResponse, Outbox, OutputCharge, ReadContext};
+use ox_replica::{AccountKind, Charge, ListingProgress, ListingResponse, Outbox, ReadContext};
 use parking_lot::RwLockReadGuard;
 
 use super::reads::ReadRecorder;
@@ -38,7 +38,8 @@ impl ClientConnection {
             return Ok(());
         };
         let memory = &context.clients.memory;
-        let _charge = OutputCharge::new(memory, out.capacity() + listing.allocated_bytes());
+        let bytes = out.capacity() + listing.allocated_bytes();
+        let _charge = Charge::new(memory, AccountKind::Output, bytes);
         let on_cancel = DiscardOnCancel(&self.client);
         loop {
             let paused = Instant::now();

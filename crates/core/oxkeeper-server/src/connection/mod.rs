@@ -20,7 +20,6 @@ pub(crate) mod listener;
 mod listing;
 mod reads;
 pub(crate) mod reconfig_access;
-mod reservations;
 mod sending;
 mod shutdown;
 mod socket;
@@ -56,13 +55,11 @@ use crate::context::ServerContext;
 use crate::requests::RequestRecord;
 use authentication::Authenticator;
 use first_packet::FirstPacket;
-use reservations::LargeReadShare;
 use shutdown::ShutdownSignal;
 use stream::ClientStream;
 use tls::AcceptedConnection;
 
-/// The buffer size for one socket read, in bytes. Any request, response or buffer above this size
-/// counts as large for memory accounting.
+/// The buffer size for one socket read, in bytes.
 const READ_BUFFER_SIZE: usize = FlowLimits::DEFAULT.input_bytes;
 
 thread_local! {
@@ -138,7 +135,6 @@ struct ClientConnection {
     authenticator: Authenticator,
     /// Whether the last send has left output in the outbox.
     has_unsent_output: bool,
-    large_reads: LargeReadShare,
     check_timer: waits::CheckTimer,
     /// The earliest time at which the rate limits allow the received requests to run, in
     /// microseconds since startup.
@@ -167,7 +163,6 @@ impl ClientConnection {
         Self {
             protocol: new_protocol_state(&context, ids.collect()),
             authenticator: Authenticator::new(&client, &context, certificate_ids),
-            large_reads: LargeReadShare::default(),
             sampler: RequestSampler::new(client.id.0),
             socket: ClientStream::new(socket),
             client,

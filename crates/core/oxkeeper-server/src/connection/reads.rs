@@ -4,14 +4,13 @@ use ox_metrics::CompletedRequest;
 use ox_metrics::hot_paths::RequestSampler;
 use ox_proto::{ErrorCode, OpCode, ReadOperation, Request, SessionId};
 use ox_replica::{
-    ClientRequest, ConnectionState, DatabaseAccess, DetachReason, NamespaceTraffic, ReadContext,
-    ReadStopReason, RequestFailure, RequestPayload, Splice,
+    ClientRequest, ConnectionFlow, ConnectionState, DatabaseAccess, DetachReason, NamespaceTraffic,
+    ReadContext, ReadStopReason, RequestFailure, RequestPayload, Splice,
 };
 use ox_tree::DataTree;
 
 use super::ClientConnection;
 use crate::clients::client::{ClientActivity, ClientHandle, CloseCause};
-use crate::clients::large_reads::Purpose;
 use crate::clock::ms_from_micros;
 use crate::context::ServerContext;
 use crate::diagnostics::slow_log::SLOW_REQUEST_THRESHOLD_MICROS;
@@ -30,6 +29,7 @@ impl ClientConnection {
     /// memory is reserved for a larger response.
     pub(super) fn execute_reads(
         &mut self,
+        flow: &ConnectionFlow,
         context: &ServerContext,
         session: SessionId,
         reads: ox_replica::ReadBatch,
@@ -54,7 +54,7 @@ impl ClientConnection {
             reason
         });
         if reason == ReadStopReason::TooLong && size_limit.is_none() {
-            return self.queue_large_response(context, reader);
+            return self.queue_large_response(flow, context, reader);
         }
         reason
     }
@@ -64,6 +64,7 @@ impl ClientConnection {
     #[inline(never)]
     fn queue_large_response(
         &mut self,
+        flow: &ConnectionFlow,
         context: &ServerContext,
         reader: ReadContext<'_>,
     ) -> ReadStopReason {
@@ -71,8 +72,7 @@ impl ClientConnection {
         let (Some(mut reads), Some(extensions)) = (reads, &context.clickhouse) else {
             return ReadStopReason::Done;
         };
-        let budget = &context.clients.large_reads;
-        let reservation = budget.try_reserve(extensions.max_response_size(), Purpose::Response);
+        let reservation = flow.reserve_large_response(extensions.max_response_size());
         if reservation.is_none() {
             return ReadStopReason::TooLong;
         }
@@ -91,7 +91,9 @@ impl ClientConnection {
                 recorder.serve(&mut self.protocol, reads, database, reader, out, activity)
             });
             // The lock must outlast the queueing, or a later event could precede the response.
-            self.queue_built_response(out, splices, reservation);
+            self.client.with_open_outbox(|outbox, _| {
+                outbox.push_buffer(&context.clients.memory, out, splices, reservation);
+            });
             reason
         })
     }

@@ -5,16 +5,12 @@ use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use ox_proto::time::MonotonicMs;
-use ox_replica::{ConnectionDriver as _, ConnectionFlow, MemoryWait};
-use tokio::time::{Sleep, sleep_until, timeout};
+use ox_replica::{ConnectionDriver as _, ConnectionFlow};
+use tokio::time::{Sleep, sleep_until};
 
 use super::ClientConnection;
-
-/// How often a connection that waits for memory tries again without a wake-up.
-const MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timer for the next check. It outlives a wait, so that a busy connection rarely sets it.
 pub(super) type CheckTimer = Option<(MonotonicMs, Pin<Box<Sleep>>)>;
@@ -39,27 +35,6 @@ impl ClientConnection {
             return Poll::Ready(ready.map(|()| false));
         }
         self.client.poll_wake(cx).map(|()| Ok(false))
-    }
-
-    /// Waits for activity or for memory. The socket is not read.
-    pub(super) async fn wait_for_memory(
-        &mut self,
-        flow: &mut ConnectionFlow,
-        memory: MemoryWait,
-    ) -> io::Result<()> {
-        let large_reads = self.wait_for_large_read_room();
-        let room = async {
-            if memory == MemoryWait::LargeReads {
-                large_reads.await;
-            } else {
-                // The accounts wake the connection as the core does.
-                std::future::pending().await
-            }
-        };
-        tokio::select! {
-            ready = poll_fn(|cx| self.poll_activity(cx, flow, false)) => ready.map(drop),
-            _ = timeout(MEMORY_RETRY_INTERVAL, room) => Ok(()),
-        }
     }
 
     /// Runs `wait`, during which the socket is neither read nor written.
@@ -92,7 +67,8 @@ impl ClientConnection {
                 return Poll::Ready(Ok(value));
             }
             while self.client.poll_wake(cx).is_ready() {}
-            if flow.may_send_while_waiting(self) {
+            flow.on_busy_wake_up();
+            if flow.may_send(self) {
                 let count = self.send()?;
                 flow.on_sent(self, count);
                 if self.is_writing() && self.socket.poll_writable(cx)?.is_ready() {

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use ox_replica::{AccountLimits, Evictor, OutputHolders as _};
+use ox_replica::{AccountLimits, ClickHouseExtensions, Evictor, OutputHolders as _};
 
 use super::MemorySample;
 use super::guard::alarm_threshold;
@@ -26,11 +26,13 @@ impl ClientMemoryMonitor {
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         let usage = memory.usage();
         let resident = size(sample.resident.unwrap_or(0));
-        let other_bytes = resident.saturating_sub(usage.output + usage.input);
+        // The reservations for large reads are not all resident.
+        let other_bytes = resident.saturating_sub(usage.output + usage.deferred + usage.input);
         let limits = AccountLimits::for_memory(
             size(sample.available),
             size(alarm_threshold(sample.available)).saturating_sub(other_bytes),
             context.config.limits.jute_max_buffer,
+            (context.clickhouse.as_ref()).map_or(0, ClickHouseExtensions::max_reservation),
         );
         memory.set_limits(limits);
         for (gauge, bytes) in [
@@ -39,6 +41,13 @@ impl ClientMemoryMonitor {
             (&metrics.ext_client_window_bytes, usage.windows),
             (&metrics.ext_client_input_bytes, usage.input),
             (&metrics.ext_client_input_limit_bytes, limits.input),
+            (&metrics.ext_client_deferred_bytes, usage.deferred),
+            (&metrics.ext_client_deferred_limit_bytes, limits.deferred),
+            (&metrics.ext_client_large_read_bytes, usage.large_reads),
+            (
+                &metrics.ext_client_large_read_limit_bytes,
+                limits.large_reads,
+            ),
         ] {
             gauge.set(Some(bytes as u64));
         }

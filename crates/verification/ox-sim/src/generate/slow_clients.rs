@@ -24,12 +24,12 @@ const TOUR_PERIOD: u64 = 16;
 /// About the memory that one queued event takes.
 const EVENT_BYTES: usize = 185;
 
-/// The limit of the input account during a tour.
+/// The limit of the accounts for input and for large reads during a tour.
 const TOUR_INPUT_BYTES: usize = 256;
 
 /// Series of episodes that run without other faults, each with its output ceiling. Random plans reach
 /// their paths too rarely for [`SUFFICIENT_SEEDS`](crate::CodePath::SUFFICIENT_SEEDS).
-const TOURS: [(usize, [Script; 3]); 3] = [
+const TOURS: [(usize, [Script; 3]); 4] = [
     (
         2048,
         [
@@ -52,6 +52,14 @@ const TOURS: [(usize, [Script; 3]); 3] = [
             |episode| episode.send_to_a_full_queue(),
             |episode| episode.watch_slowly(),
             |episode| episode.starve(),
+        ],
+    ),
+    (
+        16_384,
+        [
+            |episode| episode.read_much(true),
+            |episode| episode.read_much(false),
+            |episode| episode.read_growing_values(),
         ],
     ),
 ];
@@ -181,6 +189,30 @@ impl<'a> Episode<'a> {
                 self.add_op(self.at + delay, self.client, set("/d0", 1));
                 self.add_op(self.at + delay, self.client, get(path));
                 self.add_op(self.at + delay + 50_000, self.other, get(path));
+            }
+        }
+    }
+
+    /// Each response fills the account for large reads. The client reads slowly, or `stalls`.
+    fn read_much(&mut self, stalls: bool) {
+        let period = self.clear_period();
+        for server in &mut self.plan.setup.servers {
+            server.clickhouse = true;
+        }
+        self.write_large_values(self.at, self.other);
+        self.at += 100_000;
+        self.add_fault(if stalls {
+            InjectedFault::StalledReader(self.client)
+        } else {
+            InjectedFault::SlowLink {
+                machine: self.plan.setup.server_count() + self.client,
+                bytes_per_second: 10_000,
+            }
+        });
+        for at in (self.at..period.end).step_by(200_000) {
+            for client in [self.client, self.other] {
+                let ops = LARGE_ZNODES.map(get).into();
+                self.add_op(at, client, ClientOp::MultiRead { ops });
             }
         }
     }

@@ -2,12 +2,58 @@
 
 use super::{ConnectionFlow, Phase, Transition};
 use crate::connection::ReadStopReason;
-use crate::connection::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
+use crate::connection::driver::{ConnectionAction, ConnectionDriver};
+use crate::flow_control::account::{AccountKind, Purpose};
+use crate::flow_control::memory::{Charge, Waiter};
 use crate::output::PauseReason;
 use crate::protocol::request::ClientRequest;
 use crate::reads::estimate::EstimateSource;
 
+/// What the oldest queued read waits for, apart from the window and the session's earlier requests.
+#[derive(Debug)]
+pub(super) enum Execution {
+    Ready,
+    /// The database has blocked this round's reads, and the wake-up that ends the block is still to come.
+    AwaitsDatabase,
+    /// The response is large.
+    AwaitsTransferTurn,
+    /// The response needs room in the output account, or in that for large reads.
+    AwaitsMemory(Waiter),
+}
+
 impl ConnectionFlow {
+    #[inline]
+    pub(super) fn awaits_database(&self) -> bool {
+        matches!(self.execution, Execution::AwaitsDatabase)
+    }
+
+    /// Returns whether the oldest read waits for an account that has no room for it yet.
+    #[inline]
+    pub(super) fn lacks_response_room(&self) -> bool {
+        matches!(&self.execution, Execution::AwaitsMemory(waiter) if !waiter.has_room())
+    }
+
+    #[inline]
+    fn has_response_room(&self, kind: AccountKind) -> bool {
+        match &self.execution {
+            Execution::AwaitsMemory(waiter) if waiter.kind == kind => waiter.has_room(),
+            _ => !self.memory.shared().account(kind).is_full(),
+        }
+    }
+
+    /// Joins an account's queue, or keeps the place in it.
+    fn await_response_room(&mut self, driver: &impl ConnectionDriver, kind: AccountKind) {
+        if !matches!(&self.execution, Execution::AwaitsMemory(waiter) if waiter.kind == kind) {
+            let waiter = Waiter::join(
+                self.memory.shared(),
+                kind,
+                Purpose::Response,
+                driver.waker(),
+            );
+            self.execution = Execution::AwaitsMemory(waiter);
+        }
+    }
+
     /// Returns the size of the responses that may be added while the core has none of the requests.
     ///
     /// Only a decoded write gains from running ahead of the client. Without one, the connection stays a batch of
@@ -33,10 +79,8 @@ impl ConnectionFlow {
 
     #[inline]
     pub(super) fn serve_reads(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
-        const SKIP: Transition = (Phase::Served, None);
-        self.awaits_database = false;
         let in_flight = driver.requests_in_flight();
-        let batch = if self.paused_room.is_none() {
+        let batch = if !self.is_paused() {
             driver.protocol().next_read_batch(in_flight)
         } else if driver.pause_reason() == Some(PauseReason::Move) {
             driver.protocol().next_ping_batch()
@@ -44,22 +88,20 @@ impl ConnectionFlow {
             None
         };
         let Some(mut batch) = batch else {
-            return SKIP;
+            return self.skip_reads();
         };
         batch.max_bytes = self.room_for_responses(driver);
         if batch.max_bytes == 0 {
-            self.awaits_memory = None;
-            self.memory.stop_waiting_for_response_room();
-            return SKIP;
+            return self.skip_reads();
         }
-        let has_memory = self.memory.has_room_for_response();
-        let has_waited = self.awaits_memory == Some(MemoryWait::Response);
         // A read that waits for memory needs none once another reader has made a copy.
-        if has_waited && !has_memory && !driver.protocol().has_shareable_read() {
-            return SKIP;
+        if self.lacks_response_room() && !driver.protocol().has_shareable_read() {
+            return (Phase::Served, None);
         }
+        let has_memory = self.has_response_room(AccountKind::Output);
         // The memory may be gone by the end of a wait for a turn.
-        batch.needs_turn = !self.has_transfer_turn && !has_waited;
+        batch.needs_turn =
+            !self.has_transfer_turn && !matches!(self.execution, Execution::AwaitsMemory(_));
         let protocol = driver.protocol();
         let size_limit = (!has_memory).then_some(protocol.flow_limits.small_message_bytes);
         let queued = protocol.queued_request_count();
@@ -67,6 +109,12 @@ impl ConnectionFlow {
             Phase::Serving { has_memory, queued },
             Some(ConnectionAction::ServeReads { batch, size_limit }),
         )
+    }
+
+    #[inline]
+    fn skip_reads(&mut self) -> Transition {
+        self.execution = Execution::Ready;
+        (Phase::Served, None)
     }
 
     /// Reports the result of [`ConnectionAction::ServeReads`].
@@ -79,39 +127,28 @@ impl ConnectionFlow {
             panic!("no reads were to be served");
         };
         self.phase = Phase::Served;
-        self.awaits_memory = None;
-        self.awaits_transfer = reason == ReadStopReason::NeedsTurn;
-        match reason {
-            ReadStopReason::Done | ReadStopReason::NeedsTurn => {}
-            ReadStopReason::Close => driver.begin_closing(),
-            ReadStopReason::Blocked => self.awaits_database = true,
-            ReadStopReason::LargeListing if has_memory => self.begin_steps(Phase::Listing),
-            ReadStopReason::LargeRead if has_memory => self.begin_steps(Phase::LargeRead),
-            ReadStopReason::TooLong if has_memory => self.on_large_reads_exhausted(),
-            ReadStopReason::LargeListing | ReadStopReason::LargeRead | ReadStopReason::TooLong => {
-                self.awaits_memory = Some(MemoryWait::Response);
-            }
-        }
         let has_served = driver.protocol().queued_request_count() < queued;
-        // A large read needs room again when it has passed its gate.
-        let needs_room =
-            self.awaits_memory == Some(MemoryWait::Response) || self.phase == Phase::LargeRead;
-        if has_served || !needs_room {
-            self.memory.stop_waiting_for_response_room();
-        }
         if has_served {
             self.activity.on_request(driver);
         }
-    }
-
-    /// Gives up the place among the reads that wait for room, unless the large read still needs it.
-    pub(super) fn leave_waiters_unless_queued(
-        &mut self,
-        driver: &mut impl ConnectionDriver,
-        queued: usize,
-    ) {
-        if driver.protocol().queued_request_count() < queued || self.awaits_memory.is_some() {
-            self.memory.stop_waiting_for_response_room();
+        // A large read keeps its place, because it needs room again when it has passed its gate.
+        if has_served || matches!(reason, ReadStopReason::Done | ReadStopReason::Close) {
+            self.execution = Execution::Ready;
+        }
+        match reason {
+            ReadStopReason::Done => {}
+            ReadStopReason::Close => driver.begin_closing(),
+            ReadStopReason::NeedsTurn => self.execution = Execution::AwaitsTransferTurn,
+            ReadStopReason::Blocked => self.execution = Execution::AwaitsDatabase,
+            ReadStopReason::LargeListing if has_memory => {
+                self.execution = Execution::Ready;
+                self.begin_steps(Phase::Listing);
+            }
+            ReadStopReason::LargeRead if has_memory => self.begin_steps(Phase::LargeRead),
+            ReadStopReason::TooLong if has_memory => self.on_large_reads_exhausted(driver),
+            ReadStopReason::LargeListing | ReadStopReason::LargeRead | ReadStopReason::TooLong => {
+                self.await_response_room(driver, AccountKind::Output);
+            }
         }
     }
 
@@ -122,9 +159,16 @@ impl ConnectionFlow {
         self.has_large_output = true;
     }
 
-    /// Reports that a read stays queued until the budget for large reads has room for its response.
-    pub fn on_large_reads_exhausted(&mut self) {
-        self.awaits_memory = Some(MemoryWait::LargeReads);
+    /// Reserves `bytes` in the account for large reads for the oldest read's response, if there is room.
+    pub fn reserve_large_response(&self, bytes: usize) -> Option<Charge> {
+        let kind = AccountKind::LargeReads;
+        self.has_response_room(kind)
+            .then(|| Charge::new(self.memory.shared(), kind, bytes))
+    }
+
+    /// Reports that a read stays queued until the account for large reads has room for its response.
+    pub fn on_large_reads_exhausted(&mut self, driver: &impl ConnectionDriver) {
+        self.await_response_room(driver, AccountKind::LargeReads);
     }
 
     #[inline]
@@ -132,7 +176,7 @@ impl ConnectionFlow {
         &mut self,
         driver: &mut impl ConnectionDriver,
     ) -> Option<ConnectionAction> {
-        if !driver.protocol().has_queued_requests() || self.paused_room.is_some() {
+        if !driver.protocol().has_queued_requests() || self.is_paused() {
             return None;
         }
         let in_flight = driver.requests_in_flight();
@@ -165,6 +209,7 @@ impl ConnectionFlow {
             let expected = protocol.expected_bytes(in_flight + requests.len());
             self.memory.set_expected_bytes(expected);
             // The core may take a long time if the disk is slow.
+            self.stop_waiting_for_input_room();
             self.activity.on_request(driver);
         }
         requests

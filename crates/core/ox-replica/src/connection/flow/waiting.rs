@@ -2,10 +2,10 @@
 
 use ox_proto::time::MonotonicMs;
 
-use super::{ConnectionFlow, Phase, Transition};
+use super::{ConnectionFlow, Execution, Phase, Receiving, Transition};
 use crate::connection::activity::Silence;
-use crate::connection::driver::{ConnectionAction, ConnectionDriver, MemoryWait};
-use crate::connection::reception::check_upload;
+use crate::connection::driver::{ConnectionAction, ConnectionDriver};
+use crate::flow_control::account::AccountKind;
 use crate::flow_control::eviction::{Eviction, EvictionReason};
 use crate::output::PauseReason;
 
@@ -21,19 +21,19 @@ impl ConnectionFlow {
             return Some(ConnectionAction::Close);
         }
         let Some(reason) = driver.pause_reason() else {
-            self.paused_room = None;
+            self.receiving = Receiving::Ready;
             return None;
         };
         let can_serve = reason == PauseReason::Move
-            && !self.awaits_database
+            && !self.awaits_database()
             && driver.protocol().has_queued_pings();
         if can_serve && !driver.is_writing() {
             return Some(ConnectionAction::AwaitTurn);
         }
         let has_large_block = driver.encoded_block_bytes() > Some(0);
+        let has_room = !matches!(self.receiving, Receiving::Paused { room: 0 });
         Some(ConnectionAction::AwaitActivity {
-            for_input: self.paused_room != Some(0) && !has_large_block,
-            for_memory: None,
+            for_input: has_room && !has_large_block,
         })
     }
 
@@ -48,75 +48,50 @@ impl ConnectionFlow {
             let expected = driver.protocol().expected_bytes(in_flight);
             self.memory.set_expected_bytes(expected);
         }
-        if !driver.protocol().has_queued_requests() {
-            self.reception.settle(&mut self.memory, driver);
-            return self.await_requests(driver, in_flight);
-        }
-        let action = if in_flight > 0 || self.awaits_database {
-            self.awaits_memory = None;
-            self.await_activity(false)
+        let has_requests = driver.protocol().has_queued_requests();
+        let action = if !has_requests {
+            let limit = driver.protocol().flow_limits.requests_in_flight;
+            await_activity(in_flight < limit)
+        } else if in_flight > 0 || self.awaits_database() {
+            await_activity(false)
         } else {
             self.await_execution(driver)
         };
-        self.reception.settle(&mut self.memory, driver);
-        (Phase::Start, Some(action))
-    }
-
-    /// Ends a round that has left no request in the queue.
-    #[inline]
-    fn await_requests(
-        &mut self,
-        driver: &mut impl ConnectionDriver,
-        in_flight: usize,
-    ) -> Transition {
-        let has_room = in_flight < driver.protocol().flow_limits.requests_in_flight;
-        let has_deferred_input = has_room && self.reception.has_deferred_input();
-        // An upload asks for admission only when it has more to deliver.
-        if self.awaits_memory.is_some() || has_deferred_input {
-            self.awaits_memory = self.reception.admit(&mut self.memory, driver);
-        }
-        let may_receive = has_room && self.awaits_memory.is_none();
-        if may_receive && has_deferred_input {
-            (Phase::Deferred, Some(ConnectionAction::AwaitTurn))
+        self.settle(driver);
+        if matches!(action, ConnectionAction::AwaitActivity { for_input: true }) {
+            self.await_input(driver)
         } else {
-            (Phase::Start, Some(self.await_activity(may_receive)))
+            self.stop_waiting_for_input_room();
+            (Phase::Start, Some(action))
         }
     }
 
     /// Ends a round that has left requests in the queue, although the core has answered all others.
     fn await_execution(&mut self, driver: &mut impl ConnectionDriver) -> ConnectionAction {
-        match self.awaits_memory {
-            Some(MemoryWait::LargeReads) => return self.await_activity(false),
-            Some(MemoryWait::Response) => {
-                self.reception.on_blocked_by_output();
-                self.memory.wait_for_response_room(|| driver.waker());
-                return self.await_activity(false);
-            }
-            Some(MemoryWait::DeferredInput | MemoryWait::Upload) | None => {
-                self.awaits_memory = None
-            }
-        }
-        if !driver.is_writing() || self.room_for_responses(driver) > 0 {
-            return if self.awaits_transfer {
-                self.await_transfer_turn()
-            } else {
-                ConnectionAction::AwaitTurn
+        let lacks_memory = self.lacks_response_room();
+        if !lacks_memory && (!driver.is_writing() || self.room_for_responses(driver) > 0) {
+            return match self.execution {
+                Execution::AwaitsTransferTurn => self.await_transfer_turn(),
+                _ => ConnectionAction::AwaitTurn,
             };
         }
-        // The client may read nothing until it has sent its remaining requests.
-        self.reception.on_blocked_by_output();
-        let has_room = self.reception.room_to_defer(driver) > 0;
-        if has_room && self.memory.shared().is_output_full() {
-            self.awaits_memory = Some(MemoryWait::DeferredInput);
+        if !lacks_memory {
+            // Only the client can open the window, and other reads must not wait for that.
+            self.execution = Execution::Ready;
         }
-        self.await_activity(has_room && self.awaits_memory.is_none())
+        // The client may read nothing until it has sent its remaining requests. ClickHouse does read,
+        // and its codec limits the unanswered requests.
+        let has_ended = self.deferred.get_or_insert_default().has_ended;
+        await_activity(!lacks_memory && !has_ended && driver.encoded_block_bytes().is_none())
     }
 
-    #[inline]
-    fn await_activity(&self, for_input: bool) -> ConnectionAction {
-        ConnectionAction::AwaitActivity {
-            for_input,
-            for_memory: self.awaits_memory,
+    /// Returns the account in whose queue the connection waits.
+    pub fn awaited_account(&self) -> Option<AccountKind> {
+        match (&self.execution, &self.receiving) {
+            (Execution::AwaitsMemory(waiter), _) | (_, Receiving::AwaitsMemory(waiter)) => {
+                Some(waiter.kind)
+            }
+            _ => None,
         }
     }
 
@@ -139,23 +114,31 @@ impl ConnectionFlow {
     pub fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) {
         let is_stalled = self.activity.on_check_due(driver);
         driver.with_outbox(|outbox| outbox.set_stalled(is_stalled));
-        let now = driver.now();
-        let large_read_bytes = driver.contended_large_read_bytes();
-        let (reason, bytes) = if let Some(bytes) =
-            check_upload(&mut self.memory, driver, now, self.is_reading)
+        let is_upload_stalled = self.memory.check_upload(driver.now(), self.is_reading);
+        let (reason, bytes) = if is_upload_stalled
+            && let bytes @ 1.. = self.memory.contended_upload_bytes()
         {
             (EvictionReason::StalledUpload, bytes)
-        } else if is_stalled && large_read_bytes > 0 {
-            (EvictionReason::StalledReader, large_read_bytes)
+        } else if is_stalled
+            && let bytes @ 1.. = driver.with_outbox(|outbox| self.memory.contended_bytes(outbox))
+        {
+            (EvictionReason::StalledReader, bytes)
         } else {
             let reason = match self.activity.check_silence(driver) {
                 None => return,
                 Some(Silence::Backlog) => return driver.disconnect_silent_client(),
-                Some(Silence::Unread) if self.awaits_memory.is_some() => EvictionReason::Starved,
+                Some(Silence::Unread) if self.awaited_account().is_some() => {
+                    EvictionReason::Starved
+                }
                 Some(Silence::Unread) => EvictionReason::Unread,
             };
             (reason, self.memory.request_bytes())
         };
         driver.evict(Eviction { reason, bytes });
     }
+}
+
+#[inline]
+pub(super) fn await_activity(for_input: bool) -> ConnectionAction {
+    ConnectionAction::AwaitActivity { for_input }
 }

@@ -71,7 +71,7 @@ proptest! {
             match kind {
                 0 => outbox.write_responses(&memory, |out, _| out.extend(&bytes)),
                 1 => outbox.push_events(&bytes, &mut EventCache::new(&memory)),
-                2 => outbox.push_buffer(&memory, bytes.clone(), Vec::new()),
+                2 => outbox.push_buffer(&memory, bytes.clone(), Vec::new(), None),
                 3 => outbox.push_shared_response(&memory, &bytes[..1], splice(1, bytes[1..].into())),
                 _ => {
                     sent.extend(driver.write(bytes.len()));

@@ -1,7 +1,7 @@
 //! Receiving, executing and sending wait independently.
 
 use ox_proto::time::MonotonicMs;
-use ox_replica::{AccountUsage, EvictionReason, MemoryWait, OutputCharge};
+use ox_replica::{AccountKind, AccountUsage, Charge, EvictionReason};
 
 use super::*;
 use crate::test_driver::{TIMEOUT_MS, large_memory, memory_with};
@@ -57,23 +57,69 @@ fn write_is_submitted_while_the_lease_withholds_output() {
 }
 
 #[test]
-fn full_window_defers_64_mib_of_requests_as_output() {
-    let (memory, database) = (large_memory(), database());
+fn full_window_defers_requests_up_to_the_limit_of_their_account() {
+    let (memory, database) = (memory_with(100 * MB, MB), database());
     let mut client = Client::new(&memory);
     client.send(&database, &read(0).repeat(20));
     let mut writes = 0;
     while client.send(&database, &write(MB)) == Wait::Input {
         writes += 1;
     }
-    assert_eq!((writes, client.driver.in_flight), (67, 0));
-    assert_eq!(client.driver.outbox.unsent_bytes() / MB, 1);
+    assert_eq!((writes, client.driver.in_flight), (100, 0));
     let usage = memory.usage();
-    assert_eq!((usage.output / MB, usage.input), (68, 0));
+    let megabytes = [usage.output, usage.deferred, usage.input].map(|bytes| bytes / MB);
+    assert_eq!(megabytes, [1, 100, 0]);
 
     client.driver.socket_room = usize::MAX;
     assert_eq!(client.send(&database, &[]), Wait::Input);
-    assert_eq!(client.driver.in_flight, 68);
+    assert_eq!(client.driver.in_flight, 101);
     assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn deferred_input_waits_in_order_and_is_woken() {
+    let (memory, database) = (memory_with(10 * MB, MB), database());
+    let full = Charge::new(&memory, AccountKind::Deferred, 10 * MB);
+    let [mut first, mut second] = [(); 2].map(|()| Client::new(&memory));
+    for client in [&mut first, &mut second] {
+        assert_eq!(client.send(&database, &read(0).repeat(2)), Wait::Input);
+        let wait = client.send(&database, &write(100));
+        assert_eq!(wait, Wait::Memory(AccountKind::Deferred));
+    }
+    drop(full);
+    assert!(first.driver.take_wake_up() && !second.driver.take_wake_up());
+    assert_eq!(first.send(&database, &[]), Wait::Input);
+    assert!(second.driver.take_wake_up());
+    assert_eq!(second.send(&database, &[]), Wait::Input);
+    assert!(first.driver.input.is_empty() && second.driver.input.is_empty());
+}
+
+#[test]
+fn only_a_stalled_reader_with_many_deferred_requests_is_evicted_for_them() {
+    let database = database();
+    for (deferred_bytes, reads, others_wait, expected) in [
+        (MB, false, true, Some(EvictionReason::StalledReader)),
+        (MB, true, true, None),
+        (MB, false, false, None),
+        (1000, false, true, None),
+    ] {
+        let memory = memory_with(10 * MB, MB);
+        let [mut holder, mut other] = [(); 2].map(|()| Client::new(&memory));
+        holder.send(&database, &read(0).repeat(2));
+        holder.send(&database, &write(deferred_bytes));
+        let _full = Charge::new(&memory, AccountKind::Deferred, 10 * MB);
+        other.send(&database, &read(0).repeat(2));
+        other.send(&database, &PING.repeat(others_wait.into()));
+        for _ in 0..10 {
+            if !holder.driver.is_closing {
+                holder.driver.socket_room = reads.into();
+                let wait = holder.send(&database, &[]);
+                holder.pass_time(wait, 1000);
+            }
+        }
+        let reason = holder.driver.eviction.map(|eviction| eviction.reason);
+        assert_eq!(reason, expected);
+    }
 }
 
 #[test]
@@ -121,9 +167,9 @@ fn other_clients_events_shrink_a_window_only_at_the_ceiling() {
 #[test]
 fn large_responses_wait_at_the_ceiling_in_order_but_requests_do_not() {
     let (memory, database) = (memory_with(MB, 10 * MB), database());
-    let full = OutputCharge::new(&memory, MB);
+    let full = Charge::new(&memory, AccountKind::Output, MB);
     let [mut first, mut second, mut writer] = [(); 3].map(|()| Client::new(&memory));
-    let waits = Wait::Memory(MemoryWait::Response);
+    let waits = Wait::Memory(AccountKind::Output);
     assert_eq!(first.send(&database, &read(0)), waits);
     assert_eq!(second.send(&database, &read(1)), waits);
     writer.send(&database, &write(MB));
@@ -140,15 +186,15 @@ fn large_responses_wait_at_the_ceiling_in_order_but_requests_do_not() {
 }
 
 #[test]
-fn requests_that_fill_the_output_account_still_run() {
+fn requests_that_fill_their_account_still_run() {
     let (memory, database) = (memory_with(50_000, MB), database());
-    let full = OutputCharge::new(&memory, 50_000);
+    let full = Charge::new(&memory, AccountKind::Output, 50_000);
     let mut client = Client::new(&memory);
     let wait = client.send(&database, &[read(0), PING.repeat(1000)].concat());
-    assert_eq!(wait, Wait::Memory(MemoryWait::Response));
+    assert_eq!(wait, Wait::Memory(AccountKind::Output));
 
     drop(full);
-    assert!(!memory.is_below_ceiling());
+    assert!(memory.usage().deferred > 50_000);
     client.driver.socket_room = usize::MAX;
     assert_eq!(client.send(&database, &[]), Wait::Input);
     assert_eq!(memory.usage(), AccountUsage::default());
@@ -162,7 +208,7 @@ fn drained_backlog_does_not_block_the_requests_behind_it() {
         queue_events(&memory, [&mut client], 2000);
     }
     let wait = client.send(&database, &[read(0), PING.repeat(1000)].concat());
-    assert_eq!(wait, Wait::Memory(MemoryWait::Response));
+    assert_eq!(wait, Wait::Memory(AccountKind::Output));
 
     client.driver.socket_room = usize::MAX;
     client.send(&database, &[]);
@@ -190,7 +236,7 @@ fn oldest_uploads_get_the_room_to_finish() {
     let (memory, database) = (memory_with(MB, 4 * MB), database());
     let upload = write(MB);
     let (start, rest) = upload.split_at(300_000);
-    let waits = Wait::Memory(MemoryWait::Upload);
+    let waits = Wait::Memory(AccountKind::Input);
     let mut uploaders = [(); 20].map(|()| Client::new(&memory));
     for uploader in &mut uploaders {
         uploader.send(&database, start);
@@ -240,7 +286,7 @@ fn smaller_uploads_pass_a_queue_of_stalled_ones() {
         let mut stalled = Vec::from_iter((0..200).map(|_| Client::new(&memory)));
         let send_most = |client: &mut Client| client.send(&database, &upload[..stalled_size - 100]);
         let waits = Vec::from_iter(stalled.iter_mut().map(send_most));
-        assert_eq!(waits.last(), Some(&Wait::Memory(MemoryWait::Upload)));
+        assert_eq!(waits.last(), Some(&Wait::Memory(AccountKind::Input)));
 
         // More than the reserve passes, one write at a time.
         let mut writer = Client::new(&memory);
@@ -263,7 +309,7 @@ fn upload_renews_its_session_only_after_the_server_has_delayed_it() {
 
     assert_eq!(
         second.send(&database, &upload[..400_000]),
-        Wait::Memory(MemoryWait::Upload)
+        Wait::Memory(AccountKind::Input)
     );
     drop(first);
     second.driver.now = MonotonicMs(2000);
@@ -286,7 +332,7 @@ fn slow_upload_is_evicted_only_below_the_minimum_rate_and_while_others_wait() {
         if others_wait {
             assert_eq!(
                 other.send(&database, &upload),
-                Wait::Memory(MemoryWait::Upload)
+                Wait::Memory(AccountKind::Input)
             );
         }
         for piece in upload[400_000..].chunks(bytes_per_second).take(30) {
@@ -302,7 +348,7 @@ fn slow_upload_is_evicted_only_below_the_minimum_rate_and_while_others_wait() {
 #[test]
 fn waiting_for_memory_renews_nothing_and_closes_only_a_client_that_cannot_ping() {
     let database = database();
-    let waits = Wait::Memory(MemoryWait::Response);
+    let waits = Wait::Memory(AccountKind::Output);
     for (unread_bytes, pings, expected) in [
         (0, false, None),
         (100_000, true, None),

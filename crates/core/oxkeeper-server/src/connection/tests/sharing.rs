@@ -2,7 +2,7 @@
 
 use ox_proto::time::MonotonicMs;
 use ox_proto::{OpCode, ReplyHeader, Xid};
-use ox_replica::OutputCharge;
+use ox_replica::{AccountKind, Charge};
 
 use super::fixture::{
     LONG_TIMEOUT_MS, TestConnection, TestServer, XID, connect_request, read_root,
@@ -20,8 +20,8 @@ fn assert_one_copy(server: &TestServer) {
     assert!((DATA_BYTES..DATA_BYTES + 2000).contains(&used), "{used}");
 }
 
-fn fill_output(server: &TestServer) -> OutputCharge {
-    OutputCharge::new(&server.context.clients.memory, 1 << 31)
+fn fill_output(server: &TestServer) -> Charge {
+    Charge::new(&server.context.clients.memory, AccountKind::Output, 1 << 31)
 }
 
 async fn start_server() -> TestServer {

@@ -1,21 +1,63 @@
-//! Checks that a server's accounts equal the memory that its connections hold (C8).
+//! Checks that a server's accounts equal the memory that its connections hold (C8), and that no
+//! connection sleeps in the queue of an account that has room (C1).
 
 use std::collections::BTreeSet;
 
-use ox_replica::AccountUsage;
+use ox_replica::{AccountKind, AccountUsage};
 
 use super::ClientConnections;
 use super::state::SharedState;
+use super::stepped_read::{RESERVED_BYTES, SteppedRead};
 use super::task::Task;
 use crate::env::SimEnv;
 
 impl ClientConnections {
     pub(super) fn check_accounts(&self, env: &mut SimEnv) {
-        if let Err(violation) = self.compare_accounts() {
-            let server = self.process.node_index;
-            env.invariants
-                .record_failure(format!("C8: {violation} (server {server})"));
+        let server = self.process.node_index;
+        for (check, result) in [
+            ("C8", self.compare_accounts()),
+            ("C1", self.check_waiters()),
+        ] {
+            if let Err(violation) = result {
+                env.invariants
+                    .record_failure(format!("{check}: {violation} (server {server})"));
+            }
         }
+    }
+
+    /// Call this after all wake-ups have been handled.
+    fn check_waiters(&self) -> Result<(), String> {
+        let accounts = &self.memory.accounts;
+        let (usage, limits) = (accounts.usage(), accounts.account_limits());
+        let drivers = || {
+            self.open_connections()
+                .filter_map(|connection| match &connection.task {
+                    Task::Serving(driver) => Some(driver),
+                    _ => None,
+                })
+        };
+        let only_waiters_hold_input = drivers().all(|driver| {
+            let flow = driver.flow();
+            flow.usage().input == 0 || flow.awaited_account() == Some(AccountKind::Input)
+        });
+        for (kind, has_room) in [
+            (AccountKind::Output, usage.output < limits.output),
+            (AccountKind::Deferred, usage.deferred < limits.deferred),
+            (AccountKind::Input, only_waiters_hold_input),
+            (
+                AccountKind::LargeReads,
+                usage.large_reads < limits.large_reads,
+            ),
+        ] {
+            let waiters =
+                || drivers().filter(|driver| driver.flow().awaited_account() == Some(kind));
+            if has_room && waiters().count() > 0 && waiters().all(|driver| driver.is_asleep()) {
+                return Err(format!(
+                    "all waiters sleep although {kind:?} has room: {usage:?}"
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn compare_accounts(&self) -> Result<(), String> {
@@ -29,14 +71,25 @@ impl ClientConnections {
                 let own = driver.flow().usage();
                 self.compare_requests(state, own)?;
                 held.windows += own.windows;
+                held.deferred += own.deferred;
                 held.input += own.input;
+                if driver
+                    .stepped_read()
+                    .is_some_and(SteppedRead::has_reservation)
+                {
+                    held.large_reads += RESERVED_BYTES;
+                }
                 held.awaited_input += own.awaited_input;
             }
         }
-        let buffers: usize = allocations.iter().map(|block| block.bytes).sum();
-        held.output += buffers;
+        for block in allocations {
+            match block.kind {
+                AccountKind::LargeReads => held.large_reads += block.bytes,
+                _ => held.output += block.bytes,
+            }
+        }
         // A buffer counts as events if they filled most of it, which its unsent part no longer shows.
-        held.events = usage.events.min(buffers);
+        held.events = usage.events.min(held.output);
         if usage == held {
             Ok(())
         } else {
@@ -49,7 +102,7 @@ impl ClientConnections {
         let (least, most) = state.ledger.request_charge(self.limits.small_message_bytes);
         let max_window = usize::from(state.ledger.may_have_window) * self.limits.window_bytes;
         for (name, bytes, expected) in [
-            ("requests", own.output + own.input, least..=most),
+            ("requests", own.deferred + own.input, least..=most),
             ("window", own.windows, 0..=max_window),
             ("awaited input", own.awaited_input, 0..=missing_bytes(state)),
         ] {

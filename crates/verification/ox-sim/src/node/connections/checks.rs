@@ -52,20 +52,15 @@ pub(super) fn check_action(
 }
 
 /// Checks a connection that sleeps until the next activity.
-pub(super) fn check_sleep(
-    cx: &mut TaskContext<'_>,
-    state: &mut SharedState,
-    for_input: bool,
-    for_memory: bool,
-) {
+pub(super) fn check_sleep(cx: &mut TaskContext<'_>, state: &mut SharedState, for_input: bool) {
     if state.is_writing() {
         return;
     }
     let has_requests = state.protocol.has_queued_requests();
     if state.unsent_bytes() > 0 {
         report(cx, state, "C1: sleeps with unsent output");
-    } else if for_memory {
-        // A timer ends this wait.
+    } else if state.ledger.awaited_memory.is_some() {
+        // `check_waiters` compares this wait with the account.
     } else if let Some(reason) = state.pause_reason {
         let has_ping = state
             .protocol

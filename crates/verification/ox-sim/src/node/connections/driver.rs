@@ -6,8 +6,8 @@ use std::time::Duration;
 use ox_proto::SessionId;
 use ox_proto::time::MonotonicMs;
 use ox_replica::{
-    AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _, ConnectionFlow,
-    CoreInput, DatabaseAccess, EstimateSource, MemoryWait, PauseReason, ReadBatch, ReadContext,
+    AccountKind, AuthDecision, ClientRequest, ConnectionAction, ConnectionDriver as _,
+    ConnectionFlow, CoreInput, DatabaseAccess, EstimateSource, PauseReason, ReadBatch, ReadContext,
     ReadStopReason,
 };
 
@@ -18,15 +18,14 @@ use super::stepped_read::SteppedRead;
 use super::task::TaskContext;
 use crate::paths::CodePath;
 
-/// How often a connection that waits for memory tries again.
-const MEMORY_RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// How long the core may take to accept requests while memory is short.
+const SUBMIT_DELAY: Duration = Duration::from_millis(200);
 
 /// An action that has not finished.
 enum Wait {
-    /// Ends with a wake-up, with input if `for_input`, with room for unsent output, or at `deadline`.
+    /// Ends with a wake-up, with input if `for_input`, or with room for unsent output.
     Activity {
         for_input: bool,
-        deadline: Option<i64>,
     },
     /// The core has room for the requests at this time.
     Submit(Vec<ClientRequest>, i64),
@@ -68,6 +67,11 @@ impl FlowDriver {
         &self.flow
     }
 
+    /// Returns whether only a wake-up or its socket can end the connection's wait.
+    pub(super) fn is_asleep(&self) -> bool {
+        matches!(self.wait, Some(Wait::Activity { .. }))
+    }
+
     pub(super) fn stepped_read(&self) -> Option<&SteppedRead> {
         match &self.wait {
             Some(Wait::Read(read)) => Some(read),
@@ -87,6 +91,7 @@ impl FlowDriver {
             if matches!(action, ConnectionAction::Close) {
                 return Ok(());
             }
+            state.ledger.awaited_memory = self.flow.awaited_account();
             state.ledger.on_action(
                 &state.protocol,
                 state.in_core,
@@ -100,13 +105,7 @@ impl FlowDriver {
     }
 
     fn poll_checks(&mut self, cx: &mut TaskContext<'_>, state: &mut SharedState) {
-        let for_input = matches!(
-            self.wait,
-            Some(Wait::Activity {
-                for_input: true,
-                ..
-            })
-        );
+        let for_input = matches!(self.wait, Some(Wait::Activity { for_input: true }));
         while let Some(due) = self.flow.schedule_check(state, for_input) {
             if state.now() < due {
                 if self.next_check.replace(due) != Some(due) {
@@ -219,25 +218,18 @@ impl FlowDriver {
                 cx.set_timer(state, cx.clock.virtual_time_at(state.due_ms));
                 Some(Wait::RateLimit)
             }
-            ConnectionAction::AwaitActivity {
-                for_input,
-                for_memory,
-            } => {
-                if let Some(memory) = for_memory {
-                    cx.count(match memory {
-                        MemoryWait::Response => CodePath::ResponseWait,
-                        MemoryWait::DeferredInput => CodePath::DeferredInputWait,
-                        MemoryWait::Upload => CodePath::UploadWait,
-                        MemoryWait::LargeReads => CodePath::LargeReadWait,
+            ConnectionAction::AwaitActivity { for_input } => {
+                if let Some(account) = state.ledger.awaited_memory {
+                    cx.count(match account {
+                        AccountKind::Output => CodePath::ResponseWait,
+                        AccountKind::Deferred => CodePath::DeferredInputWait,
+                        AccountKind::Input => CodePath::UploadWait,
+                        AccountKind::LargeReads => CodePath::LargeReadWait,
                     });
                 } else if state.pause_reason == Some(PauseReason::Predecessor) {
                     cx.count(CodePath::Predecessor);
                 }
-                Some(Wait::Activity {
-                    for_input,
-                    deadline: for_memory
-                        .map(|_| cx.set_timer(state, cx.after(MEMORY_RETRY_INTERVAL))),
-                })
+                Some(Wait::Activity { for_input })
             }
             ConnectionAction::Close => None,
         })
@@ -261,7 +253,7 @@ impl FlowDriver {
         if time < cx.full_queue_until {
             time = cx.set_timer(state, cx.full_queue_until);
         } else if cx.has_memory_pressure && cx.env.disk.chance_percent(30) {
-            time = cx.set_timer(state, cx.after(2 * MEMORY_RETRY_INTERVAL));
+            time = cx.set_timer(state, cx.after(SUBMIT_DELAY));
         }
         Some(Wait::Submit(requests, time))
     }
@@ -275,21 +267,15 @@ impl FlowDriver {
         let reader = self.reader(cx, state);
         Ok(match &mut self.wait {
             None => true,
-            Some(Wait::Activity {
-                for_input: true, ..
-            }) if state.socket.is_readable() => {
+            Some(Wait::Activity { for_input: true }) if state.socket.is_readable() => {
                 self.flow.on_readable();
                 true
             }
-            &mut Some(Wait::Activity {
-                for_input,
-                deadline,
-            }) => {
+            &mut Some(Wait::Activity { for_input }) => {
                 let has_ended = std::mem::take(&mut state.is_woken)
-                    || state.is_writing() && state.socket.is_writable(cx.env)
-                    || deadline.is_some_and(|time| time <= cx.env.now);
+                    || state.is_writing() && state.socket.is_writable(cx.env);
                 if !has_ended {
-                    checks::check_sleep(cx, state, for_input, deadline.is_some());
+                    checks::check_sleep(cx, state, for_input);
                 }
                 has_ended
             }
@@ -322,7 +308,8 @@ impl FlowDriver {
         state: &mut SharedState,
     ) -> Result<(), Disconnect> {
         state.is_woken = false;
-        if self.flow.may_send_while_waiting(state) {
+        self.flow.on_busy_wake_up();
+        if self.flow.may_send(state) {
             checks::check_action(cx, state, &ConnectionAction::Send);
             self.send(cx, state)?;
         }

@@ -3,7 +3,7 @@
 //! Nobody is evicted for output below the ceiling, for stalling while it reads, for events that it does
 //! not have, for an upload that delays nobody, or for pings that can arrive.
 
-use ox_replica::{Eviction, EvictionReason, Evictor, Holding, MemoryWait, OutputHolders};
+use ox_replica::{AccountKind, Eviction, EvictionReason, Evictor, Holding, OutputHolders};
 use ox_session::ClientId;
 
 use super::state::SharedState;
@@ -103,7 +103,11 @@ impl ClientConnections {
 
     /// Counts and checks an eviction that a connection's task has decided.
     pub(super) fn on_eviction(&self, env: &mut SimEnv, client: ClientId, eviction: Eviction) {
-        env.count_path(self.process.node_index, path_for(eviction));
+        let path = match path_for(eviction) {
+            CodePath::StalledReader => CodePath::StalledHolder,
+            path => path,
+        };
+        env.count_path(self.process.node_index, path);
         self.check_eviction(env, client, eviction);
     }
 
@@ -129,13 +133,17 @@ impl ClientConnections {
         let is_full = self.memory.full_at == Some(now);
         let would_be_full =
             self.memory.accounts.usage().output + eviction.bytes >= self.memory.limits.output;
-        let mut others = self
-            .open_connections()
-            .filter(|other| other.state.client != state.client);
+        let is_awaited = |kind| {
+            let mut connections = self.open_connections();
+            connections.any(|other| other.state.ledger.awaited_memory == Some(kind))
+        };
+        let delays_requests =
+            is_awaited(AccountKind::Deferred) || is_awaited(AccountKind::LargeReads);
         match eviction.reason {
-            EvictionReason::StalledReader | EvictionReason::SlowWatcher if !is_full => {
-                Some("evicts below the ceiling")
+            EvictionReason::StalledReader if !is_full && !delays_requests => {
+                Some("evicts a reader that delays nobody")
             }
+            EvictionReason::SlowWatcher if !is_full => Some("evicts below the ceiling"),
             EvictionReason::GrownResponse if !is_full && !would_be_full => {
                 Some("evicts below the ceiling")
             }
@@ -147,10 +155,7 @@ impl ClientConnections {
             {
                 Some("evicts a client without unsent events")
             }
-            EvictionReason::StalledUpload
-                if !others
-                    .any(|other| other.state.ledger.awaited_memory == Some(MemoryWait::Upload)) =>
-            {
+            EvictionReason::StalledUpload if !is_awaited(AccountKind::Input) => {
                 Some("evicts an upload that delays nobody")
             }
             EvictionReason::Starved | EvictionReason::Unread

@@ -1,7 +1,7 @@
 //! The simulator's own record of what a connection holds and waits for. The checks compare it with the
 //! server's accounts and evictions.
 
-use ox_replica::{ClientRequest, ConnectionAction, ConnectionState, MemoryWait};
+use ox_replica::{AccountKind, ClientRequest, ConnectionAction, ConnectionState};
 
 #[derive(Default)]
 pub(super) struct Ledger {
@@ -13,8 +13,8 @@ pub(super) struct Ledger {
     is_settled: bool,
     /// Whether the core has had requests since the connection last slept without any.
     pub(super) may_have_window: bool,
-    /// The memory for which the connection waited at the end of its last round.
-    pub(super) awaited_memory: Option<MemoryWait>,
+    /// The account in whose queue the connection waited when it last chose an action.
+    pub(super) awaited_memory: Option<AccountKind>,
     send_queue_bytes: usize,
     /// Whether the client has read something since the last activity check.
     has_read: bool,
@@ -53,11 +53,10 @@ impl Ledger {
         self.on_decoded(protocol);
         self.is_settled = false;
         match *action {
-            ConnectionAction::AwaitActivity { for_memory, .. } if !is_paused => {
+            ConnectionAction::AwaitActivity { .. } if !is_paused => {
                 self.is_settled = true;
                 self.peak_request_bytes = self.request_bytes(protocol);
                 self.may_have_window = in_core > 0;
-                self.awaited_memory = for_memory;
             }
             ConnectionAction::Submit(_) | ConnectionAction::EstimateAndSubmit => {
                 self.may_have_window = true;

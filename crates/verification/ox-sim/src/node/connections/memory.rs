@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::task::{Wake, Waker};
 
-use ox_replica::{AccountLimits, AccountUsage, ClientMemory, Evictor, FlowLimits, OutputCharge};
+use ox_replica::{
+    AccountKind, AccountLimits, AccountUsage, Charge, ClientMemory, Evictor, FlowLimits,
+};
 use ox_session::ClientId;
 
 use super::MAX_FRAME_BYTES;
@@ -19,7 +21,7 @@ pub(super) struct SimMemory {
     pub(super) limits: AccountLimits,
     pub(super) evictor: Evictor,
     /// The output of imaginary clients, while a fault exhausts the memory.
-    pub(super) pressure: Option<OutputCharge>,
+    pub(super) pressure: Option<Charge>,
     /// When the output was last at its ceiling.
     pub(super) full_at: Option<i64>,
     is_full: bool,
@@ -40,8 +42,13 @@ impl Wake for ClientWaker {
 impl SimMemory {
     pub(super) fn new(flow_limits: &'static FlowLimits, accounts: Option<(usize, usize)>) -> Self {
         let limits = match accounts {
-            Some((output, input)) => AccountLimits { output, input },
-            None => AccountLimits::for_memory(0, 0, MAX_FRAME_BYTES),
+            Some((output, input)) => AccountLimits {
+                output,
+                deferred: output,
+                input,
+                large_reads: input,
+            },
+            None => AccountLimits::for_memory(0, 0, MAX_FRAME_BYTES, 0),
         };
         Self {
             accounts: ClientMemory::new(flow_limits, limits),
@@ -63,16 +70,20 @@ impl SimMemory {
         std::mem::take(&mut *self.woken.lock().expect("no thread has panicked"))
     }
 
-    /// Fills or frees both accounts.
+    /// Fills or frees all accounts.
     pub(super) fn set_pressure(&mut self, has_pressure: bool) {
         if has_pressure != self.pressure.is_some() {
-            let input = if has_pressure { 0 } else { self.limits.input };
-            self.accounts.set_limits(AccountLimits {
-                input,
-                ..self.limits
-            });
+            let output = self.limits.output;
+            let exhausted = AccountLimits {
+                output,
+                deferred: 0,
+                input: 0,
+                large_reads: 0,
+            };
+            let limits = if has_pressure { exhausted } else { self.limits };
+            self.accounts.set_limits(limits);
             self.pressure =
-                has_pressure.then(|| OutputCharge::new(&self.accounts, self.limits.output));
+                has_pressure.then(|| Charge::new(&self.accounts, AccountKind::Output, output));
         }
     }
 

@@ -168,15 +168,6 @@ impl ConnectionDriver for SharedState {
         None
     }
 
-    /// Simulated clients send no multiRead above the packet limit.
-    fn reserve_large_read(&mut self) -> bool {
-        true
-    }
-
-    fn contended_large_read_bytes(&self) -> usize {
-        0
-    }
-
     fn evict(&mut self, eviction: Eviction) {
         self.unchecked_eviction = Some(eviction);
         self.discard_and_reset();

@@ -2,7 +2,7 @@
 
 use ox_proto::Zxid;
 use ox_replica::{
-    ConnectionDriver as _, ConnectionFlow, DatabaseAccess, LargeRead, LargeReadProgress,
+    Charge, ConnectionDriver as _, ConnectionFlow, DatabaseAccess, LargeRead, LargeReadProgress,
     ListingProgress, ListingResponse, ReadContext,
 };
 
@@ -14,6 +14,9 @@ use crate::paths::CodePath;
 
 /// The chance that a task yields after a step, in percent.
 const YIELD_PERCENT: usize = 30;
+
+/// The reservation for a response while it is built.
+pub(super) const RESERVED_BYTES: usize = 1024;
 
 enum Stage {
     /// A listing that began at this zxid.
@@ -27,8 +30,7 @@ pub(super) struct SteppedRead {
     stage: Stage,
     response: Vec<u8>,
     resume_at: i64,
-    /// Whether the budget for large responses has room for this one.
-    has_reservation: bool,
+    reservation: Option<Charge>,
 }
 
 impl SteppedRead {
@@ -45,7 +47,7 @@ impl SteppedRead {
         Some(Self {
             stage: Stage::Listing(Box::new(listing), cx.database.tree.last_zxid()),
             response,
-            has_reservation: true,
+            reservation: None,
             resume_at: cx.env.now,
         })
     }
@@ -57,9 +59,13 @@ impl SteppedRead {
         Self {
             stage: Stage::Queued,
             response: Vec::new(),
-            has_reservation: cx.env.stable_from <= cx.env.now || cx.env.disk.chance_percent(95),
+            reservation: None,
             resume_at: cx.env.now,
         }
+    }
+
+    pub(super) fn has_reservation(&self) -> bool {
+        self.reservation.is_some()
     }
 
     pub(super) fn awaits_core(&self) -> bool {
@@ -78,10 +84,10 @@ impl SteppedRead {
         state: &mut SharedState,
         flow: &mut ConnectionFlow,
     ) -> Result<bool, Disconnect> {
-        if !self.has_reservation {
-            reader.max_response_size = cx.limits.small_message_bytes;
-        }
         loop {
+            if self.blocks_core() && self.reservation.is_none() {
+                reader.max_response_size = cx.limits.small_message_bytes;
+            }
             if cx.env.now < self.resume_at || self.awaits_core() && cx.is_core_busy {
                 return Ok(false);
             }
@@ -104,8 +110,12 @@ impl SteppedRead {
                         }
                     }
                 }
-                Stage::Queued if !cx.memory.has_room_for_oldest_waiter() => return Ok(true),
+                Stage::Queued if !cx.memory.is_below_ceiling() => return Ok(true),
                 Stage::Queued => {
+                    self.reservation = flow.reserve_large_response(RESERVED_BYTES);
+                    if self.reservation.is_none() {
+                        reader.max_response_size = cx.limits.small_message_bytes;
+                    }
                     let request = state.protocol.next_request().expect("the read is queued");
                     let Some(read) =
                         LargeRead::begin(cx.database, reader, request, &mut self.response)
@@ -127,12 +137,18 @@ impl SteppedRead {
                         LargeReadProgress::Complete => {
                             state.protocol.pop_request();
                             let response = std::mem::take(&mut self.response);
-                            state.outbox.push_buffer(cx.memory, response, Vec::new());
+                            let reservation = self.reservation.take();
+                            (state.outbox).push_buffer(
+                                cx.memory,
+                                response,
+                                Vec::new(),
+                                reservation,
+                            );
                             state.renew_session();
                             break;
                         }
                         LargeReadProgress::TooLong => {
-                            flow.on_large_reads_exhausted();
+                            flow.on_large_reads_exhausted(state);
                             return Ok(true);
                         }
                         LargeReadProgress::Changed => {

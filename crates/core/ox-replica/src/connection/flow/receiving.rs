@@ -1,0 +1,250 @@
+//! Decides what a connection may receive, and charges what it has received.
+
+use super::waiting::await_activity;
+use super::{ConnectionFlow, Phase, Transition};
+use crate::connection::driver::{ConnectionAction, ConnectionDriver};
+use crate::flow_control::account::{AccountKind, Purpose};
+use crate::flow_control::memory::Waiter;
+
+/// What the next receive waits for, apart from input.
+#[derive(Debug)]
+pub(super) enum Receiving {
+    Ready,
+    /// The last receive has completed requests, and may have left more behind. They need a turn.
+    Backlog,
+    /// Input has arrived, and needs room in an account.
+    AwaitsMemory(Waiter),
+    /// The core has paused the connection, and `room` more bytes may be received. As in Apache ZooKeeper,
+    /// the client can authenticate meanwhile.
+    Paused {
+        room: usize,
+    },
+}
+
+impl ConnectionFlow {
+    #[inline]
+    pub(super) fn is_paused(&self) -> bool {
+        matches!(self.receiving, Receiving::Paused { .. })
+    }
+
+    #[inline]
+    fn lacks_input_room(&self) -> bool {
+        matches!(self.receiving, Receiving::AwaitsMemory(_))
+    }
+
+    #[inline]
+    pub(super) fn stop_waiting_for_input_room(&mut self) {
+        if self.lacks_input_room() {
+            self.receiving = Receiving::Ready;
+        }
+    }
+
+    #[inline]
+    fn deferred_bytes(&self) -> usize {
+        self.deferred.as_ref().map_or(0, |input| input.len)
+    }
+
+    /// Ends a round after which the connection takes more input.
+    #[inline]
+    pub(super) fn await_input(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
+        let can_decode = self.deferred_bytes() > 0 && !driver.protocol().has_queued_requests();
+        if !can_decode && !self.lacks_input_room() {
+            return (Phase::Start, Some(await_activity(true)));
+        }
+        if !self.admit(driver) {
+            (Phase::Start, Some(await_activity(false)))
+        } else if can_decode {
+            (Phase::Deferred, Some(ConnectionAction::AwaitTurn))
+        } else {
+            self.receive(driver)
+        }
+    }
+
+    /// Reports that input has ended a wait.
+    #[inline]
+    pub fn on_readable(&mut self) {
+        self.phase = Phase::Readable;
+    }
+
+    #[inline]
+    pub(super) fn begin_receiving(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
+        if self.is_paused() || self.admit(driver) {
+            self.receive(driver)
+        } else {
+            (Phase::Wait, None)
+        }
+    }
+
+    /// Returns whether more input may be received or decoded. Otherwise the connection
+    /// joins the queue of the account that has no room, or keeps its place in it.
+    #[inline]
+    fn admit(&mut self, driver: &mut impl ConnectionDriver) -> bool {
+        let kind = if driver.protocol().has_queued_requests() {
+            AccountKind::Deferred
+        } else if driver.protocol().large_read_bytes() > 0 {
+            AccountKind::LargeReads
+        } else if self.memory.has_upload() {
+            AccountKind::Input
+        } else {
+            self.stop_waiting_for_input_room();
+            return true;
+        };
+        self.admit_to(driver, kind)
+    }
+
+    fn admit_to(&mut self, driver: &mut impl ConnectionDriver, kind: AccountKind) -> bool {
+        let account = self.memory.shared().account(kind);
+        let waiter = match &self.receiving {
+            Receiving::AwaitsMemory(waiter) if waiter.kind == kind => Some(waiter),
+            _ => None,
+        };
+        let has_place = waiter.is_some();
+        let is_next = waiter.map_or(!account.has_waiters(), Waiter::is_oldest);
+        let is_admitted = match kind {
+            AccountKind::Input => self.memory.admit_upload(missing_bytes(driver), is_next),
+            AccountKind::LargeReads => {
+                let bytes = driver.protocol().large_read_bytes();
+                self.memory.admit_large_read(bytes, is_next)
+            }
+            AccountKind::Deferred | AccountKind::Output => is_next && account.is_below_limit(),
+        };
+        if is_admitted {
+            self.stop_waiting_for_input_room();
+        } else if !has_place {
+            let waiter = Waiter::join(self.memory.shared(), kind, Purpose::Request, driver.waker());
+            self.receiving = Receiving::AwaitsMemory(waiter);
+            // The room may have come before the connection joined.
+            return self.admit_to(driver, kind);
+        }
+        is_admitted
+    }
+
+    #[inline]
+    fn receive(&self, driver: &mut impl ConnectionDriver) -> Transition {
+        let protocol = driver.protocol();
+        let limits = protocol.flow_limits;
+        let limit = match self.receiving {
+            Receiving::Paused { room } => room,
+            _ if protocol.has_queued_requests() => {
+                let limit = limits.input_bytes;
+                let action = ConnectionAction::ReceiveDeferred(limit);
+                return (Phase::Receiving { limit }, Some(action));
+            }
+            Receiving::Backlog => limits.input_bytes,
+            // The rest of an incomplete request is only copied.
+            _ => (limits.free_input_bytes + protocol.missing_bytes()).min(limits.input_bytes),
+        };
+        let action = ConnectionAction::Receive(limit);
+        (Phase::Receiving { limit }, Some(action))
+    }
+
+    #[cold]
+    pub(super) fn decode_deferred_input(&mut self) -> Transition {
+        let piece = self.deferred.as_mut().and_then(|input| input.pop());
+        (Phase::Start, piece.map(ConnectionAction::Decode))
+    }
+
+    /// Reports that [`ConnectionAction::Receive`] has read `count` bytes from the socket, and whether the
+    /// transport has buffered more.
+    ///
+    /// # Panics
+    /// Panics after any other action.
+    #[inline]
+    pub fn on_received(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+        count: usize,
+        has_buffered_input: bool,
+    ) {
+        let has_more = self.end_receiving(count) || has_buffered_input;
+        let is_copy = driver.protocol().partial_packet().len() >= count.max(1);
+        self.receiving = match self.receiving {
+            Receiving::Paused { room } => Receiving::Paused {
+                room: room.saturating_sub(count),
+            },
+            _ if has_more && !is_copy => Receiving::Backlog,
+            _ => Receiving::Ready,
+        };
+        if self.memory.has_upload() {
+            // Charging first keeps the sum of used and promised bytes from dipping.
+            self.charge_requests(driver);
+            let is_complete = driver.protocol().has_queued_requests();
+            let missing = (!is_complete).then(|| missing_bytes(driver));
+            self.memory.on_upload_progress(count, missing);
+        }
+        if count > 0 {
+            self.activity.on_received(driver);
+            if self.memory.has_delayed_upload() {
+                // The wait has used up a part of the timeout, and no ping can overtake the request.
+                self.activity.on_request(driver);
+            }
+        }
+    }
+
+    /// Reports the bytes that [`ConnectionAction::ReceiveDeferred`] has read, or `None` at the end of the
+    /// stream. The earlier requests still run.
+    ///
+    /// # Panics
+    /// Panics after any other action.
+    pub fn on_deferred(&mut self, driver: &mut impl ConnectionDriver, bytes: Option<&[u8]>) {
+        self.receiving = if self.end_receiving(bytes.map_or(0, <[u8]>::len)) {
+            Receiving::Backlog
+        } else {
+            Receiving::Ready
+        };
+        let input = self.deferred.get_or_insert_default();
+        match bytes {
+            None => input.has_ended = true,
+            Some([]) => {}
+            Some(bytes) => {
+                input.push(bytes, driver.protocol().flow_limits.input_bytes);
+                self.activity.on_received(driver);
+            }
+        }
+    }
+
+    /// Returns whether the receive has reached its limit.
+    #[inline]
+    fn end_receiving(&mut self, count: usize) -> bool {
+        let Phase::Receiving { limit } = self.phase else {
+            panic!("no input was to be received");
+        };
+        self.phase = Phase::Start;
+        count >= limit
+    }
+
+    /// Brings the charges up to date before the connection waits.
+    #[inline]
+    pub(super) fn settle(&mut self, driver: &mut impl ConnectionDriver) {
+        let has_requests = driver.protocol().has_queued_requests();
+        if !has_requests && self.deferred_bytes() == 0 {
+            self.deferred = None;
+        }
+        if !has_requests && driver.protocol().large_read_bytes() == 0 {
+            self.memory.set_large_read_bytes(0);
+        }
+        if self.deferred.is_some() {
+            self.memory.end_upload();
+        } else if !has_requests {
+            self.memory.set_uploading(missing_bytes(driver) > 0);
+        }
+        self.charge_requests(driver);
+    }
+
+    #[inline]
+    fn charge_requests(&mut self, driver: &mut impl ConnectionDriver) {
+        let mut bytes = driver.protocol().buffered_request_bytes() + self.deferred_bytes();
+        if self.memory.has_upload() && !self.lacks_input_room() {
+            bytes += driver.encoded_block_bytes().unwrap_or(0);
+        }
+        self.memory
+            .set_request_bytes(bytes, self.deferred.is_some());
+    }
+}
+
+/// Returns the memory that the partly received request and block still need, if they are large.
+#[inline]
+fn missing_bytes(driver: &mut impl ConnectionDriver) -> usize {
+    let block = driver.encoded_block_bytes().unwrap_or(0);
+    block + driver.protocol().missing_upload_bytes().unwrap_or(0)
+}
