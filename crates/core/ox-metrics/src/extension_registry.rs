@@ -34,7 +34,7 @@ metrics! {
         ext_client_output_limit_bytes: Gauge,
         /// Bytes below the ceiling that are reserved for pipelined reads which wait for earlier writes.
         ext_client_window_bytes: Gauge,
-        /// Large requests that are being received or wait for the disk or the quorum, in bytes.
+        /// Requests that are being received or wait for the disk or the quorum, in bytes.
         ext_client_input_bytes: Gauge,
         /// The limit for that input in bytes, at which further large requests wait.
         ext_client_input_limit_bytes: Gauge,

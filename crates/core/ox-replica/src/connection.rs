@@ -283,13 +283,6 @@ impl ConnectionState {
         length.map_or(0, |length| (4 + length).saturating_sub(self.partial.len()))
     }
 
-    /// Like [`Self::missing_bytes`], if the packet is a large one.
-    #[inline]
-    fn missing_upload_bytes(&self) -> Option<usize> {
-        let missing = self.missing_bytes();
-        (self.partial.len() + missing > 4 + self.flow_limits.small_message_bytes).then_some(missing)
-    }
-
     fn has_queued_write(&self) -> bool {
         self.waiting
             .iter()

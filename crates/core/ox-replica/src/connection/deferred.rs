@@ -21,8 +21,12 @@ impl DeferredInput {
         }
     }
 
-    pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
-        let piece = self.pieces.pop_front()?;
+    /// Removes at most `limit` of the oldest bytes.
+    pub(super) fn pop(&mut self, limit: usize) -> Option<Vec<u8>> {
+        let mut piece = self.pieces.pop_front()?;
+        if piece.len() > limit {
+            self.pieces.push_front(piece.split_off(limit));
+        }
         self.len -= piece.len();
         Some(piece)
     }

@@ -44,6 +44,11 @@ pub trait ConnectionDriver {
     /// Returns the number of bytes in the socket's receive queue.
     fn unread_bytes(&self) -> usize;
 
+    /// Returns how many more bytes of requests the transport may hold, after taking them from that queue.
+    fn max_buffered_bytes(&self) -> usize {
+        0
+    }
+
     /// Returns the number of bytes in the socket's send queue, if the system reports it.
     fn unacknowledged_bytes(&self) -> Option<usize>;
 

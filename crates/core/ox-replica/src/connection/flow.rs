@@ -164,7 +164,7 @@ impl ConnectionFlow {
                     (Phase::Backlog, Some(ConnectionAction::AwaitTurn))
                 }
                 Phase::Readable | Phase::Backlog => self.begin_receiving(driver),
-                Phase::Deferred => self.decode_deferred_input(),
+                Phase::Deferred => self.decode_deferred_input(driver),
                 Phase::Serving { .. } | Phase::Receiving { .. } => {
                     panic!("the result of the last action is missing")
                 }

@@ -32,7 +32,7 @@ pub(crate) struct ConnectionMemory {
     upload: Option<Box<Upload>>,
 }
 
-/// A large request, from its first bytes until it is passed to the core.
+/// A request that arrives in parts, from its first bytes until it is passed to the core.
 #[derive(Debug, Default)]
 struct Upload {
     admission: Option<Admission>,
@@ -94,16 +94,17 @@ impl ConnectionMemory {
     ///
     /// Windows grow only while responses take less than half of the ceiling. A few slow clients with deep
     /// pipelines would otherwise fill it, and make the first response of every other client wait.
+    ///
+    /// At the ceiling, the window has one byte, which admits a single response.
     #[inline]
     pub(crate) fn window(&self, held: usize) -> usize {
         let (limits, output) = (self.shared.limits, &self.shared.output);
-        let free = if output.has_waiters() {
-            0
-        } else {
-            let ceiling = output.limit();
-            let limit = ceiling.min(ceiling / 2 + self.shared.event_bytes());
-            limit.saturating_sub(output.used() + output.promised())
-        };
+        let (ceiling, taken) = (output.limit(), output.used() + output.promised());
+        if taken >= ceiling || output.has_waiters() {
+            return 1;
+        }
+        let limit = ceiling.min(ceiling / 2 + self.shared.event_bytes());
+        let free = limit.saturating_sub(taken);
         held.saturating_add(free)
             .clamp(limits.min_window_bytes, limits.window_bytes)
     }
@@ -111,7 +112,6 @@ impl ConnectionMemory {
     /// Records how much of the window the reads in the core occupy.
     #[inline]
     pub(crate) fn set_expected_bytes(&mut self, bytes: usize) {
-        let bytes = bytes.saturating_sub(self.shared.limits.min_window_bytes);
         let before = std::mem::replace(&mut self.window_bytes, bytes);
         self.shared.output.update_promised(before, bytes);
     }
@@ -130,8 +130,6 @@ impl ConnectionMemory {
     /// count as deferred, so that they delay no other client's uploads.
     #[inline]
     pub(crate) fn set_request_bytes(&mut self, bytes: usize, is_deferred: bool) {
-        let is_counted = bytes > self.shared.limits.small_message_bytes || self.upload.is_some();
-        let bytes = if is_counted { bytes } else { 0 };
         let (input, deferred) = if is_deferred { (0, bytes) } else { (bytes, 0) };
         let before = std::mem::replace(&mut self.input_bytes, input);
         self.shared.input.update_used(before, input);
@@ -251,10 +249,10 @@ impl ConnectionMemory {
         upload.is_some_and(|upload| upload.stall.observe(now, is_being_read) >= timeout_ms)
     }
 
-    /// Returns the memory of the upload for which other requests wait.
+    /// Returns the memory of the upload that is in a full account.
     pub(crate) fn contended_upload_bytes(&self) -> usize {
         let shared = &self.shared;
-        usize::from(shared.input.has_waiters()) * self.input_bytes
+        usize::from(shared.input.is_full()) * self.input_bytes
             + usize::from(shared.large_reads.has_waiters()) * self.large_read_bytes
     }
 

@@ -38,7 +38,7 @@ pub enum EvictionReason {
     SlowWatcher,
     /// A response has outgrown its estimate while the read waited in the core.
     GrownResponse,
-    /// The client has stopped sending a large request.
+    /// The client has stopped sending in the middle of a request.
     StalledUpload,
     /// A request has waited for memory so long that the session is about to expire.
     Starved,

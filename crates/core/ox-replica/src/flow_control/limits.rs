@@ -61,14 +61,15 @@ pub struct FlowLimits {
     pub requests_in_flight: usize,
     /// The maximum size of the window, which holds the unsent responses and the reads in the core.
     pub window_bytes: usize,
-    /// The size of the window that every connection gets, whatever other clients hold.
+    /// The size of the window that every connection gets while the output is below its ceiling.
     pub min_window_bytes: usize,
-    /// The number of bytes that may be received without waiting for a turn. The default holds at most
-    /// about 500 requests.
+    /// The number of bytes that may be received without waiting for a turn or for memory. The default
+    /// holds at most about 500 requests.
     pub free_input_bytes: usize,
     /// The number of bytes that may be received in a turn, or while the connection is paused.
     pub input_bytes: usize,
-    /// The size up to which a request or a response waits neither for memory nor for a transfer turn.
+    /// The size up to which a response waits neither for memory nor for a transfer turn. Nor does a request,
+    /// once all of it has arrived.
     pub small_message_bytes: usize,
     /// How long a client may stall before it is disconnected to free memory. The default is longer than
     /// most GC pauses.

@@ -4,6 +4,7 @@ mod eviction;
 mod large_reads;
 mod outbox;
 mod reception;
+mod small_messages;
 
 use std::sync::Arc;
 

@@ -147,6 +147,10 @@ impl ConnectionDriver for ClientConnection {
         self.socket.unread_bytes()
     }
 
+    fn max_buffered_bytes(&self) -> usize {
+        self.socket.max_buffered_bytes()
+    }
+
     fn is_rate_limited(&self) -> bool {
         self.due > 0 && self.context.clock.elapsed_micros() < self.due
     }

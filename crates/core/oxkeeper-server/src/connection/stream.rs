@@ -129,6 +129,18 @@ impl ClientStream {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
+    /// Returns how many bytes of a small request may have arrived without being in the receive queue.
+    pub(super) fn max_buffered_bytes(&self) -> usize {
+        /// The largest record that TLS permits, with its header.
+        const MAX_TLS_RECORD_BYTES: usize = (16 << 10) + 2048 + 5;
+        match (&self.codec, &self.socket) {
+            // Compressed input can be of any size.
+            (Some(_), _) => super::READ_BUFFER_SIZE,
+            (None, ClientSocket::Tls(_)) => MAX_TLS_RECORD_BYTES,
+            (None, ClientSocket::Plain(_)) => 0,
+        }
+    }
+
     pub(super) async fn has_hung_up(&self) -> bool {
         self.socket.has_hung_up().await
     }

@@ -83,7 +83,7 @@ impl ConnectionFlow {
             AccountKind::Deferred
         } else if driver.protocol().large_read_bytes() > 0 {
             AccountKind::LargeReads
-        } else if self.memory.has_upload() {
+        } else if self.memory.has_upload() && needs_admission(driver) {
             AccountKind::Input
         } else {
             self.stop_waiting_for_input_room();
@@ -101,7 +101,10 @@ impl ConnectionFlow {
         let has_place = waiter.is_some();
         let is_next = waiter.map_or(!account.has_waiters(), Waiter::is_oldest);
         let is_admitted = match kind {
-            AccountKind::Input => self.memory.admit_upload(missing_bytes(driver), is_next),
+            AccountKind::Input => {
+                self.memory.admit_upload(missing_bytes(driver), is_next)
+                    || is_small_and_complete(driver)
+            }
             AccountKind::LargeReads => {
                 let bytes = driver.protocol().large_read_bytes();
                 self.memory.admit_large_read(bytes, is_next)
@@ -119,28 +122,47 @@ impl ConnectionFlow {
         is_admitted
     }
 
+    /// Ends the wait of a small request whose last bytes an activity check has found in the socket.
+    pub(super) fn on_unread_input(&self, driver: &mut impl ConnectionDriver) {
+        if self.awaited_account() == Some(AccountKind::Input) && is_small_and_complete(driver) {
+            driver.waker().wake();
+        }
+    }
+
     #[inline]
     fn receive(&self, driver: &mut impl ConnectionDriver) -> Transition {
-        let protocol = driver.protocol();
-        let limits = protocol.flow_limits;
         let limit = match self.receiving {
             Receiving::Paused { room } => room,
-            _ if protocol.has_queued_requests() => {
-                let limit = limits.input_bytes;
+            _ if driver.protocol().has_queued_requests() => {
+                let limit = driver.protocol().flow_limits.input_bytes;
                 let action = ConnectionAction::ReceiveDeferred(limit);
                 return (Phase::Receiving { limit }, Some(action));
             }
-            Receiving::Backlog => limits.input_bytes,
-            // The rest of an incomplete request is only copied.
-            _ => (limits.free_input_bytes + protocol.missing_bytes()).min(limits.input_bytes),
+            _ => self.decoding_limit(driver, matches!(self.receiving, Receiving::Backlog)),
         };
         let action = ConnectionAction::Receive(limit);
         (Phase::Receiving { limit }, Some(action))
     }
 
+    /// Returns how much input may be decoded at once. Small requests take several times their size.
+    #[inline]
+    fn decoding_limit(&self, driver: &mut impl ConnectionDriver, has_turn: bool) -> usize {
+        let (memory, protocol) = (self.memory.shared(), driver.protocol());
+        let limits = protocol.flow_limits;
+        if has_turn && !memory.input.is_full() && !memory.deferred.is_full() {
+            return limits.input_bytes;
+        }
+        // The rest of an incomplete request is only copied.
+        (limits.free_input_bytes + protocol.missing_bytes()).min(limits.input_bytes)
+    }
+
     #[cold]
-    pub(super) fn decode_deferred_input(&mut self) -> Transition {
-        let piece = self.deferred.as_mut().and_then(|input| input.pop());
+    pub(super) fn decode_deferred_input(
+        &mut self,
+        driver: &mut impl ConnectionDriver,
+    ) -> Transition {
+        let limit = self.decoding_limit(driver, true);
+        let piece = self.deferred.as_mut().and_then(|input| input.pop(limit));
         (Phase::Start, piece.map(ConnectionAction::Decode))
     }
 
@@ -226,7 +248,7 @@ impl ConnectionFlow {
         if self.deferred.is_some() {
             self.memory.end_upload();
         } else if !has_requests {
-            self.memory.set_uploading(missing_bytes(driver) > 0);
+            self.memory.set_uploading(upload_bytes(driver) > 0);
         }
         self.charge_requests(driver);
     }
@@ -242,9 +264,25 @@ impl ConnectionFlow {
     }
 }
 
-/// Returns the memory that the partly received request and block still need, if they are large.
+/// Returns the memory that the partly received request and a large block still need.
 #[inline]
 fn missing_bytes(driver: &mut impl ConnectionDriver) -> usize {
-    let block = driver.encoded_block_bytes().unwrap_or(0);
-    block + driver.protocol().missing_upload_bytes().unwrap_or(0)
+    driver.encoded_block_bytes().unwrap_or(0) + driver.protocol().missing_bytes()
+}
+
+/// Returns the memory that they need in all.
+#[inline]
+fn upload_bytes(driver: &mut impl ConnectionDriver) -> usize {
+    driver.protocol().partial_packet().len() + missing_bytes(driver)
+}
+
+fn needs_admission(driver: &mut impl ConnectionDriver) -> bool {
+    upload_bytes(driver) > driver.protocol().flow_limits.free_input_bytes
+}
+
+/// Returns whether the request is small, and its rest waits in the socket. It then cannot stall.
+fn is_small_and_complete(driver: &mut impl ConnectionDriver) -> bool {
+    let arrived = driver.unread_bytes() + driver.max_buffered_bytes();
+    upload_bytes(driver) <= driver.protocol().flow_limits.small_message_bytes
+        && missing_bytes(driver) <= arrived
 }

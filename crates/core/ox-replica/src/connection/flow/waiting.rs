@@ -114,6 +114,7 @@ impl ConnectionFlow {
     pub fn on_check_due(&mut self, driver: &mut impl ConnectionDriver) {
         let is_stalled = self.activity.on_check_due(driver);
         driver.with_outbox(|outbox| outbox.set_stalled(is_stalled));
+        self.on_unread_input(driver);
         let is_upload_stalled = self.memory.check_upload(driver.now(), self.is_reading);
         let (reason, bytes) = if is_upload_stalled
             && let bytes @ 1.. = self.memory.contended_upload_bytes()

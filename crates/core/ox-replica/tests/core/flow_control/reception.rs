@@ -143,7 +143,7 @@ fn windows_share_half_of_the_ceiling_but_delay_no_other_request() {
         client.send(&database, &pairs);
         client.driver.in_flight
     });
-    assert_eq!(in_flight, [33, 9, 1]);
+    assert_eq!(in_flight, [33, 7, 1]);
 
     let mut reader = Client::new(&memory);
     reader.send(&database, &read(1));

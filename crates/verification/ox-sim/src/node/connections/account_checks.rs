@@ -99,7 +99,7 @@ impl ClientConnections {
 
     /// Compares a connection's `own` charges with the requests that it has received.
     fn compare_requests(&self, state: &SharedState, own: AccountUsage) -> Result<(), String> {
-        let (least, most) = state.ledger.request_charge(self.limits.small_message_bytes);
+        let (least, most) = state.ledger.request_charge();
         let max_window = usize::from(state.ledger.may_have_window) * self.limits.window_bytes;
         for (name, bytes, expected) in [
             ("requests", own.deferred + own.input, least..=most),

@@ -1,7 +1,8 @@
 //! Checks the decisions of `ConnectionFlow` against the state of the connection.
 //!
 //! - C1: a connection does not sleep while it could make progress, so no wake-up is lost.
-//! - C2: no read is served for a client whose unsent responses fill its window.
+//! - C2: no read is served for a client whose unsent responses fill its window, or that has any
+//!   while the output is at its ceiling.
 //! - C3: no output is sent while the lease withholds it.
 //! - C4: no request runs while the connection is paused, except the pings of a moving session.
 //! - C6: waiting input and the connect response renew the session, so that P23 does not hold only by
@@ -26,6 +27,11 @@ pub(super) fn check_action(
             if state.outbox.response_bytes() >= cx.limits.window_bytes =>
         {
             "C2: serves reads beyond its window"
+        }
+        ConnectionAction::ServeReads { .. }
+            if state.outbox.response_bytes() > 0 && !cx.memory.is_below_ceiling() =>
+        {
+            "C2: adds to unsent responses at the ceiling"
         }
         ConnectionAction::Send if state.withholds_output() && 0 < state.unsent_bytes() => {
             "C3: sends output without a lease"

@@ -1,7 +1,7 @@
 //! Evicts clients as the server does, and checks the cause of each eviction (C9).
 //!
 //! Nobody is evicted for output below the ceiling, for stalling while it reads, for events that it does
-//! not have, for an upload that delays nobody, or for pings that can arrive.
+//! not have, for an upload whose account has room, or for pings that can arrive.
 
 use ox_replica::{AccountKind, Eviction, EvictionReason, Evictor, Holding, OutputHolders};
 use ox_session::ClientId;
@@ -139,6 +139,8 @@ impl ClientConnections {
         };
         let delays_requests =
             is_awaited(AccountKind::Deferred) || is_awaited(AccountKind::LargeReads);
+        let accounts = &self.memory.accounts;
+        let has_input_room = accounts.usage().input < accounts.account_limits().input;
         match eviction.reason {
             EvictionReason::StalledReader if !is_full && !delays_requests => {
                 Some("evicts a reader that delays nobody")
@@ -155,8 +157,8 @@ impl ClientConnections {
             {
                 Some("evicts a client without unsent events")
             }
-            EvictionReason::StalledUpload if !is_awaited(AccountKind::Input) => {
-                Some("evicts an upload that delays nobody")
+            EvictionReason::StalledUpload if !is_awaited(AccountKind::Input) && has_input_room => {
+                Some("evicts an upload although its account has room")
             }
             EvictionReason::Starved | EvictionReason::Unread
                 if state.socket.unread_bytes() < self.limits.free_input_bytes =>

@@ -32,11 +32,10 @@ impl Ledger {
         self.deferred_bytes + protocol.partial_packet().len() + queued.sum::<usize>()
     }
 
-    /// Returns the least and the most that may be charged for the requests. Up to `free_bytes` need not be.
-    pub(super) fn request_charge(&self, free_bytes: usize) -> (usize, usize) {
+    /// Returns the least and the most that may be charged for the requests.
+    pub(super) fn request_charge(&self) -> (usize, usize) {
         let most = self.peak_request_bytes;
-        let is_exact = self.is_settled && most > free_bytes;
-        (if is_exact { most } else { 0 }, most)
+        (if self.is_settled { most } else { 0 }, most)
     }
 
     pub(super) fn on_decoded(&mut self, protocol: &ConnectionState) {
