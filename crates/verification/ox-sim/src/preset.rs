@@ -13,6 +13,8 @@ pub(crate) const LOW_FLOW_LIMITS: FlowLimits = FlowLimits {
     free_input_bytes: 192,
     input_bytes: 512,
     small_message_bytes: 64,
+    copied_event_bytes: 1,
+    copied_backlog_bytes: 16,
     stall_timeout_ms: 200,
     min_upload_bytes: 16,
 };

@@ -13,12 +13,9 @@
 use ox_proto::time::{MonotonicMs, earlier};
 
 use super::driver::ConnectionDriver;
+use crate::flow_control::limits::{CHECK_INTERVAL, MAX_SILENCE};
 use crate::flow_control::stalls::{MAX_CHECK_INTERVAL_MS, StallTimer};
 use crate::sessions::lease::MIN_INTERVAL_MS;
-
-/// How often an unread socket is inspected per session timeout. The delay of a ping reduces the pause
-/// that its lease tolerates.
-const INPUT_CHECKS_PER_TIMEOUT: i64 = 32;
 
 /// Why a session has not been renewed for two thirds of its timeout.
 #[derive(Clone, Copy, Debug)]
@@ -98,7 +95,7 @@ impl ActivityMonitor {
         is_idle: bool,
     ) -> Option<MonotonicMs> {
         if !is_idle && self.next_input_check.is_none() {
-            let interval = i64::from(driver.session_timeout_ms()) / INPUT_CHECKS_PER_TIMEOUT;
+            let interval = CHECK_INTERVAL.of_ms(driver.session_timeout_ms());
             self.next_input_check = Some(driver.now() + interval.clamp(1, MAX_CHECK_INTERVAL_MS));
         }
         earlier(self.next_input_check, self.next_silence_check)
@@ -167,5 +164,5 @@ impl ActivityMonitor {
 
 /// If the quorum is silent, rather than the client, the core closes the connection first and counts it.
 fn warning_time(driver: &impl ConnectionDriver, silent_since: MonotonicMs) -> MonotonicMs {
-    silent_since + i64::from(driver.session_timeout_ms()) * 2 / 3 + MIN_INTERVAL_MS
+    silent_since + MAX_SILENCE.of_ms(driver.session_timeout_ms()) + MIN_INTERVAL_MS
 }

@@ -8,17 +8,10 @@ use std::sync::atomic::Ordering::SeqCst;
 use ox_proto::time::MonotonicMs;
 
 use super::account::AccountKind;
-use super::limits::MIN_LARGE_MESSAGES;
+use super::limits::{ADMITTED_UPLOADS, MIN_LARGE_MESSAGES, RESERVE, RESERVE_PER_UPLOAD, WINDOWS};
 use super::memory::{AccountUsage, ClientMemory};
 use super::outbox::Outbox;
 use super::stalls::StallTimer;
-
-/// The input account keeps one part in this many for uploads that pass older ones.
-const RESERVE_DIVISOR: usize = 8;
-
-/// An upload may take one part in this many of what remains of that reserve. Stalled uploads therefore
-/// always leave room for somewhat smaller ones.
-const RESERVE_SHARE_DIVISOR: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct ConnectionMemory {
@@ -92,9 +85,6 @@ impl ConnectionMemory {
 
     /// Returns the current size of the window, of which `held` bytes are in use.
     ///
-    /// Windows grow only while responses take less than half of the ceiling. A few slow clients with deep
-    /// pipelines would otherwise fill it, and make the first response of every other client wait.
-    ///
     /// At the ceiling, the window has one byte, which admits a single response.
     #[inline]
     pub(crate) fn window(&self, held: usize) -> usize {
@@ -103,7 +93,7 @@ impl ConnectionMemory {
         if taken >= ceiling || output.has_waiters() {
             return 1;
         }
-        let limit = ceiling.min(ceiling / 2 + self.shared.event_bytes());
+        let limit = ceiling.min(WINDOWS.of(ceiling) + self.shared.event_bytes());
         let free = limit.saturating_sub(taken);
         held.saturating_add(free)
             .clamp(limits.min_window_bytes, limits.window_bytes)
@@ -184,25 +174,24 @@ impl ConnectionMemory {
     /// Returns whether more of the upload may be received, which lacks `missing` bytes. It `is_next` if
     /// no other upload has waited longer.
     ///
-    /// An upload takes no room until its bytes arrive. Once half of the account is in use, the rest goes
-    /// to the oldest uploads, enough for each to finish. A reserve lets smaller uploads pass, because
-    /// each group of stalled ones ahead of them would cost a stall timeout.
+    /// An upload takes no room until its bytes arrive. Once room is short, it goes to the oldest uploads,
+    /// enough for each to finish, and the [`RESERVE`] lets smaller ones pass.
     pub(crate) fn admit_upload(&mut self, missing: usize, is_next: bool) -> bool {
         let (memory, input) = (&self.shared, &self.shared.input);
         let Some(upload) = &mut self.upload else {
             return true;
         };
-        if upload.admission.is_some() || !input.has_waiters() && input.free() > input.limit() / 2 {
+        let guaranteed = ADMITTED_UPLOADS.of(input.limit());
+        let is_ample = !input.has_waiters() && input.free() > guaranteed;
+        if is_ample || upload.admission.is_some() {
             return true;
         }
-        // The first bytes of thousands of waiting uploads must not reduce the others to one at a time.
         let admitted = memory.admitted_bytes.load(SeqCst);
-        let reserve = input.limit() / RESERVE_DIVISOR;
-        let has_room = missing + reserve <= input.free()
-            || admitted + missing <= input.limit() / 2
-            || admitted == 0;
+        let reserve = RESERVE.of(input.limit());
+        let has_room =
+            missing + reserve <= input.free() || admitted + missing <= guaranteed || admitted == 0;
         let take_share = |taken: usize| {
-            let share = reserve.saturating_sub(taken) / RESERVE_SHARE_DIVISOR;
+            let share = RESERVE_PER_UPLOAD.of(reserve.saturating_sub(taken));
             (missing <= share).then_some(taken + missing)
         };
         let taken = &memory.taken_reserve_bytes;

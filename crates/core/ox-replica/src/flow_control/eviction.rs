@@ -9,6 +9,7 @@ use std::fmt;
 use ox_proto::time::MonotonicMs;
 
 use super::account::Ticket;
+use super::limits::{EVICTION_TARGET, MOSTLY_EVENTS, OVERFLOW_STEP, SMALL_BACKLOG};
 use super::memory::ClientMemory;
 use super::stalls::StallTimer;
 
@@ -130,10 +131,11 @@ impl Evictor {
             .into_iter()
             .partition(|(_, holding)| holding.is_stalled);
         stalled.sort_by_key(|(_, holding)| Reverse(holding.bytes));
-        // The waiters would use up less room than this before the next call.
-        evict_while(holders, stalled, || output.used() > output.limit() / 4 * 3);
+        evict_while(holders, stalled, || {
+            output.used() > EVICTION_TARGET.of(output.limit())
+        });
         evict_watchers_while(holders, progressing, || {
-            !memory.is_below_ceiling() && memory.event_bytes() > output.used() / 2
+            !memory.is_below_ceiling() && memory.event_bytes() > MOSTLY_EVENTS.of(output.used())
         });
     }
 
@@ -142,18 +144,19 @@ impl Evictor {
         self.has_lasting_pressure
     }
 
-    /// Disconnects watchers while [`ClientMemory::has_event_overflow`].
-    pub fn relieve_overflow(memory: &ClientMemory, holders: &mut impl OutputHolders) {
+    /// Disconnects watchers while [`ClientMemory::has_event_overflow`]. Returns the output above which
+    /// to try again, because an [`EventCache`](crate::EventCache) may pin the excess.
+    pub fn relieve_overflow(memory: &ClientMemory, holders: &mut impl OutputHolders) -> usize {
         if memory.has_event_overflow() {
             let holdings = holders.holdings();
             evict_watchers_while(holders, holdings, || memory.has_event_overflow());
         }
+        memory.output.used() + OVERFLOW_STEP.of(memory.output.limit())
     }
 }
 
 /// Evicts the stalled watchers first, and then those with the oldest events, because the largest backlog
-/// may consist of buffers that other clients hold too. A small backlog goes last: its events may be old
-/// only because they follow a long download.
+/// may consist of buffers that other clients hold too. A [`SMALL_BACKLOG`] goes last.
 fn evict_watchers_while<H: OutputHolders>(
     holders: &mut H,
     mut candidates: Vec<(H::Connection, Holding)>,
@@ -163,7 +166,7 @@ fn evict_watchers_while<H: OutputHolders>(
     let sizes = candidates.iter().map(|(_, holding)| holding.event_bytes);
     let largest = sizes.max().unwrap_or(0);
     candidates.sort_by_key(|(_, holding)| {
-        let is_small = holding.event_bytes < largest / 2;
+        let is_small = holding.event_bytes < SMALL_BACKLOG.of(largest);
         (is_small, !holding.is_stalled, holding.oldest_event)
     });
     evict_while(holders, candidates, has_pressure);

@@ -1,9 +1,47 @@
-//! The sizes and times that bound one client connection, and the limits of the accounts.
+//! Every size, time and ratio of flow control.
+//!
+//! # Why a healthy client makes progress
+//!
+//! A healthy client reads its output and finishes its requests, perhaps slowly. Its connection waits in
+//! at most one queue, whose oldest waiter is woken by every release. Newcomers do not take the room that
+//! a waiter needs, so it suffices that each account drains without help from its own waiters:
+//!
+//! 1. *Output* drains as clients read, which needs no memory. At the ceiling, a connection adds one small
+//!    response, and only after it has sent the previous one. Stalled readers are disconnected, and so are
+//!    watchers whose events keep the account full.
+//! 2. *Large reads* drain in the same way. Their requests stay below the limit ([`MIN_LARGE_MESSAGES`]),
+//!    and responses precede them in the queue, so an admitted request can run.
+//! 3. *Deferred requests* drain by running, which needs only the first two accounts. A client that does
+//!    not read until it has sent more than the limit counts as stalled, and is disconnected.
+//! 4. *Input* drains into the core, or moves to the deferred account without waiting. An admitted upload
+//!    has room to finish, one is always admitted, and stalled ones are disconnected.
+//!
+//! Pings and other small requests need no room to arrive or to run. If they cannot pass the client's
+//! earlier requests for [`MAX_SILENCE`], the connection is closed, so that the session can be resumed.
 
-/// Each account's limit is one part of the available memory in this many, or [`OUTPUT_PARTS`] of them.
-const MEMORY_PARTS: usize = 8;
-const OUTPUT_PARTS: usize = 2;
-const MAX_PART_BYTES: usize = 1 << 30;
+/// A fraction, as its numerator and denominator.
+#[derive(Clone, Copy)]
+pub(crate) struct Ratio(usize, usize);
+
+impl Ratio {
+    #[inline]
+    pub(crate) const fn of(self, whole: usize) -> usize {
+        whole.saturating_mul(self.0) / self.1
+    }
+
+    pub(crate) fn of_ms(self, duration_ms: i32) -> i64 {
+        let part = self.of(usize::try_from(duration_ms).unwrap_or(0));
+        i64::try_from(part).unwrap_or(i64::MAX)
+    }
+}
+
+/// The share of the available memory that all accounts get.
+const ACCOUNTS: Ratio = Ratio(5, 8);
+const MAX_ACCOUNTS_BYTES: u64 = 5 << 30;
+
+/// The output's share of that. The other accounts divide the rest equally.
+const OUTPUT: Ratio = Ratio(2, 5);
+const OTHER_ACCOUNTS: usize = 3;
 
 /// The number of maximum-size requests that fit in each account.
 const MIN_PACKETS: usize = 4;
@@ -13,6 +51,46 @@ const MIN_ACCOUNT_BYTES: usize = 16 << 20;
 /// admitted only within the first, so that they leave room for their responses.
 pub(super) const MIN_LARGE_MESSAGES: usize = 2;
 const MIN_LARGE_READ_ACCOUNT_BYTES: usize = 128 << 20;
+
+/// The share of the ceiling up to which responses let windows grow. A few slow clients with deep
+/// pipelines would otherwise fill it, and make the large responses of every other client wait.
+pub(super) const WINDOWS: Ratio = Ratio(1, 2);
+
+/// How far output that cannot wait may exceed the ceiling before its holders are disconnected at once.
+pub(super) const OVERFLOW: Ratio = Ratio(1, 4);
+
+/// The growth after which one batch of events repeats that eviction, which visits all connections.
+pub(super) const OVERFLOW_STEP: Ratio = Ratio(1, 16);
+
+/// The share of the ceiling at which the eviction of stalled readers stops, so that the waiters do not
+/// refill the account before the next poll.
+pub(super) const EVICTION_TARGET: Ratio = Ratio(3, 4);
+
+/// The share above which a buffer, a backlog or the whole output counts as watch events.
+pub(super) const MOSTLY_EVENTS: Ratio = Ratio(1, 2);
+
+/// The share of the largest backlog of events below which a backlog is evicted last. Its events may be
+/// old only because they follow a long download.
+pub(super) const SMALL_BACKLOG: Ratio = Ratio(1, 2);
+
+/// The share of the input account that is kept for admitted uploads, even if the first bytes of waiting
+/// ones have filled it. Uploads need no admission while that much is free.
+pub(super) const ADMITTED_UPLOADS: Ratio = Ratio(1, 2);
+
+/// The share of the input account that is kept for uploads that pass older ones, because each group of
+/// stalled uploads in the queue costs a stall timeout.
+pub(super) const RESERVE: Ratio = Ratio(1, 8);
+
+/// The share of the remaining reserve that one upload may take, so that stalled ones always leave room
+/// for somewhat smaller ones.
+pub(super) const RESERVE_PER_UPLOAD: Ratio = Ratio(1, 4);
+
+/// The share of the session timeout after which a client that cannot renew its session is disconnected.
+pub(crate) const MAX_SILENCE: Ratio = Ratio(2, 3);
+
+/// The share of the session timeout after which an unread socket is inspected. The delay of a ping
+/// reduces the pause that its lease tolerates.
+pub(crate) const CHECK_INTERVAL: Ratio = Ratio(1, 32);
 
 /// The limits of the accounts, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,13 +115,14 @@ impl AccountLimits {
         max_packet: usize,
         max_large_message: usize,
     ) -> Self {
-        // The other three accounts get one part each.
-        let part = (available / MEMORY_PARTS).min(spare / (OUTPUT_PARTS + 3));
-        let part = part.min(MAX_PART_BYTES);
+        let maximum = usize::try_from(MAX_ACCOUNTS_BYTES).unwrap_or(usize::MAX);
+        let total = ACCOUNTS.of(available).min(spare).min(maximum);
+        let output = OUTPUT.of(total);
+        let part = (total - output) / OTHER_ACCOUNTS;
         let minimum = MIN_ACCOUNT_BYTES.max(max_packet.saturating_mul(MIN_PACKETS));
         let large_read = (max_large_message + 1).saturating_mul(MIN_LARGE_MESSAGES);
         Self {
-            output: minimum.max(part * OUTPUT_PARTS),
+            output: minimum.max(output),
             deferred: minimum.max(part),
             input: minimum.max(part),
             large_reads: MIN_LARGE_READ_ACCOUNT_BYTES.max(large_read).max(part),
@@ -71,6 +150,11 @@ pub struct FlowLimits {
     /// The size up to which a response waits neither for memory nor for a transfer turn. Nor does a request,
     /// once all of it has arrived.
     pub small_message_bytes: usize,
+    /// The size up to which a batch of events is copied for each client. The core queues a batch for
+    /// every watcher before any is sent, so copies need fresh pages.
+    pub copied_event_bytes: usize,
+    /// The unsent output above which a client shares even such a batch with others.
+    pub copied_backlog_bytes: usize,
     /// How long a client may stall before it is disconnected to free memory. The default is longer than
     /// most GC pauses.
     pub stall_timeout_ms: i64,
@@ -88,6 +172,8 @@ impl FlowLimits {
         free_input_bytes: 8 << 10,
         input_bytes: 64 << 10,
         small_message_bytes: 64 << 10,
+        copied_event_bytes: 1 << 10,
+        copied_backlog_bytes: 16 << 10,
         stall_timeout_ms: 5000,
         min_upload_bytes: 16 << 10,
     };

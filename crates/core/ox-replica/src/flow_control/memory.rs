@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::task::Waker;
 
 use super::account::{Account, AccountKind, Place, Purpose, Ticket};
-use super::limits::{AccountLimits, FlowLimits};
+use super::limits::{AccountLimits, FlowLimits, OVERFLOW, WINDOWS};
 use crate::output::reads::OutputRoom;
 
 /// The memory that a server's clients hold.
@@ -110,18 +110,23 @@ impl ClientMemory {
         self.output.is_below_limit()
     }
 
+    /// Returns whether the output is so high that it may soon reach its ceiling.
+    pub fn is_output_high(&self) -> bool {
+        self.output.used() > WINDOWS.of(self.output.limit())
+    }
+
     /// Returns whether new large responses must wait, because of the ceiling or of earlier waiters.
     #[inline]
     pub fn is_output_full(&self) -> bool {
         self.output.is_full()
     }
 
-    /// Returns whether watch events have taken the output a quarter above its ceiling, so that
+    /// Returns whether watch events have taken the output so far above its ceiling that
     /// [`Evictor::relieve_overflow`](crate::Evictor::relieve_overflow) must run at once.
     #[inline]
     pub fn has_event_overflow(&self) -> bool {
         let ceiling = self.output.limit();
-        self.event_bytes() > ceiling / 4 && self.output.used() > overflow_limit(ceiling)
+        self.event_bytes() > OVERFLOW.of(ceiling) && self.output.used() > overflow_limit(ceiling)
     }
 
     /// Returns the argument for [`Core::set_output_room`](crate::Core::set_output_room).
@@ -144,7 +149,7 @@ impl ClientMemory {
 }
 
 fn overflow_limit(ceiling: usize) -> usize {
-    ceiling.saturating_add(ceiling / 4)
+    ceiling.saturating_add(OVERFLOW.of(ceiling))
 }
 
 /// Bytes that count against an account until this is dropped.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::account::{AccountKind, Ticket};
 use super::eviction::Holding;
+use super::limits::MOSTLY_EVENTS;
 use super::memory::{Charge, ClientMemory};
 use super::output_buffers::{
     Allocation, Buffer, EventCache, attach_charge, charge_buffer, hold_copy,
@@ -198,9 +199,10 @@ impl Outbox {
     /// Appends encoded watch events. Clients with a backlog or a large batch share one copy of them.
     #[inline]
     pub fn push_events(&mut self, events: &[u8], cache: &mut EventCache<'_>) {
-        // The core queues a batch for every watcher before any is sent, so copies need fresh pages.
-        let small = cache.memory.limits.small_message_bytes;
-        if events.len() <= small / 64 && self.unsent_bytes() + events.len() <= small / 4 {
+        let limits = cache.memory.limits;
+        if events.len() <= limits.copied_event_bytes
+            && self.unsent_bytes() + events.len() <= limits.copied_backlog_bytes
+        {
             self.tail.bytes.extend_from_slice(events);
             self.tail.event_bytes += events.len();
         } else {
@@ -392,7 +394,7 @@ impl Outbox {
             return;
         };
         let queue_bytes = backlog.chunks.capacity() * size_of::<Chunk>();
-        let is_mostly_events = backlog.response_bytes < backlog.len / 2;
+        let is_mostly_events = backlog.len - backlog.response_bytes > MOSTLY_EVENTS.of(backlog.len);
         backlog.charge.resize(
             queue_bytes + self.tail.bytes.capacity(),
             if is_mostly_events { queue_bytes } else { 0 },

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use ox_state::SharedCopy;
 
 use super::account::{AccountKind, Ticket};
+use super::limits::MOSTLY_EVENTS;
 use super::memory::{Charge, ClientMemory};
 
 /// The memory that the owner of a buffer takes, with its reference count.
@@ -82,7 +83,7 @@ pub(super) fn attach_charge(mut charge: Charge, mut bytes: Vec<u8>, event_bytes:
         bytes.shrink_to_fit();
     }
     let total = bytes.capacity() + OWNER_BYTES;
-    let is_mostly_events = event_bytes > bytes.len() / 2;
+    let is_mostly_events = event_bytes > MOSTLY_EVENTS.of(bytes.len());
     charge.resize(total, if is_mostly_events { total } else { 0 });
     Buffer::Owned(Arc::new(ChargedBuffer { bytes, charge }))
 }

@@ -65,7 +65,7 @@ impl ClientMemoryMonitor {
                 "large responses are waiting: the unsent output of all clients is at its limit"
             );
         }
-        usage.output > limits.output / 2
+        memory.is_output_high()
     }
 }
 

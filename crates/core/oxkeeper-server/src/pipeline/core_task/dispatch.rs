@@ -54,13 +54,10 @@ impl CoreTask {
                             if memory.has_event_overflow()
                                 && memory.usage().output > next_eviction_bytes
                             {
-                                Evictor::relieve_overflow(
+                                next_eviction_bytes = Evictor::relieve_overflow(
                                     memory,
                                     &mut OpenConnections(&context.clients.table),
                                 );
-                                // The cache may pin the excess, and each attempt visits all connections.
-                                next_eviction_bytes =
-                                    memory.usage().output + memory.account_limits().output / 16;
                             }
                         } else {
                             for (responses, frame) in split_responses(frames, responses) {
