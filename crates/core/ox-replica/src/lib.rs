@@ -22,13 +22,13 @@ mod writes;
 
 pub use auth::providers::{KEY_PATH, read_key};
 pub use auth::{AuthOutcome, AuthSettings};
+pub use connection::decoding::{AuthCallback, AuthDecision, AuthRequest};
 pub use connection::driver::{ConnectionAction, ConnectionDriver};
 pub use connection::flow::ConnectionFlow;
+pub use connection::framing::MAX_CONNECT_REQUEST_BYTES;
 pub use connection::linger::{LINGER_TIMEOUT, leased_linger};
-pub use connection::{
-    AuthCallback, AuthDecision, AuthRequest, ConnectionState, MAX_CONNECT_REQUEST_BYTES,
-    PacketLimits, ProtocolError, ReadBatch, ReadStopReason, ReceiveStats,
-};
+pub use connection::serving::{ReadBatch, ReadStopReason};
+pub use connection::{ConnectionState, PacketLimits, ProtocolError, ReceiveStats};
 pub use core::{Core, TrackedSessions};
 pub use flow_control::account::AccountKind;
 pub use flow_control::eviction::{Eviction, EvictionReason, Evictor, Holding, OutputHolders};

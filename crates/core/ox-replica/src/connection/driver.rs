@@ -4,7 +4,8 @@ use std::task::Waker;
 
 use ox_proto::time::MonotonicMs;
 
-use super::{ConnectionState, ReadBatch};
+use super::ConnectionState;
+use super::serving::ReadBatch;
 use crate::flow_control::eviction::Eviction;
 use crate::flow_control::outbox::Outbox;
 use crate::output::PauseReason;

@@ -2,7 +2,8 @@
 
 use ox_proto::{ErrorCode, OpCode, Xid};
 
-use super::{ConnectionState, ReadBatch};
+use super::ConnectionState;
+use super::serving::ReadBatch;
 use crate::protocol::request::{ClientRequest, RequestPayload, RequestRejection};
 use crate::reads::serve::closes_connection;
 

@@ -1,8 +1,8 @@
 //! Decides which queued requests the window lets a connection serve or submit.
 
 use super::{ConnectionFlow, Phase, Transition};
-use crate::connection::ReadStopReason;
 use crate::connection::driver::{ConnectionAction, ConnectionDriver};
+use crate::connection::serving::ReadStopReason;
 use crate::flow_control::account::{AccountKind, Purpose};
 use crate::flow_control::memory::{Charge, Waiter};
 use crate::output::PauseReason;
