@@ -109,7 +109,7 @@ impl ConnectionFlow {
 
     /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
     pub fn usage(&self) -> AccountUsage {
-        self.memory.usage()
+        self.memory.held
     }
 
     /// Returns the driver's next action.
@@ -128,10 +128,8 @@ impl ConnectionFlow {
                 Phase::Listing => (Phase::Served, Some(ConnectionAction::ServeListing)),
                 Phase::LargeRead => {
                     let queued = driver.protocol().queued_request_count();
-                    (
-                        Phase::ServingLargeRead { queued },
-                        Some(ConnectionAction::ServeLargeRead),
-                    )
+                    let next = Phase::ServingLargeRead { queued };
+                    (next, Some(ConnectionAction::ServeLargeRead))
                 }
                 Phase::ServingLargeRead { queued } => {
                     if driver.protocol().queued_request_count() < queued {

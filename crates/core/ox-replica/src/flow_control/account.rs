@@ -89,20 +89,21 @@ impl Account {
         }
     }
 
-    /// Replaces a holder's share `before` of the used bytes.
+    /// Changes a holder's `share` of the used bytes.
     #[inline]
-    pub(super) fn update_used(&self, before: usize, after: usize) {
-        self.update(&self.used, before, after);
+    pub(super) fn charge(&self, share: &mut usize, bytes: usize) {
+        self.update(&self.used, share, bytes);
     }
 
-    /// Replaces a holder's share `before` of the promised bytes.
+    /// Changes a holder's `share` of the promised bytes.
     #[inline]
-    pub(super) fn update_promised(&self, before: usize, after: usize) {
-        self.update(&self.promised, before, after);
+    pub(super) fn promise(&self, share: &mut usize, bytes: usize) {
+        self.update(&self.promised, share, bytes);
     }
 
     #[inline]
-    fn update(&self, counter: &AtomicUsize, before: usize, after: usize) {
+    fn update(&self, counter: &AtomicUsize, share: &mut usize, after: usize) {
+        let before = std::mem::replace(share, after);
         if after > before {
             counter.fetch_add(after - before, SeqCst);
         } else if after < before {

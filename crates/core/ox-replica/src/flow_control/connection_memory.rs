@@ -15,33 +15,23 @@ use super::stalls::StallTimer;
 
 #[derive(Debug)]
 pub(crate) struct ConnectionMemory {
-    shared: Arc<ClientMemory>,
-    /// The share of the output account that is promised to the reads in the core.
-    window_bytes: usize,
-    input_bytes: usize,
-    deferred_bytes: usize,
-    /// The reservation for a multiRead above the packet limit, until it has been served.
-    large_read_bytes: usize,
+    pub(crate) shared: Arc<ClientMemory>,
+    /// This connection's part of [`ClientMemory::usage`], without the buffers of its outbox. Its large
+    /// read is the reservation for a multiRead above the packet limit, until that has been served.
+    pub(crate) held: AccountUsage,
     upload: Option<Box<Upload>>,
 }
 
 /// A request that arrives in parts, from its first bytes until it is passed to the core.
 #[derive(Debug, Default)]
 struct Upload {
-    admission: Option<Admission>,
+    /// The room that the upload has been given.
+    admission: Option<(RoomSource, usize)>,
     is_complete: bool,
     has_waited: bool,
     /// The number of bytes that have arrived since the last progress.
     recent_bytes: usize,
     stall: StallTimer,
-}
-
-/// The `room` that an upload has been given, of which it has yet to use `promised` bytes.
-#[derive(Clone, Copy, Debug)]
-struct Admission {
-    room: usize,
-    promised: usize,
-    source: RoomSource,
 }
 
 /// Where an admitted upload's room comes from.
@@ -57,29 +47,8 @@ impl ConnectionMemory {
     pub(crate) fn new(shared: Arc<ClientMemory>) -> Self {
         Self {
             shared,
-            window_bytes: 0,
-            input_bytes: 0,
-            deferred_bytes: 0,
-            large_read_bytes: 0,
+            held: AccountUsage::default(),
             upload: None,
-        }
-    }
-
-    #[inline]
-    pub(crate) fn shared(&self) -> &Arc<ClientMemory> {
-        &self.shared
-    }
-
-    /// Returns this connection's part of [`ClientMemory::usage`], without the buffers of its outbox.
-    pub(crate) fn usage(&self) -> AccountUsage {
-        let admission = self.upload.as_ref().and_then(|upload| upload.admission);
-        AccountUsage {
-            windows: self.window_bytes,
-            deferred: self.deferred_bytes,
-            input: self.input_bytes,
-            awaited_input: admission.map_or(0, |admission| admission.promised),
-            large_reads: self.large_read_bytes,
-            ..AccountUsage::default()
         }
     }
 
@@ -102,18 +71,7 @@ impl ConnectionMemory {
     /// Records how much of the window the reads in the core occupy.
     #[inline]
     pub(crate) fn set_expected_bytes(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.window_bytes, bytes);
-        self.shared.output.update_promised(before, bytes);
-    }
-
-    #[inline]
-    pub(crate) fn has_window_charge(&self) -> bool {
-        self.window_bytes > 0
-    }
-
-    /// Returns the size of the received requests that are charged.
-    pub(crate) fn request_bytes(&self) -> usize {
-        self.input_bytes + self.deferred_bytes
+        self.shared.output.promise(&mut self.held.windows, bytes);
     }
 
     /// Charges the received requests, which take `bytes`. Those that wait for the connection's output
@@ -121,27 +79,26 @@ impl ConnectionMemory {
     #[inline]
     pub(crate) fn set_request_bytes(&mut self, bytes: usize, is_deferred: bool) {
         let (input, deferred) = if is_deferred { (0, bytes) } else { (bytes, 0) };
-        let before = std::mem::replace(&mut self.input_bytes, input);
-        self.shared.input.update_used(before, input);
-        let before = std::mem::replace(&mut self.deferred_bytes, deferred);
-        self.shared.deferred.update_used(before, deferred);
+        let (shared, held) = (&self.shared, &mut self.held);
+        shared.input.charge(&mut held.input, input);
+        shared.deferred.charge(&mut held.deferred, deferred);
     }
 
     #[inline]
     pub(crate) fn set_large_read_bytes(&mut self, bytes: usize) {
-        let before = std::mem::replace(&mut self.large_read_bytes, bytes);
-        self.shared.large_reads.update_used(before, bytes);
+        let account = &self.shared.large_reads;
+        account.charge(&mut self.held.large_reads, bytes);
     }
 
     /// Returns whether more of a large read may be received, which needs a reservation of `bytes`.
     pub(crate) fn admit_large_read(&mut self, bytes: usize, is_next: bool) -> bool {
         // The reservation for the previous request does not admit a larger one.
-        if self.large_read_bytes < bytes {
+        if self.held.large_reads < bytes {
             let account = &self.shared.large_reads;
             let has_room = is_next && account.used() < account.limit() / MIN_LARGE_MESSAGES;
             self.set_large_read_bytes(if has_room { bytes } else { 0 });
         }
-        self.large_read_bytes > 0
+        self.held.large_reads > 0
     }
 
     #[inline]
@@ -158,12 +115,9 @@ impl ConnectionMemory {
     /// Records whether a request is arriving, once all earlier ones have left the queue.
     #[inline]
     pub(crate) fn set_uploading(&mut self, is_uploading: bool) {
-        if !is_uploading
-            || self
-                .upload
-                .as_ref()
-                .is_some_and(|upload| upload.is_complete)
-        {
+        let upload = self.upload.as_ref();
+        let is_complete = upload.is_some_and(|upload| upload.is_complete);
+        if is_complete || !is_uploading {
             self.end_upload();
         }
         if is_uploading {
@@ -204,12 +158,8 @@ impl ConnectionMemory {
             upload.has_waited = true;
             return false;
         };
-        upload.admission = Some(Admission {
-            room: missing,
-            promised: missing,
-            source,
-        });
-        input.update_promised(0, missing);
+        upload.admission = Some((source, missing));
+        input.promise(&mut self.held.awaited_input, missing);
         true
     }
 
@@ -225,9 +175,9 @@ impl ConnectionMemory {
             upload.stall = StallTimer::default();
         }
         upload.is_complete = missing.is_none();
-        if let Some(Admission { promised, .. }) = &mut upload.admission {
-            let before = std::mem::replace(promised, missing.unwrap_or(0));
-            self.shared.input.update_promised(before, *promised);
+        if upload.admission.is_some() {
+            let input = &self.shared.input;
+            input.promise(&mut self.held.awaited_input, missing.unwrap_or(0));
         }
     }
 
@@ -241,36 +191,35 @@ impl ConnectionMemory {
     /// Returns the memory of the upload that is in a full account.
     pub(crate) fn contended_upload_bytes(&self) -> usize {
         let shared = &self.shared;
-        usize::from(shared.input.is_full()) * self.input_bytes
-            + usize::from(shared.large_reads.has_waiters()) * self.large_read_bytes
+        usize::from(shared.input.is_full()) * self.held.input
+            + usize::from(shared.large_reads.has_waiters()) * self.held.large_reads
     }
 
     /// Returns the memory for which other requests wait, and that only the client's reading can release.
     /// The [`Evictor`](crate::Evictor) handles the output account.
     pub(crate) fn contended_bytes(&self, outbox: &Outbox) -> usize {
-        let shared = &self.shared;
+        let (shared, held) = (&self.shared, &self.held);
         let mut bytes = 0;
-        if shared.deferred.has_waiters() && self.deferred_bytes > shared.limits.small_message_bytes
-        {
-            bytes += self.deferred_bytes;
+        if shared.deferred.has_waiters() && held.deferred > shared.limits.small_message_bytes {
+            bytes += held.deferred;
         }
         if shared.large_reads.has_waiters() {
             let blocks = outbox.allocations();
             let responses = blocks.filter(|block| block.kind == AccountKind::LargeReads);
-            bytes += self.large_read_bytes + responses.map(|block| block.bytes).max().unwrap_or(0);
+            bytes += held.large_reads + responses.map(|block| block.bytes).max().unwrap_or(0);
         }
         bytes
     }
 
     #[inline]
     pub(crate) fn end_upload(&mut self) {
-        if let Some(admission) = self.upload.take().and_then(|upload| upload.admission) {
-            let total = match admission.source {
+        if let Some((source, room)) = self.upload.take().and_then(|upload| upload.admission) {
+            let total = match source {
                 RoomSource::Queue => &self.shared.admitted_bytes,
                 RoomSource::Reserve => &self.shared.taken_reserve_bytes,
             };
-            total.fetch_sub(admission.room, SeqCst);
-            self.shared.input.update_promised(admission.promised, 0);
+            total.fetch_sub(room, SeqCst);
+            self.shared.input.promise(&mut self.held.awaited_input, 0);
             self.shared.input.wake_oldest();
         }
     }

@@ -17,17 +17,10 @@ use super::stalls::StallTimer;
 #[derive(Clone, Copy, Debug)]
 pub struct Holding {
     /// The unsent output. Shared buffers count in full.
-    pub(super) bytes: usize,
+    pub bytes: usize,
     pub(super) event_bytes: usize,
     pub(super) oldest_event: Option<Ticket>,
     pub(super) is_stalled: bool,
-}
-
-impl Holding {
-    /// Returns the size of the unsent output.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
 }
 
 /// Why a client is disconnected by flow control. It keeps its session.
@@ -107,25 +100,22 @@ pub trait OutputHolders {
 #[derive(Debug, Default)]
 pub struct Evictor {
     full: StallTimer,
-    has_lasting_pressure: bool,
 }
 
 impl Evictor {
-    /// Disconnects the clients that cause lasting pressure. Call this at least once per second, and more
-    /// often while [`ClientMemory::is_output_full`].
+    /// Disconnects the clients that cause lasting pressure, and returns whether it persists. Call this at
+    /// least once per second, and more often while [`ClientMemory::is_output_high`].
     pub fn poll(
         &mut self,
         memory: &ClientMemory,
         now: MonotonicMs,
         holders: &mut impl OutputHolders,
-    ) {
+    ) -> bool {
         Self::relieve_overflow(memory, holders);
-        let full_ms = self.full.observe(now, memory.is_output_full());
-        self.has_lasting_pressure = full_ms >= memory.limits.stall_timeout_ms;
-        if !self.has_lasting_pressure {
-            return;
-        }
         let output = &memory.output;
+        if self.full.observe(now, output.is_full()) < memory.limits.stall_timeout_ms {
+            return false;
+        }
         let (mut stalled, progressing): (Vec<_>, Vec<_>) = holders
             .holdings()
             .into_iter()
@@ -137,11 +127,7 @@ impl Evictor {
         evict_watchers_while(holders, progressing, || {
             !memory.is_below_ceiling() && memory.event_bytes() > MOSTLY_EVENTS.of(output.used())
         });
-    }
-
-    /// Returns whether the last poll has found the output at its ceiling for the stall timeout.
-    pub fn has_lasting_pressure(&self) -> bool {
-        self.has_lasting_pressure
+        output.is_full()
     }
 
     /// Disconnects watchers while [`ClientMemory::has_event_overflow`]. Returns the output above which

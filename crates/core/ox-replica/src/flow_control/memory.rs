@@ -115,12 +115,6 @@ impl ClientMemory {
         self.output.used() > WINDOWS.of(self.output.limit())
     }
 
-    /// Returns whether new large responses must wait, because of the ceiling or of earlier waiters.
-    #[inline]
-    pub fn is_output_full(&self) -> bool {
-        self.output.is_full()
-    }
-
     /// Returns whether watch events have taken the output so far above its ceiling that
     /// [`Evictor::relieve_overflow`](crate::Evictor::relieve_overflow) must run at once.
     #[inline]
@@ -164,7 +158,7 @@ pub struct Charge {
 impl Charge {
     /// Charges `bytes`, whether or not there is room.
     pub fn new(memory: &Arc<ClientMemory>, kind: AccountKind, bytes: usize) -> Self {
-        memory.account(kind).update_used(0, bytes);
+        memory.account(kind).charge(&mut 0, bytes);
         Self {
             memory: Arc::clone(memory),
             kind,
@@ -180,8 +174,8 @@ impl Charge {
             let difference = event_bytes.wrapping_sub(before);
             self.memory.event_bytes.fetch_add(difference, SeqCst);
         }
-        let before = std::mem::replace(&mut self.bytes, bytes);
-        self.memory.account(self.kind).update_used(before, bytes);
+        let account = self.memory.account(self.kind);
+        account.charge(&mut self.bytes, bytes);
     }
 }
 

@@ -97,7 +97,7 @@ pub(super) struct HeldCopy {
 impl Drop for HeldCopy {
     fn drop(&mut self) {
         if self.copy.remove_holder() {
-            self.memory.output.update_used(self.copy.bytes().len(), 0);
+            self.memory.output.charge(&mut self.copy.bytes().len(), 0);
         }
     }
 }
@@ -105,7 +105,7 @@ impl Drop for HeldCopy {
 /// Charges a shared copy, unless another response holds it already.
 pub(super) fn hold_copy(memory: &Arc<ClientMemory>, copy: Arc<SharedCopy>) -> Buffer {
     if copy.add_holder() {
-        memory.output.update_used(0, copy.bytes().len());
+        memory.output.charge(&mut 0, copy.bytes().len());
     }
     let memory = Arc::clone(memory);
     Buffer::Shared(Arc::new(HeldCopy { copy, memory }))

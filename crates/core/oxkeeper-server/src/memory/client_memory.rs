@@ -52,12 +52,8 @@ impl ClientMemoryMonitor {
             gauge.set(Some(bytes as u64));
         }
         let connections = &mut OpenConnections(&context.clients.table);
-        self.evictor
-            .poll(memory, context.clock.monotonic_ms(), connections);
-        if self.evictor.has_lasting_pressure()
-            && memory.is_output_full()
-            && self.warnings.record_event().is_some()
-        {
+        let now = context.clock.monotonic_ms();
+        if self.evictor.poll(memory, now, connections) && self.warnings.record_event().is_some() {
             tracing::warn!(
                 output_bytes = usage.output,
                 limit_bytes = limits.output,
@@ -71,9 +67,9 @@ impl ClientMemoryMonitor {
 
 fn describe_largest_holders(connections: &mut OpenConnections<'_>) -> String {
     let mut holdings = connections.holdings();
-    holdings.sort_by_key(|(_, holding)| Reverse(holding.bytes()));
+    holdings.sort_by_key(|(_, holding)| Reverse(holding.bytes));
     let largest = holdings.iter().take(NAMED_HOLDERS);
     let texts =
-        largest.map(|(client, holding)| format!("{} ({} bytes)", client.address, holding.bytes()));
+        largest.map(|(client, holding)| format!("{} ({} bytes)", client.address, holding.bytes));
     Vec::from_iter(texts).join(", ")
 }

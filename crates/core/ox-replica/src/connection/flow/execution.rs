@@ -37,19 +37,14 @@ impl ConnectionFlow {
     fn has_response_room(&self, kind: AccountKind) -> bool {
         match &self.execution {
             Execution::AwaitsMemory(waiter) if waiter.kind == kind => waiter.has_room(),
-            _ => !self.memory.shared().account(kind).is_full(),
+            _ => !self.memory.shared.account(kind).is_full(),
         }
     }
 
     /// Joins an account's queue, or keeps the place in it.
     fn await_response_room(&mut self, driver: &impl ConnectionDriver, kind: AccountKind) {
         if !matches!(&self.execution, Execution::AwaitsMemory(waiter) if waiter.kind == kind) {
-            let waiter = Waiter::join(
-                self.memory.shared(),
-                kind,
-                Purpose::Response,
-                driver.waker(),
-            );
+            let waiter = Waiter::join(&self.memory.shared, kind, Purpose::Response, driver.waker());
             self.execution = Execution::AwaitsMemory(waiter);
         }
     }
@@ -163,7 +158,7 @@ impl ConnectionFlow {
     pub fn reserve_large_response(&self, bytes: usize) -> Option<Charge> {
         let kind = AccountKind::LargeReads;
         self.has_response_room(kind)
-            .then(|| Charge::new(self.memory.shared(), kind, bytes))
+            .then(|| Charge::new(&self.memory.shared, kind, bytes))
     }
 
     /// Reports that a read stays queued until the account for large reads has room for its response.

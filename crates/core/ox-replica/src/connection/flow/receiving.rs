@@ -93,7 +93,7 @@ impl ConnectionFlow {
     }
 
     fn admit_to(&mut self, driver: &mut impl ConnectionDriver, kind: AccountKind) -> bool {
-        let account = self.memory.shared().account(kind);
+        let account = self.memory.shared.account(kind);
         let waiter = match &self.receiving {
             Receiving::AwaitsMemory(waiter) if waiter.kind == kind => Some(waiter),
             _ => None,
@@ -114,7 +114,7 @@ impl ConnectionFlow {
         if is_admitted {
             self.stop_waiting_for_input_room();
         } else if !has_place {
-            let waiter = Waiter::join(self.memory.shared(), kind, Purpose::Request, driver.waker());
+            let waiter = Waiter::join(&self.memory.shared, kind, Purpose::Request, driver.waker());
             self.receiving = Receiving::AwaitsMemory(waiter);
             // The room may have come before the connection joined.
             return self.admit_to(driver, kind);
@@ -147,7 +147,7 @@ impl ConnectionFlow {
     /// Returns how much input may be decoded at once. Small requests take several times their size.
     #[inline]
     fn decoding_limit(&self, driver: &mut impl ConnectionDriver, has_turn: bool) -> usize {
-        let (memory, protocol) = (self.memory.shared(), driver.protocol());
+        let (memory, protocol) = (&self.memory.shared, driver.protocol());
         let limits = protocol.flow_limits;
         if has_turn && !memory.input.is_full() && !memory.deferred.is_full() {
             return limits.input_bytes;

@@ -44,7 +44,7 @@ impl ConnectionFlow {
             return (Phase::Start, Some(ConnectionAction::Close));
         }
         let in_flight = driver.requests_in_flight();
-        if self.memory.has_window_charge() {
+        if self.memory.held.windows > 0 {
             let expected = driver.protocol().expected_bytes(in_flight);
             self.memory.set_expected_bytes(expected);
         }
@@ -133,7 +133,7 @@ impl ConnectionFlow {
                 }
                 Some(Silence::Unread) => EvictionReason::Unread,
             };
-            (reason, self.memory.request_bytes())
+            (reason, self.memory.held.input + self.memory.held.deferred)
         };
         driver.evict(Eviction { reason, bytes });
     }
