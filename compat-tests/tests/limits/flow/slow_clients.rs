@@ -202,6 +202,7 @@ pub(super) fn dead_client_expires_while_waiting_for_memory() -> Result<(), SkipR
         observer.get(&lock).is_none().then_some(())
     });
     check_latency("the expiry", died.elapsed(), SHORT_SESSION * 3 / 2);
+    server.wait_for_log("a request has waited for memory");
     uploads.finish();
     wait_for_empty_accounts(server);
     Ok(())
