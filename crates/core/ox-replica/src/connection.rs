@@ -43,7 +43,8 @@ use crate::protocol::request::ClientRequest;
 const SMALL_QUEUE_CAPACITY: usize = 4;
 
 /// The capacity above which an empty request queue is freed, because no account counts it.
-const LARGE_QUEUE_CAPACITY: usize = FlowLimits::DEFAULT.input_bytes / size_of::<ClientRequest>();
+const LARGE_QUEUE_CAPACITY: usize =
+    FlowLimits::DEFAULT.free_input_bytes / size_of::<ClientRequest>();
 
 /// Size limits for client packets.
 #[derive(Clone, Copy, Debug)]

@@ -89,7 +89,8 @@ impl ConnectionState {
         bytes.extend_from_slice(input);
         let decoded = self.decode(&bytes, received_at, auth, auth_callback)?;
         bytes.drain(..decoded.bytes);
-        if bytes.len() < MAX_CONNECT_REQUEST_BYTES && MAX_CONNECT_REQUEST_BYTES < bytes.capacity() {
+        if decoded.bytes > 0 {
+            // The accounts count only the length.
             bytes.shrink_to_fit();
         }
         self.partial = bytes;
@@ -152,5 +153,30 @@ impl ConnectionState {
         self.bytes_to_skip = 4 + length;
         self.limit_unreserved_responses();
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::connection::PacketLimits;
+
+    #[test]
+    fn idle_connection_keeps_no_large_buffer() {
+        let limits = PacketLimits {
+            packet: 1 << 20,
+            record: 1 << 20,
+        };
+        let mut state = ConnectionState::new(limits, false, [].into());
+        let ping = |length: i32| [length, -2, 11].map(i32::to_be_bytes).concat();
+        let input = [ping(60_008), vec![0; 60_000], ping(8).repeat(200)].concat();
+        for piece in input.chunks(8192) {
+            let auth = AuthSettings::default();
+            let decoded =
+                state.decode_received_bytes(piece, 0, &auth, &mut |_, _, _| unreachable!());
+            decoded.unwrap();
+        }
+        assert_eq!(std::iter::from_fn(|| state.pop_request()).count(), 201);
+        assert_eq!((state.partial.capacity(), state.waiting.capacity()), (0, 0));
     }
 }
