@@ -106,6 +106,11 @@ impl ConnectionMemory {
         self.upload.is_some()
     }
 
+    pub(crate) fn has_admitted_upload(&self) -> bool {
+        let upload = self.upload.as_ref();
+        upload.is_some_and(|upload| upload.admission.is_some())
+    }
+
     /// Returns whether the server has delayed the current upload.
     #[inline]
     pub(crate) fn has_delayed_upload(&self) -> bool {

@@ -10,13 +10,15 @@
 //!    response, and only after it has sent the previous one. Stalled readers are disconnected, and so are
 //!    watchers whose events keep the account full.
 //! 2. *Large reads* drain in the same way. Their requests stay below the limit ([`MIN_LARGE_MESSAGES`]),
-//!    and responses precede them in the queue, so an admitted request can run.
+//!    and responses precede them in the queue, so an admitted request can run, unless the limit has
+//!    halved since.
 //! 3. *Deferred requests* drain by running, which needs only the first two accounts. A client that does
 //!    not read until it has sent more than the limit counts as stalled, and is disconnected.
-//! 4. *Input* drains into the core, or moves to the deferred account without waiting. An admitted upload
-//!    has room to finish, one is always admitted, and stalled ones are disconnected.
+//! 4. *Input* drains into the core, or moves to the deferred account. An upload that would be deferred
+//!    is admitted only while that account has room. An admitted upload can finish, one is always
+//!    admitted, and stalled ones are disconnected.
 //!
-//! Pings and other small requests need no room to arrive or to run. If they cannot pass the client's
+//! Pings and other small requests need no room once they have arrived. If they cannot pass the client's
 //! earlier requests for [`MAX_SILENCE`], the connection is closed, so that the session can be resumed.
 
 /// A fraction, as its numerator and denominator.

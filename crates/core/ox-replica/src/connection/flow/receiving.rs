@@ -84,12 +84,23 @@ impl ConnectionFlow {
         } else if driver.protocol().large_read_bytes() > 0 {
             AccountKind::LargeReads
         } else if self.memory.has_upload() && needs_admission(driver) {
-            AccountKind::Input
+            if self.lacks_room_to_defer_upload(driver) {
+                AccountKind::Deferred
+            } else {
+                AccountKind::Input
+            }
         } else {
             self.stop_waiting_for_input_room();
             return true;
         };
         self.admit_to(driver, kind)
+    }
+
+    /// Returns whether the upload would leave the input account for a deferred account at its limit.
+    fn lacks_room_to_defer_upload(&self, driver: &mut impl ConnectionDriver) -> bool {
+        !self.memory.shared.deferred.is_below_limit()
+            && !self.memory.has_admitted_upload()
+            && driver.with_outbox(|outbox| outbox.response_bytes()) > 0
     }
 
     fn admit_to(&mut self, driver: &mut impl ConnectionDriver, kind: AccountKind) -> bool {

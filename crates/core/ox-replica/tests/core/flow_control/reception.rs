@@ -366,3 +366,28 @@ fn waiting_for_memory_renews_nothing_and_closes_only_a_client_that_cannot_ping()
         assert_eq!(client.driver.renewed_at > MonotonicMs(1000), pings);
     }
 }
+
+#[test]
+fn uploads_behind_unsent_responses_stay_within_the_accounts() {
+    let (memory, database) = (memory_with(20 * MB, 4 * MB), database());
+    let mut readers = [(); 60].map(|()| Client::new(&memory));
+    for reader in &mut readers {
+        reader.driver.queue_response(100_000);
+        reader.send(&database, &[]);
+    }
+    let _ceiling = Charge::new(&memory, AccountKind::Output, 20 * MB);
+    for reader in &mut readers {
+        reader.send(&database, &write(900_000));
+    }
+    let usage = memory.usage();
+    assert!(usage.deferred + usage.input < 24 * MB, "{usage:?}");
+
+    let mut healthy = Client::new(&memory);
+    healthy.send(&database, &write(900_000));
+    assert_eq!(healthy.driver.in_flight, 1);
+    for reader in readers.iter_mut().rev() {
+        reader.driver.socket_room = MB;
+        reader.send(&database, &[]);
+        assert_eq!(reader.driver.in_flight, 1);
+    }
+}
