@@ -134,7 +134,7 @@ impl TestDriver {
         sent
     }
 
-    fn decode(&mut self, bytes: &[u8]) {
+    pub(crate) fn decode(&mut self, bytes: &[u8]) {
         let auth = AuthSettings::default();
         self.protocol
             .decode_received_bytes(bytes, 0, &auth, &mut |_, _, _| unreachable!())

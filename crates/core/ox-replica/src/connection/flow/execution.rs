@@ -74,6 +74,9 @@ impl ConnectionFlow {
 
     #[inline]
     pub(super) fn serve_reads(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
+        if self.awaits_database() {
+            self.execution = Execution::Ready;
+        }
         let in_flight = driver.requests_in_flight();
         let batch = if !self.is_paused() {
             driver.protocol().next_read_batch(in_flight)

@@ -1,7 +1,9 @@
 //! ClickHouse's large requests share an account with their responses, but cannot block them.
 
 use ox_proto::MultiHeader;
-use ox_replica::{AccountKind, AccountUsage, ClickHouseExtensions};
+use ox_replica::{
+    AccountKind, AccountUsage, ClickHouseExtensions, ConnectionAction, ReadStopReason,
+};
 
 use super::*;
 use crate::test_driver::memory_with;
@@ -41,4 +43,28 @@ fn response_passes_the_requests_that_wait_for_its_own_request() {
     assert!(second.driver.take_wake_up());
     assert_eq!(second.send(&database, &[]), Wait::Input);
     assert_eq!(memory.usage(), AccountUsage::default());
+}
+
+#[test]
+fn unserved_large_read_does_not_wait_for_an_ended_database_block() {
+    let mut client = Client::new(&memory_with(MB, MB));
+    client.flow.on_readable();
+    let mut results = [ReadStopReason::Blocked, ReadStopReason::LargeRead].into_iter();
+    let mut waits = 0;
+    loop {
+        let (flow, driver) = (&mut client.flow, &mut client.driver);
+        match flow.poll_action(driver) {
+            ConnectionAction::Receive(_) => {
+                driver.decode(&read(0));
+                flow.on_received(driver, read(0).len(), false);
+            }
+            ConnectionAction::ServeReads { .. } => match results.next() {
+                Some(reason) => flow.on_reads_served(driver, reason),
+                None => break,
+            },
+            ConnectionAction::AwaitActivity { .. } => waits += 1,
+            _ => {}
+        }
+    }
+    assert_eq!(waits, 1);
 }
