@@ -29,7 +29,7 @@ const TOUR_INPUT_BYTES: usize = 256;
 
 /// Series of episodes that run without other faults, each with its output ceiling. Random plans reach
 /// their paths too rarely for [`SUFFICIENT_SEEDS`](crate::CodePath::SUFFICIENT_SEEDS).
-const TOURS: [(usize, [Script; 3]); 4] = [
+const TOURS: [(usize, [Script; 3]); 5] = [
     (
         2048,
         [
@@ -60,6 +60,14 @@ const TOURS: [(usize, [Script; 3]); 4] = [
             |episode| episode.read_much(true),
             |episode| episode.read_much(false),
             |episode| episode.read_growing_values(),
+        ],
+    ),
+    (
+        2048,
+        [
+            |episode| episode.send_too_much_without_reading(),
+            |episode| episode.throttle(),
+            |episode| episode.send_too_much_without_reading(),
         ],
     ),
 ];
@@ -336,6 +344,24 @@ impl<'a> Episode<'a> {
             self.add_op(at, self.client, get(path));
         }
         self.write_large_values(at, self.client);
+    }
+
+    /// The requests behind the full window exceed the limit of their account.
+    fn send_too_much_without_reading(&mut self) {
+        self.clear_period();
+        self.plan.setup.blocking_clients = vec![self.client];
+        self.send_reads_and_large_writes();
+        for _ in 0..2 {
+            self.write_large_values(self.at + 300_000, self.client);
+        }
+    }
+
+    fn throttle(&mut self) {
+        let period = self.clear_period();
+        self.add_fault(InjectedFault::RateLimit(FaultTarget::ServerOf(self.client)));
+        for at in period.step_by(200_000) {
+            self.add_op(at, self.client, set(LARGE_ZNODES[0], 1));
+        }
     }
 
     fn write_large_values(&mut self, at: i64, client: usize) {
