@@ -23,7 +23,7 @@ pub(super) const MEGABYTE: usize = 1_000_000;
 
 /// An available memory at which the accounts have their lowest limits.
 const LOW_MEMORY_MIB: u64 = 64;
-const CLICKHOUSE_EXTENSIONS: &str = "zookeeper.clickhouse.extensions";
+pub(super) const CLICKHOUSE_EXTENSIONS: &str = "zookeeper.clickhouse.extensions";
 
 pub(super) struct Standalone {
     pub(super) server: Server,

@@ -12,8 +12,8 @@ use compat_tests::wire::{Client, encode_request};
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 
 use super::fixture::{
-    MEGABYTE, Standalone, assert_nobody_was_evicted, call, connect, is_oxkeeper,
-    wait_for_empty_accounts,
+    CLICKHOUSE_EXTENSIONS, MEGABYTE, Standalone, assert_nobody_was_evicted, call, connect,
+    is_oxkeeper, wait_for_empty_accounts,
 };
 use super::pipeline::{Pipeline, get_data, multi_read};
 use crate::memory::require_oxkeeper;
@@ -50,7 +50,10 @@ pub(super) fn client_may_send_without_reading() -> Result<(), SkipReason> {
 pub(super) fn unread_multi_reads_do_not_block_another_one() -> Result<(), SkipReason> {
     require_oxkeeper()?;
     let cgroup = MockCgroup::new(4096)?;
-    let fixture = Standalone::start_with(|setup| cgroup.confine(setup))?;
+    // ClickHouse's extensions would raise that limit.
+    let fixture = Standalone::start_with(|setup| {
+        (cgroup.confine(setup)).with_property(CLICKHOUSE_EXTENSIONS, "false")
+    })?;
     let mut client = fixture.connect();
     client.create(PATH, &vec![0; MEGABYTE], bulk::PERSISTENT);
     let _readers = [(); 3].map(|()| {
@@ -146,7 +149,7 @@ pub(super) fn slow_uploads_do_not_block_a_large_write_in_512_mib() -> Result<(),
         let limit = fetch_metric(&fixture.server, "ext_client_output_limit_bytes");
         (limit == f64::from(128 << 20)).then_some(())
     });
-    write_beside_slow_uploads(&fixture, 55, 300_000, MEGABYTE);
+    write_beside_slow_uploads(&fixture, 55, 700_000, MEGABYTE);
     Ok(())
 }
 
@@ -162,7 +165,11 @@ fn write_beside_slow_uploads(
     let uploaders = Vec::from_iter((0..count).map(|_| fixture.connect()));
     let upload = bulk::set_data(PATH, &vec![0; MEGABYTE]);
     let mut uploads = SlowUploads::start(uploaders, &upload, initial_bytes);
-    // The server reads the uploads during this commit.
+    wait_for("the server to read the uploads", || {
+        uploads.advance();
+        let used = || fetch_metric(&fixture.server, "ext_client_input_bytes");
+        (!is_oxkeeper() || used() >= (count * initial_bytes) as f64).then_some(())
+    });
     writer.create("/other", b"", bulk::PERSISTENT);
 
     let (opcode, body) = bulk::set_data("/other", &vec![0; bytes]);

@@ -62,7 +62,7 @@ fn full_window_defers_requests_up_to_the_limit_of_their_account() {
     let mut client = Client::new(&memory);
     client.send(&database, &read(0).repeat(20));
     let mut writes = 0;
-    while client.send(&database, &write(MB)) == Wait::Input {
+    while writes < 200 && client.send(&database, &write(MB)) == Wait::Input {
         writes += 1;
     }
     assert_eq!((writes, client.driver.in_flight), (100, 0));
