@@ -193,10 +193,12 @@ impl ConnectionMemory {
         upload.is_some_and(|upload| upload.stall.observe(now, is_being_read) >= timeout_ms)
     }
 
-    /// Returns the memory of the upload that is in a full account.
+    /// Returns the memory of the upload that is in a full account. Waiters are no reason unless it has
+    /// been admitted, because TCP's backoff stalls healthy clients when many uploads begin on one link.
     pub(crate) fn contended_upload_bytes(&self) -> usize {
         let shared = &self.shared;
-        usize::from(shared.input.is_full()) * self.held.input
+        let has_waiters = self.has_admitted_upload() && shared.input.has_waiters();
+        usize::from(has_waiters || !shared.input.is_below_limit()) * self.held.input
             + usize::from(shared.large_reads.has_waiters()) * self.held.large_reads
     }
 

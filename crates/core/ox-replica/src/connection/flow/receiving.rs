@@ -12,7 +12,7 @@ pub(super) enum Receiving {
     Ready,
     /// The last receive has completed requests, and may have left more behind. They need a turn.
     Backlog,
-    /// Input has arrived, and needs room in an account.
+    /// Further input needs room in an account.
     AwaitsMemory(Waiter),
     /// The core has paused the connection, and `room` more bytes may be received. As in Apache ZooKeeper,
     /// the client can authenticate meanwhile.
@@ -48,15 +48,17 @@ impl ConnectionFlow {
     #[inline]
     pub(super) fn await_input(&mut self, driver: &mut impl ConnectionDriver) -> Transition {
         let can_decode = self.deferred_bytes() > 0 && !driver.protocol().has_queued_requests();
-        if !can_decode && !self.lacks_input_room() {
-            return (Phase::Start, Some(await_activity(true)));
-        }
-        if !self.admit(driver) {
+        let has_waited = self.lacks_input_room();
+        // A large upload joins the queue before its next bytes arrive, because a waiter cannot stall.
+        let is_uploading = self.memory.has_upload() && !is_small(driver);
+        if (can_decode || has_waited || is_uploading) && !self.admit(driver) {
             (Phase::Start, Some(await_activity(false)))
         } else if can_decode {
             (Phase::Deferred, Some(ConnectionAction::AwaitTurn))
-        } else {
+        } else if has_waited {
             self.receive(driver)
+        } else {
+            (Phase::Start, Some(await_activity(true)))
         }
     }
 
@@ -294,6 +296,9 @@ fn needs_admission(driver: &mut impl ConnectionDriver) -> bool {
 /// Returns whether the request is small, and its rest waits in the socket. It then cannot stall.
 fn is_small_and_complete(driver: &mut impl ConnectionDriver) -> bool {
     let arrived = driver.unread_bytes() + driver.max_buffered_bytes();
+    is_small(driver) && missing_bytes(driver) <= arrived
+}
+
+fn is_small(driver: &mut impl ConnectionDriver) -> bool {
     upload_bytes(driver) <= driver.protocol().flow_limits.small_message_bytes
-        && missing_bytes(driver) <= arrived
 }

@@ -113,3 +113,25 @@ fn stalled_small_request_is_evicted_only_from_a_full_account() {
         assert_eq!(reason, expected);
     }
 }
+
+#[test]
+fn stalled_upload_without_admission_is_not_evicted_for_waiters() {
+    let (memory, database) = (memory_with(MB, 2 * MB), small_database());
+    let request = write(900_000);
+    let mut early = Client::new(&memory);
+    assert_eq!(early.send(&database, &request[..30_000]), Wait::Input);
+    let mut others = [(); 3].map(|()| Client::new(&memory));
+    let waits = others
+        .each_mut()
+        .map(|other| other.send(&database, &request[..800_000]));
+    assert_eq!(waits[2], Wait::Memory(AccountKind::Input));
+    early.pass_time(Wait::Input, 10_000);
+    assert_eq!(early.driver.eviction, None);
+    for (start, other_bytes) in [(&write(2000)[..1448], 0), (&request[..1448], 2 * MB)] {
+        let _others = Charge::new(&memory, AccountKind::Input, other_bytes);
+        let mut client = Client::new(&memory);
+        let wait = client.send(&database, start);
+        client.pass_time(wait, 10_000);
+        assert_eq!(client.driver.eviction, None);
+    }
+}
