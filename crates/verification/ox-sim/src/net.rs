@@ -304,6 +304,22 @@ impl SimNetwork {
         }
     }
 
+    /// Restores a client's bandwidth, also for the bytes that it has already sent.
+    pub(crate) fn end_slow_upload(&mut self, machine: usize) {
+        self.upload_bandwidths.remove(&machine);
+        for conn in self.conns.values_mut() {
+            let [client, server] = &mut conn.sides;
+            let queue = &mut server.inbound_queue;
+            if client.machine == machine
+                && let Some(&(next, _)) = queue.segments.front()
+            {
+                queue.segments.iter_mut().for_each(|(at, _)| *at = next);
+                queue.busy_until = next;
+                queue.last = next;
+            }
+        }
+    }
+
     /// Returns the number of bytes that have been sent to a client, and that it has not read.
     pub(crate) fn bytes_to_client(&self, conn: ConnId) -> usize {
         self.buffered_bytes(conn, 0)

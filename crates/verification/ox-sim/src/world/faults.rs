@@ -411,10 +411,7 @@ impl Simulation {
             }
             InjectedFault::SlowLink { machine, .. } => _ = self.env.net.bandwidths.remove(&machine),
             InjectedFault::SlowUpload { client, .. } => {
-                self.env
-                    .net
-                    .upload_bandwidths
-                    .remove(&(self.nodes.len() + client));
+                self.env.net.end_slow_upload(self.nodes.len() + client);
             }
             InjectedFault::StalledReader(client) => {
                 self.clients[client].set_stalled(&mut self.env, &mut self.history, false);
