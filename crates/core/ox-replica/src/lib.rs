@@ -26,7 +26,6 @@ pub use connection::decoding::{AuthCallback, AuthDecision, AuthRequest};
 pub use connection::driver::{ConnectionAction, ConnectionDriver};
 pub use connection::flow::ConnectionFlow;
 pub use connection::framing::MAX_CONNECT_REQUEST_BYTES;
-pub use connection::linger::{LINGER_TIMEOUT, leased_linger};
 pub use connection::serving::{ReadBatch, ReadStopReason};
 pub use connection::{ConnectionState, PacketLimits, ProtocolError, ReceiveStats};
 pub use core::{Core, TrackedSessions};

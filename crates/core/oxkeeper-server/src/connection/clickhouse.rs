@@ -68,7 +68,8 @@ impl ClientConnection {
                             ConnectResponse::session_rejected(Some(false)).encode(out);
                             end_frame(out, start);
                         });
-                    self.flush_within(ox_replica::LINGER_TIMEOUT).await?;
+                    self.flush_within(ox_replica::FlowLimits::DEFAULT.linger())
+                        .await?;
                     return Err(CloseReason::Client(format!("handshake refused: {refusal}")));
                 }
             }

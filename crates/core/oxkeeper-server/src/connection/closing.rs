@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_replica::{ConnectionDriver as _, LINGER_TIMEOUT, leased_linger};
+use ox_replica::{ConnectionDriver as _, FlowLimits};
 use ox_session::ClientId;
 use parking_lot::RwLockWriteGuard;
 use tokio::time::timeout;
@@ -52,7 +52,7 @@ impl ClientConnection {
         let is_silent = self.report_close(outcome.as_ref().err());
         let (context, core) = (Arc::clone(&self.context), self.core.clone());
         let leased_linger = (outcome.as_ref().ok()).and_then(|()| self.leased_linger_timeout());
-        let linger = leased_linger.unwrap_or(LINGER_TIMEOUT);
+        let linger = leased_linger.unwrap_or(FlowLimits::DEFAULT.linger());
         let mut is_late = false;
         if self.is_evicted() {
             // A slow client must learn at once that it has to resume its session.
@@ -137,7 +137,7 @@ impl ClientConnection {
         ensemble.filter(|it| it.settings.session_leases)?;
         let session = self.client.session_id()?;
         let database = self.context.storage.database.read();
-        leased_linger(&database, session, self.client.timeout_ms())
+        FlowLimits::DEFAULT.leased_linger(&database, session, self.client.timeout_ms())
     }
 
     /// Sends the responses to the requests in flight, and accepts no new ones.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ox_replica::{
-    AuthSettings, ClientMemory, ConnectionDriver as _, CoreInput, Database, FlowLimits,
-    LINGER_TIMEOUT, Outbox, Splice, leased_linger,
+    AuthSettings, ClientMemory, ConnectionDriver as _, CoreInput, Database, FlowLimits, Outbox,
+    Splice,
 };
 
 use super::checks;
@@ -168,10 +168,11 @@ fn begin_closing(cx: &mut TaskContext<'_>, state: &mut SharedState) -> Result<Ta
         state.outbox = Outbox::default();
     }
     cx.write(state)?;
-    let leased_linger = state
-        .session
-        .and_then(|session| leased_linger(cx.database, session, state.timeout_ms));
-    let deadline = cx.after(leased_linger.unwrap_or(LINGER_TIMEOUT));
+    let leased_linger = state.session.and_then(|session| {
+        cx.limits
+            .leased_linger(cx.database, session, state.timeout_ms)
+    });
+    let deadline = cx.after(leased_linger.unwrap_or(cx.limits.linger()));
     if state.is_writing() {
         cx.set_timer(state, deadline);
     }
