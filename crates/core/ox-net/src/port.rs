@@ -75,6 +75,8 @@ fn bind_listener(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
         socket.set_only_v6(!is_wildcard)?;
     }
     socket.set_reuse_address(true)?;
+    // Accepted connections inherit this, which saves each a system call.
+    socket.set_tcp_nodelay(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
     socket.listen(backlog)?;
@@ -117,6 +119,16 @@ mod tests {
             address.set_port(port);
             TcpStream::connect(address).await.unwrap();
         }
+    }
+
+    #[tokio::test]
+    async fn accepted_connections_send_without_delay() {
+        let listeners = bind_listeners(&[IPV4_LOOPBACK], 1).unwrap();
+        let address = listeners[0].local_addr().unwrap();
+        let client = TcpStream::connect(address).await.unwrap();
+        let (accepted, _) = listeners[0].accept().await.unwrap();
+        assert!(!client.nodelay().unwrap());
+        assert!(accepted.nodelay().unwrap());
     }
 
     #[tokio::test]

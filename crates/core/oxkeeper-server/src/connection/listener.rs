@@ -176,9 +176,8 @@ fn admit_connection(
             return;
         }
     };
-    // If the peer has already disconnected, the connection task detects it.
-    let _ = stream.set_nodelay(true);
     if context.config.limits.tcp_keep_alive {
+        // If the peer has already disconnected, the connection task detects it.
         let _ = SockRef::from(&stream).set_keepalive(true);
     }
     connections.spawn(super::run_client_connection(
