@@ -1,8 +1,8 @@
 //! Decides, without I/O, what a link writes next.
 //!
 //! Packets are written in order, in batches. If overtaking is on and the link has a backlog, an urgent
-//! packet is inserted ahead of it. While writes are slow, large batches are also fragmented, so that
-//! one large packet cannot delay an urgent one. Fast links skip that, because it costs two copies.
+//! packet is inserted ahead of it. Large packets are fragmented, so that they cannot delay an urgent one
+//! if the link slows down. Other batches are only while writes are slow, because it costs two copies.
 //!
 //! Invariants: only urgent packets overtake. They never overtake another urgent packet, a source,
 //! anything queued before overtaking was turned on, or a batch that has waited for the maximum lead.
@@ -43,8 +43,8 @@ impl QueueSizes {
     /// The sizes for real sockets.
     pub const DEFAULT: Self = Self {
         batch_bytes: BATCH_BYTES,
-        fragment_bytes: 64 << 10,
-        socket_bytes: 256 << 10,
+        fragment_bytes: 16 << 10,
+        socket_bytes: 32 << 10,
     };
 }
 
@@ -260,8 +260,9 @@ impl<S> LinkQueue<S> {
     }
 
     fn should_fragment(&self, batch: &Batch) -> bool {
+        let is_large = batch.bytes.len() > self.sizes.batch_bytes + self.sizes.fragment_bytes;
         // Only pinned batches can precede one that is partly written, so fragments never interleave.
-        self.slow_until.is_some()
+        (is_large || self.slow_until.is_some())
             && self.max_lead_ms.is_some()
             && !batch.is_pinned
             && self.sizes.fragment_bytes < batch.bytes.len()

@@ -42,12 +42,14 @@ impl TestLink {
         self.sent.push(packet);
     }
 
-    /// Queues an urgent packet for each `u`, a small one for each `s`, and a large one for each `L`.
+    /// Queues an urgent packet for each `u`, a small one for each `s`, one that fills a batch for each `M`,
+    /// and a large one for each `L`.
     fn push_all(&mut self, kinds: &str) {
         for kind in kinds.chars() {
             match kind {
                 'u' => self.push(PacketType::Ping, 0),
                 's' => self.push(PacketType::Commit, 0),
+                'M' => self.push(PacketType::Proposal, 400),
                 _ => self.push(PacketType::Proposal, LARGE),
             }
         }
@@ -106,10 +108,19 @@ fn packets_queued_before_overtaking_was_on_are_not_overtaken() {
 }
 
 #[test]
-fn large_packet_is_interrupted_only_on_a_slow_link() {
+fn large_packet_is_interrupted_before_the_link_has_been_slow() {
+    let mut link = TestLink::new(Some(MAX_LEAD_MS));
+    link.push_all("L");
+    link.write(0);
+    link.push_all("u");
+    assert_eq!(link.drain(), [1, 0]);
+}
+
+#[test]
+fn full_batch_is_interrupted_only_on_a_slow_link() {
     for (duration_ms, expected) in [(1, [0, 1, 2]), (SLOW_WRITE_MS, [0, 2, 1])] {
         let mut link = TestLink::new(Some(MAX_LEAD_MS));
-        link.push_all("LL");
+        link.push_all("MM");
         link.write(duration_ms);
         link.write(0);
         link.push_all("u");
