@@ -414,6 +414,8 @@ fn write_missed_events<'a>(
             .get_node(path)
             .map(|node| node.stat_persisted())
     };
+    let watched = request.data_watches.iter().chain(&request.child_watches);
+    database.tree.prefetch_paths(watched.map(|path| &**path));
     for path in &request.data_watches {
         let missed = match stat(path) {
             None => Some(EventType::NodeDeleted),
