@@ -349,7 +349,7 @@ bench-latency: $(if $(BINARY),,build) test-programs fetch ## check the latency b
 bench-network: BINARY ?= $(RELEASE)
 bench-network: BENCH ?= $(TARGET)/release/ox-bench
 bench-network: ROUND_MS := 2000
-bench-network: test-programs ## compare five workloads with Apache, with 2 ms between members and 2 ms syncs (needs root); BINARY=<file>, BENCH=<ox-bench>, ROUND_MS=2000
+bench-network: test-programs ## compare five workloads and bursts of large writes with Apache, with latency between members and slow syncs (needs root); BINARY=<file>, BENCH=<ox-bench>, ROUND_MS=2000
 	compat-tests/fetch.sh --basic flow
 	$(if $(filter $(TARGET)/release/%,$(BINARY) $(BENCH)),cargo build --release $(BENCH_PACKAGES))
 	OX_FLOW=full OX_FIGURE_ROUND_MS=$(ROUND_MS) OXKEEPER_BIN=$(abspath $(BINARY)) OX_BENCH_BIN=$(abspath $(BENCH)) \

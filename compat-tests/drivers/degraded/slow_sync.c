@@ -1,6 +1,7 @@
 /* A preloaded library that prolongs syncs while the file named by OX_SYNC_DELAY_FILE exists.
  *
- * The file starts with the duration of a sync in microseconds, which includes the real sync.
+ * The file starts with the duration of a sync in microseconds, which includes the real sync. A rate
+ * in MB/s may follow on that line. It adds the time for writing the synced file's dirty pages.
  * Removing or replacing the file releases the waiting syncs. Each sync appends the line "+" when it
  * starts, and the line "=MICROSECONDS" when it ends. */
 #define _GNU_SOURCE
@@ -15,6 +16,18 @@
 
 /* How often a waiting sync checks whether it has been released. */
 #define POLL_INTERVAL_US 10000
+
+/* Older headers lack this system call of Linux 6.5. */
+#define CACHESTAT 451
+
+static long long dirty_bytes(int fd) {
+    unsigned long long whole_file[2] = {0, 0};
+    struct {
+        unsigned long long cached, dirty, others[3];
+    } pages = {0};
+    syscall(CACHESTAT, fd, whole_file, &pages, 0);
+    return (long long)pages.dirty * getpagesize();
+}
 
 static long long now_us(void) {
     struct timespec now;
@@ -41,7 +54,11 @@ static long delayed_syscall(long number, long first, long second, long third) {
         return syscall(number, first, second, third);
     }
     char text[24] = "";
-    long long duration_us = read(control, text, sizeof text - 1) > 0 ? atoll(text) : 0;
+    char *rest = text;
+    long long duration_us = read(control, text, sizeof text - 1) > 0 ? strtoll(text, &rest, 10) : 0;
+    if (*rest == ' ' && number != SYS_msync) {
+        duration_us += dirty_bytes((int)first) / atoll(rest);
+    }
     dprintf(control, "+\n");
     long result = syscall(number, first, second, third);
     int error = errno;

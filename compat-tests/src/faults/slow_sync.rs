@@ -51,8 +51,26 @@ impl SlowSync {
     /// Makes each later sync take `duration`, unless the disk needs longer. Releases the syncs that
     /// are waiting, and discards the measurements.
     pub fn set_duration(&self, duration: Duration) {
+        self.replace_control_file(&format!("{}\n", duration.as_micros()));
+    }
+
+    /// Makes each later sync take as long as a disk of this many MB/s needs for the file's dirty pages.
+    /// A tmpfs has none.
+    pub fn set_rate(&self, megabytes: u32) -> Result<(), SkipReason> {
+        let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+        let version = release
+            .split('.')
+            .map_while(|part| part.parse::<u32>().ok());
+        if version.lt([6, 5]) {
+            return Err(SkipReason("counting dirty pages needs Linux 6.5".into()));
+        }
+        self.replace_control_file(&format!("0 {megabytes}\n"));
+        Ok(())
+    }
+
+    fn replace_control_file(&self, text: &str) {
         let new = self.control_file.with_extension("new");
-        fs::write(&new, format!("{}\n", duration.as_micros())).expect("write the file");
+        fs::write(&new, text).expect("write the file");
         fs::rename(&new, &self.control_file).expect("rename the file");
     }
 

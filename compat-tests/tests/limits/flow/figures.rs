@@ -29,7 +29,7 @@ const WORKLOADS: [(&str, Workload); 5] = [
 ];
 
 /// The JVM applies `_JAVA_OPTIONS` last, so these replace the tests' options for a fast startup.
-const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC \
+pub(super) const JVM_OPTIONS: &str = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC \
     -XX:MaxGCPauseMillis=50 -Xms1g -Xmx1g -Dcompat.log=OFF";
 const INLINE_COMMITS: &str = "-Dzookeeper.commitProcessor.numWorkerThreads=0";
 const APACHE_TUNINGS: [(&str, &[&str]); 3] = [

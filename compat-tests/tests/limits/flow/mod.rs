@@ -11,6 +11,7 @@ mod figures;
 mod fixture;
 mod kazoo;
 mod lab;
+mod large_writes;
 mod lock_holders;
 mod pipeline;
 mod queued_reads;
@@ -53,6 +54,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
     let mut long = comparison::tests();
     long.extend(kazoo::tests());
     long.extend(figures::tests());
+    long.extend(large_writes::tests());
     long.extend(test_cases![
         shared_link::shared_link_in_512_mib,
         shared_link::shared_link_in_512_mib_with_a_full_tree,

@@ -14,8 +14,10 @@ const MIN_RATE_RATIO: f64 = 2.0 / 3.0;
 const MAX_LATENCY_RATIO: u32 = 2;
 const LATENCY_MARGIN: Duration = Duration::from_millis(50);
 
-/// The server's limit on the requests between its connections and its disk.
-const INTAKE_LIMIT_BYTES: f64 = 2.0 * 1024.0 * 1024.0;
+/// The most that the log format allows between two syncs.
+const SYNC_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
+/// What a sync holds at least if enough writes wait, because a write of up to 1 MiB is not split.
+const FULL_SYNC_BYTES: f64 = 3.0 * 1024.0 * 1024.0;
 /// Writes up to this size do not queue behind larger ones.
 const SMALL_WRITE_BYTES: usize = 16 << 10;
 
@@ -111,11 +113,26 @@ fn operations_with_delay(plan: &Plan, group: &Group, operations: usize, delay: D
 /// Returns the delay per request that a guarantee or a memory bound needs. The manual lists each cause.
 fn excused_delay(plan: &Plan, group: &Group) -> Duration {
     let round_trip = Duration::from_millis(plan.member_link.round_trip_ms);
-    let mut delay = intake_delay(plan, group);
-    if group.operations.contains(&Operation::Sync) && needs_confirmation(plan, group) {
-        delay += round_trip;
+    let mut delay = log_delay(plan, group);
+    if group.operations.contains(&Operation::Sync) {
+        if needs_confirmation(plan, group) {
+            delay += round_trip;
+        }
+        if awaits_other_writes(plan, group) {
+            // The log sync in progress, and the next.
+            delay += 2 * Duration::from_millis(plan.sync_ms);
+        }
     }
     delay
+}
+
+/// Returns whether a sync waits for writes in flight. On Apache ZooKeeper, it does so only on a learner.
+fn awaits_other_writes(plan: &Plan, group: &Group) -> bool {
+    plan.voters > 1 && group.member == Member::Leader && plan.groups.iter().any(has_writes)
+}
+
+fn has_writes(group: &Group) -> bool {
+    group.operations.iter().any(|kind| kind.is_write())
 }
 
 /// Returns whether a linearizable sync needs a round trip from the leader to a quorum.
@@ -123,19 +140,19 @@ fn needs_confirmation(plan: &Plan, group: &Group) -> bool {
     plan.voters > 3 || matches!(group.member, Member::Leader | Member::Observer)
 }
 
-/// Above the intake limit, a member logs a burst of large writes at half that limit per sync. The disk
-/// is then busy for longer, so a small write first waits for the sync in progress.
-fn intake_delay(plan: &Plan, group: &Group) -> Duration {
+/// A burst of large writes that exceeds one sync needs several. The disk is then busy for longer, so a
+/// small write first waits for the sync in progress.
+fn log_delay(plan: &Plan, group: &Group) -> Duration {
     let sync = Duration::from_millis(plan.sync_ms);
     let on_same_member = plan
         .groups
         .iter()
         .filter(|other| other.member == group.member);
     let burst: f64 = on_same_member.map(large_write_bytes).sum();
-    if burst <= INTAKE_LIMIT_BYTES || !group.operations.iter().any(|kind| kind.is_write()) {
+    if burst <= SYNC_BYTES || !has_writes(group) {
         Duration::ZERO
     } else if large_write_bytes(group) > 0.0 {
-        sync.mul_f64(burst / (INTAKE_LIMIT_BYTES / 2.0))
+        sync.mul_f64(burst / FULL_SYNC_BYTES)
     } else {
         sync
     }
@@ -156,7 +173,8 @@ pub(super) fn tests() -> Vec<TestCase> {
         best_run_is_compared_with_apaches_worst,
         sync_is_excused_for_one_round_trip,
         sync_on_a_follower_of_three_is_not_excused,
-        only_writes_beyond_the_intake_limit_are_excused,
+        sync_is_excused_for_log_syncs_only_on_a_leader_with_writes,
+        only_writes_beyond_one_sync_are_excused,
     ]
 }
 
@@ -240,7 +258,23 @@ fn sync_on_a_follower_of_three_is_not_excused() -> Result<(), SkipReason> {
     Ok(())
 }
 
-fn only_writes_beyond_the_intake_limit_are_excused() -> Result<(), SkipReason> {
+fn sync_is_excused_for_log_syncs_only_on_a_leader_with_writes() -> Result<(), SkipReason> {
+    for (voters, member, other, expected_ms) in [
+        (3, Member::Leader, Operation::SetData, 280),
+        (3, Member::Leader, Operation::GetData, 80),
+        (3, Member::FirstFollower, Operation::SetData, 0),
+        (1, Member::Leader, Operation::SetData, 80),
+    ] {
+        let mut plan = example_plan(Operation::Sync);
+        (plan.voters, plan.sync_ms, plan.groups[0].member) = (voters, 100, member);
+        plan.groups.extend(example_plan(other).groups);
+        let delay = excused_delay(&plan, &plan.groups[0]);
+        assert_eq!(delay.as_millis(), expected_ms, "{member:?} of {voters}");
+    }
+    Ok(())
+}
+
+fn only_writes_beyond_one_sync_are_excused() -> Result<(), SkipReason> {
     let delays_ms = |clients| {
         let group = |operation, clients, write_bytes| Group {
             operations: vec![operation],
@@ -260,7 +294,7 @@ fn only_writes_beyond_the_intake_limit_are_excused() -> Result<(), SkipReason> {
         let delays = plan.groups.iter().map(|group| excused_delay(&plan, group));
         Vec::from_iter(delays.map(|delay| delay.as_millis()))
     };
-    assert_eq!(delays_ms(2), [0, 0, 0]);
-    assert_eq!(delays_ms(5), [500, 100, 0]);
+    assert_eq!(delays_ms(4), [0, 0, 0]);
+    assert_eq!(delays_ms(6), [200, 100, 0]);
     Ok(())
 }

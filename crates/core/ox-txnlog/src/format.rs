@@ -46,7 +46,7 @@ const ZXID_OFFSET: usize = 12;
 /// Recovery relies on this limit. If a valid record follows an invalid record by more than this
 /// distance, the invalid record must have been synced, so it indicates corruption and not a torn
 /// write (storage.md 5.4).
-pub(crate) const MAX_BATCH_BYTES: usize = 4 << 20;
+pub const MAX_BATCH_BYTES: usize = 4 << 20;
 
 /// A snapshot's compression format, which is indicated by the file extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

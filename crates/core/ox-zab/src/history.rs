@@ -135,6 +135,11 @@ impl LogHistory {
         payload.len() + Self::ENTRY_OVERHEAD_BYTES
     }
 
+    /// Returns the memory of the entries that are not durable yet.
+    pub fn unflushed_bytes(&self) -> usize {
+        self.unflushed_bytes
+    }
+
     /// Returns whether so many entries are unflushed that commits must wait for the local disk.
     pub(crate) fn is_backlogged(&self) -> bool {
         Self::MAX_BACKLOG_BYTES < self.unflushed_bytes

@@ -33,9 +33,12 @@ use crate::pipeline::latency::WriteLatencyTracker;
 use crate::pipeline::reporter::EventReporter;
 use crate::pipeline::transfer::PendingTransfer;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
+use crate::settings::learner_queue_limit;
 use crate::status::ServerStatus;
 use crate::storage::log::{LogQueue, LogReport};
+use crate::throttle::intake;
 use crate::throttle::permit::RequestPermit;
+use crate::throttle::write_window::WriteWindow;
 
 /// The maximum number of messages from client connections per event loop iteration. It is limited
 /// because reads are blocked while the messages are processed.
@@ -74,6 +77,9 @@ pub(crate) struct CoreTask {
     /// The memory reservations of transactions queued for the log, each held until its zxid is
     /// durable or committed.
     permits_in_log: VecDeque<(Zxid, RequestPermit)>,
+    /// See [`intake::log_allowance`].
+    log_allowance: usize,
+    window: WriteWindow,
     /// A restore that starts at the end of this iteration, after the earlier requests are logged.
     requested_restore: Option<(Box<ReplacementSnapshot>, oneshot::Sender<Zxid>)>,
     /// The reply channel of the restore in progress, if any. During a restore, only notifications
@@ -102,7 +108,12 @@ impl CoreTask {
     ) -> Self {
         let applied = context.storage.database.read().tree.last_zxid();
         let (clients, to_wake) = (Vec::new(), Vec::new());
+        let queue_limit = learner_queue_limit(&context.config);
+        let ensemble = context.config.ensemble.as_ref();
+        let sync_limit = ensemble.map(|own| own.settings.sync_limit.to_duration());
         let mut task = Self {
+            log_allowance: intake::log_allowance(queue_limit),
+            window: WriteWindow::new(queue_limit, sync_limit.unwrap_or_default()),
             latency: WriteLatencyTracker::new(
                 Arc::clone(&context.metrics),
                 Arc::clone(&context.diagnostics),
@@ -375,7 +386,14 @@ impl CoreTask {
         self.restoring.is_none()
             && self.requested_restore.is_none()
             && self.core.outstanding_request_count() < usize::try_from(limit).unwrap_or(usize::MAX)
-            && self.core.has_room_for_requests()
+            && (self.core.has_room_for_requests() || self.has_room_in_window())
+    }
+
+    /// A quorum commits without this member's disk, so its backlog counts too.
+    #[cold]
+    fn has_room_in_window(&self) -> bool {
+        let bytes = self.core.outstanding_bytes() + self.core.peer().history().unflushed_bytes();
+        bytes < self.window.size(self.context.clock.now().monotonic_ms)
     }
 
     fn can_accept_resumes(&self) -> bool {
@@ -572,6 +590,9 @@ impl CoreTask {
             self.latency
                 .on_inputs_handled(&mut self.core, &mut database);
             self.dispatch_outputs();
+            let is_full = !self.core.has_room_for_requests();
+            self.window
+                .on_turn(now.monotonic_ms, self.core.outstanding_bytes(), is_full);
             let ttl_nodes = database.tree.take_ttl_node_counters();
             if ttl_nodes != TtlNodeCounters::default() {
                 let metrics = &context.metrics;

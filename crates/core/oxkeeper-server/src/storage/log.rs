@@ -17,7 +17,7 @@ use ox_metrics::Metrics;
 use ox_proto::Zxid;
 use ox_replica::{DatabaseState, TxnBatch};
 use ox_store::{CompletedDiskRequest, DiskError, DiskStore, ReplacementSnapshot};
-use ox_txnlog::SyncReport;
+use ox_txnlog::{MAX_BATCH_BYTES, SyncReport};
 use ox_zab::DiskRequest;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
@@ -61,7 +61,8 @@ struct QueueState {
 
 #[derive(Debug)]
 enum QueueItem {
-    Records(Vec<Arc<TxnBatch>>),
+    /// The transactions of one sync, and the size of their payloads.
+    Records(Vec<Arc<TxnBatch>>, usize),
     Request(DiskRequest),
     Replace(Box<ReplacementSnapshot>, Zxid),
     /// The second thread has finished.
@@ -71,14 +72,20 @@ enum QueueItem {
 }
 
 impl LogQueue {
-    /// Queues a batch of transactions. It is synced to disk together with any transactions that are
-    /// already queued.
+    /// Queues a batch of transactions. It is synced to disk together with those that are already queued,
+    /// if one sync can hold them. Otherwise the earlier ones would be reported a sync later.
     pub(crate) fn push(&self, batch: Arc<TxnBatch>) {
+        let added = batch.payload_bytes();
         let mut state = self.state.lock();
-        if let Some(QueueItem::Records(waiting)) = state.items.back_mut() {
+        if let Some(QueueItem::Records(waiting, bytes)) = state.items.back_mut()
+            && *bytes + added <= MAX_BATCH_BYTES
+        {
+            *bytes += added;
             return waiting.push(batch);
         }
-        state.items.push_back(QueueItem::Records(vec![batch]));
+        state
+            .items
+            .push_back(QueueItem::Records(vec![batch], added));
         drop(state);
         self.filled.notify_one();
     }
@@ -183,7 +190,7 @@ impl LogWriter {
             let is_independent = matches!(
                 item,
                 Some(
-                    QueueItem::Records(_)
+                    QueueItem::Records(..)
                         | QueueItem::Idle
                         | QueueItem::Request(DiskRequest::StoreTermHistory(_))
                 )
@@ -202,7 +209,7 @@ impl LogWriter {
                     self.store.flush_sync_marker()?;
                     time_limit = None;
                 }
-                QueueItem::Records(batches) => {
+                QueueItem::Records(batches, _) => {
                     time_limit = Some(IDLE_TIMEOUT);
                     let synced = self.write_and_sync_batches(batches)?;
                     if let Some(zxid) = synced.last {

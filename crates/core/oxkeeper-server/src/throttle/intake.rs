@@ -14,7 +14,14 @@ const MAX_IN_FLIGHT_BYTES: usize = 2 << 20;
 /// The size up to which a group of requests is small.
 const SMALL_BYTES: usize = 16 << 10;
 
-/// Has one permit per byte. Permits are released when the transactions are durable.
+/// Returns the size of the writes in flight below which logged requests need no permit. Together with the
+/// limit, that is two full batches of the log, one that is being synced and the next. With 512 MiB it is 0.
+pub(crate) fn log_allowance(learner_queue_limit: usize) -> usize {
+    (learner_queue_limit / 32).saturating_sub(MAX_IN_FLIGHT_BYTES)
+}
+
+/// Has one permit per byte. Permits are released when the transactions are durable, or within the
+/// [`log_allowance`].
 pub(crate) struct Intake {
     all: Arc<Semaphore>,
     large: Arc<Semaphore>,

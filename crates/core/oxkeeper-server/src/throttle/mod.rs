@@ -5,6 +5,7 @@ pub(crate) mod intake;
 pub(crate) mod permit;
 pub(crate) mod rates;
 pub(crate) mod requests;
+pub(crate) mod write_window;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -23,6 +23,11 @@ impl RequestPermit {
         Self { intake, large }
     }
 
+    /// Returns whether this counts against `largeRequestMaxBytes`.
+    pub(crate) fn has_large_requests(&self) -> bool {
+        self.large.bytes > 0
+    }
+
     /// Merges another reservation into this one.
     pub(crate) fn merge(&mut self, other: Self) {
         self.intake.merge(other.intake);

@@ -17,6 +17,7 @@ use crate::pipeline::delivery::{deliver_events, deliver_responses, split_respons
 use crate::pipeline::reporter::RoleCircumstances;
 use crate::pipeline::response_counter::ResponseCounter;
 use crate::quorum::QuorumTransport;
+use crate::throttle::permit::RequestPermit;
 
 impl CoreTask {
     /// Dispatches the outputs of the core.
@@ -165,6 +166,7 @@ impl CoreTask {
                         quorum.set_following(mode == Some(ServerMode::Follower));
                     }
                     set_mode(&self.context, mode, epoch);
+                    self.window.on_role_change();
                     // Connections that were kept across a leader change resume their reads.
                     let clients = self.clients.iter().flatten();
                     self.to_wake.extend(clients.map(|client| client.id));
@@ -199,8 +201,11 @@ impl CoreTask {
         self.permits_in_log.extend(logged.zip(self.permit.take()));
         let history = self.core.peer().history();
         let durable = history.flushed_zxid().max(history.committed_zxid());
-        let is_released =
-            |(zxid, _): &mut (Zxid, _)| *zxid <= durable || history.last_zxid() < *zxid;
+        let is_within_allowance = self.core.outstanding_bytes() < self.log_allowance;
+        let is_released = |(zxid, permit): &mut (Zxid, RequestPermit)| {
+            let is_exempt = is_within_allowance && !permit.has_large_requests();
+            is_exempt || *zxid <= durable || *zxid > history.last_zxid()
+        };
         while self.permits_in_log.pop_front_if(is_released).is_some() {}
         self.latency.on_iteration_end();
     }
