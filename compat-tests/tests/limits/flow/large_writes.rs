@@ -190,6 +190,23 @@ fn ensemble_stays_intact(
     Ok(())
 }
 
+/// More would lengthen each sync of a slow disk, which must stay within `syncLimit`.
+pub(super) fn slow_disk_gets_at_most_2_mib_per_sync() -> Result<(), SkipReason> {
+    let home = tempfile::tempdir().expect("create a temporary directory");
+    let disk = SlowSync::new(home.path())?;
+    let setup = ServerSetup::new(ServerKind::Oxkeeper, home.path());
+    let server = disk.preload(setup).start()?;
+    create_znode(server.address());
+    let burst = burst(1, 8, 900_000);
+    let mut clients = burst.connect(server.address()).expect("connect");
+    disk.set_duration(Duration::from_millis(300));
+    burst.run(&mut clients).expect("write");
+    let metrics = server.four_letter_word("mntr").expect("read the metrics");
+    let largest = bulk::parse_mntr(&metrics)["zk_max_sync_processor_batch_size"];
+    assert!(largest <= 2, "{largest} writes shared a sync");
+    Ok(())
+}
+
 /// Prints the time of each burst on both servers, for `make bench-network`.
 fn figures() -> Result<(), SkipReason> {
     let network = VirtualNetwork::create(6)?;

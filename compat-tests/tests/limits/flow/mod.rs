@@ -43,6 +43,7 @@ pub(crate) fn tests() -> Vec<TestCase> {
         slow_clients::unread_multi_reads_do_not_block_another_one,
         slow_clients::dead_client_expires_while_waiting_for_memory,
         slow_clients::steady_reader_keeps_its_session_and_frozen_one_expires,
+        large_writes::slow_disk_gets_at_most_2_mib_per_sync,
         lock_holders::unread_kazoo_holder_keeps_its_lock,
         lock_holders::unread_kazoo_holder_with_events_keeps_its_lock,
         watchers::lagging_watcher_can_delete_its_lock,

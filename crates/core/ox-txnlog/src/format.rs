@@ -32,7 +32,7 @@ pub(crate) const LENGTH_OFFSET: usize = 8;
 /// The number of bytes that precede an entry's payload.
 pub(crate) const PREFIX_LENGTH: usize = 12;
 /// The size of an entry in bytes, excluding its payload.
-pub(crate) const ENTRY_OVERHEAD: usize = PREFIX_LENGTH + 1;
+pub const ENTRY_OVERHEAD: usize = PREFIX_LENGTH + 1;
 /// The end-of-record marker, which is the last byte of every transaction log entry.
 pub(crate) const END_OF_RECORD: u8 = 0x42;
 /// The length of a transaction header, and thus the minimum payload length.

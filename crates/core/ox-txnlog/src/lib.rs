@@ -58,7 +58,7 @@ pub use disk::{Disk, DiskFile, FileReader, LockMode, OpenMode, Window};
 pub use epoch::{EpochError, EpochFiles, EpochKind, StoredEpochs};
 pub use error::{IoContext, IoFailure, error_chain};
 pub use format::{
-    MAX_BATCH_BYTES, SnapshotCompression, list_log_files, log_name, parse_log_name,
+    ENTRY_OVERHEAD, MAX_BATCH_BYTES, SnapshotCompression, list_log_files, log_name, parse_log_name,
     parse_snapshot_name, push_entry, snapshot_name,
 };
 #[doc(hidden)]

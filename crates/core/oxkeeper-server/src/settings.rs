@@ -306,7 +306,7 @@ pub(crate) fn link_settings(
     }
 }
 
-pub(crate) fn learner_queue_limit(config: &Config) -> usize {
+fn learner_queue_limit(config: &Config) -> usize {
     resources::learner_queue_limit(process::memory_limit(), config.limits.max_record_size())
 }
 

@@ -25,11 +25,6 @@ impl TxnBatch {
         self.iter().next_back()
     }
 
-    /// Returns the total size of the payloads.
-    pub fn payload_bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
     pub fn find_payload(&self, zxid: Zxid) -> Option<&[u8]> {
         let at = self.records.binary_search_by_key(&zxid, |(zxid, _)| *zxid);
         Some(&self.bytes[self.records[at.ok()?].1.clone()])

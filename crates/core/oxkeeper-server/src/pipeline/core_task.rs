@@ -33,10 +33,8 @@ use crate::pipeline::latency::WriteLatencyTracker;
 use crate::pipeline::reporter::EventReporter;
 use crate::pipeline::transfer::PendingTransfer;
 use crate::quorum::{PeerInput, PeerReceivers, QuorumTransport, replaced_tree};
-use crate::settings::learner_queue_limit;
 use crate::status::ServerStatus;
 use crate::storage::log::{LogQueue, LogReport};
-use crate::throttle::intake;
 use crate::throttle::permit::RequestPermit;
 use crate::throttle::write_window::WriteWindow;
 
@@ -77,8 +75,6 @@ pub(crate) struct CoreTask {
     /// The memory reservations of transactions queued for the log, each held until its zxid is
     /// durable or committed.
     permits_in_log: VecDeque<(Zxid, RequestPermit)>,
-    /// See [`intake::log_allowance`].
-    log_allowance: usize,
     window: WriteWindow,
     /// A restore that starts at the end of this iteration, after the earlier requests are logged.
     requested_restore: Option<(Box<ReplacementSnapshot>, oneshot::Sender<Zxid>)>,
@@ -108,12 +104,10 @@ impl CoreTask {
     ) -> Self {
         let applied = context.storage.database.read().tree.last_zxid();
         let (clients, to_wake) = (Vec::new(), Vec::new());
-        let queue_limit = learner_queue_limit(&context.config);
         let ensemble = context.config.ensemble.as_ref();
         let sync_limit = ensemble.map(|own| own.settings.sync_limit.to_duration());
         let mut task = Self {
-            log_allowance: intake::log_allowance(queue_limit),
-            window: WriteWindow::new(queue_limit, sync_limit.unwrap_or_default()),
+            window: WriteWindow::new(ox_metrics::process::memory_limit(), sync_limit),
             latency: WriteLatencyTracker::new(
                 Arc::clone(&context.metrics),
                 Arc::clone(&context.diagnostics),

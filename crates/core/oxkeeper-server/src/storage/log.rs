@@ -17,7 +17,7 @@ use ox_metrics::Metrics;
 use ox_proto::Zxid;
 use ox_replica::{DatabaseState, TxnBatch};
 use ox_store::{CompletedDiskRequest, DiskError, DiskStore, ReplacementSnapshot};
-use ox_txnlog::{MAX_BATCH_BYTES, SyncReport};
+use ox_txnlog::{ENTRY_OVERHEAD, MAX_BATCH_BYTES, SyncReport};
 use ox_zab::DiskRequest;
 use parking_lot::{Condvar, Mutex};
 use rand::RngExt as _;
@@ -61,8 +61,7 @@ struct QueueState {
 
 #[derive(Debug)]
 enum QueueItem {
-    /// The transactions of one sync, and the size of their payloads.
-    Records(Vec<Arc<TxnBatch>>, usize),
+    Records(QueuedRecords),
     Request(DiskRequest),
     Replace(Box<ReplacementSnapshot>, Zxid),
     /// The second thread has finished.
@@ -71,23 +70,38 @@ enum QueueItem {
     Idle,
 }
 
+#[derive(Debug)]
+struct QueuedRecords {
+    batches: VecDeque<Arc<TxnBatch>>,
+    /// The number of records of the first batch that have been written.
+    written: usize,
+}
+
 impl LogQueue {
-    /// Queues a batch of transactions. It is synced to disk together with those that are already queued,
-    /// if one sync can hold them. Otherwise the earlier ones would be reported a sync later.
+    /// Queues a batch of transactions. It is synced to disk together with any transactions that are
+    /// already queued.
     pub(crate) fn push(&self, batch: Arc<TxnBatch>) {
-        let added = batch.payload_bytes();
         let mut state = self.state.lock();
-        if let Some(QueueItem::Records(waiting, bytes)) = state.items.back_mut()
-            && *bytes + added <= MAX_BATCH_BYTES
-        {
-            *bytes += added;
-            return waiting.push(batch);
+        if let Some(QueueItem::Records(waiting)) = state.items.back_mut() {
+            return waiting.batches.push_back(batch);
         }
-        state
-            .items
-            .push_back(QueueItem::Records(vec![batch], added));
+        state.items.push_back(QueueItem::Records(QueuedRecords {
+            batches: VecDeque::from([batch]),
+            written: 0,
+        }));
         drop(state);
         self.filled.notify_one();
+    }
+
+    /// Puts back the records that did not fit in a sync, so that later ones can share the next.
+    fn push_front(&self, mut records: QueuedRecords) {
+        let items = &mut self.state.lock().items;
+        if let Some(QueueItem::Records(later)) = items.front_mut() {
+            records.batches.append(&mut later.batches);
+            *later = records;
+        } else {
+            items.push_front(QueueItem::Records(records));
+        }
     }
 
     /// Queues a disk request, which is executed after all previously queued items.
@@ -190,7 +204,7 @@ impl LogWriter {
             let is_independent = matches!(
                 item,
                 Some(
-                    QueueItem::Records(..)
+                    QueueItem::Records(_)
                         | QueueItem::Idle
                         | QueueItem::Request(DiskRequest::StoreTermHistory(_))
                 )
@@ -207,13 +221,17 @@ impl LogWriter {
                 QueueItem::TermStored => {}
                 QueueItem::Idle => {
                     self.store.flush_sync_marker()?;
+                    self.storage.log_progress.set_bytes_per_ms(0);
                     time_limit = None;
                 }
-                QueueItem::Records(batches, _) => {
+                QueueItem::Records(mut records) => {
                     time_limit = Some(IDLE_TIMEOUT);
-                    let synced = self.write_and_sync_batches(batches)?;
+                    let synced = self.write_and_sync(&mut records)?;
                     if let Some(zxid) = synced.last {
                         report(LogReport::Flushed(zxid));
+                    }
+                    if !records.batches.is_empty() {
+                        queue.push_front(records);
                     }
                     if self.store.roll_log_if_snapshot_due(synced.records)? {
                         self.request_snapshot();
@@ -261,19 +279,32 @@ impl LogWriter {
         self.store.execute_request(request, &*self.storage)
     }
 
-    fn write_and_sync_batches(
-        &mut self,
-        batches: Vec<Arc<TxnBatch>>,
-    ) -> Result<SyncReport, DiskError> {
-        let started = Instant::now();
-        *self.storage.sync_started.lock() = Some(started);
-        let count = batches.len();
-        for batch in batches {
-            for (zxid, payload) in batch.iter() {
+    /// Appends as many of `records` as one sync can hold. Returns the number of completed batches.
+    fn append(&mut self, records: &mut QueuedRecords) -> Result<usize, DiskError> {
+        let mut bytes = 0;
+        let mut completed = 0;
+        while let Some(batch) = records.batches.front() {
+            for (zxid, payload) in batch.iter().skip(records.written) {
+                let length = payload.len() + ENTRY_OVERHEAD;
+                if bytes > 0 && bytes + length > MAX_BATCH_BYTES {
+                    return Ok(completed);
+                }
                 self.store.append_record(zxid, payload)?;
                 self.space.on_logged(payload.len());
+                bytes += length;
+                records.written += 1;
             }
+            records.batches.pop_front();
+            records.written = 0;
+            completed += 1;
         }
+        Ok(completed)
+    }
+
+    fn write_and_sync(&mut self, records: &mut QueuedRecords) -> Result<SyncReport, DiskError> {
+        let started = Instant::now();
+        *self.storage.sync_started.lock() = Some(started);
+        let count = self.append(records)?;
         let appended = Instant::now();
         let report = self.store.sync()?;
         *self.storage.sync_started.lock() = None;
@@ -287,7 +318,10 @@ impl LogWriter {
             .sync_processor_batch_size
             .record(report.records as u64);
         metrics.fsynctime.record_duration(report.took);
-        self.storage.log_progress.on_synced(count);
+        let progress = &self.storage.log_progress;
+        progress.on_synced(count);
+        let took_ms = usize::try_from(report.took.as_millis()).unwrap_or(usize::MAX);
+        progress.set_bytes_per_ms(report.bytes / took_ms.max(1));
         self.metrics.log_sync.record_micros(report.took);
         if report.slow {
             self.metrics.fsync_threshold_exceed_count.add(1);

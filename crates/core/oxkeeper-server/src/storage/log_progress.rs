@@ -11,6 +11,7 @@ pub(crate) struct LogProgress {
     queued: AtomicUsize,
     synced: AtomicUsize,
     last_txn_bytes: AtomicUsize,
+    bytes_per_ms: AtomicUsize,
 }
 
 impl LogProgress {
@@ -28,6 +29,15 @@ impl LogProgress {
 
     pub(super) fn on_synced(&self, batches: usize) {
         self.synced.fetch_add(batches, Ordering::Release);
+    }
+
+    pub(super) fn set_bytes_per_ms(&self, rate: usize) {
+        self.bytes_per_ms.store(rate, Ordering::Relaxed);
+    }
+
+    /// Returns the rate of the last sync, or 0 if the log has been idle since.
+    pub(crate) fn bytes_per_ms(&self) -> usize {
+        self.bytes_per_ms.load(Ordering::Relaxed)
     }
 
     /// Returns a function that tells whether all batches queued before this call are durable.

@@ -9,19 +9,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The limit in bytes. Actual memory use is a small multiple of this, because each request is held in
 /// decoded form, in encoded form, and in the log batch.
-const MAX_IN_FLIGHT_BYTES: usize = 2 << 20;
+pub(super) const MAX_IN_FLIGHT_BYTES: usize = 2 << 20;
 
 /// The size up to which a group of requests is small.
 const SMALL_BYTES: usize = 16 << 10;
 
-/// Returns the size of the writes in flight below which logged requests need no permit. Together with the
-/// limit, that is two full batches of the log, one that is being synced and the next. With 512 MiB it is 0.
-pub(crate) fn log_allowance(learner_queue_limit: usize) -> usize {
-    (learner_queue_limit / 32).saturating_sub(MAX_IN_FLIGHT_BYTES)
-}
-
 /// Has one permit per byte. Permits are released when the transactions are durable, or within the
-/// [`log_allowance`].
+/// [`log_allowance`](super::write_window::WriteWindow::log_allowance).
 pub(crate) struct Intake {
     all: Arc<Semaphore>,
     large: Arc<Semaphore>,

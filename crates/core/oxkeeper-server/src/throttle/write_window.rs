@@ -1,26 +1,40 @@
-//! Lets large writes fill a long link, once the quorum has shown that it is fast enough.
+//! Lets large writes fill a long link and slow syncs, once the quorum or the disk has proved fast enough.
 //!
-//! The core's fixed limits ([`Core::has_room_for_requests`](ox_replica::Core::has_room_for_requests))
-//! protect `syncLimit` on slow links and disks, but allow only so many bytes per commit. When they are
-//! reached, the window times the writes in flight, and grows to what would commit in a tenth
-//! of `syncLimit` at that rate. A slow quorum therefore keeps the fixed limits (decision 0040).
+//! The fixed limits of the core ([`Core::has_room_for_requests`](ox_replica::Core::has_room_for_requests))
+//! and of the intake protect `syncLimit` on slow links and disks, but allow only so many bytes per commit
+//! or sync. Invariant: more is admitted only if it takes a short time at a recently measured rate, so slow
+//! links and disks keep the fixed limits (decision 0040).
 
 use std::time::Duration;
 
 use ox_proto::time::MonotonicMs;
+use ox_txnlog::MAX_BATCH_BYTES;
 
-/// The window commits within `syncLimit` divided by this.
-const HORIZON_DIVISOR: i64 = 10;
+use super::intake::MAX_IN_FLIGHT_BYTES;
 
-/// The share of the limit of a learner's queue that the window may reach, which is 8 to 32 MiB. That queue
-/// holds the windows of all members.
-const QUEUE_DIVISOR: usize = 8;
+/// The window commits within `syncLimit` divided by this, which is its horizon.
+const HORIZON_DIVISOR: u32 = 10;
+
+/// The number of horizons for which a measurement holds. The next one takes at most one at the same rate.
+const VALID_HORIZONS: i64 = 2;
+
+/// The window is at most the available memory divided by this, and an eighth of a learner's largest queue.
+const MEMORY_DIVISOR: u64 = 64;
+const MAX_WINDOW_BYTES: usize = 32 << 20;
+
+/// The longest time that the log may need for the requests that it has been given. A small write waits
+/// behind them.
+const LOG_HORIZON: Duration = Duration::from_millis(250);
+
+/// The log gets at most one batch to sync, and the next. That shrinks with the largest window.
+const LOG_DIVISOR: usize = MAX_WINDOW_BYTES / (2 * MAX_BATCH_BYTES);
 
 /// The number of bytes of writes that may wait for the quorum or for this member's disk.
 #[derive(Debug)]
 pub(crate) struct WriteWindow {
     max_bytes: usize,
-    sync_limit_ms: i64,
+    horizon_ms: i64,
+    log_horizon_ms: usize,
     /// The last result, and when it expires.
     measured: Option<(usize, MonotonicMs)>,
     measurement: Option<Measurement>,
@@ -39,15 +53,28 @@ struct Measurement {
 }
 
 impl WriteWindow {
-    pub(crate) fn new(learner_queue_limit: usize, sync_limit: Duration) -> Self {
+    /// A standalone server has no `sync_limit`.
+    pub(crate) fn new(available_memory: u64, sync_limit: Option<Duration>) -> Self {
+        let share = usize::try_from(available_memory / MEMORY_DIVISOR).unwrap_or(usize::MAX);
+        let horizon = sync_limit.map_or(LOG_HORIZON, |limit| limit / HORIZON_DIVISOR);
         Self {
-            max_bytes: learner_queue_limit / QUEUE_DIVISOR,
-            sync_limit_ms: i32::try_from(sync_limit.as_millis())
+            max_bytes: share.min(MAX_WINDOW_BYTES),
+            horizon_ms: i32::try_from(horizon.as_millis())
                 .unwrap_or(i32::MAX)
                 .into(),
+            log_horizon_ms: usize::try_from(horizon.min(LOG_HORIZON).as_millis()).expect("short"),
             measured: None,
             measurement: None,
         }
+    }
+
+    /// Returns the size of the writes in flight below which logged requests do not count against the intake,
+    /// if the log syncs at this rate.
+    #[inline]
+    pub(crate) fn log_allowance(&self, bytes_per_ms: usize) -> usize {
+        let bytes = bytes_per_ms.saturating_mul(self.log_horizon_ms);
+        let bytes = bytes.min(self.max_bytes / LOG_DIVISOR);
+        bytes.saturating_sub(MAX_IN_FLIGHT_BYTES)
     }
 
     /// Returns the current size, which is 0 without a recent measurement.
@@ -68,9 +95,10 @@ impl WriteWindow {
         }
         if let Some(done) = self.measurement.take_if(|next| next.remaining_bytes == 0) {
             let elapsed_ms = (now - done.started_ms).max(1);
-            let bytes = done.bytes as i128 * i128::from(self.sync_limit_ms / HORIZON_DIVISOR);
+            let bytes = done.bytes as i128 * i128::from(self.horizon_ms);
             let bytes = usize::try_from(bytes / i128::from(elapsed_ms)).unwrap_or(usize::MAX);
-            self.measured = Some((bytes.min(self.max_bytes), now + self.sync_limit_ms));
+            let expiry = now + VALID_HORIZONS * self.horizon_ms;
+            self.measured = Some((bytes.min(self.max_bytes), expiry));
         }
         if is_full && self.measurement.is_none() {
             self.measurement = Some(Measurement {
@@ -97,7 +125,7 @@ mod tests {
 
     /// Returns a window that has seen 4 MB commit between 0 and `commit_ms`.
     fn after_commit(commit_ms: i64) -> WriteWindow {
-        let mut window = WriteWindow::new(256 * MB, Duration::from_secs(10));
+        let mut window = WriteWindow::new(64 * 32_000_000, Some(Duration::from_secs(10)));
         window.on_turn(MonotonicMs(0), 4 * MB, true);
         window.on_turn(MonotonicMs(1), MB, false);
         assert_eq!(window.size(MonotonicMs(1)), 0);
@@ -120,10 +148,29 @@ mod tests {
     }
 
     #[test]
+    fn log_allowance_needs_memory_and_a_disk_that_is_fast_for_the_sync_limit() {
+        for (memory_mib, sync_limit_ms, megabytes_per_second, expected_mib) in [
+            (16_384, None, 50, 6),
+            (16_384, Some(10_000), 50, 6),
+            (16_384, Some(10_000), 5, 0),
+            (16_384, Some(400), 50, 0),
+            (1024, None, 50, 2),
+            (512, None, 50, 0),
+        ] {
+            let window =
+                WriteWindow::new(memory_mib << 20, sync_limit_ms.map(Duration::from_millis));
+            assert_eq!(
+                window.log_allowance(megabytes_per_second * 1000),
+                expected_mib << 20
+            );
+        }
+    }
+
+    #[test]
     fn measurement_expires_and_ends_with_the_role() {
         let mut window = after_commit(100);
-        assert_eq!(window.size(MonotonicMs(10_099)), 32 * MB);
-        assert_eq!(window.size(MonotonicMs(10_100)), 0);
+        assert_eq!(window.size(MonotonicMs(2099)), 32 * MB);
+        assert_eq!(window.size(MonotonicMs(2100)), 0);
         window.on_turn(MonotonicMs(200), 4 * MB, true);
         window.on_role_change();
         window.on_turn(MonotonicMs(201), 0, false);

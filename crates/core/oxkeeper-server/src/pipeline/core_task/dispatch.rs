@@ -201,7 +201,9 @@ impl CoreTask {
         self.permits_in_log.extend(logged.zip(self.permit.take()));
         let history = self.core.peer().history();
         let durable = history.flushed_zxid().max(history.committed_zxid());
-        let is_within_allowance = self.core.outstanding_bytes() < self.log_allowance;
+        let log_rate = context.storage.log_progress.bytes_per_ms();
+        let is_within_allowance =
+            self.core.outstanding_bytes() < self.window.log_allowance(log_rate);
         let is_released = |(zxid, permit): &mut (Zxid, RequestPermit)| {
             let is_exempt = is_within_allowance && !permit.has_large_requests();
             is_exempt || *zxid <= durable || *zxid > history.last_zxid()
