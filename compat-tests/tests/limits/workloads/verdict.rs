@@ -14,10 +14,9 @@ const MIN_RATE_RATIO: f64 = 2.0 / 3.0;
 const MAX_LATENCY_RATIO: u32 = 2;
 const LATENCY_MARGIN: Duration = Duration::from_millis(50);
 
-/// The most that the log format allows between two syncs.
-const SYNC_BYTES: f64 = 4.0 * 1024.0 * 1024.0;
-/// What a sync holds at least if enough writes wait, because a write of up to 1 MiB is not split.
-const FULL_SYNC_BYTES: f64 = 3.0 * 1024.0 * 1024.0;
+const MIB: f64 = 1024.0 * 1024.0;
+/// Above this, a sync of 1 MiB resembles a disk without bandwidth, for which the intake limit stays.
+const MAX_FAST_SYNC_MS: u64 = 100;
 /// Writes up to this size do not queue behind larger ones.
 const SMALL_WRITE_BYTES: usize = 16 << 10;
 
@@ -149,10 +148,17 @@ fn log_delay(plan: &Plan, group: &Group) -> Duration {
         .iter()
         .filter(|other| other.member == group.member);
     let burst: f64 = on_same_member.map(large_write_bytes).sum();
-    if burst <= SYNC_BYTES || !has_writes(group) {
+    // The log format allows 4 MiB per sync, and a write of up to 1 MiB is not split. The intake limit of
+    // 2 MiB is shared by the sync in progress and the next.
+    let (limit, bytes_per_sync) = if plan.sync_ms <= MAX_FAST_SYNC_MS {
+        (4.0 * MIB, 3.0 * MIB)
+    } else {
+        (2.0 * MIB, MIB)
+    };
+    if burst <= limit || !has_writes(group) {
         Duration::ZERO
     } else if large_write_bytes(group) > 0.0 {
-        sync.mul_f64(burst / FULL_SYNC_BYTES)
+        sync.mul_f64(burst / bytes_per_sync)
     } else {
         sync
     }
@@ -275,7 +281,7 @@ fn sync_is_excused_for_log_syncs_only_on_a_leader_with_writes() -> Result<(), Sk
 }
 
 fn only_writes_beyond_one_sync_are_excused() -> Result<(), SkipReason> {
-    let delays_ms = |clients| {
+    let delays_ms = |clients, sync_ms| {
         let group = |operation, clients, write_bytes| Group {
             operations: vec![operation],
             clients,
@@ -283,7 +289,7 @@ fn only_writes_beyond_one_sync_are_excused() -> Result<(), SkipReason> {
             ..Group::default()
         };
         let plan = Plan {
-            sync_ms: 100,
+            sync_ms,
             groups: vec![
                 group(Operation::SetData, clients, 1 << 20),
                 group(Operation::SetData, 1, 100),
@@ -294,7 +300,9 @@ fn only_writes_beyond_one_sync_are_excused() -> Result<(), SkipReason> {
         let delays = plan.groups.iter().map(|group| excused_delay(&plan, group));
         Vec::from_iter(delays.map(|delay| delay.as_millis()))
     };
-    assert_eq!(delays_ms(4), [0, 0, 0]);
-    assert_eq!(delays_ms(6), [200, 100, 0]);
+    assert_eq!(delays_ms(4, 100), [0, 0, 0]);
+    assert_eq!(delays_ms(6, 100), [200, 100, 0]);
+    assert_eq!(delays_ms(2, 500), [0, 0, 0]);
+    assert_eq!(delays_ms(3, 500), [1500, 500, 0]);
     Ok(())
 }
