@@ -110,10 +110,11 @@ impl Site {
     }
 }
 
+/// Apache keeps its last 500 writes in memory, which needs a larger heap.
 fn tuned(setup: ServerSetup) -> ServerSetup {
     setup
         .with_config("clientPortListenBacklog", "4096")
-        .with_env_var("_JAVA_OPTIONS", JVM_OPTIONS)
+        .with_env_var("_JAVA_OPTIONS", &format!("{JVM_OPTIONS} -Xmx3g"))
 }
 
 fn create_znode(address: SocketAddr) {
