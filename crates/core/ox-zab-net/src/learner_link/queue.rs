@@ -33,7 +33,9 @@ const PACKET_OVERHEAD_BYTES: usize = 256;
 pub struct QueueSizes {
     /// The size at which a batch of several packets is complete.
     pub batch_bytes: usize,
-    /// The size of a fragment, and of the largest queue that is not a backlog.
+    /// The size of the largest queue that is not a backlog, and of the largest batch that is never split.
+    pub backlog_bytes: usize,
+    /// The size of a fragment.
     pub fragment_bytes: usize,
     /// The untransmitted bytes that the driver lets the socket buffer once overtaking is on.
     pub socket_bytes: u32,
@@ -43,6 +45,7 @@ impl QueueSizes {
     /// The sizes for real sockets.
     pub const DEFAULT: Self = Self {
         batch_bytes: BATCH_BYTES,
+        backlog_bytes: 64 << 10,
         fragment_bytes: 16 << 10,
         socket_bytes: 32 << 10,
     };
@@ -204,7 +207,7 @@ impl<S> LinkQueue<S> {
     }
 
     fn has_backlog(&self) -> bool {
-        self.sizes.fragment_bytes < self.bytes
+        self.sizes.backlog_bytes < self.bytes
     }
 
     fn batches_mut(&mut self) -> impl Iterator<Item = &mut Batch> {
@@ -265,7 +268,7 @@ impl<S> LinkQueue<S> {
         (is_large || self.slow_until.is_some())
             && self.max_lead_ms.is_some()
             && !batch.is_pinned
-            && self.sizes.fragment_bytes < batch.bytes.len()
+            && self.sizes.backlog_bytes < batch.bytes.len()
     }
 
     #[cold]

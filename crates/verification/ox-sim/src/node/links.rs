@@ -43,6 +43,7 @@ const MAX_BACKOFF_US: i64 = 100_000;
 /// The queue sizes of a run with low limits.
 const LOW_QUEUE_SIZES: QueueSizes = QueueSizes {
     batch_bytes: 400,
+    backlog_bytes: 100,
     fragment_bytes: 100,
     socket_bytes: 100,
 };

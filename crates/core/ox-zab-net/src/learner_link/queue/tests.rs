@@ -22,6 +22,7 @@ impl TestLink {
     fn new(max_lead_ms: Option<i64>) -> Self {
         let mut queue = LinkQueue::new(QueueSizes {
             batch_bytes: 400,
+            backlog_bytes: 100,
             fragment_bytes: 100,
             socket_bytes: 0,
         });
