@@ -584,7 +584,9 @@ impl CoreTask {
             self.latency
                 .on_inputs_handled(&mut self.core, &mut database);
             self.dispatch_outputs();
-            let is_full = !self.core.has_room_for_requests();
+            // A learner keeps its fixed limit, because its acknowledgements queue behind its writes.
+            let is_leader = self.core.peer().next_zxid().is_some();
+            let is_full = is_leader && !self.core.has_room_for_requests();
             self.window
                 .on_turn(now.monotonic_ms, self.core.outstanding_bytes(), is_full);
             let ttl_nodes = database.tree.take_ttl_node_counters();
