@@ -147,6 +147,10 @@ pub(super) fn tests() -> Vec<TestCase> {
             tests.push(TestCase::new(name, test));
         }
     }
+    for (place, member) in [("leader", LEADER), ("follower", FOLLOWER)] {
+        let name = format!("large_writes_on_{place}_when_links_slow_down");
+        tests.push(TestCase::new(name, move || links_slow_down(member)));
+    }
     if std::env::var_os("OX_FIGURE_ROUND_MS").is_some() {
         tests.push(TestCase::new("figures_of_large_writes", figures));
     }
@@ -182,13 +186,36 @@ fn ensemble_stays_intact(
         print_line(format!("{bottleneck:?}, {burst:?}: {took:.1?}"));
         took.expect("no client is disconnected");
     }
+    assert_intact(&ensemble);
+    Ok(())
+}
+
+/// The links carry 25 MB within `syncLimit`, just after they have proved fast enough for 32 MiB.
+fn links_slow_down(member: ServerId) -> Result<(), SkipReason> {
+    let network = VirtualNetwork::create(3)?;
+    let router = PacketRouter::start_low_overhead(&network, 0)?;
+    let link = link_with(ROUND_TRIP);
+    router.set_conditions(&[1, 2, 3], link);
+    let site = Site::start([ServerKind::under_test(); 3], &network.host_namespaces())?;
+    let burst = burst(1, 45, 900_000);
+    let clients = burst.connect(site.ensemble.client_address(member));
+    let mut clients = clients.expect("connect");
+    for megabits in [None, None, Some(20)] {
+        router.set_conditions(&[1, 2, 3], LinkConditions { megabits, ..link });
+        let took = burst.run(&mut clients).expect("no client is disconnected");
+        print_line(format!("{megabits:?} Mbit/s: {took:.1?}"));
+    }
+    assert_intact(&site.ensemble);
+    Ok(())
+}
+
+fn assert_intact(ensemble: &Ensemble) {
     let zxid = ensemble.wait_for_same_zxid();
     assert_eq!(zxid >> 32, 1, "there was an election");
     for learner in ensemble.learner_ids() {
-        let methods = sync_methods_since_startup(&ensemble, learner);
+        let methods = sync_methods_since_startup(ensemble, learner);
         assert_eq!(methods.len(), 1, "server {learner}: {methods:?}");
     }
-    Ok(())
 }
 
 /// More would lengthen each sync of a slow disk, which must stay within `syncLimit`.
