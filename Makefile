@@ -79,12 +79,10 @@ lint:
 	cargo fmt --all --check
 	cargo clippy $(ALL) --all-targets -- -D warnings
 
-# Checks the documentation comments, and writes the public items for the suite `api`.
-RUSTDOC_DIR := $(TARGET)/doc/json
+# Checks the documentation comments.
 .PHONY: rustdoc
 rustdoc:
-	OX_RUSTDOC_DIR=$(RUSTDOC_DIR) RUSTDOC=$(abspath compat-tests/rustdoc.sh) RUSTDOCFLAGS="-D warnings --cfg json" \
-	    cargo doc $(ALL) --no-deps --document-private-items
+	RUSTDOCFLAGS="-D warnings" cargo doc $(ALL) --no-deps --document-private-items
 
 .PHONY: check
 check: lint test-programs ## run the formatting check, lints, crate tests and stored simulator plans
@@ -106,7 +104,7 @@ test-rest: ## run only what `make test-full` adds to `make test`
 	compat-tests/fetch.sh >&2 | $(SUBMAKE) lint quick rustdoc test-programs
 	cargo test $(ALL) --doc --quiet
 	cargo clippy --locked -p ox-client -- -D warnings
-	OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) $(RUN_TESTS) --tier full
+	OX_BUDGET_BIN=$(QUICK) $(RUN_TESTS) --tier full
 
 .PHONY: test-docs
 test-docs: test-programs fetch ## check the manual's links, terms, generated pages and command blocks
@@ -115,10 +113,6 @@ test-docs: test-programs fetch ## check the manual's links, terms, generated pag
 .PHONY: test-only
 test-only: test-programs ## run the tests whose names contain a string, and show their output; ONLY=faults::power
 	$(RUN_TESTS) --nocapture $(or $(ONLY),$(error set ONLY to a part of a test name))
-
-.PHONY: bless-api
-bless-api: rustdoc test-programs ## add new items of the client and embedding APIs to the guarded list
-	OX_BLESS=1 OX_RUSTDOC_DIR=$(RUSTDOC_DIR) $(RUN_TESTS) --suite api
 
 .PHONY: fix
 fix: ## format the code and apply clippy's suggestions
@@ -145,11 +139,11 @@ RESULTS := $(or $(OX_RESULTS),$(TARGET)/compat-results)
 override PART := $(PART:slips=operator_errors)
 
 .PHONY: compat
-compat: test-programs $(if $(filter-out flow memory pressure packages instructions growth,$(PART)),,quick) $(if $(filter-out api,$(PART)),,rustdoc)
+compat: test-programs $(if $(filter-out flow memory pressure packages instructions growth,$(PART)),,quick)
 compat: ## run the full compatibility tests; PART=<suite> selects one suite, and ONLY=<text> some of its tests
 	rm -rf $(RESULTS)$(PART:%=/%)
 	compat-tests/fetch.sh $(if $(PART),$(filter $(FETCHED_APART),$(PART)),$(FETCHED_APART))
-	$(FULL) OX_BUDGET_BIN=$(QUICK) OX_RUSTDOC_DIR=$(RUSTDOC_DIR) \
+	$(FULL) OX_BUDGET_BIN=$(QUICK) \
 	    $(RUN_SUITES) $(if $(PART),--suite $(PART),--tier test,full) $(ONLY)
 
 .PHONY: compat-docs

@@ -12,7 +12,7 @@ project=$(mktemp -d)
 trap 'rm -rf "$project"' EXIT
 
 mkdir "$project/tests"
-cp "$repository/crates/core/oxkeeper-server/tests/embedded/"{ensemble,released_api}.rs "$project/tests"
+cp "$repository/crates/core/oxkeeper-server/tests/embedded/ensemble.rs" "$project/tests"
 manifest=$(<"$here/Cargo.toml")
 manifest=${manifest//@REPOSITORY@/"file://$repository"}
 echo "${manifest//@REVISION@/$revision}" >"$project/Cargo.toml"

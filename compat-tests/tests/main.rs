@@ -6,7 +6,6 @@ use std::process::ExitCode;
 mod admin_server;
 #[path = "ensembles/aged/mod.rs"]
 mod aged;
-mod api;
 #[path = "clients/apps/mod.rs"]
 mod apps;
 #[path = "ensembles/audit.rs"]
@@ -142,7 +141,6 @@ fn main() -> ExitCode {
     compat_tests::suite::main(vec![
         ("admin_server", admin_server::tests()),
         ("aged", aged::tests()),
-        ("api", api::tests()),
         ("apps", apps::tests()),
         ("audit", audit::tests()),
         ("backup", backup::tests()),

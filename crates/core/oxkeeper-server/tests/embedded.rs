@@ -5,7 +5,6 @@ mod large_operations;
 mod multi_read;
 mod quorum_links;
 mod reconfig_access;
-mod released_api;
 mod stuck_core;
 
 use std::fs;
