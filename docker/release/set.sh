@@ -16,8 +16,7 @@ case ${1:-} in
         version=${2:-}
         [[ $version =~ ^(0|[1-9][0-9]*)(\.(0|[1-9][0-9]*)){2}(-(alpha|beta|rc)[1-9][0-9]*)?$ ]] ||
             fail "invalid version '$version': expected a version such as 1.2.3 or 1.2.3-rc1"
-        sed -Ei "s/^version = .*/version = \"$version\"/; /^ox/s/version = \"=[^\"]*\"/version = \"=$version\"/" Cargo.toml \
-            crates/core/ox-server/Cargo.toml
+        sed -Ei "s/^version = .*/version = \"$version\"/; /^ox/s/version = \"=[^\"]*\"/version = \"=$version\"/" Cargo.toml
         sed -Ei "s/^(version|appVersion): .*/\1: $version/" docker/chart/Chart.yaml
         cargo update --quiet --workspace
         ;;

@@ -7,7 +7,6 @@ tar -xf "$OX_RELEASE/oxkeeper-crates-$version.tar"
 for name in oxkeeper oxkeeper-server ox-client; do
     [ -f "$name-$version.crate" ]
 done
-[ ! -e "ox-server-$version.crate" ]
 echo '[patch.crates-io]' >patches.toml
 for crate in *.crate; do
     tar -xf "$crate"

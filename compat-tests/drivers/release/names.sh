@@ -19,9 +19,6 @@ done
 
 assert_equal "$(sed -n 's/^module //p' "$root/crates/test-servers/go/go.mod")" "$("$names" go-module)"
 assert_equal "$(sed -En 's/^(version|appVersion): //p' "$root/docker/chart/Chart.yaml" | sort -u)" "$version"
-assert_equal "$(sed -n 's/^version = //p' "$root/crates/core/ox-server/Cargo.toml")" "\"$version\""
-# The alias forwards no features.
-assert_equal "$(sed -n '/^\[features/p; /optional = true/p' "$root/crates/core/oxkeeper-server/Cargo.toml")" ""
 
 # Cargo packages only the files in a crate's directory.
 manifests=$(git -C "$root" grep -l '^publish.workspace = true' -- '*/Cargo.toml')

@@ -97,11 +97,6 @@ const SLOW_TESTS: &[ScriptTest] = &[
     ),
     ("cargo_install_from_git_serves", "cargo-git.sh", &[]),
     ("packaged_crates_build_and_serve", "crates.sh", &[]),
-    (
-        "git_and_path_dependencies_on_ox_server_compile",
-        "server-alias.sh",
-        &[],
-    ),
 ];
 
 pub(crate) fn test_cases() -> impl Iterator<Item = TestCase> {

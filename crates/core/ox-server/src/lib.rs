@@ -1,3 +1,0 @@
-//! An alias of the `oxkeeper-server` package.
-
-pub use server::*;
