@@ -141,7 +141,7 @@ mod tests {
     fn invalid_read_limit_falls_back_to_the_default() {
         for (value, expected) in [("5000", Some(5000)), ("0", None), ("1G", None)] {
             let config = parse(&format!("clickhouse.maxReadBytes={value}"));
-            assert_eq!(config.clickhouse_max_read_bytes(), expected);
+            assert_eq!(config.extensions().clickhouse_max_read_bytes, expected);
             let warnings = count_warnings(&config, "not a positive number of bytes");
             assert_eq!(warnings, usize::from(expected.is_none()));
         }

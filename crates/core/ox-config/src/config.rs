@@ -178,11 +178,6 @@ impl Config {
         })
     }
 
-    /// Returns `clickhouse.maxReadBytes`, or `None` if it is derived from the available memory.
-    pub fn clickhouse_max_read_bytes(&self) -> Option<usize> {
-        self.extensions().clickhouse_max_read_bytes
-    }
-
     /// Returns whether the log file replaces standard output. Not part of the stable API.
     #[doc(hidden)]
     pub fn logs_only_to_file(&self) -> bool {

@@ -39,7 +39,6 @@ mod providers;
 mod rates;
 mod reader;
 mod redact;
-mod reporting;
 mod sasl;
 mod sections;
 mod security_scan;
@@ -87,7 +86,6 @@ pub use security_scan::PropertyDefinitions;
 
 pub use rates::{RateScope, RequestRate};
 pub use redact::RedactedSettings;
-pub use reporting::ReportSettings;
 pub use sasl::{QuorumSasl, SaslIdentity, SaslSettings};
 pub use sources::ConfigSources;
 pub use text::read_text_file;

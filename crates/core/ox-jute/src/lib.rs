@@ -5,13 +5,10 @@
 //! `org.apache.jute.BinaryInputArchive` and `BinaryOutputArchive`; client-protocol.md 1.
 
 mod codec;
-mod deprecated;
 mod frame;
 mod record;
 mod text;
 
 pub use codec::{DecodeError, Decoder, Jute, decode, null_error_to_none};
-#[expect(deprecated, reason = "client programs may still use these names")]
-pub use deprecated::{Frames, null_later};
 pub use frame::{FrameError, FrameSplitter, end_frame, start_frame};
 pub use text::{decode as decode_text, is_ascii};

@@ -7,7 +7,6 @@ pub mod clickhouse;
 mod connect;
 mod data;
 mod data_state;
-mod deprecated;
 mod ensemble;
 mod error;
 mod ids;
@@ -31,8 +30,6 @@ pub use data_state::{
     ClusterId, DataDirMetadata, DataLineage, DataLossKind, DataState, DataStatus, FenceReason,
     LastZxidAndDigest, RecoveryCommand, UnreplicatedRange,
 };
-#[expect(deprecated, reason = "client programs may still use this name")]
-pub use deprecated::Member;
 pub use ensemble::{
     ClientAddress, ConfigTextError, EnsembleConfig, EnsembleMember, MemberError, MemberRole,
     PeerAddress, ReconfigError, ReconfigRules,
@@ -54,8 +51,6 @@ pub use request_body::{
     ReconfigRequest, RequestHeader, SaslRequest, SetAclRequest, SetDataRequest, SetWatches,
     SetWatches2, SyncRequest, WatchesRequest,
 };
-// The names of Oxkeeper 0.1. Variants cannot be imported through a deprecated type alias.
-pub use request::{ReadOperation as Read, WriteOperation as Write};
 pub use storage::FileHeader;
 pub use txn::{
     CheckVersionTxn, CloseSessionTxn, CreateContainerTxn, CreateSessionTxn, CreateTtlTxn,

@@ -3,8 +3,6 @@
 //! The server always represents the root as `/`, although some Apache ZooKeeper files and requests
 //! use the empty string. Source: `org.apache.zookeeper.common.PathUtils`; client-protocol.md 4.4.
 
-pub use crate::deprecated::path::*;
-
 pub const ROOT_PATH: &str = "/";
 /// The path of the subtree that is reserved for system znodes.
 pub const ZOOKEEPER_PATH: &str = "/zookeeper";

@@ -295,21 +295,6 @@ fn parse_escape(input: &str) -> IResult<&str, EscapeSequence> {
     .parse(input)
 }
 
-#[deprecated(since = "0.2.0", note = "renamed to `strip_bom`")]
-pub fn without_mark(bytes: &[u8]) -> &[u8] {
-    strip_bom(bytes)
-}
-
-#[deprecated(since = "0.2.0", note = "renamed to `remove_entries`")]
-pub fn without(bytes: &[u8], is_removed: impl Fn(&str) -> bool) -> Vec<u8> {
-    remove_entries(bytes, is_removed)
-}
-
-#[deprecated(since = "0.2.0", note = "renamed to `escape_value`")]
-pub fn escaped(value: &str) -> String {
-    escape_value(value)
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -10,9 +10,6 @@ use crc32fast::Hasher;
 use ox_proto::StatPersisted;
 use ox_proto::path;
 
-#[expect(deprecated, reason = "embedding programs may still use this")]
-pub use crate::tree::deprecated::DigestPrefix;
-
 pub const DIGEST_VERSION: i32 = 2;
 
 /// A hasher without input. Cloning it avoids detecting the CPU's features for each digest.

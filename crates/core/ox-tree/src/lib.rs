@@ -39,8 +39,6 @@ pub use quota::{
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
 #[doc(hidden)]
 pub use tree::ContentVersion;
-#[expect(deprecated, reason = "embedding programs may still use this")]
-pub use tree::deprecated::EphemeralGroup;
 pub use tree::{
     ChildListing, Compaction, DataTree, NodeHandle, NodeRef, PathHash, PreparedChange, SubtreeSize,
     TreeFingerprint,

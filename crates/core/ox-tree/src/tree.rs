@@ -21,7 +21,6 @@ use crate::slab::{ChunkedSlab, ROOT_ID};
 use crate::znode::{Directory, DirectoryLink, Znode};
 
 mod compaction;
-pub(crate) mod deprecated;
 mod digests;
 pub(crate) mod encoding;
 mod ephemerals;

@@ -146,7 +146,9 @@ pub(crate) fn clickhouse_extensions(config: &Config) -> Option<ClickHouseExtensi
     let settings = &config.clickhouse;
     let zone = settings.availability_zone.clone();
     let create = || {
-        let limit = (config.clickhouse_max_read_bytes())
+        let limit = config
+            .extensions()
+            .clickhouse_max_read_bytes
             .unwrap_or_else(|| default_read_limit(process::memory_limit()));
         let extensions =
             ClickHouseExtensions::with_read_limit(config.limits.jute_max_buffer, limit, zone);

@@ -24,12 +24,6 @@ impl<'a> NodeRef<'a> {
         self.tree.node_path(self.id)
     }
 
-    /// Returns the length of [`Self::path`] in bytes.
-    pub fn path_len(&self) -> usize {
-        let parent = self.tree.parent_directory(self.id);
-        parent.map_or(0, |parent| parent.path.len()) + 1 + self.znode.blob.name().len()
-    }
-
     /// Returns the znode's data, or `None` if the data is null. Null data is distinct from empty
     /// data.
     #[inline]
