@@ -42,7 +42,6 @@ pub use output::mode::ServerMode;
 pub use output::reads::OutputRoom;
 pub use output::state_image::SyncSnapshotEncoder;
 pub use output::{CoreOutput, PauseReason};
-pub use ox_session::{DigestAlgorithm, EnsembleNameCheck, EnsembleNames, LocalSessions};
 pub use ox_state::{
     Database, DatabaseState, DigestLog, Limit, LimitRejections, MemoryCeiling, MultiReadLimits,
     NamespaceCounts, NamespaceTraffic, ResourceLimits, SharedCopy, StepLimits,

@@ -32,7 +32,7 @@ pub use advice::{LATER_EPOCH_ADVICE, describe_lost_snapshots, recover_command, r
 pub use image::{IncrementalSnapshot, SnapshotProgress};
 pub use load::{LoadError, LoadStats, LoadedDatabase, is_os_error, load_database};
 pub use log_range::LogRangeReader;
-pub use ox_txnlog::{ConfigFiles, LogPosition};
+pub use ox_txnlog::LogPosition;
 pub use recover::RecoveryPlan;
 pub use search::{LogMatch, SnapshotReason, search_log, search_time_limit};
 pub use settings::{MemberSettings, StoreSettings};

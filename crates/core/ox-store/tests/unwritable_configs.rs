@@ -14,10 +14,8 @@ use ox_proto::{
     Zxid,
 };
 use ox_state::Database;
-use ox_store::{
-    ConfigFiles, DiskStore, StartError, StoreSettings, load_stored_configs, start_store,
-};
-use ox_txnlog::DataDirs;
+use ox_store::{DiskStore, StartError, StoreSettings, load_stored_configs, start_store};
+use ox_txnlog::{ConfigFiles, DataDirs};
 use ox_zab::{
     DiskCompletion, DiskRequest, ElectionTiming, InitialMembership, LogHistory, NetworkAction,
     Peer, PeerInput, PeerOutput, PersistedEpochs, ZabSettings,

@@ -25,7 +25,6 @@ pub use learner_link::{
     LinkSettings, ObserverPortGuard, QuorumLink, SnapshotSink, Source,
 };
 
-pub use ox_kerberos::MemberHosts;
 pub use quorum_auth::{QuorumAuth, is_credential_rejection};
 
 /// The socket-independent components, for callers with their own transport, such as the simulator.

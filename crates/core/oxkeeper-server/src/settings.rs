@@ -12,8 +12,9 @@ use ox_net::AddressFamilies;
 use ox_net::LogRateLimiter;
 use ox_proto::{ServerId, TxnRecord};
 use ox_replica::{
-    AuthSettings, ClickHouseExtensions, CoreSettings, LocalSessions, ReaperSettings, RefusalLimiter,
+    AuthSettings, ClickHouseExtensions, CoreSettings, ReaperSettings, RefusalLimiter,
 };
+use ox_session::LocalSessions;
 use ox_store::{MemberSettings, StoreSettings};
 use ox_tree::TreeOptions;
 use ox_txnlog::LogConfig;

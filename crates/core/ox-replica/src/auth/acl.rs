@@ -173,7 +173,7 @@ fn drop_duplicates(acl: &mut Vec<Acl>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::DigestAlgorithm;
+    use ox_session::DigestAlgorithm;
 
     #[track_caller]
     fn assert_resolved_acl(

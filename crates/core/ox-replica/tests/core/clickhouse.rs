@@ -15,9 +15,9 @@ use ox_proto::{
 use ox_replica::{
     AuditedOperation, AuthDecision, ClickHouseExtensions, ConnectionState, CoreInput, CoreOutput,
     CoreSettings, CurrentTime, DatabaseAccess, EstimateSource, LargeRead, LargeReadProgress,
-    LocalSessions, PacketLimits, ProtocolError, ReadContext, ReadStopReason, Splice,
+    PacketLimits, ProtocolError, ReadContext, ReadStopReason, Splice,
 };
-use ox_session::ClientId;
+use ox_session::{ClientId, LocalSessions};
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;

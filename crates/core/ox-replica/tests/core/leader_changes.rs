@@ -3,8 +3,8 @@
 //! Server 3 leads at first. The rules are in `docs/internals/leader-changes.md`.
 
 use ox_proto::{ConnectRequest, PeerState, ServerId, SessionId};
-use ox_replica::{CloseReason, CoreSettings, LocalSessions, ServerMode};
-use ox_session::derive_session_password;
+use ox_replica::{CloseReason, CoreSettings, ServerMode};
+use ox_session::{LocalSessions, derive_session_password};
 use ox_zab::{TransferError, TransferTarget};
 
 use crate::ensemble::{MemberId, TestEnsemble};

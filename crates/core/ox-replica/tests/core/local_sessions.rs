@@ -3,7 +3,8 @@
 //! Source: client-protocol.md 11.5, quorum.md 10.4.
 
 use ox_proto::{MultiOp, OpCode, Request, WriteOperation};
-use ox_replica::{CoreSettings, LocalSessions};
+use ox_replica::CoreSettings;
+use ox_session::LocalSessions;
 
 use crate::ensemble::{MemberId, TestEnsemble};
 use crate::server::*;

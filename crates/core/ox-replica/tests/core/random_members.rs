@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 
 use ox_proto::{Request, SessionId, WriteOperation};
-use ox_replica::{CoreSettings, LocalSessions, ServerMode};
+use ox_replica::{CoreSettings, ServerMode};
+use ox_session::LocalSessions;
 use proptest::prelude::*;
 
 use crate::ensemble::{MemberId, TestEnsemble};

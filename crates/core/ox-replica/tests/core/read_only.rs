@@ -3,8 +3,8 @@
 //! Source: client-protocol.md 2.7 and 11.7, quorum.md 12.1.
 
 use ox_proto::{ConnectRequest, ErrorCode, SessionId, Zxid};
-use ox_replica::{CoreSettings, LocalSessions, RequestPayload, ServerMode};
-use ox_session::derive_session_password;
+use ox_replica::{CoreSettings, RequestPayload, ServerMode};
+use ox_session::{LocalSessions, derive_session_password};
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;

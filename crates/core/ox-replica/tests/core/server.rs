@@ -16,9 +16,9 @@ use ox_proto::{
 };
 use ox_replica::{
     AuthSettings, ClientRequest, Core, CoreInput, CoreOutput, CoreSettings, CurrentTime, Database,
-    DatabaseState, DigestAlgorithm, DigestLog, RequestPayload, ResponseInfo, ServerMode,
+    DatabaseState, DigestLog, RequestPayload, ResponseInfo, ServerMode,
 };
-use ox_session::{ClientId, derive_session_password};
+use ox_session::{ClientId, DigestAlgorithm, derive_session_password};
 use ox_tree::{DataTree, TreeOptions};
 use ox_zab::{
     DiskRequest, InitialMembership, LinkId, LogHistory, NetworkAction, Peer, ZabSettings,

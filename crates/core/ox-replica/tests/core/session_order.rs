@@ -1,7 +1,8 @@
 //! Tests that a connection is paused until its session's earlier requests have completed.
 
 use ox_proto::Zxid;
-use ox_replica::{CoreSettings, LocalSessions};
+use ox_replica::CoreSettings;
+use ox_session::LocalSessions;
 
 use crate::ensemble::TestEnsemble;
 use crate::server::*;

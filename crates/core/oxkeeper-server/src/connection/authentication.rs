@@ -9,11 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use ox_jute::{Jute, end_frame, start_frame};
 use ox_proto::{AuthPacket, ErrorCode, Id, ReplyHeader, SaslRequest, SaslResponse, Xid, Zxid};
-use ox_replica::{
-    AuthDecision, AuthOutcome, AuthRequest, AuthSettings, EnsembleNameCheck, ProtocolError,
-    read_key,
-};
+use ox_replica::{AuthDecision, AuthOutcome, AuthRequest, AuthSettings, ProtocolError, read_key};
 use ox_sasl::{SaslError, SaslReply, ServerExchange};
+use ox_session::EnsembleNameCheck;
 
 use super::{identities, reconfig_access};
 use crate::address::java_host_address;

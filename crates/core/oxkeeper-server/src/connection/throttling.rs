@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use ox_config::RequestThrottleSettings;
 use ox_proto::{ConnectRequest, ErrorCode, OpCode, SessionId};
-use ox_replica::{ClientRequest, ConnectionFlow, LocalSessions, RequestPayload, RequestRejection};
+use ox_replica::{ClientRequest, ConnectionFlow, RequestPayload, RequestRejection};
+use ox_session::LocalSessions;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{sleep, timeout};
 

@@ -13,10 +13,10 @@ use ox_proto::{
 use ox_replica::{
     AuthDecision, AuthRequest, AuthSettings, ClickHouseExtensions, ConnectionState, Core,
     CoreInput, CoreOutput, CoreSettings, CurrentTime, Database, DatabaseAccess, DatabaseState,
-    DigestAlgorithm, DigestLog, EstimateSource, PacketLimits, ProtocolError, ReadContext,
-    ReadStopReason, ReaperSettings,
+    DigestLog, EstimateSource, PacketLimits, ProtocolError, ReadContext, ReadStopReason,
+    ReaperSettings,
 };
-use ox_session::ClientId;
+use ox_session::{ClientId, DigestAlgorithm};
 use ox_tree::DataTree;
 use ox_zab::{Peer, ZabSettings};
 

@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use ox_proto::{EnsembleConfig, ServerId, properties};
-use ox_store::ConfigFiles;
-use ox_txnlog::{Disk, OpenMode};
+use ox_txnlog::{ConfigFiles, Disk, OpenMode};
 
 use super::votes::server_id_for_node;
 use crate::disk::CONFIG_DIR;

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use ox_proto::{PeerState, ReconfigRequest, Zxid};
 use ox_replica::{
     AuthSettings, ClickHouseExtensions, CloseReason, Core, CoreEvent, CoreInput, CoreOutput,
-    CoreSettings, Database, DigestAlgorithm, EventCache, ServerMode,
+    CoreSettings, Database, EventCache, ServerMode,
 };
+use ox_session::DigestAlgorithm;
 use ox_store::{
     CompletedDiskRequest, DiskStore, IncrementalSnapshot, SnapshotProgress, StoreSettings,
 };

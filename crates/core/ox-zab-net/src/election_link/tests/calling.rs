@@ -71,7 +71,7 @@ fn password_auth(password: &str, required: bool) -> Option<Arc<QuorumAuth>> {
         acceptor: SaslAcceptor::new(service, users),
         required,
         initiator: required.then_some(SaslCredentials::Password(initiator)),
-        hosts: crate::MemberHosts::default(),
+        hosts: ox_kerberos::MemberHosts::default(),
         nonce: rand::random,
     }))
 }
