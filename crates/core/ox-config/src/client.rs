@@ -62,8 +62,7 @@ impl ClientSources {
         }
     }
 
-    /// Returns the client's `jute.maxbuffer`, if it is set to a size. Not part of the stable API.
-    #[doc(hidden)]
+    /// Returns the client's `jute.maxbuffer`, if it is set to a size.
     pub fn max_buffer(&self) -> Option<usize> {
         let mut settings = self.collect_settings();
         // Loading the configuration has consumed a pipe, and reported any error.
@@ -89,19 +88,13 @@ impl ClientSources {
 }
 
 impl ClientConfig {
-    /// Reads and validates the client properties, the TLS stores and the JAAS file.
+    /// Reads and validates the client properties, the TLS stores and the JAAS file. `key_file` holds
+    /// the private key of a PEM key store, if that is separate.
     ///
     /// # Errors
     /// Returns an error that lists every security setting that cannot be honoured, with its
     /// location.
-    pub fn load(sources: &ClientSources, purpose: ConnectionPurpose) -> Result<Self, ConfigErrors> {
-        Self::load_with_key_file(sources, purpose, None)
-    }
-
-    /// Like [`Self::load`], for a PEM key store whose private key may be in a separate file. Not
-    /// part of the stable API.
-    #[doc(hidden)]
-    pub fn load_with_key_file(
+    pub fn load(
         sources: &ClientSources,
         purpose: ConnectionPurpose,
         key_file: Option<&Path>,

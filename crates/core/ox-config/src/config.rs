@@ -178,15 +178,13 @@ impl Config {
         })
     }
 
-    /// Returns whether the log file replaces standard output. Not part of the stable API.
-    #[doc(hidden)]
+    /// Returns whether the log file replaces standard output.
     pub fn logs_only_to_file(&self) -> bool {
         let root_logger = self.redacted.properties.get(&keys::ROOT_LOGGER.to_string());
         root_logger.is_some_and(|root_logger| logging::is_file_only(root_logger))
     }
 
-    /// Returns whether a console appender was set explicitly. Not part of the stable API.
-    #[doc(hidden)]
+    /// Returns whether a console appender was set explicitly.
     pub fn has_console_appender(&self) -> bool {
         let root_logger = self.redacted.properties.get(&keys::ROOT_LOGGER.to_string());
         root_logger.is_some_and(|root_logger| logging::has_console_appender(root_logger))

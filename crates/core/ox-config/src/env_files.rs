@@ -34,19 +34,16 @@ pub struct EnvFiles {
 
 impl EnvFiles {
     /// Returns the system properties that appear in the files, including those that need a shell.
-    #[doc(hidden)]
     pub fn definitions(&self) -> &PropertyDefinitions {
         &self.security.definitions
     }
 
     /// Returns the files that were searched for system properties.
-    #[doc(hidden)]
     pub fn scanned_files(&self) -> impl Iterator<Item = &PathBuf> {
         self.security.scanned.iter()
     }
 
     /// Returns a file that could not be searched, unless a launcher has probably loaded it.
-    #[doc(hidden)]
     pub fn unscanned_file(&self) -> Option<&str> {
         let file = self.security.missing_file.as_deref();
         file.filter(|_| !self.has_inherited_flags)

@@ -23,7 +23,6 @@ mod flags;
 pub mod four_letter_word;
 mod inline;
 mod java_env;
-#[doc(hidden)]
 pub mod keys;
 mod launch;
 mod launcher_variables;
@@ -61,13 +60,11 @@ pub use ensemble::{
     ElectionSettings, EnsembleSettings, LeaderSettings, LearnerSettings, MemberSettings,
     ObserverMasterSettings, ReconfigSettings, TickDuration,
 };
-#[doc(hidden)]
 pub use ensemble::{KnownHosts, read_my_id};
 pub use env_files::EnvFiles;
 pub use extensions::Extensions;
 pub use flags::SystemProperty;
 pub use java_env::EnvironmentVariables;
-#[doc(hidden)]
 pub use launch::Launch;
 pub use listen::ListenConfig;
 pub use logging::{LogFormat, LogLevel, LoggingSettings};
@@ -75,13 +72,11 @@ pub use metrics::{MetricsPort, MetricsSettings};
 pub use overload::OverloadSettings;
 pub use ox_session::DigestAlgorithm;
 pub use problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
-#[doc(hidden)]
 pub use problem_kind::{ProblemKind, WarningKind};
 pub use sections::{
     AuthSettings, ContainerSettings, FourLetterWords, LimitSettings, LogSettings, QuotaSettings,
     SessionSettings, SnapshotCompression, SnapshotSettings, TreeSettings,
 };
-#[doc(hidden)]
 pub use security_scan::PropertyDefinitions;
 
 pub use rates::{RateScope, RequestRate};

@@ -60,7 +60,6 @@ pub enum ProblemKind<'a> {
 }
 
 impl ConfigWarning {
-    #[doc(hidden)]
     pub fn kind(&self) -> WarningKind {
         let text = self.text.as_str();
         let is_about_certificate = text.ends_with(EXPIRED_CRL_SUFFIX)
@@ -87,14 +86,12 @@ impl ConfigWarning {
     }
 
     /// Returns whether changing or removing the setting can select other data or another ensemble.
-    #[doc(hidden)]
     pub fn affects_data_or_membership(&self) -> bool {
         is_my_id_file(&self.origin) || is_data_or_membership_key(&self.key)
     }
 }
 
 impl ConfigProblem {
-    #[doc(hidden)]
     pub fn kind(&self) -> ProblemKind<'_> {
         if is_my_id_file(&self.origin) {
             ProblemKind::MyId
@@ -108,21 +105,18 @@ impl ConfigProblem {
     }
 
     /// Returns whether changing or removing the setting can select other data or another ensemble.
-    #[doc(hidden)]
     pub fn affects_data_or_membership(&self) -> bool {
         matches!(self.kind(), ProblemKind::MyId | ProblemKind::MissingMyId(_))
             || is_data_or_membership_key(&self.key)
     }
 
     /// Returns whether the setting selects an authentication provider.
-    #[doc(hidden)]
     pub fn is_about_auth_provider(&self) -> bool {
         let key = self.key.strip_prefix("zookeeper.").unwrap_or(&self.key);
         key.starts_with("authProvider") || keys::SSL_AUTH_PROVIDER.matches_name(key)
     }
 
     /// Returns whether the operating system denied access to a file.
-    #[doc(hidden)]
     pub fn is_permission_denied(&self) -> bool {
         const EACCES: i32 = 13;
         let denied = io::Error::from_raw_os_error(EACCES).to_string();

@@ -40,7 +40,6 @@ impl RedactedSettings {
 
     /// Replaces the settings with those of a reloaded file. An extension that is not reloadable
     /// keeps its value.
-    #[doc(hidden)]
     pub fn reload(&mut self, new: Self) {
         (self.file, self.properties, self.values) = (new.file, new.properties, new.values);
         self.extensions.reload(new.extensions);

@@ -29,7 +29,6 @@ pub struct PeerStats {
 }
 
 /// How late a follower acknowledges proposals.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct TimeLag {
     /// The highest lag in the last second.
@@ -40,12 +39,10 @@ pub struct TimeLag {
 
 impl PeerStats {
     /// Returns `None` unless the member follows this server, and has acknowledged a proposal.
-    #[doc(hidden)]
     pub fn time_lag(&self) -> Option<TimeLag> {
         *self.time_lag.lock()
     }
 
-    #[doc(hidden)]
     pub fn set_time_lag(&self, lag: Option<TimeLag>) {
         *self.time_lag.lock() = lag;
     }

@@ -143,8 +143,7 @@ fn write_namespace_metrics(
     }
 }
 
-/// Returns only the `process_*` and `jvm_*` series. Not part of the stable API.
-#[doc(hidden)]
+/// Returns only the `process_*` and `jvm_*` series.
 pub fn render_process_metrics() -> String {
     let mut out = ExpositionWriter::default();
     write_process_metrics(&mut out, &ProcessUsage::current());

@@ -297,7 +297,6 @@ impl Metrics {
 
     /// Resets `latency` after an election, as Apache ZooKeeper does by creating new `ServerStats`.
     /// The requests that were held meanwhile are left out of it, whenever they are answered.
-    #[doc(hidden)]
     pub fn on_role_started(&self) {
         self.leader_changes.on_role_started();
         self.latency.reset();

@@ -19,7 +19,6 @@ mod reply;
 mod request;
 mod request_body;
 mod storage;
-#[doc(hidden)]
 pub mod time;
 mod txn;
 mod watch;

@@ -37,7 +37,6 @@ pub use quota::{
     QuotaBreach, QuotaNode, QuotaState, QuotaValue, StatsTrack, SubtreeQuota, accepts_quota_data,
 };
 pub use sequence::{SEQUENCE_WARNING_THRESHOLD, next_cversion};
-#[doc(hidden)]
 pub use tree::ContentVersion;
 pub use tree::{
     ChildListing, Compaction, DataTree, NodeHandle, NodeRef, PathHash, PreparedChange, SubtreeSize,

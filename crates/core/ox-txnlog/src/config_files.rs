@@ -69,14 +69,12 @@ impl ConfigFiles {
     }
 
     /// Returns the path of the dynamic file that stores a committed configuration.
-    #[doc(hidden)]
     pub fn committed_config_path(&self, config: &EnsembleConfig) -> PathBuf {
         self.path_with_suffix(&format!(".dynamic.{:x}", config.version))
     }
 
     /// Returns whether the active members come from a committed dynamic file that has not changed since
     /// the proposed configuration was written.
-    #[doc(hidden)]
     pub fn is_proposal_newer_than_members(&self, disk: &dyn Disk) -> bool {
         let committed = self.committed_config_path(&self.active);
         let bytes = read_config_bytes(disk, &committed).unwrap_or_default();

@@ -27,7 +27,6 @@ pub enum OpenMode {
 }
 
 /// Whether other processes may hold a lock at the same time.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockMode {
     Shared,
@@ -61,7 +60,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
 
     /// Gives each directory from below `base` down to `dir` the owner and permissions of `base`,
     /// where permitted.
-    #[doc(hidden)]
     fn inherit_permissions(&self, base: &Path, dir: &Path) {
         let _ = (base, dir);
     }
@@ -96,7 +94,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
 
     /// Like [`Self::lock`], for a directory. Succeeds without a lock if the file system cannot lock
     /// a directory.
-    #[doc(hidden)]
     fn lock_dir(&self, dir: &Path, mode: LockMode) -> Option<Box<dyn Any + Send + Sync>> {
         let _ = (dir, mode);
         Some(Box::new(()))
@@ -104,7 +101,6 @@ pub trait Disk: Debug + Send + Sync + 'static {
 
     /// Returns whether a running server may append to the logs while they are replayed. This is
     /// false for the server itself, which owns its directories.
-    #[doc(hidden)]
     fn may_have_concurrent_writer(&self) -> bool {
         false
     }
@@ -122,7 +118,6 @@ pub trait DiskFile: Debug + Send {
     fn length(&self) -> io::Result<u64>;
 
     /// Like [`Self::length`], but cheap enough for every write.
-    #[doc(hidden)]
     fn seek_length(&self) -> io::Result<u64> {
         self.length()
     }
@@ -132,7 +127,6 @@ pub trait DiskFile: Debug + Send {
     fn file_id(&self) -> io::Result<u64>;
 
     /// Returns the device and inode numbers, which tell whether two open files are the same.
-    #[doc(hidden)]
     fn inode(&self) -> io::Result<(u64, u64)> {
         Ok((0, self.file_id()?))
     }

@@ -57,7 +57,6 @@ impl Drop for ChangeGuard {
 }
 
 impl DataDirs {
-    #[doc(hidden)]
     pub fn inventory(&self) -> FileInventory<'_> {
         FileInventory { dirs: self }
     }

@@ -61,7 +61,6 @@ pub use format::{
     ENTRY_OVERHEAD, MAX_BATCH_BYTES, SnapshotCompression, list_log_files, log_name, parse_log_name,
     parse_snapshot_name, push_entry, snapshot_name,
 };
-#[doc(hidden)]
 pub use inventory::{ChangeGuard, FileFault, FileInventory};
 pub use lock::DirLock;
 pub use log::{LogConfig, LogError, SyncReport, TxnLog};

@@ -53,7 +53,6 @@ impl DataDirs {
     }
 
     /// Locks each directory that nobody has locked, because it has replaced the original one.
-    #[doc(hidden)]
     pub fn lock_replacements(&self) -> DirLock {
         let lock = |dir| self.disk.lock_dir(dir, LockMode::Exclusive);
         DirLock {

@@ -171,7 +171,6 @@ pub(crate) fn is_denied(error: &io::Error) -> bool {
 
 /// Sets the permissions of a file that this process has created, unless its volume has fixed
 /// permissions, as an SMB share does.
-#[doc(hidden)]
 pub fn set_mode_if_supported(file: &File, mode: u32) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(mode))
         .or_else(|error| MODE_CHANGE.ignore_unsupported(error, file.metadata()))

@@ -81,7 +81,6 @@ impl From<AuthError> for io::Error {
 
 /// Returns whether `error` shows that the TLS or SASL credentials of either side were rejected. A
 /// closed connection or a generic handshake failure does not, because a timeout causes those too.
-#[doc(hidden)]
 pub fn is_credential_rejection(error: &io::Error) -> bool {
     let sasl = error.get_ref().and_then(|inner| inner.downcast_ref());
     matches!(

@@ -52,7 +52,6 @@ pub struct ServerContext {
     pub metrics: Arc<Metrics>,
     pub extension_metrics: Arc<ExtensionMetrics>,
     pub diagnostics: Arc<RequestDiagnostics>,
-    #[doc(hidden)]
     pub events: Arc<EventRecord>,
 }
 

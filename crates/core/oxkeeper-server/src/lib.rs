@@ -32,7 +32,6 @@ mod control;
 mod diagnostics;
 mod dry_run;
 mod error;
-#[doc(hidden)]
 pub mod events;
 pub mod four_letter;
 mod handle;
@@ -46,7 +45,6 @@ mod pipeline;
 mod quorum;
 mod reload;
 mod reports;
-#[doc(hidden)]
 pub mod requests;
 mod resource_monitor;
 mod resources;
@@ -62,23 +60,17 @@ mod throttle;
 mod tree_growth;
 
 pub use builder::{BuildError, ConfigBuilder};
-#[doc(hidden)]
 pub use clients::request_filter::ConnectionLoss;
-#[doc(hidden)]
 pub use dry_run::dry_run_startup;
 pub use error::{FatalError, PortError, ServeError, ServerStopped};
 pub use handle::Server;
-#[doc(hidden)]
 pub use memory::{Defragmenter, set_defragmenter};
 pub use ox_config as config;
 pub use ox_config::Config;
-#[doc(hidden)]
 pub use ox_metrics::process::DROPPED_LOG_LINES;
 pub use ox_replica::ServerMode;
 pub use reload::ReloadReport;
-#[doc(hidden)]
 pub use resources::tree_memory_limit;
-#[doc(hidden)]
 pub use rolling_file::RollingFile;
 pub use security::QuorumCredentials;
 pub use startup::LoadedServer;

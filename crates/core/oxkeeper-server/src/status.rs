@@ -85,7 +85,6 @@ impl StatusCell {
     }
 
     /// Returns the last zxid from its ensemble, if this server is a former member that runs standalone.
-    #[doc(hidden)]
     pub fn last_replicated_zxid(&self) -> Option<Zxid> {
         self.last_replicated_zxid
     }

@@ -65,8 +65,7 @@ impl HttpPort {
 }
 
 impl HttpServices {
-    /// Also serves the metrics of a JMX exporter, if one is given. Not part of the stable API.
-    #[doc(hidden)]
+    /// Also serves the metrics of a JMX exporter, if one is given.
     pub fn with_exporter(exporter: Option<Agent>) -> Self {
         Self {
             exporter,

@@ -92,7 +92,6 @@ impl Finding {
     }
 
     /// Reports that a running server has the `fault` in its files. `steps` save its tree.
-    #[doc(hidden)]
     pub fn new_running_without_files(fault: &str, steps: &str) -> Self {
         Self {
             resolution: Some(steps.to_owned()),

@@ -37,12 +37,10 @@ impl MemberHosts {
         }
     }
 
-    #[doc(hidden)]
     pub fn set_hosts(&self, hosts: Vec<String>) {
         *self.hosts.lock() = hosts;
     }
 
-    #[doc(hidden)]
     pub async fn is_authorized(&self, principal: &Principal) -> bool {
         let Some(named) = principal.host() else {
             return false;

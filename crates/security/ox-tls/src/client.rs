@@ -64,8 +64,7 @@ impl TlsClient {
     }
 
     /// Like [`Self::load`], for a PEM key store whose private key may be in a separate file. The
-    /// certificates in `also_trusted` are trusted too, if it can be read. Not part of the stable API.
-    #[doc(hidden)]
+    /// certificates in `also_trusted` are trusted too, if it can be read.
     pub fn load_with_key_file(
         settings: &ClientSettings,
         key_file: Option<&Path>,

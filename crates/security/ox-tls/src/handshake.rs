@@ -45,7 +45,6 @@ impl HandshakeError {
     }
 
     /// Returns whether this side has rejected the peer's certificate.
-    #[doc(hidden)]
     pub fn is_peer_certificate_rejected(&self) -> bool {
         matches!(
             self,
@@ -55,7 +54,6 @@ impl HandshakeError {
 
     /// Returns whether `error` shows that either side has rejected a certificate. With TLS 1.3, the
     /// peer's alert arrives at the first read after the handshake.
-    #[doc(hidden)]
     pub fn is_certificate_rejection(error: &io::Error) -> bool {
         let tls = error
             .get_ref()

@@ -17,7 +17,8 @@ fn parse_flags(flags: &[&str]) -> Vec<SystemProperty> {
 }
 
 fn load_for_session(sources: &ClientSources) -> Result<ClientConfig, String> {
-    ClientConfig::load(sources, ConnectionPurpose::Session).map_err(|errors| errors.to_string())
+    ClientConfig::load(sources, ConnectionPurpose::Session, None)
+        .map_err(|errors| errors.to_string())
 }
 
 fn load_with_properties(properties: &[&str]) -> Result<ClientConfig, String> {
@@ -229,7 +230,7 @@ fn client_falls_back_to_server_tls_stores() {
             server_stores: endpoint.server_stores.clone(),
             ..ClientSources::default()
         };
-        ClientConfig::load(&sources, ConnectionPurpose::FourLetterWord)
+        ClientConfig::load(&sources, ConnectionPurpose::FourLetterWord, None)
             .map_err(|errors| errors.to_string())
     };
     assert!(ask(&[]).unwrap().tls.is_some());

@@ -91,7 +91,7 @@ fn parser_reads_exactly_the_supported_keys() {
         flags,
         ..ClientSources::default()
     };
-    ClientConfig::load(&client, ConnectionPurpose::Session).unwrap();
+    ClientConfig::load(&client, ConnectionPurpose::Session, None).unwrap();
 
     let read = RECORDED_LOOKUPS.take();
     let unread =

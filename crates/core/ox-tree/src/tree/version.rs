@@ -6,7 +6,6 @@
 use super::NodeRef;
 
 /// One state of one znode's data or child names.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ContentVersion {
     /// An ID can be reused, but not without a new last change.
@@ -17,7 +16,6 @@ pub struct ContentVersion {
     child_count: Option<usize>,
 }
 
-#[doc(hidden)]
 impl NodeRef<'_> {
     /// Returns the version of [`Self::data`].
     pub fn data_version(&self) -> ContentVersion {

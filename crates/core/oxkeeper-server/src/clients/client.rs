@@ -225,7 +225,6 @@ impl ClientHandle {
     }
 
     /// Returns the number of bytes received and sent, before compression and encryption.
-    #[doc(hidden)]
     #[inline]
     pub fn traffic_bytes(&self) -> u64 {
         self.received_bytes().wrapping_add(self.sent_bytes())
@@ -416,7 +415,6 @@ impl ClientHandle {
     }
 
     /// Like [`Self::close`], and reports `message` as the reason.
-    #[doc(hidden)]
     pub fn close_with_message(&self, message: &'static str) {
         self.set_close_cause(CloseCause::Requested(message));
         self.close();

@@ -34,7 +34,6 @@ const MAX_LINGERING_CONNECTIONS: usize = 1024;
 pub struct ClientRegistry {
     pub table: ConnectionTable,
     pub addresses: Arc<ClientAddresses>,
-    #[doc(hidden)]
     pub closed: ClosedConnections,
     /// Records session activity from read requests, which bypass the core.
     pub(crate) touches: SessionTouches,
@@ -77,21 +76,18 @@ impl ClientRegistry {
 
     /// Refuses reconnections to the sessions that match `filter`, for `oxkeeper test-server`. Only
     /// the first call has an effect.
-    #[doc(hidden)]
     pub fn set_cut_off_filter(&self, filter: impl Fn(SessionId) -> bool + Send + Sync + 'static) {
         self.cut_off_filter.get_or_init(|| Box::new(filter));
     }
 
     /// Lets `filter` close a connection at any request, for `oxkeeper test-server`. Only the first
     /// call has an effect.
-    #[doc(hidden)]
     pub fn set_request_filter(&self, filter: RequestFilter) {
         self.request_filter.get_or_init(|| filter);
     }
 
     /// Reports each new session before its client receives the connect response, for
     /// `oxkeeper test-server`. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_new_session_listener(&self, listener: impl Fn(SessionId) + Send + Sync + 'static) {
         self.new_session_listener.get_or_init(|| Box::new(listener));
     }

@@ -10,7 +10,6 @@ pub(crate) type RequestFilter =
 
 /// The loss of a connection at one request. Earlier requests are answered, and later ones are
 /// discarded.
-#[doc(hidden)]
 pub struct ConnectionLoss {
     /// Whether the request is applied first. Its response is never sent.
     pub applies_request: bool,

@@ -149,7 +149,6 @@ impl ConnectionTable {
     }
 
     /// Returns the connections that close from now on. The caller must receive them promptly.
-    #[doc(hidden)]
     pub fn subscribe_to_closes(&self) -> mpsc::UnboundedReceiver<Arc<ClientHandle>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let subscribers = &mut self.table.lock().close_subscribers;

@@ -22,7 +22,6 @@ const ENTRY_BYTES: usize = 24;
 const EPHEMERALS_PER_READ: usize = 256;
 
 /// A heading or an entry of a [`SteppedReport`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum ReportValue<'a> {
     Session(SessionId),
@@ -30,7 +29,6 @@ pub enum ReportValue<'a> {
 }
 
 /// Formats a [`SteppedReport`]. Its methods are called under the database lock.
-#[doc(hidden)]
 pub trait ReportWriter {
     /// Starts the group to which the following entries belong.
     fn begin_group(&mut self, heading: ReportValue<'_>);
@@ -40,13 +38,11 @@ pub trait ReportWriter {
 }
 
 /// The error for a report that cannot be completed.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 #[error("the database was replaced while the report was being sent")]
 pub struct DatabaseReplaced;
 
 /// A list of paths by session, or of sessions by path, that may be too large to copy at once.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct SteppedReport(Position);
 

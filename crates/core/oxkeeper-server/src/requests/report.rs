@@ -192,7 +192,6 @@ impl ClientHandle {
     }
 
     /// Reports the connection's record, unless it has no session or has just ended.
-    #[doc(hidden)]
     pub fn report_requests(&self, clock: ServerClock) -> Option<ConnectionReport> {
         let summary = self.summarize()?;
         self.with_requests(|record| {
@@ -203,7 +202,6 @@ impl ClientHandle {
 
     /// Returns the number of unanswered requests, and the time of the last failure in microseconds
     /// since startup.
-    #[doc(hidden)]
     pub fn request_trouble(&self) -> (u64, Option<i64>) {
         self.with_requests(|record| {
             let last_failure = record.failures().last().map(|failure| failure.last);
@@ -212,7 +210,6 @@ impl ClientHandle {
     }
 
     /// Returns the recorded failures in `scope`.
-    #[doc(hidden)]
     pub fn find_failures(&self, clock: ServerClock, scope: PathScope<'_>) -> Vec<FailureReport> {
         let clock = WallClock::new(clock);
         self.with_requests(|record| FailureReport::find_in(record, clock, scope).collect())

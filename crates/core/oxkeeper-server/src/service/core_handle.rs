@@ -72,7 +72,6 @@ impl CoreHandle {
     }
 
     /// Like [`Self::dump_sessions`], without the ephemeral znodes.
-    #[doc(hidden)]
     pub async fn list_sessions(&self) -> SessionDump {
         reports::list_sessions(&self.context, &self.core).await
     }

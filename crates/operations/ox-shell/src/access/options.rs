@@ -66,7 +66,7 @@ impl ClientOptions {
             }));
             sources.secure = Some(true);
         }
-        ClientConfig::load_with_key_file(&sources, purpose, self.key.as_deref())
+        ClientConfig::load(&sources, purpose, self.key.as_deref())
             .map_err(|errors| format_config_errors(&errors))
     }
 
