@@ -302,7 +302,7 @@ async fn read_exact(stream: &mut (impl AsyncRead + Unpin), bytes: &mut [u8]) -> 
 mod tests {
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD;
-    use ox_kerberos::sample_realm::{self, SampleCredentials};
+    use ox_kerberos::testing::{self, SampleCredentials};
     use ox_sasl::{DigestInitiator, GssapiConfig, SaslService, UserPasswords};
     use ox_secret::Secret;
     use tokio::io::{DuplexStream, duplex};
@@ -413,14 +413,12 @@ mod tests {
     async fn cve_2023_44981_only_member_host_principals_are_authorized() {
         let mut auth = new_quorum_auth("a", true, fixed_nonce);
         let gssapi = GssapiConfig {
-            acceptor: sample_realm::make_acceptor().into(),
+            acceptor: testing::make_acceptor().into(),
             naming: None,
         };
         auth.acceptor = auth.acceptor.with_gssapi(Some(gssapi));
-        auth.hosts.set_hosts(vec![
-            "Zk1".to_owned(),
-            sample_realm::SAMPLE_REALM.to_owned(),
-        ]);
+        auth.hosts
+            .set_hosts(vec!["Zk1".to_owned(), testing::SAMPLE_REALM.to_owned()]);
         for (parts, is_member) in [
             (&["zk", "zk1"][..], true),
             (&["eve"], false),
@@ -434,7 +432,7 @@ mod tests {
         ] {
             let (mut ours, mut theirs) = duplex(10_000);
             let claim =
-                sample_realm::make_client_context().wrap_message(b"\x01\0\0\0zk/zk1@SAMPLE.TEST");
+                testing::make_client_context().wrap_message(b"\x01\0\0\0zk/zk1@SAMPLE.TEST");
             for token in [
                 SampleCredentials::for_client(parts).build_initial_token(),
                 claim,

@@ -216,7 +216,7 @@ mod tests {
     use super::*;
     use crate::crypto::EncType;
     use crate::messages::{KerberosOctetString, KerberosString, build_flag_bits};
-    use crate::sample_realm::{self, SampleCredentials};
+    use crate::testing::{self, SampleCredentials};
 
     fn protocol_error_code(result: Result<AuthenticatedClient, Error>) -> Option<i32> {
         match result {
@@ -241,7 +241,7 @@ mod tests {
         changed.authenticator = encode::<AUTHENTICATOR_TAG>(authenticator).unwrap();
         assert_eq!(
             protocol_error_code(
-                sample_realm::make_acceptor().accept_token(&changed.build_initial_token())
+                testing::make_acceptor().accept_token(&changed.build_initial_token())
             ),
             expected
         );
@@ -250,9 +250,9 @@ mod tests {
     fn seconds_from_now(seconds: i64) -> GeneralizedTime {
         let span = Duration::from_secs(seconds.unsigned_abs());
         let time = if seconds < 0 {
-            sample_realm::fixed_time() - span
+            testing::fixed_time() - span
         } else {
-            sample_realm::fixed_time() + span
+            testing::fixed_time() + span
         };
         GeneralizedTime::from_system_time(time).unwrap()
     }
@@ -306,11 +306,11 @@ mod tests {
     fn replayed_token_is_rejected_on_all_ports() {
         let (token, one) = (
             SampleCredentials::for_client(&["bob"]).build_initial_token(),
-            sample_realm::make_acceptor(),
+            testing::make_acceptor(),
         );
         let other = KerberosAcceptor {
             replays: Arc::clone(&one.replays),
-            ..sample_realm::make_acceptor()
+            ..testing::make_acceptor()
         };
         assert_eq!(one.accept_token(&token).unwrap().client.name(), "bob");
         assert_eq!(
@@ -325,7 +325,7 @@ mod tests {
 
     #[test]
     fn enctype_not_permitted_by_krb5_conf_is_rejected() {
-        let mut acceptor = sample_realm::make_acceptor();
+        let mut acceptor = testing::make_acceptor();
         Arc::make_mut(&mut acceptor.realms).permitted = vec![EncType::Aes256Sha2];
         let result =
             acceptor.accept_token(&SampleCredentials::for_client(&["bob"]).build_initial_token());
@@ -340,9 +340,7 @@ mod tests {
         let token =
             SampleCredentials::for_client(&["WELLKNOWN", "ANONYMOUS"]).build_initial_token();
         assert_eq!(
-            sample_realm::make_acceptor()
-                .accept_token(&token)
-                .unwrap_err(),
+            testing::make_acceptor().accept_token(&token).unwrap_err(),
             Error::Anonymous
         );
     }
@@ -369,7 +367,7 @@ mod tests {
         let mut request =
             decode::<AP_REQ, ApReq>(context::decode_gss_token(AP_REQ_TOKEN_ID, &token).unwrap())
                 .unwrap();
-        let acceptor = sample_realm::make_acceptor();
+        let acceptor = testing::make_acceptor();
         let accept = |request: &ApReq| {
             let request = encode::<AP_REQ>(request.clone()).unwrap();
             protocol_error_code(

@@ -259,15 +259,15 @@ fn build_wrap_header(flags: u8, extra_count: u16, sequence_number: u64) -> Vec<u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample_realm::{self, SampleCredentials};
+    use crate::testing::{self, SampleCredentials};
 
     fn make_context_pair() -> (SecurityContext, SecurityContext) {
         let (offer, token) = PendingContext::new(
             &SampleCredentials::for_client(&["bob"]).build_ticket(),
-            sample_realm::fixed_time(),
+            testing::fixed_time(),
         )
         .unwrap();
-        let accepted = sample_realm::make_acceptor().accept_token(&token).unwrap();
+        let accepted = testing::make_acceptor().accept_token(&token).unwrap();
         (
             offer.verify_ap_rep(&accepted.proof.unwrap()).unwrap(),
             accepted.context,
@@ -318,13 +318,13 @@ mod tests {
     #[test]
     fn ap_rep_for_another_request_is_rejected() {
         let ticket = SampleCredentials::for_client(&["bob"]).build_ticket();
-        let (_, token) = PendingContext::new(&ticket, sample_realm::fixed_time()).unwrap();
-        let proof = sample_realm::make_acceptor()
+        let (_, token) = PendingContext::new(&ticket, testing::fixed_time()).unwrap();
+        let proof = testing::make_acceptor()
             .accept_token(&token)
             .unwrap()
             .proof
             .unwrap();
-        let later = sample_realm::fixed_time() + std::time::Duration::from_micros(1);
+        let later = testing::fixed_time() + std::time::Duration::from_micros(1);
         assert!(
             PendingContext::new(&ticket, later)
                 .unwrap()

@@ -252,11 +252,11 @@ fn load(path: &Path) -> Result<Arc<Keytab>, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sample_realm;
+    use crate::testing;
 
     #[test]
     fn keys_of_unpermitted_types_are_ignored() {
-        let (acceptor, mut realms) = (sample_realm::make_acceptor(), RealmConfig::default());
+        let (acceptor, mut realms) = (testing::make_acceptor(), RealmConfig::default());
         let keytab = acceptor.keytab.get_or_reload();
         keytab
             .ensure_usable_key(&acceptor.service, &realms)

@@ -24,8 +24,8 @@ mod profile;
 mod realms;
 mod replay_cache;
 mod rules;
-// A test fixture, but part of the released client API.
-pub mod sample_realm;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod ticket;
 mod transit;
 mod transport;

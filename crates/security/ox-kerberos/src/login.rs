@@ -233,7 +233,7 @@ mod tests {
 
     use super::*;
     use crate::messages::{KRB_ERROR, KrbError, PROTOCOL_VERSION, encode, to_kerberos_time};
-    use crate::sample_realm;
+    use crate::testing;
 
     /// Runs a mock KDC that rejects every key.
     async fn reject_all_requests(listener: TcpListener, requests: Arc<AtomicUsize>) {
@@ -242,7 +242,7 @@ mod tests {
             msg_type: KRB_ERROR,
             ctime: None,
             cusec: None,
-            stime: to_kerberos_time(sample_realm::fixed_time()).unwrap().0,
+            stime: to_kerberos_time(testing::fixed_time()).unwrap().0,
             susec: Any::null(),
             error_code: codes::PREAUTH_FAILED,
             crealm: None,
@@ -270,15 +270,15 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (mut realms, requests) = (RealmConfig::default(), Arc::default());
         realms.set_default_realm(
-            sample_realm::SAMPLE_REALM,
+            testing::SAMPLE_REALM,
             &listener.local_addr().unwrap().to_string(),
         );
         tokio::spawn(reject_all_requests(listener, Arc::clone(&requests)));
         let login =
             KerberosLogin::new(CredentialSource::Cache(PathBuf::new(), None), realms.into());
         let (old, new, now) = (
-            sample_realm::make_acceptor(),
-            sample_realm::make_acceptor(),
+            testing::make_acceptor(),
+            testing::make_acceptor(),
             Instant::now(),
         );
         for (own, time, expected) in [

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use ox_kerberos::sample_realm::{self, SampleCredentials};
+use ox_kerberos::testing::{self, SampleCredentials};
 use ox_secret::Secret;
 
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 
 fn make_gssapi_acceptor(users: UserPasswords) -> SaslAcceptor {
     let gssapi = GssapiConfig {
-        acceptor: Arc::new(sample_realm::make_acceptor()),
+        acceptor: Arc::new(testing::make_acceptor()),
         naming: None,
     };
     SaslAcceptor::new(SaslService::CLIENT_AUTH, users).with_gssapi(Some(gssapi))
@@ -30,7 +30,7 @@ fn authenticate_like_jdk(
     );
     let mut take = |token: &[u8]| exchange.evaluate_token(&acceptor, token, || [0; 30]);
     take(&SampleCredentials::for_client(principal_parts).build_initial_token())?;
-    let result = take(&sample_realm::make_client_context().wrap_message(layer_selection));
+    let result = take(&testing::make_client_context().wrap_message(layer_selection));
     assert_eq!(
         take(&SampleCredentials::for_client(principal_parts).build_initial_token()),
         Err(SaslError::UnexpectedToken)
@@ -93,7 +93,7 @@ fn digest_challenge_is_sent_only_if_users_exist() {
 #[test]
 fn server_without_ap_rep_is_rejected() {
     let ticket = SampleCredentials::for_client(&["bob"]).build_ticket();
-    let (mut attempt, _) = AuthAttempt::with_ticket(&ticket, sample_realm::fixed_time()).unwrap();
+    let (mut attempt, _) = AuthAttempt::with_ticket(&ticket, testing::fixed_time()).unwrap();
     assert_eq!(
         attempt.evaluate_token(b"", || [0; 30]),
         Err(SaslError::GssapiUnavailable)

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use ox_kerberos::sample_realm::{self, SampleCredentials};
+use ox_kerberos::testing::{self, SampleCredentials};
 use ox_kerberos::{Keytab, NameMapper, RealmConfig, TicketCache};
 use ox_sasl::{
     AuthAttempt, GssapiConfig, SaslAcceptor, SaslReply, SaslService, ServerExchange, UserPasswords,
@@ -42,7 +42,7 @@ const NO_SECURITY_LAYER: &[u8] = b"\x01\0\0\0";
 fn try_authenticate(bytes: &[u8]) -> bool {
     let (mode, input) = split_mode_byte(bytes);
     let (mut presented, mut first) = (SampleCredentials::for_client(&[USER_NAME]), None);
-    let mut last = sample_realm::make_client_context().wrap_message(NO_SECURITY_LAYER);
+    let mut last = testing::make_client_context().wrap_message(NO_SECURITY_LAYER);
     let mut may_pass = true;
     match mode % 6 {
         0 => first = Some(input.to_vec()),
@@ -51,7 +51,7 @@ fn try_authenticate(bytes: &[u8]) -> bool {
         3 => {
             (may_pass, last) = (
                 input.starts_with(&NO_SECURITY_LAYER[..1]),
-                sample_realm::make_client_context().wrap_message(input),
+                testing::make_client_context().wrap_message(input),
             )
         }
         4 => last = input.to_vec(),
@@ -66,7 +66,7 @@ fn try_authenticate(bytes: &[u8]) -> bool {
         return false;
     };
     // Only one part is mutated, and both the ticket and the authenticator name the client.
-    assert_eq!(user, format!("{USER_NAME}@{}", sample_realm::SAMPLE_REALM));
+    assert_eq!(user, format!("{USER_NAME}@{}", testing::SAMPLE_REALM));
     assert!(may_pass, "a security layer was accepted");
     assert_eq!(
         run_sasl_exchange(&acceptor, &first, &last),
@@ -78,8 +78,8 @@ fn try_authenticate(bytes: &[u8]) -> bool {
 
 fn new_gssapi_acceptor() -> SaslAcceptor {
     let gssapi = GssapiConfig {
-        acceptor: Arc::new(sample_realm::make_acceptor()),
-        naming: NameMapper::parse("DEFAULT", Some(sample_realm::SAMPLE_REALM)).ok(),
+        acceptor: Arc::new(testing::make_acceptor()),
+        naming: NameMapper::parse("DEFAULT", Some(testing::SAMPLE_REALM)).ok(),
     };
     SaslAcceptor::new(SaslService::CLIENT_AUTH, UserPasswords::default()).with_gssapi(Some(gssapi))
 }
@@ -113,7 +113,7 @@ fn fuzz_client_side_parsers(credentials: &SampleCredentials, input: &[u8]) {
             .map(|keytab| keytab.ensure_usable_key(ticket.client(), &RealmConfig::default())),
     );
     drop(TicketCache::parse(input));
-    let (mut attempt, _) = AuthAttempt::with_ticket(&ticket, sample_realm::fixed_time())
+    let (mut attempt, _) = AuthAttempt::with_ticket(&ticket, testing::fixed_time())
         .expect("the sample ticket is valid");
     assert_ne!(attempt.evaluate_token(input, || [0; 30]), Ok(None));
 }

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use ox_kerberos::sample_realm::{self, SampleCredentials};
+use ox_kerberos::testing::{self, SampleCredentials};
 use ox_kerberos::{KerberosAcceptor, Krb5Profile, RealmConfig};
 
 use crate::harness::FuzzTarget;
@@ -51,10 +51,10 @@ fn is_ticket_accepted(bytes: &[u8]) -> bool {
             return false;
         }
     };
-    drop(realms.configured_kdcs(sample_realm::SAMPLE_REALM));
+    drop(realms.configured_kdcs(testing::SAMPLE_REALM));
     let acceptor = KerberosAcceptor {
         realms,
-        ..sample_realm::make_acceptor()
+        ..testing::make_acceptor()
     };
     if let Err(error) = acceptor.accept_token(
         &SampleCredentials::for_foreign_realm(CLIENT_REALM, transited).build_initial_token(),

@@ -1,6 +1,6 @@
 //! Fuzzes DNS SRV responses for KDC discovery.
 
-use ox_kerberos::sample_realm::parse_kdcs_from_dns_response;
+use ox_kerberos::testing::parse_kdcs_from_dns_response;
 
 use crate::harness::FuzzTarget;
 
