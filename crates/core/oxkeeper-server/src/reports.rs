@@ -96,7 +96,7 @@ fn peer_report(
     Some(PeerReport {
         state,
         quorum_size: members.voters().count(),
-        leader: context.status.extensions.lock().upstream,
+        leader: status.upstream,
         synced_observers: keeps_observers.then(|| count(&|_, follows| !follows)),
         leading: (mode == ServerMode::Leader).then(|| LeaderReport {
             learners: learners.len(),

@@ -28,6 +28,8 @@ pub struct ServerStatus {
     pub electing_since: Option<i64>,
     /// The current leader, which may be this server.
     pub leader: Option<ServerId>,
+    /// The observer master of an observer that has one; otherwise the leader.
+    pub upstream: Option<ServerId>,
     /// On a leader, the synchronized learners and whether each one votes.
     pub learners: Vec<(ServerId, bool)>,
     /// The number of sync requests from learners that are waiting for a commit.
@@ -59,18 +61,10 @@ impl ServerStatus {
     }
 }
 
-/// The status that has no field in [`ServerStatus`], which is frozen.
-#[derive(Debug, Default)]
-pub(crate) struct StatusExtensions {
-    /// The observer master of an observer that has one; otherwise the leader.
-    pub(crate) upstream: Option<ServerId>,
-}
-
 /// Holds the current [`ServerStatus`], which the core task writes and other tasks read.
 #[derive(Debug, Default)]
 pub struct StatusCell {
     status: Mutex<ServerStatus>,
-    pub(crate) extensions: Mutex<StatusExtensions>,
     /// Signalled when `ServerStatus::mode` changes.
     mode_changes: watch::Sender<()>,
     last_replicated_zxid: Option<Zxid>,

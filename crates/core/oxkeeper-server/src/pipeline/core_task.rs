@@ -331,13 +331,13 @@ impl CoreTask {
             return;
         }
         self.latency.on_peer_state(peer.state());
-        self.context.status.extensions.lock().upstream = peer.upstream();
         let mut status = self.context.status.lock();
         record_election(&self.context, &mut status, peer.state());
         status.state = Some(peer.state());
         status.data = peer.data_report();
         self.reporter.on_data_state(status.data);
         status.leader = peer.leader();
+        status.upstream = peer.upstream();
         status.members = Some((Arc::clone(peer.config()), peer.role()));
         let learners = peer.serving_learners();
         // Followers leave during a leadership transfer.
