@@ -33,8 +33,9 @@ use crate::{data_dirs, file, flags, own_address, unused_settings, value};
 /// Apache ZooKeeper's exit code for an unusable data directory.
 const DATA_DIR_EXIT_CODE: u8 = 3;
 
-/// The validated configuration of a server. Newer settings are in [`Self::extensions`].
+/// The validated configuration of a server.
 #[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
 pub struct Config {
     /// The address families to bind when a host name resolves to both:
     /// `-Djava.net.preferIPv4Stack`.
@@ -87,9 +88,10 @@ pub struct Config {
     pub logging: LoggingSettings,
     /// The audit log, if enabled.
     pub audit: Option<AuditSettings>,
-    /// The settings with secrets redacted, as the AdminServer reports them. This field also stores
-    /// [`Self::extensions`], so replacing it replaces them.
+    /// The settings with secrets redacted, as the AdminServer reports them.
     pub redacted: RedactedSettings,
+    /// Single settings that belong to none of the groups above.
+    pub extensions: Extensions,
     /// Whether to move unusable local data to a quarantine directory and replace it with the
     /// leader's data. This is set on the command line for a single start, not in the configuration
     /// file.
@@ -190,9 +192,9 @@ impl Config {
         root_logger.is_some_and(|root_logger| logging::has_console_appender(root_logger))
     }
 
-    /// Returns the settings that have no field of their own.
+    /// Returns the field of the same name.
     pub fn extensions(&self) -> &Extensions {
-        &self.redacted.extensions
+        &self.extensions
     }
 
     /// Reads the remaining settings, and fails if any error was reported.
@@ -261,6 +263,7 @@ impl Config {
             logging: LoggingSettings::read(reader),
             audit: AuditSettings::read(reader),
             redacted: RedactedSettings::read(reader),
+            extensions: Extensions::read(reader),
             repair_from_peers: false,
             path: None,
             warnings: Vec::new(),

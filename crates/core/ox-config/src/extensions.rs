@@ -1,4 +1,4 @@
-//! The settings that have no field in [`Config`](crate::Config), whose released structs are frozen.
+//! Single settings that belong to none of the groups in [`Config`](crate::Config).
 //!
 //! Invariant: each key is parsed once, and the key table decides whether a reload replaces it.
 
@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 use crate::clickhouse::read_max_read_bytes;
 use crate::keys::{self, Key, Reload};
-use crate::problem::SettingOrigin;
 use crate::reader::{ConfigReader, RawSetting};
 use crate::value::decode_java_long;
 
@@ -26,7 +25,7 @@ macro_rules! extensions {
             }
 
             /// Takes the values of the reloadable keys from `new`.
-            pub(crate) fn reload(&mut self, new: Self) {
+            pub fn reload(&mut self, new: Self) {
                 $(if keys::$key.reload == Reload::Live {
                     self.$name = new.$name;
                 })*
@@ -81,17 +80,9 @@ fn read_max_bytes(reader: &mut ConfigReader, key: Key) -> Option<usize> {
     number.map(|number| to_limit(number).unwrap_or(usize::MAX))
 }
 
-impl Default for Extensions {
-    /// Returns the values of a configuration that sets none of the keys.
-    fn default() -> Self {
-        let mut empty = ConfigReader::new(SettingOrigin::Arguments, [].into());
-        Self::read(&mut empty)
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use crate::{Config, RedactedSettings};
+    use crate::Config;
 
     fn parse(lines: &str) -> Config {
         let dir = tempfile::tempdir().unwrap();
@@ -132,17 +123,8 @@ mod tests {
     fn reload_changes_only_reloadable_keys() {
         let mut config = parse("clickhouse.maxReadBytes=1");
         let new = parse("clickhouse.maxReadBytes=2\n4lw.mntr.dataState=false");
-        config.redacted.reload(new.redacted);
+        config.extensions.reload(new.extensions);
         assert!(!config.extensions().mntr_data_state);
         assert_eq!(config.extensions().clickhouse_max_read_bytes, Some(1));
-    }
-
-    #[test]
-    fn replacing_the_redacted_settings_restores_the_defaults() {
-        let config = Config {
-            redacted: RedactedSettings::default(),
-            ..parse("admin.consolePublicDetails=true\n4lw.mntr.dataState=false")
-        };
-        assert_eq!(config.extensions(), parse("").extensions());
     }
 }

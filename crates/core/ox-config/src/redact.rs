@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use ox_proto::properties::PropertyEntry;
 use ox_secret::Secret;
 
-use super::extensions::Extensions;
 use super::reader::{ConfigReader, RawSetting};
 
 /// The placeholder for a redacted value.
@@ -22,8 +21,6 @@ pub struct RedactedSettings {
     pub properties: BTreeMap<String, String>,
     /// The values in the configuration file, kept only to detect changes.
     values: BTreeMap<String, Secret>,
-    /// Stored here because this is the only part of `Config` that can take a new field.
-    pub(crate) extensions: Extensions,
 }
 
 impl RedactedSettings {
@@ -34,15 +31,7 @@ impl RedactedSettings {
             values: values.collect(),
             properties: Self::redact_properties(reader.system_properties()),
             file: reader.redacted_file.take(),
-            extensions: Extensions::read(reader),
         }
-    }
-
-    /// Replaces the settings with those of a reloaded file. An extension that is not reloadable
-    /// keeps its value.
-    pub fn reload(&mut self, new: Self) {
-        (self.file, self.properties, self.values) = (new.file, new.properties, new.values);
-        self.extensions.reload(new.extensions);
     }
 
     /// Returns the keys whose values in the configuration file differ from those in `other`.

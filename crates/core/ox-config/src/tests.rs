@@ -223,6 +223,7 @@ fn minimal_file_has_apache_defaults() {
         overload: OverloadSettings::default(),
         throttles: ThrottleSettings::default(),
         redacted: config.redacted.clone(),
+        extensions: config.extensions.clone(),
         warnings: Vec::new(),
     };
     assert_eq!(config, expected);
@@ -331,6 +332,7 @@ fn every_key_sets_its_field() {
         overload: OverloadSettings::default(),
         throttles: ThrottleSettings::default(),
         redacted: config.redacted.clone(),
+        extensions: config.extensions.clone(),
         warnings: config.warnings.clone(),
     };
     assert_eq!(config, expected);

@@ -47,7 +47,8 @@ impl ServerContext {
         next.clickhouse.whitelist = new.clickhouse.whitelist;
         next.overload = new.overload;
         next.logging.level = new.logging.level;
-        next.redacted.reload(new.redacted);
+        next.extensions.reload(new.extensions);
+        next.redacted = new.redacted;
 
         let change = self.apply_limits(&next);
         let is_same_key = next.overload.memory_limit == old.overload.memory_limit;

@@ -71,10 +71,8 @@ fn member_fixture(lines: &str, module: &str) -> ConfigFixture {
 fn effective_config(fixture: &ConfigFixture, text: &str) -> Result<Config, ConfigErrors> {
     fs::write(&fixture.sources.arguments[0], text).unwrap();
     let config = fixture.load()?;
-    let mut redacted = RedactedSettings::default();
-    redacted.extensions = config.extensions().clone();
     Ok(Config {
-        redacted,
+        redacted: RedactedSettings::default(),
         warnings: Vec::new(),
         ..config
     })
