@@ -6,7 +6,6 @@ use std::time::UNIX_EPOCH;
 use ox_proto::{ServerId, Zxid};
 
 use crate::exposition::ExpositionWriter;
-use crate::extension_registry::ExtensionMetrics;
 use crate::peers::TimeLag;
 use crate::process::DROPPED_LOG_LINES;
 use crate::registry::Metrics;
@@ -52,7 +51,6 @@ pub(crate) fn write_extension_metrics(
     extensions: &ExtensionSamples,
     report: Option<&ServerReport>,
     metrics: &Metrics,
-    recorded: &ExtensionMetrics,
 ) {
     let name = "zk_ext_write_stage_seconds";
     let help = "Time that a sample of this server's writes spends in each stage, in seconds.";
@@ -78,7 +76,7 @@ pub(crate) fn write_extension_metrics(
     out.write_metric(name, "counter", help, DROPPED_LOG_LINES.value() as f64);
     metrics.leader_changes.write(out);
     if let Some(report) = report {
-        report.resources.write_metrics(out, recorded);
+        report.resources.write_metrics(out, metrics);
         write_learner_lag_metrics(out, metrics, report.zxid, &extensions.learners);
         write_time_lag_metrics(out, metrics);
     }

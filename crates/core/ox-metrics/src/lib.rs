@@ -1,13 +1,12 @@
 //! The server's metrics: lock-free instruments, process statistics, and their text formats.
 //!
-//! The server records into [`Metrics`] and [`ExtensionMetrics`], and fills in a [`ServerReport`] on
+//! The server records into [`Metrics`], and fills in a [`ServerReport`] on
 //! request. [`monitor`] formats them for `mntr`, and [`prometheus`] for scrapers.
 //! `docs/reference/metrics.md` is generated from this crate.
 
 mod connection;
 pub mod data_state;
 mod exposition;
-mod extension_registry;
 pub mod extensions;
 mod histogram;
 pub mod hot_paths;
@@ -29,7 +28,6 @@ pub mod stages;
 pub mod subtrees;
 
 pub use connection::{CompletedRequest, ConnectionStats};
-pub use extension_registry::ExtensionMetrics;
 pub use histogram::{Histogram, RecentHistogram};
 pub use instruments::{BufferSizeStats, Counter, Gauge, Summary};
 pub use registry::Metrics;

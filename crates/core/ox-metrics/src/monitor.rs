@@ -6,33 +6,24 @@ use std::fmt::Display;
 
 use ox_proto::PeerState;
 
-use crate::extension_registry::ExtensionMetrics;
 use crate::instruments::Summary;
 use crate::java_text::format_double;
 use crate::registry::{Metric, MetricValue, Metrics};
 use crate::report::{REPORTED_VERSION, ServerReport};
 
 /// Returns the response to `mntr`.
-pub fn format_mntr_response(
-    report: &ServerReport,
-    metrics: &Metrics,
-    extensions: &ExtensionMetrics,
-) -> String {
-    let lines = collect_monitor_entries(report, metrics, extensions).into_iter();
+pub fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
+    let lines = collect_monitor_entries(report, metrics).into_iter();
     lines
         .map(|(key, value)| format!("zk_{key}\t{value}\n"))
         .collect()
 }
 
 /// Returns the key and value of each `mntr` line.
-pub fn collect_monitor_entries(
-    report: &ServerReport,
-    metrics: &Metrics,
-    extensions: &ExtensionMetrics,
-) -> Vec<(String, String)> {
-    let recorded = recorded_metrics(metrics, extensions);
+pub fn collect_monitor_entries(report: &ServerReport, metrics: &Metrics) -> Vec<(String, String)> {
+    let recorded = recorded_metrics(metrics);
     let mut monitor = format_entries(collect_gauges(report, metrics).chain(recorded));
-    for (name, _, value) in report.resources.gauges(extensions) {
+    for (name, _, value) in report.resources.gauges(metrics) {
         monitor.push((
             name.to_owned(),
             value.map_or("-1".to_owned(), |it| it.to_string()),
@@ -142,11 +133,8 @@ fn gauge<'a>(value: impl Display) -> Option<MetricValue<'a>> {
     Some(MetricValue::Gauge(value.to_string()))
 }
 
-/// Returns the metrics of both registries, which do not depend on the server's role.
-pub(crate) fn recorded_metrics<'a>(
-    metrics: &'a Metrics,
-    extensions: &'a ExtensionMetrics,
-) -> impl Iterator<Item = Metric<'a>> {
+/// Returns the recorded metrics, which do not depend on the server's role.
+pub(crate) fn recorded_metrics(metrics: &Metrics) -> impl Iterator<Item = Metric<'_>> {
     let operations = metrics.operations.counts_by_metric_name().into_iter();
     let operations = operations.map(|(name, count)| {
         let name = format!("op_count_{name}");
@@ -157,10 +145,7 @@ pub(crate) fn recorded_metrics<'a>(
         let value = MetricValue::Counter(count);
         Metric { name, help, value }
     });
-    metrics
-        .exported()
-        .chain(operations)
-        .chain(extensions.exported())
+    metrics.exported().chain(operations)
 }
 
 /// Formats the peer state for `mntr`. The Zab phase is always reported as broadcast, because a

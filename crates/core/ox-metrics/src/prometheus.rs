@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use ox_replica::NamespaceCounts;
 
 use crate::exposition::{ExpositionWriter, Labels};
-use crate::extension_registry::ExtensionMetrics;
 use crate::extensions::{ExtensionSamples, write_extension_metrics};
 use crate::monitor::{collect_gauges, recorded_metrics};
 use crate::namespaces::NamespaceQuota;
@@ -38,16 +37,12 @@ pub struct ScrapeData {
 }
 
 /// Returns the body of a scrape response.
-pub fn render_scrape_response(
-    scrape: &ScrapeData,
-    metrics: &Metrics,
-    extensions: &ExtensionMetrics,
-) -> String {
+pub fn render_scrape_response(scrape: &ScrapeData, metrics: &Metrics) -> String {
     let mut out = ExpositionWriter::default();
     let report = scrape.report.as_ref();
     let gauges = report.map(|report| collect_gauges(report, metrics));
     let gauges = gauges.into_iter().flatten();
-    for Metric { name, help, value } in gauges.chain(recorded_metrics(metrics, extensions)) {
+    for Metric { name, help, value } in gauges.chain(recorded_metrics(metrics)) {
         let name = exported_name(name);
         match value {
             MetricValue::Text(_) => {}
@@ -82,7 +77,7 @@ pub fn render_scrape_response(
     if let Some(usage) = &scrape.usage {
         write_process_metrics(&mut out, usage);
     }
-    write_extension_metrics(&mut out, &scrape.extensions, report, metrics, extensions);
+    write_extension_metrics(&mut out, &scrape.extensions, report, metrics);
     crate::data_state::write_data_state_metrics(&mut out, &scrape.data, scrape.quarantined);
     out.into_text()
 }
@@ -204,7 +199,7 @@ mod tests {
 
     #[track_caller]
     fn assert_output_contains(scrape: &ScrapeData, metrics: &Metrics, expected: &[&str]) {
-        let text = render_scrape_response(scrape, metrics, &ExtensionMetrics::default());
+        let text = render_scrape_response(scrape, metrics);
         for expected in expected {
             assert!(text.contains(expected), "{expected}\n{text}");
         }
@@ -266,8 +261,7 @@ mod tests {
             usage: Some(ProcessUsage::current()),
             ..ScrapeData::default()
         };
-        let text =
-            render_scrape_response(&scrape, &Metrics::default(), &ExtensionMetrics::default());
+        let text = render_scrape_response(&scrape, &Metrics::default());
         let heads = text.lines().filter(|line| line.starts_with("# TYPE "));
         let mut heads: Vec<_> = heads.collect();
         let count = heads.len();

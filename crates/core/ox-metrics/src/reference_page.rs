@@ -15,7 +15,7 @@ use crate::prometheus::{
     ScrapeData, exported_name, render_namespace_traffic, render_scrape_response,
 };
 use crate::registry::MetricValue;
-use crate::{ExtensionMetrics, LeaderReport, Metrics, PeerReport, ServerReport};
+use crate::{LeaderReport, Metrics, PeerReport, ServerReport};
 
 const PAGE_INTRODUCTION: &str = "\
 # Metrics reference
@@ -115,10 +115,10 @@ fn format_label_names<'a>(samples: impl Iterator<Item = &'a str>) -> String {
 }
 
 fn render_reference_page() -> String {
-    let (metrics, extensions) = (Metrics::default(), ExtensionMetrics::default());
+    let metrics = Metrics::default();
     metrics.peers.get(ServerId(1));
-    let mntr = collect_gauges(&fully_populated_report(), &metrics)
-        .chain(recorded_metrics(&metrics, &extensions));
+    let mntr =
+        collect_gauges(&fully_populated_report(), &metrics).chain(recorded_metrics(&metrics));
     let mntr = BTreeMap::from_iter(mntr.map(|it| (exported_name(it.name), (it.value, it.help))));
     let mut rows: [BTreeMap<&str, String>; 4] = Default::default();
     for (name, (value, help)) in &mntr {
@@ -126,7 +126,7 @@ fn render_reference_page() -> String {
             rows[0].insert(name, format!("text | {help}"));
         }
     }
-    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics, &extensions)
+    let text = render_scrape_response(&fully_populated_scrape_data(), &metrics)
         + &render_namespace_traffic(&[(String::new(), Default::default())].into());
     for family in text.split("# HELP ").skip(1) {
         let mut lines = family.lines();

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::histogram::Histogram;
 use crate::hot_paths::HotPaths;
-use crate::instruments::{BufferSizeStats, Counter, Summary};
+use crate::instruments::{BufferSizeStats, Counter, Gauge, Summary};
 use crate::leader_changes::LeaderChangeCounters;
 use crate::namespaces::NamespaceTable;
 use crate::operations::OperationCounters;
@@ -81,14 +81,13 @@ macro_rules! metrics {
         }
     };
 }
-pub(crate) use metrics;
 
 // Each field is exported under its name, with its comment as the Prometheus `HELP` text. Its group
 // selects the `MetricValue`. The fields in `custom` are exported by `monitor.rs`, `prometheus.rs` or
-// `extensions.rs` instead.
+// `extensions.rs` instead. A name that Apache ZooKeeper does not have starts with `ext_`, and such a
+// counter ends with `_total`.
 metrics! {
-    /// The metrics of the released API, which is frozen. Newer ones are in
-    /// [`ExtensionMetrics`](crate::ExtensionMetrics).
+    /// The metrics that a server records.
     pub struct Metrics;
 
     counters {
@@ -170,6 +169,37 @@ metrics! {
         ttl_node_created_count: Counter,
         /// TTL znodes deleted.
         ttl_node_deleted_count: Counter,
+        /// Successful addAuth requests and SASL logins.
+        ext_auth_success_total: Counter,
+        /// Requests rejected by multiRead.maxOps or multiRead.maxResponseBytes.
+        ext_multi_read_rejections_total: Counter,
+    }
+
+    gauges {
+        /// Resident memory of the process without the page cache in bytes, or -1 if unknown.
+        ext_anonymous_memory_bytes: Gauge,
+        /// 1 if anonymous resident memory is close to the limit of the host or cgroup, otherwise 0.
+        ext_resident_memory_alarm: Gauge,
+        /// 1 if a file that a restart needs is missing, replaced or damaged, otherwise 0.
+        ext_files_alarm: Gauge,
+        /// Unsent responses and watch events of all clients, in bytes.
+        ext_client_output_bytes: Gauge,
+        /// The ceiling for that output in bytes. At the ceiling, large responses wait and slow clients are disconnected.
+        ext_client_output_limit_bytes: Gauge,
+        /// Bytes below the ceiling that are reserved for pipelined reads which wait for earlier writes.
+        ext_client_window_bytes: Gauge,
+        /// Requests that are being received or wait for the disk or the quorum, in bytes.
+        ext_client_input_bytes: Gauge,
+        /// The limit for that input in bytes, at which further large requests wait.
+        ext_client_input_limit_bytes: Gauge,
+        /// Requests that wait for their client to read, or for room for their responses, in bytes.
+        ext_client_deferred_bytes: Gauge,
+        /// The limit for those requests in bytes, at which connections with a full window stop receiving.
+        ext_client_deferred_limit_bytes: Gauge,
+        /// Large multiRead responses and ClickHouse's large messages, including reservations, in bytes.
+        ext_client_large_read_bytes: Gauge,
+        /// The limit for large reads in bytes, at which further ones wait.
+        ext_client_large_read_limit_bytes: Gauge,
     }
 
     basic_histograms {
@@ -280,6 +310,12 @@ metrics! {
 }
 
 impl Metrics {
+    /// Returns whether resident memory is close to the limit of the host or cgroup. That raises the
+    /// memory alarm, as the tree does when it reaches its limit.
+    pub fn has_resident_memory_alarm(&self) -> bool {
+        self.ext_resident_memory_alarm.value() > 0
+    }
+
     /// Records `times` completed reads with the same latency.
     #[inline]
     pub fn record_reads(&self, latency_micros: u64, times: u64) {
@@ -337,6 +373,25 @@ mod tests {
         metrics.record_writes(received.elapsed().as_micros().try_into().unwrap(), 1);
         assert_eq!(metrics.latency.count(), 1);
         assert!(2 <= metrics.latency.max());
+    }
+
+    #[test]
+    fn reset_clears_counters_and_keeps_gauges() {
+        let metrics = Metrics::default();
+        let value_of = |name: &str| {
+            let mut entries = crate::monitor::format_entries(metrics.exported()).into_iter();
+            entries.find(|entry| entry.0 == name).unwrap().1
+        };
+        let names = [
+            "ext_auth_success_total",
+            "ext_client_input_bytes",
+            "ext_files_alarm",
+        ];
+        metrics.ext_auth_success_total.add(2);
+        metrics.ext_client_input_bytes.set(Some(7));
+        assert_eq!(names.map(value_of), ["2", "7", "-1"]);
+        metrics.reset();
+        assert_eq!(names.map(value_of), ["0", "7", "-1"]);
     }
 
     #[test]

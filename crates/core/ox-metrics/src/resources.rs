@@ -5,7 +5,7 @@ use std::time::Duration;
 use ox_replica::{Limit, LimitRejections};
 
 use crate::exposition::ExpositionWriter;
-use crate::extension_registry::ExtensionMetrics;
+use crate::registry::Metrics;
 
 /// A resource that is exhausted or nearly so.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,9 +68,9 @@ impl ResourceStatus {
     /// Returns the name without `zk_`, the description and the value of each gauge.
     pub(crate) fn gauges(
         &self,
-        extensions: &ExtensionMetrics,
+        metrics: &Metrics,
     ) -> [(&'static str, &'static str, Option<u64>); 5] {
-        let memory_alarm = self.is_active(Alarm::Memory) || extensions.has_resident_memory_alarm();
+        let memory_alarm = self.is_active(Alarm::Memory) || metrics.has_resident_memory_alarm();
         [
             (
                 "ext_memory_alarm",
@@ -100,8 +100,8 @@ impl ResourceStatus {
         ]
     }
 
-    pub(crate) fn write_metrics(&self, out: &mut ExpositionWriter, extensions: &ExtensionMetrics) {
-        for (name, help, value) in self.gauges(extensions) {
+    pub(crate) fn write_metrics(&self, out: &mut ExpositionWriter, metrics: &Metrics) {
+        for (name, help, value) in self.gauges(metrics) {
             let name = format!("zk_{name}");
             out.write_metric(
                 &name,

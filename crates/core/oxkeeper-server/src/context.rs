@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ox_config::Config;
+use ox_metrics::Metrics;
 use ox_metrics::resources::ResourceStatus;
-use ox_metrics::{ExtensionMetrics, Metrics};
 use ox_proto::ServerId;
 use ox_replica::{ClickHouseExtensions, ServerMode};
 use ox_zab_net::MemberChannel;
@@ -50,7 +50,6 @@ pub struct ServerContext {
     pub(crate) throttles: ServerThrottles,
     pub status: Arc<StatusCell>,
     pub metrics: Arc<Metrics>,
-    pub extension_metrics: Arc<ExtensionMetrics>,
     pub diagnostics: Arc<RequestDiagnostics>,
     pub events: Arc<EventRecord>,
 }
@@ -74,12 +73,6 @@ impl ServerContext {
         } else {
             Ok(())
         }
-    }
-
-    /// Resets all counters and summaries, as `srst` does.
-    pub fn reset_metrics(&self) {
-        self.metrics.reset();
-        self.extension_metrics.reset();
     }
 
     /// Records an administrative operation in the audit log, if that is enabled.

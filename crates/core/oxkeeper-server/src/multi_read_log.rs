@@ -30,7 +30,7 @@ impl MultiReadLog {
         client: &ClientHandle,
         ops: usize,
     ) {
-        let metrics = &context.extension_metrics;
+        let metrics = &context.metrics;
         metrics.ext_multi_read_rejections_total.add(1);
         let max_ops = context.current_config().extensions().multi_read_max_ops;
         let (limiter, key) = if max_ops.is_some_and(|max| max < ops) {

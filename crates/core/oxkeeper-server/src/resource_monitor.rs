@@ -62,7 +62,7 @@ fn spawn_resource_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThr
         {
             tracing::info!("{change}");
         }
-        let has_resident_alarm = context.extension_metrics.has_resident_memory_alarm();
+        let has_resident_alarm = context.metrics.has_resident_memory_alarm();
         log.log_changes(
             &context.events,
             &context.resource_status(),

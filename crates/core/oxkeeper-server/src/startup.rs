@@ -231,7 +231,6 @@ impl LoadedState {
             clickhouse: extensions,
             status: Arc::new(StatusCell::new(last_replicated_zxid)),
             metrics,
-            extension_metrics: Arc::default(),
             diagnostics: Arc::default(),
             events: Arc::new(events),
             config,

@@ -125,11 +125,7 @@ impl Exporter {
         if let Some(mode) = status.mode {
             let report = reports::server_report(context, &status, mode);
             let sizes = reports::data_directory_sizes(context);
-            values.extend(collect_monitor_entries(
-                &report,
-                &context.metrics,
-                &context.extension_metrics,
-            ));
+            values.extend(collect_monitor_entries(&report, &context.metrics));
             values.insert("data_dir_size".into(), sizes.data.to_string());
             values.insert("log_dir_size".into(), sizes.log.to_string());
             values.insert("last_zxid".into(), report.zxid.to_string());

@@ -76,11 +76,8 @@ impl HttpService for MetricsEndpoint {
                     .is_some_and(|it| it.may_discover_path(context, tree, root, &path))
             });
         }
-        let text = prometheus::render_scrape_response(
-            &scrape,
-            &context.metrics,
-            &context.extension_metrics,
-        ) + &prometheus::render_namespace_traffic(&namespaces);
+        let text = prometheus::render_scrape_response(&scrape, &context.metrics)
+            + &prometheus::render_namespace_traffic(&namespaces);
         HttpResponse::new(StatusCode::OK, prometheus::CONTENT_TYPE, text)
     }
 }

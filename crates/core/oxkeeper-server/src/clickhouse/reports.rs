@@ -1,6 +1,6 @@
 //! Formats the reports that ClickHouse's system tables and Keeper's health checks read.
 
-use ox_metrics::{ExtensionMetrics, Metrics, ServerReport, monitor};
+use ox_metrics::{Metrics, ServerReport, monitor};
 use ox_proto::Zxid;
 use ox_proto::clickhouse::{Feature, FeatureSet};
 use ox_txnlog::{list_log_files, list_snapshot_files};
@@ -42,14 +42,10 @@ pub(super) fn format_lgif_response(storage: &ServerStorage) -> String {
 
 /// Formats the response to `mntr`. ClickHouse parses `zk_avg_latency` as an integer, and identifies
 /// the leader by `zk_followers`, which Apache ZooKeeper no longer reports.
-pub(crate) fn format_mntr_response(
-    report: &ServerReport,
-    metrics: &Metrics,
-    extensions: &ExtensionMetrics,
-) -> String {
+pub(crate) fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
     let leading = report.peer.as_ref().and_then(|peer| peer.leading.as_ref());
     let mut out = String::new();
-    for (key, mut value) in monitor::collect_monitor_entries(report, metrics, extensions) {
+    for (key, mut value) in monitor::collect_monitor_entries(report, metrics) {
         match (key.as_str(), leading) {
             ("avg_latency", _) => {
                 let latency = &metrics.latency;

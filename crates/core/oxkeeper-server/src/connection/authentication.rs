@@ -74,7 +74,7 @@ impl Authenticator {
                 granted,
                 self.context.config.limits.jute_max_buffer,
             )
-            .inspect(|_| self.context.extension_metrics.ext_auth_success_total.add(1)),
+            .inspect(|_| self.context.metrics.ext_auth_success_total.add(1)),
             AuthOutcome::Named(check) => {
                 self.on_ensemble_check(check, packet)?;
                 Some(Arc::clone(ids))
@@ -192,7 +192,7 @@ impl Authenticator {
         let ids = identities::extend_identities(ids, granted, limit).ok_or_else(|| {
             ProtocolError::Rejected("too many identities on this connection".into())
         })?;
-        self.context.extension_metrics.ext_auth_success_total.add(1);
+        self.context.metrics.ext_auth_success_total.add(1);
         tracing::info!(
             "Successfully authenticated client: authenticationID={authentication_id};  \
              authorizationID={authentication_id}."

@@ -110,7 +110,7 @@ async fn build_response(
         FourLetterCommand::TelnetClose => String::new(),
         FourLetterCommand::Srst => {
             serving?;
-            context.reset_metrics();
+            context.metrics.reset();
             four_letter_word::SRST_RESPONSE.to_owned()
         }
         FourLetterCommand::Crst => {
@@ -141,7 +141,6 @@ async fn build_response(
                 Some(mode) => format(
                     &reports::server_report(context, &status, mode),
                     &context.metrics,
-                    &context.extension_metrics,
                 ),
                 None => four_letter_command.not_serving_response().to_owned(),
             };

@@ -22,7 +22,7 @@ pub(super) struct ClientMemoryMonitor {
 impl ClientMemoryMonitor {
     /// Handles one sample. Returns whether the output is so high that the next one must follow soon.
     pub(super) fn on_sample(&mut self, context: &ServerContext, sample: MemorySample) -> bool {
-        let (memory, metrics) = (&context.clients.memory, &context.extension_metrics);
+        let (memory, metrics) = (&context.clients.memory, &context.metrics);
         let size = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
         let usage = memory.usage();
         let resident = size(sample.resident.unwrap_or(0));

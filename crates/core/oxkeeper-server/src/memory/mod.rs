@@ -58,7 +58,7 @@ impl MemoryMonitor {
     // The growth tests exclude this function from their counts by its symbol.
     #[inline(never)]
     fn poll(&mut self, context: &ServerContext) -> Duration {
-        let (database, metrics) = (&context.storage.database, &context.extension_metrics);
+        let (database, metrics) = (&context.storage.database, &context.metrics);
         let (generation, tree, previous) = {
             let database = database.read();
             database.copies.release_idle();

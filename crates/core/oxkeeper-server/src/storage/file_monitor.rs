@@ -17,7 +17,7 @@ use crate::monitor_thread::MonitorThread;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn spawn_file_monitor(context: &Arc<ServerContext>) -> io::Result<MonitorThread> {
-    context.extension_metrics.ext_files_alarm.set(Some(0));
+    context.metrics.ext_files_alarm.set(Some(0));
     let mut was_raised = false;
     let mut locks = Vec::new();
     MonitorThread::spawn("File Monitor", context, move |context| {
@@ -27,7 +27,7 @@ pub(crate) fn spawn_file_monitor(context: &Arc<ServerContext>) -> io::Result<Mon
         if was_raised && !is_raised {
             locks.push(context.storage.dirs.lock_replacements());
         }
-        let gauge = &context.extension_metrics.ext_files_alarm;
+        let gauge = &context.metrics.ext_files_alarm;
         gauge.set(Some(is_raised.into()));
         if is_raised != std::mem::replace(&mut was_raised, is_raised) {
             let (level, message) = match alarm {

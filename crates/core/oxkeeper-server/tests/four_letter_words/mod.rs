@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
+use ox_metrics::monitor::format_mntr_response;
 use ox_metrics::*;
 use ox_proto::{OpCode, PeerState, ServerId, SessionId, Zxid};
 use ox_replica::ServerMode;
@@ -204,8 +205,4 @@ fn build_mntr_fixture() -> (Metrics, String) {
     }
     let text = format_mntr_response(&build_standalone_report(), &metrics);
     (metrics, text)
-}
-
-fn format_mntr_response(report: &ServerReport, metrics: &Metrics) -> String {
-    monitor::format_mntr_response(report, metrics, &ExtensionMetrics::default())
 }

@@ -138,7 +138,6 @@ pub(super) async fn execute_command(
             let mut fields = json::monitor_json(
                 &reports::server_report(context, &status, serving()?),
                 metrics,
-                &context.extension_metrics,
             );
             for (key, value) in data_state::monitor_fields(&status.data) {
                 fields.push_field(key, Value::String(value));
@@ -180,7 +179,7 @@ pub(super) async fn execute_command(
         }
         Command::StatReset => {
             serving()?;
-            context.reset_metrics();
+            context.metrics.reset();
             ResponseFields::default()
         }
         Command::ShedConnections => {

@@ -47,10 +47,7 @@ impl ClusterService {
                 "conf",
                 format_conf_response(&reports::config_report(context, &status, mode)),
             );
-            add(
-                "mntr",
-                format_mntr_response(&server, &context.metrics, &context.extension_metrics),
-            );
+            add("mntr", format_mntr_response(&server, &context.metrics));
             add(
                 "hash",
                 format_hash_response(context.storage.database.read().digests.iter()),

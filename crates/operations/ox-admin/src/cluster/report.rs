@@ -294,7 +294,7 @@ impl ClusterService {
         status.tree_limit_bytes = resources.memory_limit;
         status.disk_free_bytes = resources.disk_free;
         self.report_disk(status, resources.sync_in_progress);
-        let is_process_full = self.context.extension_metrics.has_resident_memory_alarm();
+        let is_process_full = self.context.metrics.has_resident_memory_alarm();
         for alarm in Alarm::ALL {
             let detail = match alarm {
                 Alarm::Memory if is_process_full => {

@@ -1,6 +1,6 @@
 //! JSON output of `configuration`, `environment`, `monitor`, `server_stats` and `stats`.
 
-use ox_metrics::{BufferSizeStats, ExtensionMetrics, Metrics, REPORTED_VERSION, ServerReport};
+use ox_metrics::{BufferSizeStats, Metrics, REPORTED_VERSION, ServerReport};
 use ox_replica::ServerMode;
 use ox_server::four_letter::{ConfReport, ConnectionReport, DirectorySizes, RuntimeEnvironment};
 use serde_json::{Value, json};
@@ -46,13 +46,9 @@ pub(crate) fn environment_json(environment: &RuntimeEnvironment) -> ResponseFiel
 }
 
 /// Returns the fields of the `mntr` response, with numeric values as JSON numbers.
-pub(crate) fn monitor_json(
-    report: &ServerReport,
-    metrics: &Metrics,
-    extensions: &ExtensionMetrics,
-) -> ResponseFields {
+pub(crate) fn monitor_json(report: &ServerReport, metrics: &Metrics) -> ResponseFields {
     let mut fields = ResponseFields::default();
-    for (key, value) in ox_metrics::monitor::collect_monitor_entries(report, metrics, extensions) {
+    for (key, value) in ox_metrics::monitor::collect_monitor_entries(report, metrics) {
         let number = value.parse::<Value>().ok().filter(Value::is_number);
         fields.push_field(key, number.unwrap_or(Value::String(value)));
     }
