@@ -189,15 +189,6 @@ pub fn data_directory_sizes(context: &ServerContext) -> DirectorySizes {
     }
 }
 
-/// Returns the ephemeral paths of each session, all at once.
-pub(crate) fn ephemerals_by_session(context: &ServerContext) -> Vec<(SessionId, Vec<String>)> {
-    let tree = &context.storage.database.read().tree;
-    let owners = tree.sessions_with_ephemerals();
-    owners
-        .map(|session| (session, tree.ephemeral_paths(session).collect()))
-        .collect()
-}
-
 /// Returns the sessions and connections, without the ephemeral znodes.
 pub(crate) async fn list_sessions(
     context: &ServerContext,
@@ -239,36 +230,8 @@ pub(crate) async fn list_sessions(
     SessionDump {
         local: sessions.local.map(by_date),
         global,
-        ephemerals: Vec::new(),
         connections,
     }
-}
-
-/// Returns the watched paths of each session, all at once.
-pub fn watches_by_session(context: &ServerContext) -> Vec<(SessionId, Vec<String>)> {
-    let sessions = sessions_by_client(context);
-    let database = context.storage.database.read();
-    let watches = database.watches.data_watches_by_client();
-    watches
-        .map(|(client, paths)| {
-            let session = sessions.get(&client).copied().unwrap_or_default();
-            (session, paths.map(str::to_owned).collect())
-        })
-        .collect()
-}
-
-/// Returns the sessions that watch each path, all at once.
-pub fn watches_by_path(context: &ServerContext) -> Vec<(String, Vec<SessionId>)> {
-    let sessions = sessions_by_client(context);
-    let database = context.storage.database.read();
-    let watches = database.watches.data_watches_by_path();
-    watches
-        .map(|(path, clients)| {
-            let clients = clients.iter();
-            let sessions = clients.filter_map(|client| sessions.get(client).copied());
-            (path.to_owned(), sessions.collect())
-        })
-        .collect()
 }
 
 fn sessions_by_client(context: &ServerContext) -> BTreeMap<ox_session::ClientId, SessionId> {

@@ -8,9 +8,7 @@ use jiff::tz::TimeZone;
 use ox_metrics::java_text;
 use ox_proto::{SessionId, Zxid};
 
-use super::GroupedText;
-
-/// The sessions, ephemeral nodes and connections that the `dump` command reports. Times are in
+/// The sessions and connections that the `dump` command reports. Times are in
 /// milliseconds since the Unix epoch.
 #[derive(Clone, Debug)]
 pub struct SessionDump {
@@ -18,8 +16,6 @@ pub struct SessionDump {
     pub local: Option<BTreeMap<i64, Vec<SessionId>>>,
     /// The global sessions.
     pub global: GlobalSessions,
-    /// The paths of the ephemeral znodes, grouped by owning session.
-    pub ephemerals: Vec<(SessionId, Vec<String>)>,
     /// The connections, grouped by the time at which they expire if they stay idle. A connection
     /// without a session is listed with [`SessionId::NONE`].
     pub connections: BTreeMap<i64, Vec<(SocketAddr, SessionId)>>,
@@ -34,20 +30,8 @@ pub enum GlobalSessions {
     ByTimeout(BTreeMap<SessionId, i32>),
 }
 
-/// Formats the response to the `dump` command, showing times in the time zone `zone`.
-pub fn format_dump_response(report: &SessionDump, zone: &TimeZone) -> String {
-    let start = format_dump_start(report, report.ephemerals.len(), zone);
-    let mut out = GroupedText::for_ephemerals(start);
-    out.add_sessions(&report.ephemerals);
-    out.text + &format_dump_end(report, zone)
-}
-
 /// Formats what precedes the ephemeral znodes, which belong to `owner_count` sessions.
-pub(crate) fn format_dump_start(
-    report: &SessionDump,
-    owner_count: usize,
-    zone: &TimeZone,
-) -> String {
+pub fn format_dump_start(report: &SessionDump, owner_count: usize, zone: &TimeZone) -> String {
     let mut out = "SessionTracker dump:\n".to_owned();
     if let Some(local) = &report.local {
         out += "Local ";
@@ -73,7 +57,7 @@ pub(crate) fn format_dump_start(
 }
 
 /// Formats what follows the ephemeral znodes.
-pub(crate) fn format_dump_end(report: &SessionDump, zone: &TimeZone) -> String {
+pub fn format_dump_end(report: &SessionDump, zone: &TimeZone) -> String {
     let mut out = "Connections dump:\n".to_owned();
     let buckets = &report.connections;
     out += &format!(

@@ -2,18 +2,16 @@
 
 use std::fmt::Write as _;
 
-use ox_proto::SessionId;
-
 use crate::reports::stepped::{ReportValue, ReportWriter};
 
 /// The text of a report, or of its next step.
-pub(crate) struct GroupedText {
-    pub(crate) text: String,
+pub struct GroupedText {
+    pub text: String,
     heading_end: &'static str,
 }
 
 impl GroupedText {
-    pub(crate) fn for_watches() -> Self {
+    pub fn for_watches() -> Self {
         Self {
             text: String::new(),
             heading_end: "\n",
@@ -21,19 +19,10 @@ impl GroupedText {
     }
 
     /// Continues the text `start`.
-    pub(crate) fn for_ephemerals(start: String) -> Self {
+    pub fn for_ephemerals(start: String) -> Self {
         Self {
             text: start,
             heading_end: ":\n",
-        }
-    }
-
-    pub(super) fn add_sessions(&mut self, sessions: &[(SessionId, Vec<String>)]) {
-        for (session, paths) in sessions {
-            self.begin_group(ReportValue::Session(*session));
-            for path in paths {
-                self.add_entry(ReportValue::Path(path));
-            }
         }
     }
 

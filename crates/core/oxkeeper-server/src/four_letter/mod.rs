@@ -16,10 +16,10 @@ pub use conf::{
     ConfReport, DirectorySizes, MemberReport, format_conf_response, format_dirs_response,
 };
 pub use connections::{ConnectionReport, SessionReport, format_cons_response, opcode_abbreviation};
-pub use dump::{GlobalSessions, SessionDump, format_dump_response, format_hash_response};
-pub(crate) use dump::{format_dump_end, format_dump_start};
+pub use dump::{
+    GlobalSessions, SessionDump, format_dump_end, format_dump_start, format_hash_response,
+};
 pub use environment::{RuntimeEnvironment, format_envi_response};
-pub(crate) use groups::GroupedText;
+pub use groups::GroupedText;
 pub use server::{format_srvr_response, format_stat_response};
-pub(crate) use watches::WATCH_LIST_END;
-pub use watches::{format_wchc_response, format_wchp_response, format_wchs_response};
+pub use watches::{WATCH_LIST_END, format_wchs_response};

@@ -62,16 +62,7 @@ impl CoreHandle {
         local_session::close_session(&self.context, &self.core, session).await
     }
 
-    /// Returns the sessions with their expiry times, ephemeral znodes and connections.
-    pub async fn dump_sessions(&self) -> SessionDump {
-        let sessions = self.list_sessions().await;
-        SessionDump {
-            ephemerals: reports::ephemerals_by_session(&self.context),
-            ..sessions
-        }
-    }
-
-    /// Like [`Self::dump_sessions`], without the ephemeral znodes.
+    /// Returns the sessions with their expiry times and connections.
     pub async fn list_sessions(&self) -> SessionDump {
         reports::list_sessions(&self.context, &self.core).await
     }

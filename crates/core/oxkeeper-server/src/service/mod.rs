@@ -46,8 +46,7 @@ pub use ox_zab_net::{MemberCallError, MemberChannel};
 pub mod reports {
     pub use crate::reports::stepped::{DatabaseReplaced, ReportValue, ReportWriter, SteppedReport};
     pub use crate::reports::{
-        config_report, connection_reports, data_directory_sizes, server_report, watches_by_path,
-        watches_by_session,
+        config_report, connection_reports, data_directory_sizes, server_report,
     };
 }
 

@@ -5,29 +5,49 @@ use std::collections::BTreeMap;
 use jiff::tz::TimeZone;
 use ox_proto::SessionId;
 use ox_server::four_letter::*;
+use ox_server::service::reports::{ReportValue, ReportWriter as _};
 use ox_session::WatchCounts;
 
 use crate::four_letter_words::{
     FIRST_SESSION, SECOND_SESSION, assert_matches_golden_file, loopback_address,
 };
 
+type PathsBySession = Vec<(SessionId, Vec<String>)>;
+
+/// Passes the groups to `out`, as a stepped report does.
+fn write_paths(mut out: GroupedText, groups: &[(SessionId, Vec<String>)]) -> String {
+    for (session, paths) in groups {
+        out.begin_group(ReportValue::Session(*session));
+        for path in paths {
+            out.add_entry(ReportValue::Path(path));
+        }
+    }
+    out.text
+}
+
+fn format_dump(report: &SessionDump, ephemerals: &PathsBySession) -> String {
+    let start = format_dump_start(report, ephemerals.len(), &TimeZone::UTC);
+    let text = write_paths(GroupedText::for_ephemerals(start), ephemerals);
+    text + &format_dump_end(report, &TimeZone::UTC)
+}
+
 #[test]
 fn standalone_dump_matches_apache() {
     // Apache ZooKeeper also lists empty buckets, so this dump includes them.
     let path = |path: &str| path.to_owned();
+    let ephemerals = vec![
+        (SECOND_SESSION, vec![path("/app/eph-b")]),
+        (
+            FIRST_SESSION,
+            vec![path("/app/leader"), path("/app/locks/lock-0000000001")],
+        ),
+    ];
     let report = SessionDump {
         local: None,
         global: GlobalSessions::ByExpiry(BTreeMap::from([
             (1_795_341_315_000, vec![]),
             (1_795_341_317_000, vec![FIRST_SESSION, SECOND_SESSION]),
         ])),
-        ephemerals: vec![
-            (SECOND_SESSION, vec![path("/app/eph-b")]),
-            (
-                FIRST_SESSION,
-                vec![path("/app/leader"), path("/app/locks/lock-0000000001")],
-            ),
-        ],
         connections: BTreeMap::from([
             (1_795_341_315_000, vec![]),
             (
@@ -40,13 +60,10 @@ fn standalone_dump_matches_apache() {
             ),
         ]),
     };
-    assert_matches_golden_file(
-        "standalone.dump",
-        &format_dump_response(&report, &TimeZone::UTC),
-    );
+    assert_matches_golden_file("standalone.dump", &format_dump(&report, &ephemerals));
 }
 
-fn sample_ephemerals_by_session() -> Vec<(SessionId, Vec<String>)> {
+fn sample_ephemerals_by_session() -> PathsBySession {
     let path = |path: &str| path.to_owned();
     vec![
         (SessionId(0x0300_000b_0fae_0001), vec![path("/app/eph-b")]),
@@ -68,13 +85,13 @@ const MEMBER_SESSIONS: [SessionId; 4] = [
 #[test]
 fn dump_shows_expiry_on_leader_and_timeouts_on_learners() {
     const EXPIRY_TIME_MS: i64 = 1_795_341_315_000;
+    let ephemerals = sample_ephemerals_by_session();
     let leader = SessionDump {
         local: None,
         global: GlobalSessions::ByExpiry(BTreeMap::from([(
             EXPIRY_TIME_MS,
             MEMBER_SESSIONS.to_vec(),
         )])),
-        ephemerals: sample_ephemerals_by_session(),
         connections: BTreeMap::from([(
             EXPIRY_TIME_MS,
             vec![
@@ -85,10 +102,7 @@ fn dump_shows_expiry_on_leader_and_timeouts_on_learners() {
             ],
         )]),
     };
-    assert_matches_golden_file(
-        "leader.dump",
-        &format_dump_response(&leader, &TimeZone::UTC),
-    );
+    assert_matches_golden_file("leader.dump", &format_dump(&leader, &ephemerals));
     let timeouts = MEMBER_SESSIONS.map(|session| (session, 10_000));
     let follower = SessionDump {
         global: GlobalSessions::ByTimeout(timeouts.into()),
@@ -101,10 +115,7 @@ fn dump_shows_expiry_on_leader_and_timeouts_on_learners() {
         )]),
         ..leader.clone()
     };
-    assert_matches_golden_file(
-        "follower.dump",
-        &format_dump_response(&follower, &TimeZone::UTC),
-    );
+    assert_matches_golden_file("follower.dump", &format_dump(&follower, &ephemerals));
 
     // With local sessions, both trackers are labelled.
     let some = BTreeMap::from([(EXPIRY_TIME_MS, vec![FIRST_SESSION])]);
@@ -115,7 +126,7 @@ fn dump_shows_expiry_on_leader_and_timeouts_on_learners() {
             global,
             ..leader.clone()
         };
-        format_dump_response(&report, &TimeZone::UTC)
+        format_dump(&report, &ephemerals)
     };
     let begins = "SessionTracker dump:\nLocal Session Sets (1)/(1):\n1 expire at ";
     let leading = text(leader.global.clone());
@@ -153,6 +164,14 @@ fn watch_commands_match_apache() {
             watches: 3,
         }),
     );
-    assert_matches_golden_file("standalone.wchc", &format_wchc_response(&by_session));
-    assert_matches_golden_file("standalone.wchp", &format_wchp_response(&by_path));
+    let text = write_paths(GroupedText::for_watches(), &by_session);
+    assert_matches_golden_file("standalone.wchc", &(text + WATCH_LIST_END));
+    let mut out = GroupedText::for_watches();
+    for (path, sessions) in &by_path {
+        out.begin_group(ReportValue::Path(path));
+        for &session in sessions {
+            out.add_entry(ReportValue::Session(session));
+        }
+    }
+    assert_matches_golden_file("standalone.wchp", &(out.text + WATCH_LIST_END));
 }
