@@ -171,12 +171,10 @@ impl Config {
             Err(error) => error,
             Ok(_) => return None,
         };
+        let origin = SettingOrigin::File(self.data_dir.clone());
         Some(ConfigProblem {
-            origin: SettingOrigin::File(self.data_dir.clone()),
-            key: String::new(),
-            reason: error.to_string(),
-            allowed: String::new(),
             exit_code: DATA_DIR_EXIT_CODE,
+            ..ConfigProblem::new(origin, error.to_string())
         })
     }
 

@@ -9,16 +9,16 @@ use std::path::{Path, PathBuf};
 
 use super::keys::{self, Key};
 use super::lint;
-use super::problem::SettingOrigin;
-use super::problem_kind::RELATIVE_PATH_SUFFIX;
+use super::problem::{SettingOrigin, WarningKind};
 use super::reader::{ConfigReader, RawSetting};
 
 /// Returns the directory that `key` refers to, or `None` if the key is unset or empty.
 pub(crate) fn read(reader: &mut ConfigReader, key: Key) -> Option<PathBuf> {
     let RawSetting { value, origin } = reader.read_non_empty(key)?;
     if Path::new(&value).is_relative() && !value.starts_with("./") {
-        let text = format!("{value}{RELATIVE_PATH_SUFFIX}");
+        let text = format!("{value} is relative. Prepend ./ to indicate that you're sure!");
         reader.report_warning(origin.clone(), key, text);
+        reader.classify_warning(WarningKind::RelativePath);
     }
     let candidate_paths = candidate_paths(&value, reader.latin1_value(&key.to_string()));
     let mut used = candidate_paths.iter().filter(|path| has_data(path));

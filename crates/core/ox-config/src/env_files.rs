@@ -222,13 +222,8 @@ impl EnvFiles {
     }
 
     fn add_unresolved(&mut self, origin: SettingOrigin, reason: &str) {
-        self.unresolved.push(ConfigProblem {
-            origin,
-            key: String::new(),
-            reason: format!("cannot resolve the JVM flags: {reason}"),
-            allowed: String::new(),
-            exit_code: 2,
-        });
+        let reason = format!("cannot resolve the JVM flags: {reason}");
+        self.unresolved.push(ConfigProblem::new(origin, reason));
     }
 
     /// Reports unresolved flags: as errors if a server could lack a security property because of

@@ -2,11 +2,8 @@
 //!
 //! Invariant: flags keep their order, and the last definition of a name wins, as in a JVM.
 
-use super::problem::{ConfigWarning, SettingOrigin};
+use super::problem::{ConfigWarning, SettingOrigin, WarningKind};
 use super::reader::RawSetting;
-
-/// The start of the warning about options that are not system properties.
-pub(crate) const IGNORED_OPTIONS: &str = "JVM options have no effect";
 
 const QUOTES: [char; 2] = ['\'', '"'];
 
@@ -74,8 +71,9 @@ pub(crate) fn describe_ignored_options<'a>(
     (!names.is_empty()).then(|| ConfigWarning {
         origin,
         key: String::new(),
-        text: format!("{IGNORED_OPTIONS}: {}", names.join(" ")),
+        text: format!("JVM options have no effect: {}", names.join(" ")),
         severe: false,
+        kind: WarningKind::JvmOptions,
     })
 }
 

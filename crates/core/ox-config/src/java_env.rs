@@ -58,14 +58,13 @@ impl EnvironmentVariables {
     ///
     /// # Errors
     /// Fails if the file is unreadable or uses shell syntax other than variable assignments.
-    pub fn read(&mut self, path: &Path) -> Result<(), ConfigProblem> {
-        let failed = |origin, reason| ConfigProblem {
-            origin,
-            key: String::new(),
-            reason,
-            allowed: "NAME=value assignments; alternatively, set the flags in SERVER_JVMFLAGS"
-                .to_owned(),
-            exit_code: 2,
+    pub fn read(&mut self, path: &Path) -> Result<(), Box<ConfigProblem>> {
+        let failed = |origin, reason: String| {
+            Box::new(ConfigProblem {
+                allowed: "NAME=value assignments; alternatively, set the flags in SERVER_JVMFLAGS"
+                    .to_owned(),
+                ..ConfigProblem::new(origin, reason)
+            })
         };
         let text = match text::read(path) {
             Ok(text) => String::from_utf8_lossy(&text.bytes).replace("\r\n", "\n"),

@@ -105,12 +105,7 @@ impl Launch {
 
     /// Converts an error in JVM options to a configuration error.
     pub fn describe_error(error: OptionError) -> ConfigProblem {
-        to_problem(to_origin(&error.source), error.reason)
-    }
-
-    /// Returns whether a warning only lists JVM options that have no effect.
-    pub fn is_about_jvm_options(warning: &ConfigWarning) -> bool {
-        warning.text.starts_with(flags::IGNORED_OPTIONS)
+        ConfigProblem::new(to_origin(&error.source), error.reason)
     }
 
     /// Reads the configuration file now, so that [`Self::load`] does not need access to it. If that
@@ -139,7 +134,10 @@ impl Launch {
                           configuration describes an ensemble. Remove the server.N lines to stay \
                           standalone, or start QuorumPeerMain to join the ensemble";
             return Err(ConfigErrors {
-                problems: vec![to_problem(SettingOrigin::Arguments, reason.to_owned())],
+                problems: vec![ConfigProblem::new(
+                    SettingOrigin::Arguments,
+                    reason.to_owned(),
+                )],
                 warnings: config.warnings,
             });
         }
@@ -225,15 +223,5 @@ fn to_origin(source: &OptionSource) -> SettingOrigin {
         OptionSource::CommandLine => SettingOrigin::Arguments,
         OptionSource::Variable(name) => SettingOrigin::Variable(name),
         OptionSource::File(path) => SettingOrigin::File(path.clone()),
-    }
-}
-
-fn to_problem(origin: SettingOrigin, reason: String) -> ConfigProblem {
-    ConfigProblem {
-        origin,
-        key: String::new(),
-        reason,
-        allowed: String::new(),
-        exit_code: 2,
     }
 }

@@ -33,7 +33,6 @@ mod metrics;
 mod overload;
 mod own_address;
 mod problem;
-mod problem_kind;
 mod providers;
 mod rates;
 mod reader;
@@ -71,8 +70,9 @@ pub use logging::{LogFormat, LogLevel, LoggingSettings};
 pub use metrics::{MetricsPort, MetricsSettings};
 pub use overload::OverloadSettings;
 pub use ox_session::DigestAlgorithm;
-pub use problem::{ConfigErrors, ConfigProblem, ConfigWarning, SettingOrigin};
-pub use problem_kind::{ProblemKind, WarningKind};
+pub use problem::{
+    ConfigErrors, ConfigProblem, ConfigWarning, ProblemKind, SettingOrigin, WarningKind,
+};
 pub use sections::{
     AuthSettings, ContainerSettings, FourLetterWords, LimitSettings, LogSettings, QuotaSettings,
     SessionSettings, SnapshotCompression, SnapshotSettings, TreeSettings,

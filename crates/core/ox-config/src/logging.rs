@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use ox_proto::properties;
 
 use super::keys::{self, Key};
-use super::problem::SettingOrigin;
-use super::problem_kind::FILE_APPENDER;
+use super::problem::{SettingOrigin, WarningKind};
 use super::reader::{ConfigReader, RawSetting};
 use super::sources::ConfigSources;
 use super::{file, flags, text};
@@ -196,7 +195,10 @@ fn warn_about_file_appenders(reader: &mut ConfigReader) {
             has_log4j_file_appender(&file.bytes, reader.system_properties())
         };
         if asks_for_file {
-            reader.report_warning(SettingOrigin::File(path), "", FILE_APPENDER);
+            let text = "no effect: the file appender is ignored, and the log goes to standard output; \
+                for a log file, set logFile in zoo.cfg";
+            reader.report_warning(SettingOrigin::File(path), "", text);
+            reader.classify_warning(WarningKind::FileAppender);
         }
     }
 }

@@ -9,8 +9,7 @@ use std::path::Path;
 use ox_net::AddressFamilies;
 
 use crate::ensemble::EnsembleSettings;
-use crate::problem::SettingOrigin;
-use crate::problem_kind::FOREIGN_ADDRESS_SUFFIX;
+use crate::problem::{SettingOrigin, WarningKind};
 use crate::reader::ConfigReader;
 
 pub(crate) fn warn_if_not_local(
@@ -38,8 +37,13 @@ pub(crate) fn warn_if_not_local(
     if hosts.iter().all(is_elsewhere) {
         let line = reader.file_settings().get(&key);
         let origin = line.map_or(&reader.default_origin, |line| &line.origin);
-        let text = hosts.join(", ") + FOREIGN_ADDRESS_SUFFIX;
+        let text = format!(
+            "{} is not an address of this host, so the server cannot listen on it; correct the \
+             address or myid, or if it is a NAT or service address, set quorumListenOnAllIPs=true",
+            hosts.join(", ")
+        );
         reader.report_warning(origin.clone(), key, text);
+        reader.classify_warning(WarningKind::ForeignAddress);
     }
 }
 

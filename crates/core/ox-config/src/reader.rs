@@ -10,7 +10,7 @@ use std::str::FromStr;
 use ox_proto::{ClientAddress, ServerId};
 
 use super::keys::{self, Key, KeySource, ValueType};
-use super::problem::{ConfigProblem, ConfigWarning, SettingOrigin};
+use super::problem::{ConfigProblem, ConfigWarning, ProblemKind, SettingOrigin, WarningKind};
 use super::{lint, value};
 
 /// A setting's unparsed value and its origin.
@@ -300,12 +300,17 @@ impl ConfigReader {
         reason: impl Into<String>,
         allowed_values: &str,
     ) {
+        let key = key.to_string();
+        let is_tls = key.starts_with("ssl.") || key.contains(".ssl.");
         self.problems.push(ConfigProblem {
-            origin,
-            key: key.to_string(),
-            reason: reason.into(),
+            key,
             allowed: allowed_values.to_owned(),
-            exit_code: 2,
+            kind: if is_tls {
+                ProblemKind::Tls
+            } else {
+                ProblemKind::Other
+            },
+            ..ConfigProblem::new(origin, reason)
         });
     }
 
@@ -329,7 +334,15 @@ impl ConfigReader {
             key,
             text,
             severe: false,
+            kind: WarningKind::Other,
         });
+    }
+
+    /// Sets the kind of the last warning.
+    pub(crate) fn classify_warning(&mut self, kind: WarningKind) {
+        if let Some(warning) = self.warnings.last_mut() {
+            warning.kind = kind;
+        }
     }
 
     /// Reports an error at the place where `key` was set.

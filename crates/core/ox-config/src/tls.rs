@@ -11,8 +11,8 @@ use ox_tls::{ClientAuth, HostVerificationRules};
 use super::ensemble::EnsembleSettings;
 use super::keys;
 use super::listen::{ListenConfig, read_secure_listener};
-use super::problem_kind::NO_TRUST_STORE_PREFIX;
 use super::reader::{ConfigReader, RawSetting};
+use crate::problem::WarningKind;
 
 mod connector;
 mod context;
@@ -125,11 +125,10 @@ fn read_client_tls(reader: &mut ConfigReader, refuse_weak: bool) -> Option<Clien
         settings.host_rules = HostVerificationRules::Jdk;
     }
     if settings.trust_store.is_none() && settings.client_auth != ClientAuth::None {
-        let text = format!(
-            "{NO_TRUST_STORE_PREFIX}every client certificate is refused; configure a trust store, \
-             or set ssl.clientAuth=none"
-        );
+        let text = "not set, so every client certificate is refused; configure a trust store, or \
+            set ssl.clientAuth=none";
         reader.warn_about_key(CLIENT_KEY_NAMES.trust_store.location, text);
+        reader.classify_warning(WarningKind::Certificate);
     }
     Some(ClientTls {
         listen,

@@ -13,7 +13,7 @@ use crate::id::Id;
 
 /// Maps configuration errors to a fault ID.
 pub fn config_fault_id(errors: &ConfigErrors) -> Id {
-    let has = |kind| errors.problems.iter().any(|problem| problem.kind() == kind);
+    let has = |kind| errors.problems.iter().any(|problem| problem.kind == kind);
     if has(ProblemKind::MyId) {
         Id::Id1
     } else if has(ProblemKind::Tls) {
@@ -161,19 +161,19 @@ mod tests {
 
     #[test]
     fn config_fault_id_does_not_depend_on_the_file_name() {
-        for (file, key, id) in [
-            ("/etc/zookeeper-ssl.properties", "tickTime", Id::Cfg2),
-            ("/etc/myid-1/zoo.cfg", "tickTime", Id::Cfg2),
-            ("/etc/zoo.cfg", "ssl.keyStore.location", Id::Tls1),
-            ("/data/myid", "", Id::Id1),
+        for (file, kind, id) in [
+            (
+                "/etc/zookeeper-ssl.properties",
+                ProblemKind::Other,
+                Id::Cfg2,
+            ),
+            ("/etc/myid-1/zoo.cfg", ProblemKind::Other, Id::Cfg2),
+            ("/etc/zoo.cfg", ProblemKind::Tls, Id::Tls1),
+            ("/data/myid", ProblemKind::MyId, Id::Id1),
         ] {
-            let problem = ox_config::ConfigProblem {
-                origin: ox_config::SettingOrigin::File(file.into()),
-                key: key.to_owned(),
-                reason: "invalid".to_owned(),
-                allowed: String::new(),
-                exit_code: 2,
-            };
+            let origin = ox_config::SettingOrigin::File(file.into());
+            let mut problem = ox_config::ConfigProblem::new(origin, "invalid");
+            problem.kind = kind;
             let errors = ConfigErrors {
                 problems: vec![problem],
                 warnings: Vec::new(),

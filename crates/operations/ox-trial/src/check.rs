@@ -166,7 +166,7 @@ pub(super) fn check_member(
     match launch.load() {
         Ok(config) => {
             let is_checked_below = |warning: &ConfigWarning| {
-                warning.kind() == WarningKind::RelativePath
+                warning.kind == WarningKind::RelativePath
                     || quorum_tls::is_own_certificate_rejected(&config, warning)
             };
             let warnings = config.warnings.iter();
@@ -257,11 +257,11 @@ fn compare_outputs(
 
 fn add_config_warnings<'a>(warnings: impl Iterator<Item = &'a ConfigWarning>, report: &mut Report) {
     for warning in warnings.filter(|warning| !jvm::is_jvm_warning(warning)) {
-        if report.pid.is_some() && warning.kind() == WarningKind::FileAppender {
+        if report.pid.is_some() && warning.kind == WarningKind::FileAppender {
             // The JVM's open files show which log that is.
             continue;
         }
-        if warning.kind() == WarningKind::MustMatch {
+        if warning.kind == WarningKind::MustMatch {
             report.add_warning(
                 warning,
                 "keep the setting, and compare it with the other members and the clients",

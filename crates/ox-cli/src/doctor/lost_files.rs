@@ -83,11 +83,11 @@ fn name_servers(target: &CheckTarget) -> Vec<String> {
         CheckTarget::Servers(servers) => servers.iter().map(ToString::to_string).collect(),
         CheckTarget::Config(path, config) => {
             let mut warnings = config.warnings.iter();
-            let is_local = warnings.all(|warning| warning.kind() != WarningKind::ForeignAddress);
+            let is_local = warnings.all(|warning| warning.kind != WarningKind::ForeignAddress);
             Vec::from_iter((is_local && path.is_file()).then(|| path.display().to_string()))
         }
         CheckTarget::InvalidConfig(path, errors) => {
-            let mut kinds = errors.problems.iter().map(|problem| problem.kind());
+            let mut kinds = errors.problems.iter().map(|problem| &problem.kind);
             let lacks_id = kinds.any(|kind| matches!(kind, ProblemKind::MissingMyId(_)));
             Vec::from_iter((lacks_id && path.is_file()).then(|| path.display().to_string()))
         }

@@ -10,8 +10,7 @@ use std::time::Duration;
 use ox_proto::{EnsembleConfig, MemberRole, ReconfigRules, ServerId};
 
 use super::keys::{self, Key};
-use super::problem::{ConfigWarning, SettingOrigin};
-use super::problem_kind::MUST_MATCH;
+use super::problem::{ConfigWarning, SettingOrigin, WarningKind};
 use super::reader::{ClientEndpoint, ConfigReader, RawSetting};
 use super::value;
 
@@ -137,6 +136,7 @@ fn standalone_endpoint(
         key: key.clone(),
         text: "Invalid configuration, only one server specified (ignoring)".to_owned(),
         severe: true,
+        kind: WarningKind::Other,
     });
     if own_id.is_some_and(|own| own != id) {
         let text = "the ID does not match myid, so this line's client port is ignored";
@@ -264,6 +264,8 @@ fn warn_about_custom_max_buffer(reader: &mut ConfigReader) {
     let written = reader.read_setting(keys::JUTE_MAX_BUFFER);
     let number = written.and_then(|setting| value::decode_java_long(&setting.value));
     if number.is_some_and(|number| number != keys::JUTE_MAX_BUFFER.default_value::<i64>()) {
-        reader.warn_about_key(keys::JUTE_MAX_BUFFER, MUST_MATCH);
+        let text = "set the same value on every server and client of the ensemble";
+        reader.warn_about_key(keys::JUTE_MAX_BUFFER, text);
+        reader.classify_warning(WarningKind::MustMatch);
     }
 }

@@ -8,8 +8,7 @@ use std::path::{Path, PathBuf};
 use ox_proto::ServerId;
 
 use crate::keys;
-use crate::problem::SettingOrigin;
-use crate::problem_kind::MY_ID_FILE_PREFIX;
+use crate::problem::{ConfigProblem, ProblemKind, SettingOrigin, WarningKind};
 use crate::reader::ConfigReader;
 use crate::{lint, text};
 
@@ -24,7 +23,7 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
         Err(error) if is_missing_file_error(&error) => return None,
         Err(error) => {
             let reason = format!("Error processing {}: {error}", path.display());
-            reader.report_error(SettingOrigin::File(path), "", reason, allowed);
+            report_invalid_file(reader, path, reason, allowed);
             return None;
         }
     };
@@ -36,6 +35,7 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
              characters"
             );
             reader.report_warning(SettingOrigin::File(path), "", text);
+            reader.classify_warning(WarningKind::MyId);
         }
         return Some(ServerId(id));
     }
@@ -47,8 +47,16 @@ pub(super) fn read(reader: &mut ConfigReader, data_dir: &Path) -> Option<ServerI
     } else {
         format!("serverid {first} is not a number")
     };
-    reader.report_error(SettingOrigin::File(path), "", reason, allowed);
+    report_invalid_file(reader, path, reason, allowed);
     None
+}
+
+fn report_invalid_file(reader: &mut ConfigReader, path: PathBuf, reason: String, allowed: &str) {
+    reader.problems.push(ConfigProblem {
+        allowed: allowed.to_owned(),
+        kind: ProblemKind::MyId,
+        ..ConfigProblem::new(SettingOrigin::File(path), reason)
+    });
 }
 
 /// Returns the ID in `<dataDir>/myid`, if that is a valid file.
@@ -83,7 +91,6 @@ pub(super) fn report_missing_myid_file(reader: &mut ConfigReader, data_dir: &Pat
     if reader.problems.iter().any(|problem| problem.origin == file) {
         return;
     }
-    let allowed = format!("{MY_ID_FILE_PREFIX}{}", path.display());
     let log_dir = reader.read_setting(keys::DATA_LOG_DIR);
     let other = log_dir.map(|setting| self::path(Path::new(&setting.value)));
     let reason = match other.filter(|other| other.is_file()) {
@@ -97,8 +104,11 @@ pub(super) fn report_missing_myid_file(reader: &mut ConfigReader, data_dir: &Pat
         }
         None => "myid file is missing".to_owned(),
     };
-    let origin = reader.default_origin.clone();
-    reader.report_error(origin, "", reason, &allowed);
+    reader.problems.push(ConfigProblem {
+        allowed: format!("a number in {}", path.display()),
+        kind: ProblemKind::MissingMyId(path),
+        ..ConfigProblem::new(reader.default_origin.clone(), reason)
+    });
 }
 
 /// Rejects server IDs above 254 if TTL nodes are enabled, because TTL nodes reserve 255 as the high
@@ -115,8 +125,7 @@ pub(super) fn check_server_id_supports_ttl(
     let reason = format!(
         "extendedTypesEnabled is true but Server ID is too large. Cannot be larger than {MAX_SERVER_ID_WITH_TTL}"
     );
-    let origin = SettingOrigin::File(path(data_dir));
-    reader.report_error(origin, "", reason, "0 to 254");
+    report_invalid_file(reader, path(data_dir), reason, "0 to 254");
     reader.mark_as_runtime_error();
 }
 

@@ -272,7 +272,7 @@ fn hostname_verification_is_enabled_unless_turned_off() {
         let settings = config.tls.quorum.unwrap().settings;
         let found = (settings.check_server_host, settings.check_client_host);
         assert_eq!(found, expected, "{host} {more}");
-        let mut kinds = config.warnings.iter().map(ConfigWarning::kind);
+        let mut kinds = config.warnings.iter().map(|warning| warning.kind);
         let has_warning = kinds.any(|kind| kind == WarningKind::WrongHost);
         assert_eq!(has_warning, warns, "{host} {more}");
     }

@@ -13,7 +13,7 @@ use super::profile::{
 };
 use super::{hosts, jvm};
 use crate::keys::Key;
-use crate::problem_kind::{EXPIRED_CRL_SUFFIX, WEAK_CERTIFICATE_PREFIX};
+use crate::problem::WarningKind;
 use crate::reader::{ConfigReader, RawSetting};
 
 /// Reads the TLS settings for the listener described by `profile`. `enabled_by` is the configuration
@@ -95,12 +95,14 @@ pub(super) fn read_tls_settings(
     let error = match ox_tls::TlsContext::load(settings.clone()) {
         Ok(context) => {
             for weakness in context.certificate_weaknesses() {
-                let text = format!("{WEAK_CERTIFICATE_PREFIX}{weakness}");
+                let text = format!("this server's certificate is weak: {weakness}");
                 reader.warn_about_key(keys.key_store.location, text);
+                reader.classify_warning(WarningKind::Certificate);
             }
             for expired in context.expired_crls() {
-                let text = format!("{expired}{EXPIRED_CRL_SUFFIX}");
+                let text = format!("{expired}, so certificates from that CA are refused");
                 reader.warn_about_key(keys.crl_location, text);
+                reader.classify_warning(WarningKind::Certificate);
             }
             return Some(settings);
         }

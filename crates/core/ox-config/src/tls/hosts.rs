@@ -9,7 +9,7 @@ use ox_tls::{CertificateInfo, HostVerificationRules, StoreFile, TlsContextSettin
 use super::profile::{ListenerRole, ListenerTlsProfile, QUORUM_KEY_NAMES};
 use crate::ensemble::EnsembleSettings;
 use crate::keys;
-use crate::problem_kind::WRONG_HOST_PREFIX;
+use crate::problem::WarningKind;
 use crate::reader::ConfigReader;
 
 /// Returns whether outgoing and incoming connections verify the peer's host name. As in Apache
@@ -72,6 +72,7 @@ pub(super) fn apply_default_quorum_hostname_verification(
                 names.host
             );
             reader.warn_about_key(key, text);
+            reader.classify_warning(WarningKind::WrongHost);
         }
     }
 }
@@ -110,5 +111,5 @@ fn hostname_mismatch_warning(
     let is_named = hosts.is_empty() || hosts.iter().any(|host| own.matches_host(host, rules));
     let (subject, hosts) = (&own.subject, hosts.join(", "));
     (!is_named)
-        .then(|| format!("{WRONG_HOST_PREFIX}{subject} is not for {hosts}, the name in server.N"))
+        .then(|| format!("the certificate {subject} is not for {hosts}, the name in server.N"))
 }

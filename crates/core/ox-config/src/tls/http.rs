@@ -10,7 +10,7 @@ use super::profile::{
     QUORUM_PROFILE, TlsKeyNames, has_x509_identities,
 };
 use crate::keys::{self, ADMIN_FORCE_HTTPS};
-use crate::problem_kind::NO_TRUST_STORE_PREFIX;
+use crate::problem::WarningKind;
 use crate::reader::ConfigReader;
 
 /// TLS settings of an HTTP listener.
@@ -60,10 +60,9 @@ pub(crate) fn read_admin_server_tls(
     let refuse_weak = reader.read_strict_bool(keys::REFUSE_WEAK_CERTIFICATES);
     let settings = read_tls_settings(reader, &ADMIN_SERVER_PROFILE, refuse_weak, Some(enabled_by))?;
     if needs_certificate && settings.trust_store.is_none() {
-        let text = format!(
-            "{NO_TRUST_STORE_PREFIX}the AdminServer accepts a certificate from any of the system's CAs"
-        );
+        let text = "not set, so the AdminServer accepts a certificate from any of the system's CAs";
         reader.warn_about_key(QUORUM_KEY_NAMES.trust_store.location, text);
+        reader.classify_warning(WarningKind::Certificate);
     }
     Some(HttpTls {
         settings: ox_tls::TlsContextSettings {

@@ -95,7 +95,7 @@ pub(super) fn report_invalid_config(
 ) {
     for problem in &errors.problems {
         if has_multiple_configs
-            && let ProblemKind::MissingMyId(myid) = problem.kind()
+            && let ProblemKind::MissingMyId(myid) = &problem.kind
             && myid.parent().is_some_and(|data_dir| !data_dir.exists())
         {
             continue;
@@ -127,16 +127,16 @@ pub fn is_for_this_host(config: &Config) -> bool {
         && config
             .warnings
             .iter()
-            .all(|warning| warning.kind() != WarningKind::ForeignAddress)
+            .all(|warning| warning.kind != WarningKind::ForeignAddress)
 }
 
 /// Returns whether a warning only says that a valid setting must match on other servers.
 fn is_reminder(warning: &ConfigWarning) -> bool {
-    warning.kind() == WarningKind::MustMatch
+    warning.kind == WarningKind::MustMatch
 }
 
 fn warning_fault_id(warning: &ConfigWarning) -> Id {
-    match warning.kind() {
+    match warning.kind {
         WarningKind::MyId => Id::Id1,
         WarningKind::Certificate | WarningKind::WrongHost => Id::Tls1,
         WarningKind::ForeignAddress => Id::Port1,

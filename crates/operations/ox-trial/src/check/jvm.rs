@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use indicatif::HumanBytes;
-use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty};
+use ox_config::{Config, ConfigWarning, Launch, SettingOrigin, SystemProperty, WarningKind};
 use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{JavaCommand, JvmOption, OptionError};
@@ -171,6 +171,6 @@ pub(super) fn is_unset(config: &Config, key: &str) -> bool {
 
 /// Returns whether a warning only says that an option of the JVM or of its launcher has no effect.
 pub(super) fn is_jvm_warning(warning: &ConfigWarning) -> bool {
-    Launch::is_about_jvm_options(warning)
+    warning.kind == WarningKind::JvmOptions
         || warning.origin == ORIGIN && !warning.key.starts_with("zookeeper.")
 }

@@ -21,7 +21,7 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns whether `warning` means that a member that connects to this one would reject it. A client
 /// certificate, and any certificate with `fips-mode=false`, may instead name the host's address.
 pub(super) fn is_own_certificate_rejected(config: &Config, warning: &ConfigWarning) -> bool {
-    warning.kind() == WarningKind::WrongHost
+    warning.kind == WarningKind::WrongHost
         && warning.key.ends_with("ssl.quorum.keyStore.location")
         && config.tls.quorum.as_ref().is_some_and(|tls| {
             tls.connects_with_tls && tls.settings.host_rules == HostVerificationRules::Jdk
