@@ -13,6 +13,7 @@ trap 'rm -rf "$project"' EXIT
 
 mkdir "$project/tests"
 cp "$repository/crates/core/oxkeeper-server/tests/embedded/ensemble.rs" "$project/tests"
+cp "$repository/crates/ox-cli/tests/documented_api/snippets.rs" "$project/tests"
 manifest=$(<"$here/Cargo.toml")
 manifest=${manifest//@REPOSITORY@/"file://$repository"}
 echo "${manifest//@REVISION@/$revision}" >"$project/Cargo.toml"

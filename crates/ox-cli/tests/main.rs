@@ -6,6 +6,7 @@ mod check_config;
 mod closed_stdout;
 mod dependencies;
 mod doctor_logs;
+mod documented_api;
 mod launcher_variables;
 mod predictions;
 mod scripts;
