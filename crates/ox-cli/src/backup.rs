@@ -11,6 +11,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
+use ox_command::chroot::ignore_chroot;
+use ox_command::init_supervisor::supervise_if_init;
+use ox_command::layout::LOCK_FILE_NAME;
+use ox_command::output::{ignore_broken_pipe, print_warnings, write_json_line};
+use ox_command::progress::ProgressIndicator;
+use ox_command::server_config::load_server_config;
+use ox_command::text::{escape_message, format_count};
 use ox_config::Config;
 use ox_observer::NoLeaderError;
 use ox_toolkit::apache_process::find_apache_server;
@@ -19,21 +27,13 @@ use ox_toolkit::backup::{
     BackupSeries, BackupSource, RetentionEvent, SeriesError, SpoolFile, verify_checksums,
 };
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
 use ox_toolkit::missing_logs::describe_missing_logs;
-use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome, write_json_line};
-use ox_toolkit::text::{escape_message, format_count};
+use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
 use ox_txnlog::shell_quote;
 use serde_json::json;
 
-use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::cluster::lost_files::{fetch_statuses, own_member};
 use crate::cluster::target::{Target, TargetArgs};
-use crate::doctor::load_server_config;
-use crate::init_supervisor::supervise_if_init;
-use crate::output::{ignore_broken_pipe, print_warnings};
-use crate::progress::ProgressIndicator;
-use crate::remote_tree::ignore_chroot;
 use server::SourceEnsemble;
 use streams::{BackupInputs, BackupOutput, is_standard_stream};
 
@@ -62,7 +62,7 @@ pub(crate) struct BackupArgs {
     data_log_dir: Option<PathBuf>,
     /// Allow an Apache ZooKeeper leader's snapshot to take this long, such as 30m, if that is more than
     /// two minutes plus one second per MiB. That leader queues all writes on its heap meanwhile
-    #[arg(long, value_name = "TIME", value_parser = crate::duration::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = ox_command::duration::parse_duration)]
     snapshot_timeout: Option<Duration>,
     /// Print the result as one JSON object, to standard error if FILE is -
     #[arg(long)]

@@ -17,13 +17,12 @@ use ox_admin::cluster::{
     Command, EventQuery, Health, KilledSession, LockQueue, NewLeader, SessionList, Timeline,
     TopReport,
 };
+use ox_command::output::{self, format_json, ignore_broken_pipe};
+use ox_command::text::escape_message;
 use ox_proto::{SessionId, path};
 use ox_toolkit::client_ids::{parse_client_address, parse_session_id};
-use ox_toolkit::output::format_json;
-use ox_toolkit::text::escape_message;
 use ox_txnlog::CallerError;
 
-use crate::output::{self, ignore_broken_pipe};
 use target::{Target, TargetArgs};
 
 pub(crate) use events::{fetch_hosts_at_connection_limit, fetch_session_clients};

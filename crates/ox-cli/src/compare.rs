@@ -10,12 +10,12 @@ mod report;
 use std::io::{self, BufWriter};
 use std::process::ExitCode;
 
+use ox_command::access::TargetKind;
+use ox_command::memory_budget::{memory_budget, run_with_limit};
+use ox_command::output;
+use ox_command::progress::ProgressIndicator;
 use ox_txnlog::CallerError;
 
-use crate::access::TargetKind;
-use crate::memory_budget::{memory_budget, run_with_limit};
-use crate::output;
-use crate::progress::ProgressIndicator;
 use report::Report;
 
 pub(crate) use args::CompareArgs;

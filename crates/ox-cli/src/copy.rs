@@ -8,22 +8,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use ox_client::Client;
+use ox_command::access::{ClientOptions, ServerTarget};
+use ox_command::chroot::ignore_chroot;
+use ox_command::memory_budget::memory_budget;
+use ox_command::output::{self, BufferedStdout, write_json_line};
+use ox_command::progress::ProgressIndicator;
+use ox_command::session::with_session;
+use ox_command::text::{escape_for_display, format_count};
 use ox_proto::{OpCode, ReadRequest, Stat, Zxid, path};
 use ox_toolkit::copy::{CopyCheck, SourceKind, StoredZnode, ZnodeSpool};
 use ox_toolkit::operation::is_within_subtree;
-use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::RestoreTarget;
-use ox_toolkit::text::{escape_for_display, format_count};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::access::{ClientOptions, ServerTarget};
-use crate::memory_budget::memory_budget;
-use crate::output::{self, BufferedStdout};
-use crate::progress::ProgressIndicator;
-use crate::remote_tree::{
-    RemoteTreeWalker, count_znodes, ignore_chroot, operation_error, reject_masked_acl, with_session,
-};
+use crate::remote_tree::{RemoteTreeWalker, count_znodes, operation_error, reject_masked_acl};
 
 /// The root of ClickHouse Keeper's own znodes.
 const KEEPER_PATH: &str = "/keeper";

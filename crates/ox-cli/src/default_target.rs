@@ -6,9 +6,8 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use ox_toolkit::logs::VERSION_DIR_NAME;
-
-use crate::access::TargetKind;
+use ox_command::access::TargetKind;
+use ox_command::layout::VERSION_DIR_NAME;
 
 /// The subcommands whose first argument is the target.
 const TARGET_FIRST: [&[&str]; 17] = [

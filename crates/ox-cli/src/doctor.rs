@@ -9,22 +9,17 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
-use ox_command::server_config::server_properties;
+use ox_command::access::ClientOptions;
+use ox_command::output::{self, ignore_broken_pipe, write_json_line};
+use ox_command::server_config::{resolve_server_dirs, server_properties};
+use ox_command::target::{CheckTarget, ServerDirs};
 use ox_doctor::explanation::FaultExplanation;
 use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
 use ox_doctor::report::DiagnosticReport;
-use ox_doctor::target::{CheckTarget, ServerDirs};
 use ox_doctor::{Id, check};
-use ox_toolkit::output::write_json_line;
 use ox_txnlog::CallerError;
 
-use crate::access::ClientOptions;
-use crate::output::{self, ignore_broken_pipe};
 use crate::status;
-
-pub(crate) use ox_command::server_config::{
-    load_server_config, resolve_data_target, resolve_server, resolve_server_dirs,
-};
 
 #[derive(clap::Args)]
 pub(crate) struct DoctorArgs {
@@ -292,10 +287,10 @@ fn print_report(
     };
     ignore_broken_pipe(printed.and_then(|()| out.flush()))?;
     for why in &report.unchecked {
-        eprintln!("{}", ox_toolkit::text::escape_for_display(why));
+        eprintln!("{}", ox_command::text::escape_for_display(why));
     }
     for note in &report.notes {
-        eprintln!("note: {}", ox_toolkit::text::escape_for_display(note));
+        eprintln!("note: {}", ox_command::text::escape_for_display(note));
     }
     Ok(())
 }

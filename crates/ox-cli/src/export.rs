@@ -5,27 +5,26 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_client::Client;
+use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
+use ox_command::chroot::{prefixed_path, take_chroot};
+use ox_command::output::{print_warnings, write_json_line};
+use ox_command::progress::ProgressIndicator;
+use ox_command::session::with_session;
+use ox_command::text::{escape_for_display, format_count};
 use ox_proto::path;
 use ox_toolkit::compare::count_reserved_znodes;
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::export::{EXPORT_HEADER_PREFIX, ExportWriter};
 use ox_toolkit::new_file::AtomicFileWriter;
 use ox_toolkit::operation::is_within_subtree;
-use ox_toolkit::output::{self, ToolOutcome, write_json_line};
+use ox_toolkit::output::{self, ToolOutcome};
 use ox_toolkit::restore::{DesiredZnode, iter_desired_znodes};
 use ox_toolkit::snapshot::OwnerKind;
-use ox_toolkit::text::{escape_for_display, format_count};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::access::{ClientOptions, ServerTarget, TargetKind};
 use crate::backup::streams::is_standard_stream;
-use crate::data_files::DataFiles;
-use crate::output::print_warnings;
-use crate::progress::ProgressIndicator;
-use crate::remote_tree::{
-    RemoteTreeWalker, count_znodes, prefixed_path, reject_masked_acl, reject_reserved_path,
-    take_chroot, with_session,
-};
+use crate::remote_tree::{RemoteTreeWalker, count_znodes, reject_masked_acl, reject_reserved_path};
 use crate::restore::parse_znode_path;
 
 #[derive(clap::Args)]

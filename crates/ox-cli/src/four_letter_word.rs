@@ -3,17 +3,12 @@
 use std::io;
 use std::process::ExitCode;
 
-use ox_command::four_letter_word::send_command;
+use ox_command::access::{self, ClientOptions};
+use ox_command::four_letter_word::{select_server, send_command};
+use ox_command::output::write_json_line;
 use ox_config::{ClientSources, ConnectionPurpose};
 use ox_proto::Endpoint;
-use ox_toolkit::output::write_json_line;
 use serde_json::json;
-
-use crate::access::{self, ClientOptions};
-
-pub(crate) use ox_command::four_letter_word::{
-    TlsRequired, connect, query, select_server, send_on_stream,
-};
 
 const USAGE: &str = "\
 oxkeeper four-letter-word [OPTIONS] <HOST:PORT|ZOO.CFG> <WORD>

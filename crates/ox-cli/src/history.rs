@@ -8,18 +8,18 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::access::TargetKind;
+use ox_command::output::{self, BufferedStdout};
+use ox_command::text::{escape_for_display, escape_message, format_count};
 use ox_proto::OpCode;
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::history::{
     ChangeKind, HistoryPrinter, HistoryScope, SessionAddresses, WriterSummary, read_znode_history,
 };
-use ox_toolkit::text::{escape_for_display, escape_message, format_count};
 use ox_toolkit::{operation, time};
 use ox_txnlog::CallerError;
 
-use crate::access::TargetKind;
 use crate::cluster::{describe_path_users, fetch_session_clients};
-use crate::data_files::DataFiles;
-use crate::output::{self, BufferedStdout};
 use crate::restore::parse_znode_path;
 use listed::{ListedChanges, RecordingSink};
 use undo::UndoAdvice;

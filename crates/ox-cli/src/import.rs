@@ -8,16 +8,17 @@ use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::access::ClientOptions;
+use ox_command::chroot::prefixed_path;
+use ox_command::output::{self, BufferedStdout};
 use ox_proto::path;
 use ox_toolkit::export::ExportReader;
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::restore::{DesiredZnode, RestorePlan};
 use ox_txnlog::{CallerError, IoContext};
 
-use crate::access::ClientOptions;
 use crate::backup::streams::is_standard_stream;
-use crate::output::{self, BufferedStdout};
-use crate::remote_tree::{Destination, prefixed_path, reconcile_subtree};
+use crate::remote_tree::{Destination, reconcile_subtree};
 use crate::restore::parse_znode_path;
 
 const MOVE_NOTE: &str = "an import does not keep versions or zxids. If it moves an application to \

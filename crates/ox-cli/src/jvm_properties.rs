@@ -3,9 +3,8 @@
 use std::io::Write;
 use std::process::ExitCode;
 
+use ox_command::output;
 use ox_config::{Launch, SettingOrigin};
-
-use crate::output;
 
 #[derive(clap::Args)]
 pub(crate) struct JvmPropertiesArgs {

@@ -6,17 +6,17 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
+use ox_command::output::write_json_line;
+use ox_command::progress::ProgressIndicator;
 use ox_proto::{OpCode, SessionId, Zxid};
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::dump::LogDumper;
 use ox_toolkit::filter::{self, TxnFilter};
 use ox_toolkit::logs::LogFilesCursor;
-use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome, write_json_line};
+use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
 use ox_toolkit::recover::{LogRecoveryOutcome, recover_log};
 use ox_toolkit::{operation, time};
 use serde_json::json;
-
-use crate::data_files::DataFiles;
-use crate::progress::ProgressIndicator;
 
 #[derive(clap::Args)]
 pub(crate) struct LogArgs {

@@ -4,11 +4,7 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use ox_command::{
-    config_znode, data_files, duration, init_supervisor, membership, memory_budget, output,
-    progress,
-};
-use ox_shell::{self as shell, access};
+use ox_command::access;
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
@@ -76,7 +72,7 @@ enum Command {
     /// Run the ZooKeeper shell (zkCli), interactively or for one command
     ///
     /// Commands, output and exit codes are those of Apache ZooKeeper's shell.
-    Shell(shell::ShellArgs),
+    Shell(ox_shell::ShellArgs),
     /// Send a four-letter word to a server and print the response
     FourLetterWord(four_letter_word::FourLetterWordArgs),
     /// Diagnose, explain and repair faults
@@ -248,7 +244,7 @@ fn main() -> ExitCode {
         Command::FourLetterWord(arguments) => four_letter_word::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
         Command::Cluster(command) => cluster::run(&command),
-        Command::Shell(arguments) => shell::run(arguments),
+        Command::Shell(arguments) => ox_shell::run(arguments),
         Command::TestServer(arguments) => test_server::run(&arguments),
         Command::GenerateManuals(arguments) => manuals::run(&arguments, &Oxkeeper::command()),
         Command::TestMember(arguments) => test_server::member::run(&arguments),

@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::SystemTime;
 
-use ox_toolkit::output::write_json_line;
+use ox_command::output::write_json_line;
+use ox_toolkit::data_files::DataFiles;
 use ox_txnlog::quarantine::delete_expired_entries;
 use ox_txnlog::{CallerError, DataDirs, DirError, MIN_RETAINED_SNAPSHOTS};
 use serde_json::json;
-
-use crate::data_files::DataFiles;
 
 #[derive(clap::Args)]
 pub(crate) struct PurgeArgs {

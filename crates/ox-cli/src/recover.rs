@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use jiff::Timestamp;
+use ox_command::output::{self, ignore_broken_pipe, write_json_line};
+use ox_command::server_config::{resolve_data_target, resolve_server};
+use ox_command::target::CheckTarget;
 use ox_doctor::recover::{self, ServerKind};
-use ox_doctor::target::CheckTarget;
-use ox_toolkit::output::write_json_line;
 use serde_json::json;
 
-use crate::doctor::{EXIT_UNCONFIRMED, resolve_data_target, resolve_server};
-use crate::output::{self, ignore_broken_pipe};
+use crate::doctor::EXIT_UNCONFIRMED;
 
 const NEXT_STEPS: &str = "\
 Next steps:
@@ -47,7 +47,12 @@ pub(crate) struct RecoverArgs {
 
 pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
     output::run(|out| {
-        let (kind, place) = resolve_server(&arguments.target, arguments.data_log_dir.as_deref())?;
+        let (place, config) = resolve_server(&arguments.target, arguments.data_log_dir.as_deref())?;
+        let kind = match config {
+            Some(config) if config.ensemble.is_some() => ServerKind::Member,
+            Some(_) => ServerKind::Standalone,
+            None => ServerKind::infer(&place),
+        };
         let (servers, next_steps) = match kind {
             ServerKind::Standalone => ("the server", "Next step: start the server."),
             ServerKind::Member => ("all members", NEXT_STEPS),

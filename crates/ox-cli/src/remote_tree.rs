@@ -9,16 +9,14 @@ mod undo;
 mod walk;
 
 use ox_client::Error;
+use ox_command::text::escape_for_display;
 use ox_proto::{Acl, ErrorCode, path};
 use ox_toolkit::restore::CurrentZnode;
-use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
 
 pub(crate) use change::reconcile_subtree;
 pub(crate) use destination::Destination;
 pub(crate) use omissions::count_znodes;
-pub(crate) use ox_command::chroot::{ignore_chroot, prefixed_path, take_chroot};
-pub(crate) use ox_command::session::{background_runtime, open_session, with_session};
 pub(crate) use undo::{LAGGING_MEMBER_DELAY, fetch_last_zxid, undo_changes};
 pub(crate) use walk::{RemoteTreeWalker, read_znode};
 

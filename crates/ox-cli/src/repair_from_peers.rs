@@ -6,14 +6,12 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use ox_doctor::target::CheckTarget;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::escape_message;
+use ox_command::access::format_config_errors;
+use ox_command::output::{self, write_json_line};
+use ox_command::target::CheckTarget;
+use ox_command::text::escape_message;
 use ox_txnlog::RepairRequest;
 use serde_json::json;
-
-use crate::access::format_config_errors;
-use crate::output;
 
 #[derive(clap::Args)]
 pub(crate) struct RepairFromPeersArgs {
@@ -78,7 +76,7 @@ fn resolve_data_dir(target: &str) -> Result<PathBuf, String> {
     if has_myid(path)? {
         return Ok(path.to_owned());
     }
-    match crate::doctor::resolve_data_target(target, None)? {
+    match ox_command::server_config::resolve_data_target(target, None)? {
         CheckTarget::Directory(dirs) if has_myid(&dirs.data_dir)? => Ok(dirs.data_dir),
         CheckTarget::Directory(dirs) => Err(format!(
             "{dirs} has no myid file; pass the dataDir or zoo.cfg of an ensemble member"

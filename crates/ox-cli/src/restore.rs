@@ -6,28 +6,28 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
+use ox_command::access::ClientOptions;
+use ox_command::chroot::prefixed_path;
+use ox_command::memory_budget::{memory_budget, run_with_limit};
+use ox_command::output::{self, BufferedStdout, write_json_line};
+use ox_command::progress::ProgressIndicator;
+use ox_command::text::{escape_message, format_count};
 use ox_proto::{SessionId, Zxid, path};
 use ox_toolkit::backup::{BackupManifest, check_chain};
 use ox_toolkit::client_ids::parse_session_id;
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::output::write_json_line;
 use ox_toolkit::restore::{
     EndedSessions, RebuiltState, RestorePlan, RestorePoint, RestoreTarget, UndoGoals,
     UndoSelection, ZxidRange, end_sessions, iter_desired_znodes, parse_restore_point,
     retain_only_subtree,
 };
-use ox_toolkit::text::{escape_message, format_count};
 use ox_toolkit::time::{format_local_time, format_utc_time};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::access::ClientOptions;
 use crate::backup::streams::BackupInputs;
-use crate::data_files::DataFiles;
-use crate::memory_budget::{memory_budget, run_with_limit};
-use crate::output::{self, BufferedStdout};
-use crate::progress::ProgressIndicator;
-use crate::remote_tree::{self, Destination, prefixed_path};
+use crate::remote_tree::{self, Destination};
 
 const KEPT_SESSIONS_WARNING: &str = "any sessions that were open at the restore point remain valid. If \
     this restore discards writes, restart all clients, or a lock can have two holders. Stop them before \

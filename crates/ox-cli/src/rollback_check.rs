@@ -15,13 +15,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use ox_command::layout::{LOCK_FILE_NAME, is_locked};
+use ox_command::output::{self, ignore_broken_pipe};
+use ox_command::text::escape_message;
 use ox_doctor::DryRunDisk;
 use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::directory_in_use::{LOCK_FILE_NAME, is_locked, running_server_pid};
-use ox_toolkit::text::escape_message;
+use ox_toolkit::directory_in_use::running_server_pid;
 use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure};
 
-use crate::output::{self, ignore_broken_pipe};
 use layout::Layout;
 
 const EXIT_UNSAFE: u8 = 3;

@@ -16,16 +16,16 @@ use std::io::Write;
 use std::process::ExitCode;
 
 use ox_admin::HttpServices;
-use ox_command::faults::fault_id;
+use ox_command::text::{escape_for_display, format_count};
 use ox_config::{
     Config, ConfigErrors, EnvFiles, Launch, LoggingSettings, SettingOrigin, SystemProperty,
 };
-use ox_doctor::{Id, startup_errors};
+use ox_doctor::Id;
+use ox_doctor::startup_errors::{self, fault_id};
 use ox_exporter::Agent;
 use ox_server::ServeError;
 use ox_server::service::Service;
 use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::text::{escape_for_display, format_count};
 
 use process::Process;
 use reload::ConfigReloader;

@@ -4,18 +4,18 @@ use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::memory_budget::run_within_memory_budget;
+use ox_command::output::write_json_line;
+use ox_command::progress::ProgressIndicator;
+use ox_command::text::escape_message;
 use ox_toolkit::compare::{ComparisonScope, compare_trees};
 use ox_toolkit::convert::convert_snapshot_file;
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::dump_snapshot::print_snapshot_contents;
-use ox_toolkit::output::{self, ToolOutcome, write_json_line};
+use ox_toolkit::output::{self, ToolOutcome};
 use ox_toolkit::snapshot::{OwnerKind, SnapshotItem, find_snapshot, read};
 use ox_toolkit::summary::SubtreeSummary;
-use ox_toolkit::text::escape_message;
 use ox_txnlog::{CallerError, SnapshotFile};
-
-use crate::data_files::DataFiles;
-use crate::memory_budget::run_within_memory_budget;
-use crate::progress::ProgressIndicator;
 
 #[derive(clap::Args)]
 pub(crate) struct SnapshotArgs {

@@ -12,10 +12,10 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, ExitCode};
 
+use ox_command::layout::LOCK_FILE_NAME;
+use ox_command::text::escape_message;
 use ox_config::{EnvironmentVariables, Launch};
 use ox_platform::java::{HBASE_MAIN_CLASS, JavaCommand, OptionReader, is_server_class};
-use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
-use ox_toolkit::text::escape_message;
 
 use crate::serve;
 use home::StandInHome;

@@ -8,17 +8,16 @@ use std::io::{ErrorKind, Write};
 use std::path::Path;
 use std::process::ExitCode;
 
+use ox_command::access::{self, ClientOptions, TargetKind};
+use ox_command::four_letter_word::{query, select_server};
+use ox_command::output::write_json_line;
+use ox_command::srvr::{Mode, SrvrResponse};
+use ox_command::text::escape_for_display;
 use ox_config::ConnectionPurpose;
 use ox_doctor::ensemble::ReportedState;
 use ox_proto::Endpoint;
 use ox_tls::TlsClient;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::srvr::{Mode, SrvrResponse};
-use ox_toolkit::text::escape_for_display;
 use serde_json::json;
-
-use crate::access::{self, ClientOptions, TargetKind};
-use crate::four_letter_word::{query, select_server};
 
 const NO_PORT_MESSAGE: &str =
     "Unable to find either secure or unsecure client port in any configs. Terminating.";

@@ -8,7 +8,10 @@ use serde_json::Value;
 /// Each crate, with the crates that it must not depend on, even transitively.
 const FORBIDDEN: [(&str, &[&str]); 4] = [
     ("ox-config", &["ox-replica", "ox-store", "ox-zab-net"]),
-    ("ox-doctor", &["ox-replica"]),
+    (
+        "ox-command",
+        &["ox-shell", "ox-toolkit", "ox-doctor", "oxkeeper-server"],
+    ),
     ("ox-container", &["ox-shell"]),
     ("ox-observer", &["ox-admin", "ox-doctor", "ox-shell"]),
 ];

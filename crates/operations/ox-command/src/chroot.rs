@@ -5,9 +5,10 @@
 
 use ox_client::Servers;
 use ox_proto::path;
-use ox_shell::access::ServerTarget;
-use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
+
+use crate::access::ServerTarget;
+use crate::text::escape_for_display;
 
 /// Removes the chroot from `servers` and returns it, or `/` if there is none.
 pub fn take_chroot(servers: &mut Servers) -> Result<String, CallerError> {

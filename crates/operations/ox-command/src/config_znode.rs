@@ -6,7 +6,8 @@
 use std::net::{IpAddr, UdpSocket};
 
 use ox_proto::{Endpoint, EnsembleConfig};
-use ox_toolkit::srvr::SrvrResponse;
+
+use crate::srvr::SrvrResponse;
 
 /// Returns whether the members in `znode`, which was read from `server`, may be contacted. `srvr`
 /// is that server's response to the four-letter word.

@@ -6,12 +6,13 @@ use std::time::Duration;
 use ox_client::Servers;
 use ox_net::AddressFamilies;
 use ox_proto::Endpoint;
-use ox_shell::access;
-use ox_toolkit::srvr::SrvrResponse;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::runtime;
 use tokio::time::timeout;
+
+use crate::access;
+use crate::srvr::SrvrResponse;
 
 /// The timeout for connecting and for each read.
 const IO_TIMEOUT: Duration = Duration::from_secs(5);

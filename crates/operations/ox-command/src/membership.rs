@@ -2,13 +2,13 @@
 
 use ox_client::Error;
 use ox_proto::{Endpoint, ErrorCode};
-use ox_shell::access::ServerTarget;
-use ox_toolkit::srvr::SrvrResponse;
 use ox_txnlog::CallerError;
 
+use crate::access::ServerTarget;
 use crate::config_znode::is_own_membership;
 use crate::four_letter_word::query;
 use crate::session;
+use crate::srvr::SrvrResponse;
 
 /// Returns the members of the ensemble that `server` belongs to, or `None` if it is standalone.
 pub fn read_membership(

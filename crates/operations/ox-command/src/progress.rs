@@ -8,9 +8,9 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressState, ProgressStyle};
-use ox_observer::ProgressSink;
-use ox_toolkit::files::io_bytes;
-use ox_toolkit::text::escape_message;
+
+use crate::files::io_bytes;
+use crate::text::escape_message;
 
 /// A terminal progress indicator that keeps updating until it is dropped.
 pub struct ProgressIndicator(ProgressBar);
@@ -53,15 +53,5 @@ impl ProgressIndicator {
 impl Drop for ProgressIndicator {
     fn drop(&mut self) {
         self.0.finish_and_clear();
-    }
-}
-
-impl ProgressSink for ProgressIndicator {
-    fn print_line(&self, line: &str) {
-        Self::print_line(self, line);
-    }
-
-    fn set_message(&self, message: String) {
-        Self::set_message(self, message);
     }
 }

@@ -3,32 +3,26 @@
 use std::path::Path;
 
 use ox_config::{Config, SystemProperty};
-use ox_doctor::recover::ServerKind;
-use ox_doctor::target::{CheckTarget, ServerDirs};
-use ox_shell::access::{ClientOptions, format_config_errors};
+
+use crate::access::{ClientOptions, format_config_errors};
+use crate::target::{CheckTarget, ServerDirs};
 
 /// Resolves a `dataDir` or a `zoo.cfg` to a server's data directories.
 pub fn resolve_server_dirs(
     target: &str,
     data_log_dir: Option<&Path>,
 ) -> Result<ServerDirs, String> {
-    resolve_server(target, data_log_dir).map(|(_, dirs)| dirs)
+    resolve_server(target, data_log_dir).map(|(dirs, _)| dirs)
 }
 
-/// Like [`resolve_server_dirs`], but also returns the kind of server.
+/// Like [`resolve_server_dirs`], but also returns the configuration if the target is a `zoo.cfg`.
 pub fn resolve_server(
     target: &str,
     data_log_dir: Option<&Path>,
-) -> Result<(ServerKind, ServerDirs), String> {
+) -> Result<(ServerDirs, Option<Box<Config>>), String> {
     match resolve_data_target(target, data_log_dir)? {
-        CheckTarget::Directory(place) => Ok((ServerKind::infer(&place), place)),
-        CheckTarget::Config(_, config) => {
-            let kind = match config.ensemble {
-                Some(_) => ServerKind::Member,
-                None => ServerKind::Standalone,
-            };
-            Ok((kind, ServerDirs::from_config(&config)))
-        }
+        CheckTarget::Directory(dirs) => Ok((dirs, None)),
+        CheckTarget::Config(_, config) => Ok((ServerDirs::from_config(&config), Some(config))),
         CheckTarget::InvalidConfig(_, errors) => Err(format_config_errors(&errors)),
         CheckTarget::Servers(_) | CheckTarget::ServerLog(_) => Err(format!(
             "{target} is not a data directory or a zoo.cfg; pass the data directory or \

@@ -4,8 +4,9 @@ use std::io::ErrorKind;
 
 use ox_client::{Client, ConnectOptions, Error};
 use ox_proto::path;
-use ox_shell::access::{ClientSecurity, SaslOutcome, ServerTarget};
 use ox_txnlog::CallerError;
+
+use crate::access::{ClientSecurity, SaslOutcome, ServerTarget};
 
 /// Opens a session on one of the target's servers and runs a task with it. The session is kept alive
 /// even while the task is blocked on input or output.

@@ -8,7 +8,7 @@ mod config;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
+use ox_command::layout::LOCK_FILE_NAME;
 
 use super::environment::Environment;
 use super::failure::{StartupError, io_error_context};

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use ox_toolkit::srvr::Mode;
+use ox_command::srvr::Mode;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 

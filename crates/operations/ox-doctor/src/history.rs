@@ -10,9 +10,9 @@ use std::fmt;
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::{FileKind, PathError};
 use ox_proto::{TxnRecord, Zxid};
 use ox_store::{LoadError, StoreSettings};
-use ox_toolkit::file_type::{FileKind, PathError};
 use ox_toolkit::logs::{CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, is_gap};
 use ox_toolkit::time::format_local_time;
 use ox_tree::TreeOptions;

@@ -20,7 +20,6 @@ pub mod repair;
 pub mod report;
 mod server_log;
 pub mod startup_errors;
-pub mod target;
 
 pub use dry_run_disk::DryRunDisk;
 pub use finding::{Finding, Severity};

@@ -6,16 +6,16 @@
 
 use std::fmt;
 
+use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::target::ServerDirs;
 use ox_proto::{ClusterId, DataLossKind, DataState, FenceReason, RecoveryCommand, TxnRecord, Zxid};
 use ox_store::{RecoveryPlan, StartError, StoreSettings, describe_data_state};
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{DataDirs, RepairRequest, shell_quote};
 
 use crate::id::Id;
 use crate::repair::{DirectoryLock, RepairError, RepairPlan, open_data_dirs, restore_ownership};
 use crate::startup_errors::start_fault_id;
-use crate::target::ServerDirs;
 
 /// The maximum number of repairs in one recovery: one for the snapshots, one for the logs, and a
 /// final log truncation.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::is_unsafe_to_display;
+use ox_command::output::write_json_line;
+use ox_command::text::is_unsafe_to_display;
 use ox_toolkit::time::format_local_time;
 
 use crate::explanation::{FaultExplanation, RESTART_CAUTION, may_restart_member};

@@ -13,7 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
-use ox_toolkit::server_log::ServerLogReader;
+use ox_command::log_content::LogContent;
+use ox_command::server_log::ServerLogReader;
 
 use crate::finding::{Cause, Finding, Severity};
 use crate::id::Id;
@@ -129,45 +130,6 @@ const PACKET_LENGTH_LOG_PREFIXES: [&str; 2] = ["advertised length of ", "Len err
 
 /// How Apache ZooKeeper reads `oxk1`, with which the doctor and `cluster status` ask for a status.
 const CONTROL_REQUEST_LENGTH: i32 = i32::from_be_bytes(*b"oxk1");
-
-/// What a text file contains.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LogContent {
-    Log,
-    OtherText,
-    Empty,
-}
-
-impl LogContent {
-    /// Returns what is known about the file after another line.
-    fn with_line(self, text: &str) -> Self {
-        // Without a logging configuration, Apache prints only the headline of a failed start.
-        if self == Self::Log
-            || line::has_time_and_level(text)
-            || (exit::is_headline(text) && !line::is_comment(text))
-        {
-            Self::Log
-        } else {
-            Self::OtherText
-        }
-    }
-}
-
-/// Determines from the start of a file whether it is a server log.
-pub(crate) fn identify(path: &Path) -> io::Result<LogContent> {
-    const MAX_INSPECTED_BYTES: usize = 1 << 20;
-    let mut log = ServerLogReader::open(path)?;
-    let mut content = LogContent::Empty;
-    let mut inspected = 0;
-    while content != LogContent::Log
-        && inspected < MAX_INSPECTED_BYTES
-        && let Some(line) = log.read_line()?
-    {
-        inspected += line.len() + 1;
-        content = content.with_line(&line);
-    }
-    Ok(content)
-}
 
 /// Scans a server log. Reports the error with which the server exited, and each fault found, with the
 /// number of matching lines and the last matching line.
@@ -359,6 +321,8 @@ fn detect_protocol(length: i32) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use std::fs;
+
+    use ox_command::log_content::identify;
 
     use super::*;
 

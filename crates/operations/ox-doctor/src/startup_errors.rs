@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 
 use ox_config::{ConfigErrors, ProblemKind};
 use ox_proto::{DataState, FenceReason};
+use ox_server::ServeError;
 use ox_store::{LoadError, StartError};
 use ox_txnlog::{DirError, EpochError, IoFailure, ReplayError, SnapshotError};
 
@@ -143,6 +144,23 @@ fn is_corrupt_data(error: &io::Error) -> bool {
         error.kind(),
         ErrorKind::InvalidData | ErrorKind::InvalidInput | ErrorKind::UnexpectedEof
     )
+}
+
+/// Maps a startup or runtime server error to a fault ID.
+pub fn fault_id(error: &ServeError) -> Id {
+    match error {
+        ServeError::Dirs(error) => directory_fault_id(error),
+        ServeError::Load(error) => start_fault_id(error),
+        ServeError::Snapshot(error) => snapshot_fault_id(error),
+        ServeError::Bind { .. }
+        | ServeError::AdminServer { .. }
+        | ServeError::Metrics { .. }
+        | ServeError::Ports(_) => Id::Port1,
+        ServeError::Backup { source, .. }
+        | ServeError::AuditLog { source, .. }
+        | ServeError::Start(source) => os_error_fault_id(source),
+        ServeError::Tls(_) => Id::Tls1,
+    }
 }
 
 #[cfg(test)]

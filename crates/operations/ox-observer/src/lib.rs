@@ -14,4 +14,4 @@ mod watchdog;
 
 pub use connection::{BACKUP_ID, LeaderConnection, LeaderEvent, NoLeaderError};
 pub use members::VotingMembers;
-pub use shadow::{ProgressSink, Shadow, ShadowStats, prepare_shadow_dir};
+pub use shadow::{Shadow, ShadowStats, prepare_shadow_dir};

@@ -11,6 +11,7 @@ mod store;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ox_command::progress::ProgressIndicator;
 use ox_proto::{EnsembleConfig, Txn, TxnRecord, Zxid};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
@@ -39,22 +40,13 @@ const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of events that share one sync of the log.
 const MAX_BATCH_EVENTS: usize = 1000;
 
-/// Receives a shadow's progress messages.
-pub trait ProgressSink {
-    /// Reports an event.
-    fn print_line(&self, line: &str);
-
-    /// Replaces the description of the current activity.
-    fn set_message(&self, message: String);
-}
-
 /// A copy of an ensemble's tree, which applies and verifies each committed transaction.
 pub struct Shadow<'a> {
     voters: VotingMembers,
     /// Where the data is stored. Without a directory, it is kept only in memory.
     dir: Option<&'a Path>,
     stop: CancellationToken,
-    progress: &'a dyn ProgressSink,
+    progress: &'a ProgressIndicator,
     replica: Option<Replica>,
     /// The lag on the current connection, once it is synchronized.
     lag: Option<LagTracker>,
@@ -80,7 +72,7 @@ impl<'a> Shadow<'a> {
         voters: VotingMembers,
         dir: Option<&'a Path>,
         stop: CancellationToken,
-        progress: &'a dyn ProgressSink,
+        progress: &'a ProgressIndicator,
     ) -> Self {
         Self {
             voters,

@@ -5,7 +5,7 @@
 use std::cell::Cell;
 
 use ox_client::Client;
-use ox_toolkit::text::is_unsafe_to_display;
+use ox_command::text::is_unsafe_to_display;
 use rustyline::completion::Completer;
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;

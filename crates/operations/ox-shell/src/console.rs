@@ -5,8 +5,8 @@
 use std::cell::Cell;
 use std::io::{self, IsTerminal, Write};
 
-use ox_toolkit::output::format_json;
-use ox_toolkit::text::escape_message;
+use ox_command::output::format_json;
+use ox_command::text::escape_message;
 use serde_json::{Value, json};
 
 use crate::error::CommandError;

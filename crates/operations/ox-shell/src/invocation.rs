@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ox_command::access::{self, ClientOptions, ClientSecurity, TargetKind};
 use ox_config::ClientSources;
 
-use crate::access::{self, ClientOptions, ClientSecurity, TargetKind};
 use crate::console::OutputMode;
 
 /// The parsed command line.

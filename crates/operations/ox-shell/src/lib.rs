@@ -11,7 +11,6 @@
 //!
 //! Source: `org.apache.zookeeper.ZooKeeperMain`; operations.md 10.
 
-pub mod access;
 mod command_file;
 mod commands;
 mod completion;
@@ -29,9 +28,9 @@ mod walk;
 
 use std::process::ExitCode;
 
+use ox_command::access::TargetKind;
 use tokio::runtime;
 
-use access::TargetKind;
 use console::{Console, OutputMode};
 use invocation::{ShellCredentials, ShellInvocation};
 use shell::Shell;

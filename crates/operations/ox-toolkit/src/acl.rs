@@ -2,9 +2,8 @@
 
 use std::fmt;
 
+use ox_command::text::escape_for_display;
 use ox_proto::Acl;
-
-use crate::text::escape_for_display;
 
 /// Formats ACL entries in the syntax of the `setAcl` command.
 pub fn format_acl_entries(entries: &[Acl]) -> impl fmt::Display {

@@ -8,11 +8,10 @@ use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::{LOCK_FILE_NAME, VERSION_DIR_NAME, is_locked};
 use ox_platform::JavaProcess;
 use ox_platform::java::{HBASE_MAIN_CLASS, is_server_class};
 use ox_proto::properties;
-
-use crate::layout::{LOCK_FILE_NAME, VERSION_DIR_NAME, is_locked};
 
 const MAX_CONFIG_BYTES: u64 = 1 << 20;
 

@@ -3,7 +3,7 @@
 //! A backup is a plain tar archive of a data directory's `version-2`. A full backup holds one
 //! snapshot that is consistent at its zxid, so a server needs nothing else. An incremental backup
 //! holds a log of the transactions since an earlier backup. `tar -x` can restore both, and every
-//! tool that reads a data directory reads them in place ([`crate::files`]). `oxkeeper-backup.json`
+//! tool that reads a data directory reads them in place ([`ox_command::files`]). `oxkeeper-backup.json`
 //! is the manifest, and `oxkeeper-backup.sha256` has the checksums in the format of `sha256sum -c`.
 //!
 //! Invariant: a backup gets its final name only when it is complete and durable.

@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use ox_command::text::{escape_for_display, format_count, format_znode_data};
 use ox_proto::{Acl, StatPersisted};
 use ox_tree::{DataTree, NodeRef, OwnerKind};
 use serde::Serialize;
 
 use crate::acl::format_acl_entries;
 use crate::snapshot::decode_owner_kind;
-use crate::text::{escape_for_display, format_count, format_znode_data};
 
 /// The properties of a znode that are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use ox_command::files::ArchiveAwareFs;
 use ox_txnlog::{SnapshotFile, convert_snapshot, snapshot_name};
 
-use crate::files::ArchiveAwareFs;
 use crate::new_file::AtomicFileWriter;
 use crate::output::ToolError;
 use crate::snapshot::{find_snapshot, parse_snapshot_path};
@@ -50,8 +50,8 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::logs::VERSION_DIR_NAME;
     use crate::testing::create_data_dir;
+    use ox_command::layout::VERSION_DIR_NAME;
 
     #[test]
     fn conversion_round_trips_through_every_compression() {

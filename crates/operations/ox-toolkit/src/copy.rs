@@ -10,15 +10,15 @@ use std::io::{self, BufRead, BufReader, BufWriter, ErrorKind, Read, Seek, Write}
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use ox_command::files::record_bytes_written;
+use ox_command::text::escape_for_display;
 use ox_jute::Jute;
 use ox_proto::{Acl, Stat, StatPersisted, TxnRecord, Zxid, path};
 use ox_tree::digest::node_digest;
 use ox_txnlog::{CallerError, IoContext, IoFailure, SnapshotFile};
 
-use crate::files::record_bytes_written;
 use crate::restore::{CurrentZnode, RebuiltState, RestoreTarget, TargetError};
 use crate::snapshot::{self, OwnerKind, decode_owner_kind};
-use crate::text::escape_for_display;
 
 /// The number under which a snapshot refers to `world:anyone:cdrwa`.
 const OPEN_ACL_NUMBER: i64 = -1;

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
+use ox_command::text::{escape_for_display, format_znode_data};
 use ox_proto::{Acl, ErrorCode, Txn, TxnRecord};
 
 use crate::acl::format_acl_entries;
-use crate::text::{escape_for_display, format_znode_data};
 use crate::time::format_local_time;
 
 /// Formats the zxid, time, session and operation of a record.

@@ -8,15 +8,14 @@ use std::cmp::Reverse;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::{FileKind, PathError};
+use ox_command::files::{ArchiveAwareFs, list_archive_members};
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_proto::Zxid;
 use ox_txnlog::{
     Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, SnapshotFile, list_log_files,
     parse_snapshot_name,
 };
-
-use crate::file_type::{FileKind, PathError};
-use crate::files::{ArchiveAwareFs, list_archive_members};
-use crate::logs::VERSION_DIR_NAME;
 
 /// A point-in-time listing of a server's snapshots and transaction logs.
 #[derive(Clone, Debug)]

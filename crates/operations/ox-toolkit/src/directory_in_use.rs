@@ -8,12 +8,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use ox_command::layout::{LOCK_FILE_NAME, is_locked};
 use ox_txnlog::{
     EntryDefect, IoContext, IoFailure, RealDisk, list_log_files, read_durable_log_position,
 };
 
 use crate::apache_process::is_written_by_jvm;
-pub use crate::layout::{LOCK_FILE_NAME, is_locked};
 
 /// Returns whether a server may be writing to the directory, in which case the newest log may end
 /// in a partial record.

@@ -3,13 +3,14 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use ox_command::output::write_json_line;
 use ox_proto::{TxnRecord, Zxid};
 
 use crate::filter::TxnFilter;
 use crate::logs::{
     CorruptRegion, LogFilesCursor, LogItem, format_location, is_gap, lacks_epoch_start,
 };
-use crate::output::{ToolError, ToolOutcome, write_json_line};
+use crate::output::{ToolError, ToolOutcome};
 use crate::{describe, json};
 
 /// Prints log records and tracks whether the logs were intact.
@@ -74,7 +75,7 @@ impl<'a, W: Write> LogDumper<'a, W> {
                         self.out,
                         "# {}: end of log after {}",
                         format_location(path, *offset),
-                        crate::text::format_count(records, "record")
+                        ox_command::text::format_count(records, "record")
                     )
                 }
             }

@@ -2,15 +2,16 @@
 
 use std::io::{self, Write};
 
+use ox_command::output::write_json_line;
+use ox_command::text::{escape_for_display, format_znode_data};
 use ox_proto::StatPersisted;
 use ox_tree::OwnerKind;
 use ox_txnlog::{CallerError, SnapshotError, SnapshotFile, SnapshotTail};
 
 use crate::json;
 use crate::operation::is_within_subtree;
-use crate::output::{ToolError, ToolOutcome, write_json_line};
+use crate::output::{ToolError, ToolOutcome};
 use crate::snapshot::{SnapshotItem, SnapshotZnode, read};
-use crate::text::{escape_for_display, format_znode_data};
 use crate::time::format_local_time;
 
 /// Prints the znodes at or below `paths`, in file order. With no paths, prints the entire snapshot.
@@ -130,9 +131,9 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::logs::VERSION_DIR_NAME;
     use crate::snapshot::find_snapshot;
     use crate::testing::create_data_dir;
+    use ox_command::layout::VERSION_DIR_NAME;
 
     fn dump_to_string(path: &std::path::Path, paths: &[&str], json: bool) -> (ToolOutcome, String) {
         let paths: Vec<String> = paths.iter().map(|&path| path.to_owned()).collect();

@@ -20,6 +20,7 @@ mod writers;
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use ox_command::text::{escape_for_display, format_count};
 use ox_proto::{Acl, OpCode, SessionId, StatPersisted, Txn, TxnHeader, TxnRecord, Zxid};
 use ox_txnlog::CallerError;
 
@@ -29,7 +30,6 @@ use crate::operation::{flatten_operations, is_within_subtree};
 use crate::records::{LogContinuity, RecordCursor, RecordEntry};
 use crate::snapshot::OwnerKind;
 use crate::sync_markers::DurableLogPositions;
-use crate::text::{escape_for_display, format_count};
 use ephemerals::Ephemerals;
 use initial_state::InitialState;
 use shortened_lists::SuspectedLists;

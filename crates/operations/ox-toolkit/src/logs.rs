@@ -7,14 +7,14 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::{FileKind, PathError};
+use ox_command::files::ArchiveAwareFs;
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_jute::{DecodeError, Jute};
 use ox_proto::{FileHeader, TxnRecord, Zxid};
 use ox_txnlog::{Disk, EntryDefect, IoContext, IoFailure, LogFile, list_log_files, parse_log_name};
 
 use crate::directory_in_use::{is_append_in_progress, is_batch_in_progress};
-use crate::file_type::{FileKind, PathError};
-use crate::files::ArchiveAwareFs;
-pub use crate::layout::VERSION_DIR_NAME;
 
 /// A cursor over one or more transaction logs.
 pub struct LogFilesCursor {

@@ -4,12 +4,12 @@
 
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::is_locked;
 use ox_proto::Zxid;
 use ox_txnlog::{DataDirs, IoFailure, detect_missing_log, meta};
 
 use crate::apache_process::contains_running_server_logs;
 use crate::directory::DataDirListing;
-use crate::directory_in_use::is_locked;
 use crate::records::RecordCursor;
 
 /// Returns the reason why `directory` may lack the latest transactions, if there is one. `log_dir`

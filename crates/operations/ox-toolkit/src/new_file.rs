@@ -6,14 +6,12 @@
 
 use std::fs::File;
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::FileExt;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
+use ox_command::files::record_bytes_written;
 use ox_txnlog::{Disk, IoContext, IoFailure, RealDisk, set_mode_if_supported};
 use tempfile::TempPath;
-
-use crate::files::record_bytes_written;
 
 /// The number of bytes written between syncs. Syncing incrementally avoids one large flush, which
 /// could stall a server on the same volume.

@@ -10,11 +10,11 @@ mod gaps;
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::{FileKind, PathError};
 use ox_proto::{TxnHeader, TxnRecord, Zxid};
 use ox_txnlog::{EntryDefect, IoFailure};
 
 use crate::directory::DataDirListing;
-use crate::file_type::{FileKind, PathError};
 use crate::logs::{
     CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, format_location, is_gap,
 };

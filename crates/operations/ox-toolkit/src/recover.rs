@@ -8,15 +8,15 @@
 use std::fmt;
 use std::path::Path;
 
+use ox_command::file_type::{FileKind, PathError};
+use ox_command::text::format_count;
 use ox_proto::{TxnRecord, Zxid};
 use ox_txnlog::{IoFailure, push_entry};
 
-use crate::file_type::{FileKind, PathError};
 use crate::logs::{
     CorruptRegion, CorruptionKind, LogFilesCursor, LogItem, is_gap, push_log_header,
 };
 use crate::new_file::AtomicFileWriter;
-use crate::text::format_count;
 
 /// The result of recovering a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

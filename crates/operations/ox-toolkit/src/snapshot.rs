@@ -8,18 +8,18 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::{FileKind, PathError};
+use ox_command::files::ArchiveAwareFs;
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_jute::{DecodeError, Decoder, Jute};
 use ox_proto::{Acl, SessionId, StatPersisted, TxnRecord, Zxid};
-pub use ox_tree::OwnerKind;
 use ox_tree::{TreeOptions, owner_kind};
 use ox_txnlog::{
     CallerError, Disk, ImageSink, IoContext, SnapshotCompression, SnapshotError, SnapshotFile,
     SnapshotTail, load_snapshot, parse_snapshot_name,
 };
 
-use crate::file_type::{FileKind, PathError};
-use crate::files::ArchiveAwareFs;
-use crate::logs::VERSION_DIR_NAME;
+pub use ox_tree::OwnerKind;
 
 /// A znode as stored in a snapshot.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
+use ox_command::output::write_json_line;
+use ox_command::text::escape_for_display;
 use serde::Serialize;
 
 use crate::operation::is_within_subtree;
-use crate::output::write_json_line;
-use crate::text::escape_for_display;
 
 /// Size statistics for a subtree, including its root znode.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

@@ -6,12 +6,12 @@
 
 use std::path::PathBuf;
 
+use ox_command::files::ArchiveAwareFs;
 use ox_txnlog::{
     DurableLogPosition, IoContext, IoFailure, parse_log_name, read_durable_log_position,
 };
 
 use crate::directory::DataDirListing;
-use crate::files::ArchiveAwareFs;
 use crate::logs::format_location;
 
 /// The positions up to which the transaction logs in a data directory are known to have been synced

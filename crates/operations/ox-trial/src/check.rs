@@ -24,6 +24,7 @@ use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::file_type::reject_data_file;
 use ox_command::memory_budget::run_within_memory_budget;
 use ox_command::output::{self, ignore_broken_pipe};
 use ox_command::progress::ProgressIndicator;
@@ -33,7 +34,6 @@ use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 use ox_toolkit::apache_process::{find_apache_process, is_running_with, was_started_with};
-use ox_toolkit::file_type::reject_data_file;
 use ox_txnlog::CallerError;
 
 use canary::Canary;

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use ox_command::four_letter_word::{connect, query, query_srvr};
 use ox_command::session::background_runtime;
+use ox_command::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use ox_tls::TlsClient;
-use ox_toolkit::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
 
 use crate::check::client_endpoint;
 

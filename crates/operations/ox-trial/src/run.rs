@@ -18,10 +18,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use ox_command::output::{self, ignore_broken_pipe};
-use ox_shell::access::ClientOptions;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::escape_message;
+use ox_command::access::ClientOptions;
+use ox_command::output::{self, ignore_broken_pipe, write_json_line};
+use ox_command::text::escape_message;
 use ox_txnlog::IoContext;
 
 use assessment::Assessment;

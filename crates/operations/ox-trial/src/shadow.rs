@@ -5,6 +5,7 @@ mod report;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::access::{ClientOptions, ServerTarget, TargetKind, locate_servers};
 use ox_command::chroot::ignore_chroot;
 use ox_command::four_letter_word::{query_srvr, select_server};
 use ox_command::membership::read_membership;
@@ -15,7 +16,6 @@ use ox_command::server_config::load_server_config;
 use ox_command::session::background_runtime;
 use ox_config::{Config, ConnectionPurpose};
 use ox_observer::{Shadow, VotingMembers, prepare_shadow_dir};
-use ox_shell::access::{ClientOptions, ServerTarget, TargetKind, locate_servers};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio_util::sync::CancellationToken;

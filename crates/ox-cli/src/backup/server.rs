@@ -2,6 +2,10 @@
 
 use std::path::Path;
 
+use ox_command::access::ServerTarget;
+use ox_command::four_letter_word::{query, select_server};
+use ox_command::membership::read_membership;
+use ox_command::session::background_runtime;
 use ox_config::Config;
 use ox_observer::VotingMembers;
 use ox_proto::{Endpoint, TxnHeader, TxnRecord, Zxid, path};
@@ -13,10 +17,6 @@ use ox_toolkit::logs::lacks_epoch_start;
 use ox_txnlog::{CallerError, shell_quote};
 
 use super::observer::{SourceLeader, SyncOutcome, sync_from_leader};
-use crate::access::ServerTarget;
-use crate::four_letter_word::{query, select_server};
-use crate::membership::read_membership;
-use crate::remote_tree::background_runtime;
 
 /// A running ensemble to back up.
 pub(super) struct SourceEnsemble {

@@ -6,10 +6,9 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 
+use ox_command::progress::ProgressIndicator;
 use ox_toolkit::backup::{InvalidBackup, SpoolFile, check_backup};
 use ox_txnlog::{CallerError, IoContext, IoFailure};
-
-use crate::progress::ProgressIndicator;
 
 /// Returns whether a file argument stands for standard input or output.
 pub(crate) fn is_standard_stream(path: &Path) -> bool {

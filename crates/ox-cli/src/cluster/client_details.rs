@@ -1,8 +1,8 @@
 //! Formats the state and the recent requests of sessions. All text from a server is escaped.
 
 use ox_admin::cluster::{ClientDetails, ConnectionDetails, SessionActivity};
+use ox_command::text::{escape_for_display, format_count};
 use ox_server::requests::{DenialReason, FailureReport, RecentEntry};
-use ox_toolkit::text::{escape_for_display, format_count};
 use ox_toolkit::time::format_local_time;
 
 use super::tables::{format_bytes, format_table, optional};

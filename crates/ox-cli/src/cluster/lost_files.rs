@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ox_admin::cluster::{ClusterStatus, Command, MemberStatus, Role};
-use ox_toolkit::srvr::SrvrResponse;
-use ox_toolkit::text::escape_for_display;
+use ox_command::srvr::SrvrResponse;
+use ox_command::text::escape_for_display;
 use ox_txnlog::shell_quote;
 use tokio::task::JoinSet;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
 use ox_admin::cluster::{Command, PathUser, PathUsers};
-use ox_toolkit::text::format_count;
+use ox_command::text::format_count;
 use ox_toolkit::time::format_local_time;
 
 use super::client_details::{describe_error, describe_operation};

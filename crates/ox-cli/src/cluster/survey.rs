@@ -11,14 +11,14 @@ use ox_admin::cluster::{
     ClusterStatus, Command, DigestSamples, Health, MemberStatus, Role, Source, compare_digests,
 };
 use ox_client::{ConnectOptions, Servers};
+use ox_command::access::ClientSecurity;
+use ox_command::config_znode::is_own_membership;
+use ox_command::srvr::{Mode, SrvrResponse};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
-use ox_toolkit::srvr::{Mode, SrvrResponse};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::target::{CallFailure, Target};
-use crate::access::ClientSecurity;
-use crate::config_znode::is_own_membership;
 
 /// The time limit for reading `/zookeeper/config`.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);

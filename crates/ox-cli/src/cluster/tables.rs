@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use ox_admin::cluster::{ClusterStatus, LockQueue, MemberStatus, Recipe, SessionList, TopReport};
-use ox_toolkit::text::escape_for_display;
+use ox_command::text::escape_for_display;
 use ox_toolkit::time::format_local_time;
 
 /// The width above which a cell does not widen its column.

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use ox_admin::cluster::{AdminToken, CallError, Command, Credentials, Response, send_command};
+use ox_command::access::{self, ClientOptions, ServerTarget, TargetKind, format_config_errors};
+use ox_command::four_letter_word::{connect, select_server, send_on_stream};
+use ox_command::srvr::SrvrResponse;
 use ox_config::{ClientConfig, Config, Launch, SaslIdentity};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
-use ox_toolkit::srvr::SrvrResponse;
 use ox_txnlog::CallerError;
 use tokio::time::timeout;
-
-use crate::access::{self, ClientOptions, ServerTarget, TargetKind, format_config_errors};
-use crate::four_letter_word::{connect, select_server, send_on_stream};
 
 /// The time limit for a four-letter word, including name resolution.
 const WORD_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Formats a timeline. All text from a server is escaped.
 
 use ox_admin::cluster::{EventQuery, RecordSummary, Repetitions, SessionDiagnosis, Timeline};
-use ox_toolkit::text::escape_for_display;
+use ox_command::text::escape_for_display;
 use ox_toolkit::time::format_local_time;
 
 use super::client_details::format_client_details;

@@ -2,9 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use ox_command::access::ClientOptions;
 use ox_toolkit::compare::ComparisonScope;
-
-use crate::access::ClientOptions;
 
 #[derive(clap::Args)]
 pub(crate) struct CompareArgs {

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use ox_proto::{TxnHeader, Zxid, path};
 use ox_toolkit::compare::compare_trees;
+use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::records::RecordCursor;
 use ox_toolkit::restore::RebuiltState;
@@ -11,7 +12,6 @@ use ox_txnlog::CallerError;
 
 use super::args::CompareArgs;
 use super::report::Report;
-use crate::data_files::DataFiles;
 
 /// The state in a target's files.
 pub(super) struct StoredState<'a> {

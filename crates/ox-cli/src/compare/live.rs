@@ -8,6 +8,10 @@ use std::net::{SocketAddr, ToSocketAddrs};
 
 use bytes::Bytes;
 use ox_client::Client;
+use ox_command::access::{ServerTarget, TargetKind};
+use ox_command::chroot::take_chroot;
+use ox_command::session::{background_runtime, open_session};
+use ox_command::text::{escape_for_display, format_count};
 use ox_proto::{Acl, Stat, StatPersisted, path};
 use ox_toolkit::compare::{
     ComparisonScope, ComparisonSide, ZnodeDifference, ZnodeView, count_reserved_znodes,
@@ -18,16 +22,13 @@ use ox_toolkit::restore::{
     CurrentZnode, DesiredZnode, compare_paths_depth_first, iter_desired_znodes,
 };
 use ox_toolkit::snapshot::OwnerKind;
-use ox_toolkit::text::{escape_for_display, format_count};
 use ox_txnlog::CallerError;
 
 use super::args::CompareArgs;
 use super::files::StoredState;
 use super::report::Report;
-use crate::access::{ServerTarget, TargetKind};
 use crate::remote_tree::{
-    RemoteTreeWalker, background_runtime, count_znodes, open_session, read_znode,
-    reject_masked_acl, reject_reserved_path, take_chroot,
+    RemoteTreeWalker, count_znodes, read_znode, reject_masked_acl, reject_reserved_path,
 };
 
 /// The number of differences after which the comparison stops. Each costs several round trips.

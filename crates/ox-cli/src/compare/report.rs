@@ -3,15 +3,13 @@
 use std::io::{self, BufWriter, Stdout, Write};
 use std::process::ExitCode;
 
+use ox_command::output::{ignore_broken_pipe, print_warnings, write_json_line};
+use ox_command::progress::ProgressIndicator;
+use ox_command::text::{escape_message, format_count};
 use ox_proto::Zxid;
 use ox_toolkit::compare::ZnodeDifference;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::{escape_message, format_count};
 use ox_txnlog::CallerError;
 use serde_json::json;
-
-use crate::output::{ignore_broken_pipe, print_warnings};
-use crate::progress::ProgressIndicator;
 
 /// Prints the differences as they are found, and then the verdict.
 pub(super) struct Report {

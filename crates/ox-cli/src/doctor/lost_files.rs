@@ -6,12 +6,12 @@
 use std::path::{Path, PathBuf};
 
 use ox_admin::cluster::ClusterStatus;
+use ox_command::access::ClientOptions;
+use ox_command::target::CheckTarget;
 use ox_config::{ProblemKind, WarningKind};
 use ox_doctor::Finding;
 use ox_doctor::report::DiagnosticReport;
-use ox_doctor::target::CheckTarget;
 
-use crate::access::ClientOptions;
 use crate::cluster::lost_files::{describe_rescue, fetch_statuses, own_member};
 use crate::cluster::target::{Target, TargetArgs};
 

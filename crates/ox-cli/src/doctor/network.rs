@@ -15,6 +15,9 @@ use ox_admin::cluster::{
     AdminToken, ClusterStatus, Command, MemberDiagnostics, MemberStatus, Response,
 };
 use ox_client::{Client, ConnectOptions, Servers};
+use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
+use ox_command::config_znode::is_own_membership;
+use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 use ox_doctor::ensemble::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 use ox_net::AddressFamilies;
@@ -23,10 +26,7 @@ use ox_tls::CertificateInfo;
 use tokio::runtime;
 use tokio::time::timeout;
 
-use crate::access::{ClientOptions, ClientSecurity, ServerTarget};
 use crate::cluster::target::Target;
-use crate::config_znode::is_own_membership;
-use crate::four_letter_word::{TlsRequired, connect, send_on_stream};
 
 /// The timeout for one request, including name resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

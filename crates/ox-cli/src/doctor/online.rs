@@ -6,18 +6,18 @@
 use std::path::Path;
 
 use ox_admin::cluster::AdminToken;
+use ox_command::access::{ClientOptions, ServerTarget, locate_client_port};
+use ox_command::target::CheckTarget;
 use ox_config::Config;
 use ox_doctor::Id;
 use ox_doctor::check::is_for_this_host;
 use ox_doctor::ensemble::{FileSettings, NamedServer, check_ensemble};
 use ox_doctor::finding::Finding;
 use ox_doctor::report::DiagnosticReport;
-use ox_doctor::target::CheckTarget;
 use ox_proto::Endpoint;
 use ox_trial::is_draft_config;
 
 use super::network::TcpNetwork;
-use crate::access::{ClientOptions, ServerTarget, locate_client_port};
 use crate::cluster::fetch_hosts_at_connection_limit;
 
 /// How long a refused connection is reported.

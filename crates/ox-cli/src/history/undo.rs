@@ -3,19 +3,19 @@
 //! Invariant: the listed files can carry out each command, and a command for overwrites reverts
 //! nothing else.
 
+use ox_command::access::TargetKind;
+use ox_command::text::format_count;
 use ox_proto::{SessionId, Zxid};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::history::{
     HistoryScope, SessionAddresses, SessionOverwrites, examine_overwrites, find_enclosing_deletion,
 };
 use ox_toolkit::restore::{ZxidRange, can_replay_from};
-use ox_toolkit::text::format_count;
 use ox_toolkit::time::format_local_time;
 use ox_txnlog::{CallerError, shell_quote};
 
 use super::HistoryArgs;
 use super::listed::ListedChanges;
-use crate::access::TargetKind;
 
 pub(super) struct UndoAdvice<'a> {
     pub(super) arguments: &'a HistoryArgs,

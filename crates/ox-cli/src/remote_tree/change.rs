@@ -9,21 +9,21 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 
 use ox_client::{Client, Error, OpResult};
+use ox_command::output::{BufferedStdout, format_json, ignore_broken_pipe};
+use ox_command::progress::ProgressIndicator;
+use ox_command::session::with_session;
+use ox_command::text::format_count;
 use ox_proto::{ErrorCode, MultiOp};
-use ox_toolkit::output::format_json;
 use ox_toolkit::restore::{
     AclUpdate, ChangeBatch, DesiredZnode, RestorePlan, SequenceCounterUpdate, ZnodeChange,
 };
-use ox_toolkit::text::format_count;
 use ox_txnlog::CallerError;
 use serde_json::json;
 
 use super::counter_budget::CounterBudget;
 use super::destination::Destination;
 use super::status_probe::StatusProbe;
-use super::{RemoteTreeWalker, operation_error, reject_reserved_path, with_session};
-use crate::output::{BufferedStdout, ignore_broken_pipe};
-use crate::progress::ProgressIndicator;
+use super::{RemoteTreeWalker, operation_error, reject_reserved_path};
 
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
 pub(super) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;

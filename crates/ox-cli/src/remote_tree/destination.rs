@@ -1,11 +1,10 @@
 //! The running ensemble that an import or a restore writes to.
 
 use ox_admin::cluster::AdminToken;
+use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
+use ox_command::chroot::take_chroot;
 use ox_config::{Config, Launch};
 use ox_txnlog::CallerError;
-
-use super::take_chroot;
-use crate::access::{ClientOptions, ServerTarget, TargetKind};
 
 pub(crate) struct Destination {
     pub(super) target: ServerTarget,

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ox_client::{Client, Error};
+use ox_command::text::escape_for_display;
 use ox_proto::{ErrorCode, path};
-use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
 
 use super::operation_error;

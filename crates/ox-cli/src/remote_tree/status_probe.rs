@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use ox_admin::cluster::{AdminToken, ClusterStatus, Command, Credentials, send_command};
+use ox_command::access::ServerTarget;
+use ox_command::four_letter_word::{connect, send_on_stream};
+use ox_command::srvr::SrvrResponse;
 use ox_config::SaslIdentity;
 use ox_proto::Endpoint;
-use ox_toolkit::srvr::SrvrResponse;
 use tokio::time::timeout;
-
-use crate::access::ServerTarget;
-use crate::four_letter_word::{connect, send_on_stream};
 
 /// The time limit for a status. It leaves the server time to wait for the other members.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(15);

@@ -11,21 +11,22 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use ox_client::{Client, Error};
+use ox_command::memory_budget::check_limit;
+use ox_command::output::BufferedStdout;
+use ox_command::progress::ProgressIndicator;
+use ox_command::session::with_session;
+use ox_command::text::escape_for_display;
 use ox_proto::path::{ROOT_PATH, parent_path};
 use ox_proto::{ErrorCode, Zxid};
 use ox_toolkit::restore::{
     Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate,
 };
-use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
 
 use super::change::MAX_REQUEST_BYTES;
 use super::counter_budget::CounterBudget;
 use super::status_probe::StatusProbe;
-use super::{Destination, operation_error, with_session};
-use crate::memory_budget::check_limit;
-use crate::output::BufferedStdout;
-use crate::progress::ProgressIndicator;
+use super::{Destination, operation_error};
 use apply::UndoApplier;
 use report::UndoReport;
 

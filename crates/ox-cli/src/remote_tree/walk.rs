@@ -7,12 +7,12 @@
 //! `numChildren`.
 
 use ox_client::{Client, Error};
+use ox_command::files::record_bytes_read;
+use ox_command::text::escape_for_display;
 use ox_proto::{ErrorCode, Stat, path};
 use ox_toolkit::copy::is_ephemeral;
-use ox_toolkit::files::record_bytes_read;
 use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::restore::CurrentZnode;
-use ox_toolkit::text::escape_for_display;
 use ox_txnlog::CallerError;
 use tokio::task::JoinHandle;
 

@@ -7,10 +7,9 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use ox_command::layout::{VERSION_DIR_NAME, is_locked};
 use ox_config::Config;
 use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::directory_in_use::is_locked;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 
 /// As long as the packaged unit and Debian's init script allow for a shutdown.
 const TIMEOUT: Duration = Duration::from_secs(30);

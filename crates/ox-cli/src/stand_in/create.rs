@@ -10,12 +10,12 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_command::output;
+use ox_command::text::escape_message;
 use ox_platform::java::STAND_IN_MARKER;
-use ox_toolkit::text::escape_message;
 use ox_txnlog::{CallerError, IoContext, IoFailure, shell_quote};
 
 use super::home::{REAL_HOME_LINK, check_real_home, is_stand_in, locate_program};
-use crate::output;
 
 const MARKER_TEXT: &str =
     "bin/java in this directory is Oxkeeper. See: oxkeeper java-stand-in --help\n";

@@ -7,8 +7,8 @@
 use std::collections::VecDeque;
 use std::io;
 
+use ox_command::text::format_count;
 use ox_proto::SessionId;
-use ox_toolkit::text::format_count;
 
 use super::error::fail_with_message;
 use super::fault_point::{Fault, FaultPoint};

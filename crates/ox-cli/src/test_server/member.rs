@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::{Duration, Instant};
 
+use ox_command::four_letter_word;
+use ox_command::srvr::{Mode, SrvrResponse};
 use ox_config::Launch;
 use ox_platform::PortReservation;
-use ox_toolkit::srvr::{Mode, SrvrResponse};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tokio::net::TcpStream;
@@ -21,7 +22,7 @@ use tokio::time::timeout;
 use super::channel::{Channel, MemberRequest};
 use super::error::fail_with_message;
 use super::fault_service::FaultService;
-use crate::{four_letter_word, serve};
+use crate::serve;
 
 /// The timeout for startup, shutdown and elections, generous enough for a heavily loaded machine.
 const STATE_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);

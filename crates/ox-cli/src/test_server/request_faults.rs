@@ -6,10 +6,10 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use ox_command::text::escape_for_display;
 use ox_proto::{OpCode, SessionId};
 use ox_server::ConnectionLoss;
 use ox_server::service::ServiceContext;
-use ox_toolkit::text::escape_for_display;
 
 use super::cut_off::CutOffList;
 use super::fault_point::{Fault, MAX_REQUEST_NUMBER};

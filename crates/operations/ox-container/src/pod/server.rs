@@ -8,9 +8,9 @@ use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 
+use ox_command::srvr::{Mode, SrvrResponse};
 use ox_config::{Config, ConfigSources, EnvironmentVariables};
 use ox_proto::EnsembleConfig;
-use ox_toolkit::srvr::{Mode, SrvrResponse};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpStream;
 

@@ -11,8 +11,8 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use ox_command::srvr::Mode;
 use ox_proto::EnsembleConfig;
-use ox_toolkit::srvr::Mode;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 

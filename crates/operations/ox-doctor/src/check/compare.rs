@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
+use ox_command::target::ServerDirs;
 use ox_proto::{DataState, TxnRecord, Zxid};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::records::RecordCursor;
@@ -21,7 +22,6 @@ use super::unrelated::report_histories;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::target::ServerDirs;
 
 /// Compares the directories. `voters` is the size of the ensemble, if a `zoo.cfg` states it.
 pub(super) fn compare_directories(

@@ -5,17 +5,16 @@
 
 use std::path::Path;
 
+use ox_command::target::ServerDirs;
 use ox_config::{Config, ConfigErrors, ConfigWarning, FourLetterWords, ProblemKind, WarningKind};
 use ox_tls::{CertificateInfo, TlsContextSettings};
 
 use super::host;
 use super::purge_estimate::describe_purge;
-use crate::certificates;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::startup_errors;
-use crate::target::ServerDirs;
+use crate::{certificates, startup_errors};
 
 /// Checks a successfully parsed configuration for problems. `now_ms` is Unix time in milliseconds.
 pub(super) fn check_config(

@@ -4,6 +4,7 @@
 //! Invariant: with a fuzzy snapshot, comparison starts only at the transaction that makes it
 //! consistent. Source: storage.md 9.4.
 
+use ox_command::target::ServerDirs;
 use ox_proto::TxnDigest;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::logs::is_gap;
@@ -15,7 +16,6 @@ use super::snapshots::ReplayBase;
 use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::target::ServerDirs;
 
 pub(super) fn verify_tree_digests(
     server_dirs: &ServerDirs,
@@ -85,7 +85,7 @@ mod tests {
 
     use super::*;
     use crate::check::check_offline_targets;
-    use crate::target::CheckTarget;
+    use ox_command::target::CheckTarget;
 
     #[test]
     fn snapshot_without_later_records_must_match_its_own_digest() {

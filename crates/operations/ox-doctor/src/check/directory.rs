@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ox_command::layout::{VERSION_DIR_NAME, is_locked};
+use ox_command::target::{CheckTarget, ServerDirs};
 use ox_config::Config;
 use ox_proto::{DataDirMetadata, DataState, LastZxidAndDigest, Zxid};
 use ox_store::recover_command;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::directory_in_use::is_locked;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure, LogSpan, meta};
 
 use super::summary::{DirectorySummary, report_io_error};
@@ -19,12 +19,9 @@ use super::{
 use crate::dry_run_disk::DryRunDisk;
 use crate::finding::Finding;
 use crate::id::Id;
-use crate::progress;
-use crate::recover;
 use crate::repair::SYNC_MARKER_FILE;
 use crate::report::DiagnosticReport;
-use crate::startup_errors;
-use crate::target::{CheckTarget, ServerDirs};
+use crate::{progress, recover, startup_errors};
 
 /// The file name prefix of a snapshot that was received from a leader and is not fully installed.
 const RECEIVED_SNAPSHOT_PREFIX: &str = "oxkeeper.received.";

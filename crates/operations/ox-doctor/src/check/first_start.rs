@@ -5,14 +5,14 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::target::{CheckTarget, ServerDirs};
 use ox_config::Config;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_txnlog::{IoContext, IoFailure, parse_log_name, parse_snapshot_name};
 
 use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::target::{CheckTarget, ServerDirs};
 
 /// The files next to `version-2` that only a running server writes.
 const SERVER_FILES: [&str; 2] = ["oxkeeper.addresses", "oxkeeper.token"];

@@ -29,12 +29,12 @@ mod unrelated;
 
 use std::path::Path;
 
-use ox_toolkit::logs::VERSION_DIR_NAME;
+use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::target::{CheckTarget, ServerDirs};
 
 use crate::finding::Finding;
 use crate::report::DiagnosticReport;
 use crate::server_log;
-use crate::target::{CheckTarget, ServerDirs};
 
 pub use config::{check_certificates, is_for_this_host};
 pub(crate) use config_diff::list_differing_entries;

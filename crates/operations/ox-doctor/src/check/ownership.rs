@@ -4,12 +4,12 @@ use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use ox_command::target::ServerDirs;
 use ox_txnlog::{DataDirs, IoContext, IoFailure};
 
 use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::target::ServerDirs;
 
 /// The server IDs that Apache ZooKeeper accepts.
 const VALID_SERVER_IDS: std::ops::RangeInclusive<i64> = 0..=255;

@@ -7,11 +7,10 @@ use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
-use ox_toolkit::logs::VERSION_DIR_NAME;
+use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::target::ServerDirs;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{MIN_RETAINED_SNAPSHOTS, RealDisk, list_log_files, shell_quote};
-
-use crate::target::ServerDirs;
 
 /// The size above which the logs that a purge keeps are worth an explanation.
 const LARGE_LOG_BYTES: u64 = 16 << 20;

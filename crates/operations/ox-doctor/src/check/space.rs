@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use ox_command::target::ServerDirs;
 use ox_config::Config;
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_txnlog::{DataDirs, IoContext, IoFailure};
@@ -15,7 +16,6 @@ use crate::finding::Finding;
 use crate::history::LogHistory;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
-use crate::target::ServerDirs;
 
 /// The number of surplus snapshots above which automatic purging is assumed not to run.
 const SNAPSHOT_COUNT_THRESHOLD: usize = 30;

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use ox_command::target::ServerDirs;
 use ox_proto::{CloseSessionTxn, Txn, TxnDigest, Zxid, path};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::output::ToolError;
@@ -18,7 +19,6 @@ use ox_txnlog::{DataDirs, SnapshotFile};
 
 use crate::finding::Finding;
 use crate::id::Id;
-use crate::target::ServerDirs;
 
 /// The number of corrections, and of their combinations, that are tried. A digest has 32 bits per
 /// znode, so the chance of an accidental match stays below one in four thousand.

@@ -1,13 +1,13 @@
 //! Determines the recovery state in which a server would start, using the server's own startup
 //! code.
 
+use ox_command::layout::is_locked;
 use ox_proto::{DataDirMetadata, DataState, FenceReason};
 use ox_store::{
     DataDirInspection, FORMER_MEMBER_ADVICE, StartError, describe_data_state,
     describe_former_member, describe_lost_snapshots, has_lost_snapshots, last_replicated_zxid,
     recover_command, standalone_metadata,
 };
-use ox_toolkit::directory_in_use::is_locked;
 use ox_txnlog::{DataDirs, IoFailure};
 use ox_zab::recovery::{DataDirObservations, classify_data_dir};
 

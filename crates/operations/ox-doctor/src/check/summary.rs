@@ -1,5 +1,6 @@
 //! The results that the checks of single directories and their comparison share.
 
+use ox_command::target::ServerDirs;
 use ox_proto::{
     DataDirMetadata, DataState, DataStatus, FenceReason, LastZxidAndDigest, RecoveryCommand, Zxid,
 };
@@ -10,7 +11,6 @@ use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
-use crate::target::ServerDirs;
 
 /// The result of checking one directory.
 #[derive(Debug)]

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use ox_command::text::format_count;
 use ox_proto::{Zxid, path};
-use ox_toolkit::text::format_count;
 use ox_toolkit::time::format_local_time;
 use ox_txnlog::DataDirs;
 

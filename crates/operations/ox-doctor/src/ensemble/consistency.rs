@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use ox_command::srvr::Mode;
 use ox_proto::{EnsembleMember, Zxid};
-use ox_toolkit::srvr::Mode;
 
 use super::discovery::DiscoveredEnsemble;
 use super::member::QueriedMember;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::thread;
 
+use ox_command::srvr::Mode;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
-use ox_toolkit::srvr::Mode;
 
 use super::member::{QueriedMember, ReportedState};
 use super::settings::FileSettings;

@@ -7,8 +7,8 @@ use std::fmt;
 use std::io::ErrorKind;
 use std::str::FromStr;
 
+use ox_command::srvr::{Mode, SrvrResponse};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
-use ox_toolkit::srvr::{Mode, SrvrResponse};
 
 use super::transport::{MemberReports, Network};
 use crate::id::Id;

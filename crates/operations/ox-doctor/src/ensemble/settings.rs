@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ox_command::srvr::Mode;
 use ox_config::Config;
 use ox_proto::EnsembleConfig;
-use ox_toolkit::srvr::Mode;
 
 use super::discovery::{DiscoveredEnsemble, NamedServer};
 use super::member::QueriedMember;

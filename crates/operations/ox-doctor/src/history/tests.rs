@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use ox_command::target::{CheckTarget, ServerDirs};
 use ox_proto::{Acl, CreateTxn, DeleteTxn, SessionId, Txn, TxnDigest, TxnHeader, TxnRecord, Zxid};
 use ox_toolkit::snapshot::list_snapshot_files;
 use ox_tree::{DataTree, TreeOptions};
@@ -15,7 +16,6 @@ use super::*;
 use crate::check::check_offline_targets;
 use crate::id::Id;
 use crate::repair::{DirectoryLock, RepairError, RepairPlan};
-use crate::target::{CheckTarget, ServerDirs};
 
 /// Returns an encoded error transaction, which can be applied to any data tree.
 pub(crate) fn encode_error_txn(zxid: i64) -> Vec<u8> {

@@ -4,15 +4,14 @@
 //! the owner of its directory, even if root creates it.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
+use std::{fmt, fs};
 
+use ox_command::file_type::PathError;
 use ox_proto::{DataDirMetadata, TxnRecord, Zxid};
 use ox_store::describe_data_state;
-use ox_toolkit::file_type::PathError;
 use ox_toolkit::logs::{CorruptRegion, LogFilesCursor, LogItem};
 use ox_txnlog::quarantine::{QuarantineEntry, QuarantineReason, retain_superseded_entries};
 use ox_txnlog::{

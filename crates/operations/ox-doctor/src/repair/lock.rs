@@ -4,13 +4,14 @@ use std::any::Any;
 use std::fs;
 use std::path::PathBuf;
 
+use ox_command::layout::LOCK_FILE_NAME;
+use ox_command::target::ServerDirs;
+use ox_toolkit::apache_process::find_apache_server;
+use ox_toolkit::directory_in_use::find_process_using_dir;
 use ox_txnlog::{Disk, IoContext, LockMode, RealDisk};
 
 use super::changes;
 use super::plan::RepairError;
-use crate::target::ServerDirs;
-use ox_toolkit::apache_process::find_apache_server;
-use ox_toolkit::directory_in_use::{LOCK_FILE_NAME, find_process_using_dir};
 
 /// An exclusive lock on a server's directories, released on drop.
 pub struct DirectoryLock {
@@ -39,7 +40,7 @@ impl DirectoryLock {
             created: Vec::new(),
         };
         for dir in server_dirs.distinct_dirs() {
-            let directory = dir.join(ox_toolkit::logs::VERSION_DIR_NAME);
+            let directory = dir.join(ox_command::layout::VERSION_DIR_NAME);
             let in_use = |by: String| {
                 RepairError::Manual(format!(
                     "{} is in use{by}; stop the server first. Nothing was changed.",

@@ -16,12 +16,12 @@ mod space;
 
 use std::sync::Arc;
 
+use ox_command::target::{ServerDirs, describe_empty_log_dir};
 use ox_txnlog::{DataDirs, DirError, RealDisk, shell_quote};
 
 use crate::dry_run_disk::DryRunDisk;
 use crate::explanation::FaultExplanation;
 use crate::id::Id;
-use crate::target::{ServerDirs, describe_empty_log_dir};
 
 pub(crate) use file_ownership::restore_ownership;
 pub(crate) use history::{SYNC_MARKER_FILE, is_followed_by_records};

@@ -8,39 +8,13 @@
 
 use std::path::Path;
 
-use super::line::{Level, find_exception, find_level, parse_fault_id};
+use ox_command::log_content::{
+    ExitCause, INVALID_CONFIG, Level, PANIC, find_exception, find_exit_message, find_level,
+};
+
+use super::line::parse_fault_id;
 use crate::finding::{Cause, Finding};
 use crate::id::Id;
-
-const INVALID_CONFIG: &str = "Invalid config, exiting abnormally";
-const PANIC: &str = " panicked at ";
-
-/// The messages of a server or a JVM that is about to exit, each with the fault that it implies if its
-/// cause is not recognized.
-const HEADLINES: [(&str, Option<Id>); 14] = [
-    (INVALID_CONFIG, Some(Id::Cfg2)),
-    ("Invalid arguments, exiting abnormally", Some(Id::Cfg2)),
-    (
-        "Unable to access datadir, exiting abnormally",
-        Some(Id::Dir1),
-    ),
-    (
-        "Unable to start AdminServer, exiting abnormally",
-        Some(Id::Port1),
-    ),
-    ("Unexpected exception, exiting abnormally", None),
-    // A standalone Apache server then exits with 0. A member starts an election instead.
-    ("Severe unrecoverable error", None),
-    ("Exception in thread \"main\"", None),
-    ("Error: Could not find or load main class", None),
-    ("Error: Could not create the Java Virtual Machine", None),
-    ("Error occurred during initialization of VM", None),
-    ("Terminating due to java.lang.OutOfMemoryError", None),
-    // The JVM prints this before it runs the `kill` command that `zkServer.sh` configures.
-    ("# java.lang.OutOfMemoryError", None),
-    ("memory allocation of ", Some(Id::Env1)),
-    (PANIC, None),
-];
 
 /// The text that identifies the cause of an exit. The first match in a line counts.
 const CAUSES: [(&str, Id); 32] = [
@@ -293,16 +267,17 @@ impl ExitTracker {
     }
 }
 
-/// Returns whether a line announces an exit.
-pub(super) fn is_headline(text: &str) -> bool {
-    find_headline(text).is_some()
-}
-
+/// Returns the message that announces an exit, with the fault that it implies if its cause is not
+/// recognized.
 fn find_headline(text: &str) -> Option<(&'static str, Option<Id>)> {
-    HEADLINES.into_iter().find(|(message, _)| {
-        let start = text.find(message);
-        start.is_some_and(|start| find_exception(&text[..start]).is_none())
-    })
+    let (message, cause) = find_exit_message(text)?;
+    let id = cause.map(|cause| match cause {
+        ExitCause::Config => Id::Cfg2,
+        ExitCause::DataDir => Id::Dir1,
+        ExitCause::Port => Id::Port1,
+        ExitCause::Memory => Id::Env1,
+    });
+    Some((message, id))
 }
 
 fn find_cause(text: &str) -> Option<Id> {

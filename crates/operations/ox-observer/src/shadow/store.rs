@@ -7,10 +7,10 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_config::Config;
 use ox_proto::TxnRecord;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_toolkit::restore::RebuiltState;
 use ox_tree::image::SnapshotTreeWriter;
 use ox_txnlog::{

@@ -4,7 +4,7 @@
 //! would delete another znode than the intended one, or set part of an ACL, which can lock out every
 //! client. The words are not printed, because they may be secret.
 
-use ox_toolkit::text::format_count;
+use ox_command::text::format_count;
 
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell};
 use super::{CommandKind, CommandSpec};

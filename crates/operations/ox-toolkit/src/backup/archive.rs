@@ -4,6 +4,7 @@
 //! the header is rewritten when the member is complete. Memory use is one snapshot chunk or one
 //! record.
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_proto::TxnRecord;
 use ox_txnlog::{
     IoFailure, SnapshotCompression, SnapshotFrame, log_name, push_entry, snapshot_name,
@@ -13,7 +14,7 @@ use tar::Header;
 
 use super::destination::{ArchiveFile, BackupDestination};
 use super::manifest::{self, BackupManifest};
-use crate::logs::{VERSION_DIR_NAME, push_log_header};
+use crate::logs::push_log_header;
 use crate::restore::{RebuiltState, build_metadata_files};
 
 /// The name of the archive member that lists the checksums of all other members, in `sha256sum`

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use ox_command::files::ArchiveAwareFs;
 use ox_proto::{OpCode, TxnHeader, TxnRecord, Zxid};
 use ox_txnlog::{IoContext, IoFailure};
 use serde::{Deserialize, Serialize};
 
-use crate::files::ArchiveAwareFs;
 use crate::filter;
 use crate::restore::RebuiltState;
 use crate::time::{format_utc_time, parse_timestamp};
@@ -148,7 +148,7 @@ impl BackupManifest {
 
     /// Reads the manifest from a backup.
     pub fn read(backup: &Path) -> Result<Self, InvalidBackup> {
-        crate::files::list_archive_members(backup).io_context("read", backup)?;
+        ox_command::files::list_archive_members(backup).io_context("read", backup)?;
         let foreign = |why: String| InvalidBackup::Foreign {
             path: backup.to_path_buf(),
             why,
@@ -214,7 +214,7 @@ impl fmt::Display for BackupManifest {
             Some(after) => write!(
                 f,
                 "{} after {after}, up to {}",
-                crate::text::format_count(self.count, "transaction"),
+                ox_command::text::format_count(self.count, "transaction"),
                 self.zxid
             )?,
         }

@@ -10,11 +10,10 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use ox_command::files::{record_bytes_read, record_bytes_written};
 use ox_txnlog::{IoContext, IoFailure};
 use tar::Archive;
 use tempfile::{NamedTempFile, TempPath};
-
-use crate::files::{record_bytes_read, record_bytes_written};
 
 /// The size of the copy buffer.
 const BUFFER_BYTES: usize = 256 << 10;

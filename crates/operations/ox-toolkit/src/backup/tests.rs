@@ -6,13 +6,13 @@ mod streams;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_proto::Zxid;
 use ox_txnlog::push_entry;
 use tempfile::TempDir;
 
 use super::*;
 use crate::directory::DataDirListing;
-use crate::logs::VERSION_DIR_NAME;
 use crate::restore::{RebuiltState, testing as restore};
 use crate::testing::{create_data_dir, encode_create_record, encode_log_file};
 

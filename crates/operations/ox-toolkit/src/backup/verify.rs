@@ -10,6 +10,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use ox_command::files::{ArchiveAwareFs, ArchiveMember, list_archive_members, record_bytes_read};
 use ox_proto::Zxid;
 use ox_txnlog::IoContext;
 use sha2::{Digest, Sha256};
@@ -17,7 +18,6 @@ use sha2::{Digest, Sha256};
 use super::archive::{CHECKSUMS_FILE_NAME, encode_hex};
 use super::manifest::{BackupManifest, InvalidBackup};
 use crate::directory::DataDirListing;
-use crate::files::{ArchiveAwareFs, ArchiveMember, list_archive_members, record_bytes_read};
 use crate::output::ToolError;
 use crate::restore::RebuiltState;
 use crate::time::format_local_time;

@@ -8,6 +8,7 @@ use std::io::{self, BufRead, Read};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use ox_command::text::escape_for_display;
 use ox_proto::{Acl, Id, TxnRecord, path};
 use ox_tree::{MAX_TTL_MS, OwnerKind};
 
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::operation::is_within_subtree;
 use crate::restore::{DesiredZnode, compare_paths_depth_first};
-use crate::text::escape_for_display;
 
 const COMMENT_PREFIX: char = '#';
 

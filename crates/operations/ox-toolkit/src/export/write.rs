@@ -8,13 +8,13 @@ use std::io::{self, Write};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use ox_command::text::{escape_for_display, is_unsafe_to_display};
 use ox_proto::Acl;
 use ox_tree::OwnerKind;
 
 use super::{EXPORT_END_LINE, EXPORT_HEADER_LINE, mark};
 use crate::acl::format_permissions;
 use crate::restore::DesiredZnode;
-use crate::text::{escape_for_display, is_unsafe_to_display};
 
 /// The number of input bytes per base64 line, which yields lines of 76 characters.
 const BYTES_PER_BASE64_LINE: usize = 57;

@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::path::Path;
 
+use ox_command::server_log::ServerLogReader;
 use ox_proto::SessionId;
 use ox_txnlog::{IoContext, IoFailure};
 
 use crate::client_ids::{parse_client_address, parse_session_id};
-use crate::server_log::ServerLogReader;
 
 /// Marks, in lower case, the messages about a client that has named a session without proving that it
 /// owns it.

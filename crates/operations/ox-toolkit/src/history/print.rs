@@ -3,6 +3,8 @@
 use std::fmt;
 use std::io::Write;
 
+use ox_command::output::write_json_line;
+use ox_command::text::{escape_for_display, format_changed_data};
 use ox_proto::{OpCode, SessionId, StatPersisted, Zxid};
 use ox_txnlog::CallerError;
 use serde::Serialize;
@@ -12,9 +14,7 @@ use super::{
     describe_kind,
 };
 use crate::json::{self, JsonAclEntry, JsonZnodeData};
-use crate::output::write_json_line;
 use crate::snapshot::OwnerKind;
-use crate::text::{escape_for_display, format_changed_data};
 use crate::time::{format_local_time, format_utc_time};
 use crate::{acl, describe};
 

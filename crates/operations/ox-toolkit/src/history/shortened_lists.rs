@@ -6,12 +6,12 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use ox_command::text::format_count;
 use ox_proto::{Zxid, path};
 
 use super::HistoryScope;
 use crate::directory::DataDirListing;
 use crate::snapshot::{self, SnapshotItem};
-use crate::text::format_count;
 
 /// The size from which a list may have reached the limit: half of the default `jute.maxbuffer`.
 const FULL_LIST_BYTES: usize = 1 << 19;

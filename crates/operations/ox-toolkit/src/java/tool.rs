@@ -3,10 +3,11 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use ox_command::text::is_unsafe_to_display;
+
 use crate::output::ToolError;
 use crate::restore::RebuiltState;
 use crate::snapshot::find_snapshot;
-use crate::text::is_unsafe_to_display;
 
 /// A tool's exit code, or an error that results in exit code 1.
 pub(super) type ToolResult = Result<u8, ToolError>;

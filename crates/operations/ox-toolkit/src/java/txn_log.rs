@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Write};
 use std::path::{Path, PathBuf};
 
 use jiff::tz::TimeZone;
+use ox_command::file_type::{FileKind, PathError};
 use ox_commons_cli::{OptionSet, flag_option, parse, value_option};
 use ox_jute::Jute;
 use ox_proto::Zxid;
@@ -12,7 +13,6 @@ use ox_txnlog::{EntryDefect, LogFile, RealDisk, push_entry};
 
 use super::text::format_txn_record;
 use super::tool::{EscapingStdout, ToolResult};
-use crate::file_type::{FileKind, PathError};
 use crate::logs::format_location;
 use crate::new_file::AtomicFileWriter;
 use crate::time::local_time_zone;

@@ -195,7 +195,7 @@ fn only_an_unsynced_write_of_a_running_server_ends_the_log() {
     };
     assert_eq!(describe_defects(2), ["1 2 ~", "1 2 ! 4 .", "1 2 ! 4 ."]);
 
-    let lock = fs::File::create(dirs.log.join(crate::directory_in_use::LOCK_FILE_NAME)).unwrap();
+    let lock = fs::File::create(dirs.log.join(ox_command::layout::LOCK_FILE_NAME)).unwrap();
     lock.lock().unwrap();
     // This process holds the lock until its input is closed.
     let mut server = Command::new("cat")

@@ -3,12 +3,12 @@
 //! They use the format of Oxkeeper 0.1, so that version can restore any backup. A current server
 //! treats them as "authoritative after a restore" and replaces the cluster ID on its first start.
 
+use ox_command::files::ArchiveAwareFs;
 use ox_proto::Zxid;
 use ox_txnlog::{RESTORE_MARKER_FILE, SnapshotFile};
 use sha2::{Digest, Sha256};
 
 use crate::directory::DataDirListing;
-use crate::files::ArchiveAwareFs;
 
 /// Maximum size of an epoch file, in bytes.
 const MAX_EPOCH_FILE_BYTES: u64 = 20;

@@ -9,6 +9,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use bytes::Bytes;
+use ox_command::text::{escape_for_display, format_changed_data, format_count, format_znode_data};
 use ox_proto::{Acl, Create, DeleteRequest, Id, MultiOp, OpCode, SetDataRequest, path};
 use ox_tree::{DataTree, OwnerKind};
 
@@ -18,7 +19,6 @@ use crate::acl::format_acl_entries;
 use crate::describe::format_acl_suffix;
 use crate::operation::is_within_subtree;
 use crate::snapshot::decode_owner_kind;
-use crate::text::{escape_for_display, format_changed_data, format_count, format_znode_data};
 
 /// The current state of a znode in the running ensemble.
 #[derive(Clone, Debug, PartialEq, Eq)]

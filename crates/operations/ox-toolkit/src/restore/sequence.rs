@@ -5,11 +5,11 @@
 
 use std::fmt;
 
+use ox_command::text::escape_for_display;
 use ox_proto::{DeleteRequest, MultiOp, path};
 
 use super::desired::{DesiredZnode, build_create_request};
 use crate::operation::is_within_subtree;
-use crate::text::escape_for_display;
 
 /// The maximum amount by which a sequence counter is advanced. Each increment adds about 100 bytes
 /// to the transaction log, so a counter that needs more increments is reported but not advanced.

@@ -12,20 +12,20 @@ mod replay;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use ox_command::file_type::FileKind;
 use ox_proto::{SessionId, Txn, TxnDigest, TxnHeader, TxnRecord, Zxid};
 use ox_tree::DataTree;
 use ox_tree::image::SnapshotTreeWriter;
 use ox_txnlog::{CallerError, IoFailure, SnapshotFile};
 
 use crate::directory::{DataDirListing, DirectoryError};
-use crate::file_type::FileKind;
 use crate::records::{LogContinuity, RecordCursor, RecordEntry};
 use crate::snapshot::find_snapshot;
 use crate::sync_markers::DurableLogPositions;
 use crate::time::format_local_time;
+use image::{TREE_OPTIONS, random_hash_seed};
 
 pub use image::IncomingSnapshot;
-use image::{TREE_OPTIONS, random_hash_seed};
 pub(super) use replay::StepwiseReplay;
 pub use replay::can_replay_from;
 

@@ -9,7 +9,7 @@ use crate::operation::is_within_subtree;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{path} did not exist at {zxid}; run 'oxkeeper history DATADIR {path}' to see when it existed",
-    path = crate::text::escape_for_display(.path)
+    path = ox_command::text::escape_for_display(.path)
 )]
 pub struct NoSuchZnode {
     pub path: String,

@@ -8,6 +8,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_proto::Zxid;
 use ox_txnlog::{
     CallerError, DataDirs, DirError, Disk, IoContext, IoFailure, RESTORE_MARKER_FILE, RealDisk,
@@ -18,7 +19,6 @@ use ox_txnlog::{
 use super::{RebuiltState, build_metadata_files, highest_epoch};
 use crate::directory::DataDirListing;
 use crate::directory_in_use::running_server_pid;
-use crate::logs::VERSION_DIR_NAME;
 use crate::new_file::AtomicFileWriter;
 
 /// The name prefixes of directories that no server reads, although they may contain old data.

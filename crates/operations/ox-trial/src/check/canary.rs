@@ -6,13 +6,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use ox_command::file_type::is_config_file;
+use ox_command::layout::LOCK_FILE_NAME;
 use ox_config::{Launch, SettingOrigin, SystemProperty};
 use ox_platform::java::{
     JavaCommand, JvmOption, OptionError, OptionReader, OptionSource, is_option_file,
 };
 use ox_proto::properties;
-use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
-use ox_toolkit::file_type::is_config_file;
 
 use super::jvm::RunningJvm;
 use super::report::{Finding, Report};

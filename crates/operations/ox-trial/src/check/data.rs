@@ -5,15 +5,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ox_command::faults::fault_id;
+use ox_command::layout::VERSION_DIR_NAME;
+use ox_command::text::{escape_for_display, format_count};
 use ox_config::Config;
+use ox_doctor::startup_errors::fault_id;
 use ox_doctor::{DryRunDisk, Id};
 use ox_proto::{DataState, Zxid, path};
 use ox_server::ServeError;
 use ox_store::{LATER_EPOCH_ADVICE, LoadError, StartError, StartedStore, describe_data_state};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::logs::VERSION_DIR_NAME;
-use ox_toolkit::text::{escape_for_display, format_count};
 use ox_tree::DataTree;
 use ox_txnlog::{CallerError, DataDirs, SnapshotError};
 

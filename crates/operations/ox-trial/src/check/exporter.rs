@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use ox_command::session::background_runtime;
+use ox_command::srvr::Mode;
 use ox_config::Config;
 use ox_exporter::{Agent, find_missing_series};
 use ox_metrics::prometheus::render_process_metrics;
 use ox_proto::Endpoint;
-use ox_toolkit::srvr::Mode;
 use ox_txnlog::CallerError;
 
 use super::report::Report;

@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use indicatif::HumanBytes;
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_config::{Config, EnsembleSettings};
 use ox_proto::PeerAddress;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 
 use super::report::Report;

@@ -8,9 +8,9 @@ use std::fs::File;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_platform::JavaProcess;
 use ox_platform::java::JvmOption;
-use ox_toolkit::logs::VERSION_DIR_NAME;
 
 /// How much is read at each end of a file.
 const SAMPLE_BYTES: usize = 256 << 10;

@@ -5,11 +5,11 @@ use std::io::{self, Write};
 use std::path::PathBuf;
 
 use indicatif::HumanBytes;
+use ox_command::output::write_json_line;
+use ox_command::srvr::Mode;
+use ox_command::text::{escape_message, format_count};
 use ox_config::{ConfigProblem, ConfigWarning, SettingOrigin};
 use ox_proto::Zxid;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::srvr::Mode;
-use ox_toolkit::text::{escape_message, format_count};
 use serde_json::json;
 
 /// A major, minor and patch version.

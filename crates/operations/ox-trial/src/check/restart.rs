@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use ox_command::access::{ClientOptions, ServerTarget};
+use ox_command::srvr::Mode;
 use ox_config::{Config, KnownHosts};
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
-use ox_shell::access::{ClientOptions, ServerTarget};
-use ox_toolkit::srvr::Mode;
 use ox_zab::contains_quorum;
 
 use super::report::Report;

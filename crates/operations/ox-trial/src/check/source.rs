@@ -5,12 +5,12 @@ mod changes;
 use std::path::Path;
 
 use ox_command::four_letter_word::query_srvr;
+use ox_command::layout::LOCK_FILE_NAME;
+use ox_command::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
 use ox_config::{Config, ConfigSources, ServerEndpoint};
 use ox_platform::JavaProcess;
 use ox_proto::{Endpoint, Zxid};
 use ox_toolkit::apache_process::find_config_file;
-use ox_toolkit::directory_in_use::LOCK_FILE_NAME;
-use ox_toolkit::srvr::{Mode, SrvrResponse, is_oxkeeper_version};
 
 use super::report::{Release, Report};
 

@@ -3,10 +3,10 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
+use ox_command::output::write_json_line;
+use ox_command::text::{escape_message, format_count};
 use ox_metrics::Histogram;
 use ox_proto::{Txn, Zxid};
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::{escape_message, format_count};
 use serde_json::json;
 
 use super::adjustments::Adjustments;

@@ -5,13 +5,13 @@
 
 use bytes::Bytes;
 use ox_client::{Client, Error, OpResult};
+use ox_command::text::escape_for_display;
 use ox_proto::{
     Acl, CheckVersionRequest, Create, CreateMode, CreateRequest, DeleteRequest, ErrorCode, MultiOp,
     OpCode, RawAcl, SetAclRequest, SetDataRequest, Txn, TxnRecord, path,
 };
 use ox_toolkit::operation::{flatten_operations, is_within_subtree};
 use ox_toolkit::restore::iter_desired_znodes;
-use ox_toolkit::text::escape_for_display;
 use ox_tree::DataTree;
 use ox_txnlog::CallerError;
 

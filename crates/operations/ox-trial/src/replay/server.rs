@@ -4,9 +4,9 @@
 //! the standard process metrics to Prometheus.
 
 use ox_client::Client;
+use ox_command::access::ServerTarget;
 use ox_command::four_letter_word::query_srvr;
 use ox_proto::Endpoint;
-use ox_shell::access::ServerTarget;
 use tokio::task::block_in_place;
 
 use crate::scrape::scrape;

@@ -4,8 +4,8 @@
 
 use std::process::ExitCode;
 
-use ox_toolkit::srvr::Mode;
-use ox_toolkit::text::format_count;
+use ox_command::srvr::Mode;
+use ox_command::text::format_count;
 
 use super::comparison::Comparison;
 use super::evidence::Evidence;

@@ -3,7 +3,7 @@
 //! Invariant: markup is always a `&'static str`, and all other text is escaped.
 
 use indicatif::HumanBytes;
-use ox_toolkit::text::{escape_message, format_count};
+use ox_command::text::{escape_message, format_count};
 
 use super::assessment::{ATTRACT_CLIENTS, Assessment};
 use super::evidence::Evidence;

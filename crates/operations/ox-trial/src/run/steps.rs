@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::ignore_chroot;
 use ox_command::four_letter_word::select_server;
 use ox_command::membership::read_membership;
@@ -15,7 +16,6 @@ use ox_command::session::background_runtime;
 use ox_config::{Config, KnownHosts};
 use ox_observer::{NoLeaderError, VotingMembers};
 use ox_proto::{Endpoint, EnsembleConfig};
-use ox_shell::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_toolkit::restore::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio::runtime::Runtime;

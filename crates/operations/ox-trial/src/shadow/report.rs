@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use indicatif::HumanBytes;
+use ox_command::output::write_json_line;
+use ox_command::text::{escape_for_display, format_count};
 use ox_observer::ShadowStats;
-use ox_toolkit::output::write_json_line;
-use ox_toolkit::text::{escape_for_display, format_count};
 use serde_json::json;
 
 use crate::check::Finding;

@@ -6,11 +6,11 @@
 use std::collections::{HashSet, VecDeque};
 
 use ox_client::{Client, Error};
+use ox_command::text::format_count;
 use ox_proto::ErrorCode;
 use ox_toolkit::restore::{
     AclUpdate, Increments, KeepReason, UndoGoal, UndoPlan, UpdateRequest, ZnodeUpdate,
 };
-use ox_toolkit::text::format_count;
 use ox_txnlog::CallerError;
 
 use super::read_live_znode;

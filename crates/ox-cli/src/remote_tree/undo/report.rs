@@ -4,12 +4,10 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-use ox_toolkit::output::format_json;
+use ox_command::output::{BufferedStdout, format_json, ignore_broken_pipe};
+use ox_command::text::{escape_for_display, format_count};
 use ox_toolkit::restore::{Increments, KeepReason, ZnodeUpdate};
-use ox_toolkit::text::{escape_for_display, format_count};
 use serde_json::{Value, json};
-
-use crate::output::{BufferedStdout, ignore_broken_pipe};
 
 /// The exit code if a znode is kept, or its version or counter is not restored at once.
 const EXIT_INCOMPLETE: u8 = 3;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
+use ox_command::target::{CheckTarget, ServerDirs};
 use ox_proto::{ClusterId, DataDirMetadata, DataLossKind, DataState, FenceReason, Zxid};
 use ox_store::{MemberSettings, StoreSettings, start_store};
 use ox_tree::{DataTree, TreeOptions};
@@ -17,7 +18,6 @@ use crate::id::Id;
 use crate::recover;
 use crate::repair::{DirectoryLock, RepairPlan};
 use crate::report::DiagnosticReport;
-use crate::target::{CheckTarget, ServerDirs};
 
 #[derive(Clone, Copy, Debug)]
 struct DataDirLayout {

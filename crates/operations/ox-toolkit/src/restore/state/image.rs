@@ -3,13 +3,13 @@
 use std::collections::hash_map::RandomState;
 use std::hash::{BuildHasher, Hasher};
 
+use ox_command::files::{ArchiveAwareFs, record_bytes_read};
 use ox_proto::{TxnRecord, Zxid, path};
 use ox_tree::image::SnapshotTreeLoader;
 use ox_tree::{DataTree, TreeOptions};
 use ox_txnlog::{CallerError, ImageSink, SnapshotError, SnapshotFile, SnapshotTail, load_snapshot};
 
 use super::{MAX_ZXID, RebuiltState};
-use crate::files::{ArchiveAwareFs, record_bytes_read};
 
 /// The tree options for loading a snapshot. Extended types are disabled so that `ephemeralOwner`
 /// values are preserved verbatim.

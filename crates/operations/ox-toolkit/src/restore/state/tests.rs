@@ -1,12 +1,12 @@
 use std::fs;
 use std::path::Path;
 
+use ox_command::layout::VERSION_DIR_NAME;
 use ox_proto::{CloseSessionTxn, CreateSessionTxn, CreateTxn};
 use ox_txnlog::{DataDirs, SnapshotCompression, SnapshotWriter};
 
 use super::*;
 use crate::compare::{ComparisonScope, ZnodeDifference, compare_trees};
-use crate::logs::VERSION_DIR_NAME;
 use crate::restore::testing::{
     TEST_SESSION_ID, encode_log_file, make_create_txn, make_delete_record, make_record,
     make_set_data_txn,

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ox_command::text::escape_for_display;
 use ox_proto::{Acl, SessionId, Stat};
 use ox_tree::{DataTree, OwnerKind};
 
@@ -10,7 +11,6 @@ use super::update::ZnodeUpdate;
 use crate::copy::is_ephemeral;
 use crate::restore::AclUpdate;
 use crate::snapshot::decode_owner_kind;
-use crate::text::escape_for_display;
 
 /// A znode at one point of the logs.
 #[derive(Clone, Debug)]

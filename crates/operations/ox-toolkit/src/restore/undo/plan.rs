@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
+use ox_command::text::escape_for_display;
 use ox_proto::path::parent_path;
 
 use super::goal::{KeepReason, LiveZnode, UndoGoal};
 use super::update::{Increments, ZnodeUpdate};
 use crate::restore::AclUpdate;
-use crate::text::escape_for_display;
 
 /// The changes that take the live znodes to their goals.
 #[derive(Debug, Default)]

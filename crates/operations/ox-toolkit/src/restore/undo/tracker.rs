@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Bound;
 
+use ox_command::text::{escape_for_display, format_count};
 use ox_proto::path::{ROOT_PATH, ZOOKEEPER_PATH, parent_path};
 use ox_proto::{SessionId, Txn, TxnHeader, Zxid};
 use ox_tree::{DataTree, OwnerKind};
@@ -16,7 +17,6 @@ use crate::operation::{flatten_operations, is_within_subtree};
 use crate::restore::RestoreError;
 use crate::restore::state::StepwiseReplay;
 use crate::snapshot::decode_owner_kind;
-use crate::text::{escape_for_display, format_count};
 
 /// The znodes that an undo concerns.
 pub struct UndoGoals {

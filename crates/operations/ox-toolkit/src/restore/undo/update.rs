@@ -6,6 +6,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use ox_command::text::escape_for_display;
 use ox_proto::{Acl, DeleteRequest, MultiOp, SetDataRequest, path};
 use ox_tree::OwnerKind;
 
@@ -13,7 +14,6 @@ use super::goal::{LiveZnode, LoggedZnode};
 use crate::restore::ZnodeChange;
 use crate::restore::desired::{DesiredZnode, build_create_request};
 use crate::restore::sequence::build_counter_step;
-use crate::text::escape_for_display;
 
 /// The bytes of an operation's header, and of its path length and its version or flags.
 const OPERATION_BYTES: usize = 9 + 4 + 4;

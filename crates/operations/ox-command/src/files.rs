@@ -36,7 +36,7 @@ pub fn record_bytes_read(bytes: usize) {
     IO_BYTES[0].fetch_add(bytes as u64, Relaxed);
 }
 
-pub(crate) fn record_bytes_written(bytes: usize) {
+pub fn record_bytes_written(bytes: usize) {
     IO_BYTES[1].fetch_add(bytes as u64, Relaxed);
 }
 

@@ -13,7 +13,7 @@ use ox_client::{Client, ConnectOptions, Connector, Error, Events, Servers, Sessi
 use ox_config::{ClientConfig, SaslIdentity};
 
 pub use options::{ClientOptions, format_config_errors};
-pub(crate) use target::load_session_config;
+pub use target::load_session_config;
 pub use target::{ServerTarget, TargetKind, default_target, locate_client_port, locate_servers};
 
 /// Formats a TLS handshake error for display on a terminal.
@@ -87,7 +87,7 @@ impl ClientSecurity {
     }
 
     /// Returns the options for creating a managed client session with these TLS and SASL settings.
-    pub(crate) fn session_options(&self) -> SessionOptions {
+    pub fn session_options(&self) -> SessionOptions {
         let mut options = SessionOptions::default();
         options.connector = self.connector.clone();
         if let SaslIdentity::Known(credentials) = &self.identity {
@@ -98,7 +98,7 @@ impl ClientSecurity {
     }
 
     /// Returns `true` if a JAAS file is configured but has no client section.
-    pub(crate) fn is_jaas_section_missing(&self) -> bool {
+    pub fn is_jaas_section_missing(&self) -> bool {
         matches!(self.identity, SaslIdentity::Missing)
     }
 }

@@ -16,20 +16,20 @@ const MAX_AUTH_FILE_BYTES: usize = 64 << 10;
 pub struct ClientOptions {
     /// Set a Java system property, such as -Dzookeeper.client.secure=true
     #[arg(short = 'D', value_name = "NAME=VALUE", help_heading = HEADING)]
-    pub(crate) properties: Vec<String>,
+    pub properties: Vec<String>,
     /// Authenticate with the digest scheme. FILE contains one user:password per line; use
     /// /dev/stdin to read from standard input
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
-    pub(crate) digest_auth_file: Option<PathBuf>,
+    pub digest_auth_file: Option<PathBuf>,
     /// Connect with TLS, and trust the CA certificates in this PEM file
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
-    pub(crate) cacert: Option<PathBuf>,
+    pub cacert: Option<PathBuf>,
     /// Connect with TLS, and present the client certificate in this PEM file
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
-    pub(crate) cert: Option<PathBuf>,
+    pub cert: Option<PathBuf>,
     /// The private key of --cert, if it is in a separate PEM file
     #[arg(long, value_name = "FILE", requires = "cert", help_heading = HEADING)]
-    pub(crate) key: Option<PathBuf>,
+    pub key: Option<PathBuf>,
 }
 
 const HEADING: &str = "Connection options";

@@ -2,15 +2,15 @@
 
 use std::path::{Path, PathBuf};
 
-use ox_shell::access::TargetKind;
-use ox_toolkit::directory::{DataDirListing, DirectoryError};
-use ox_toolkit::file_type::FileKind;
-use ox_toolkit::missing_logs::describe_missing_logs;
-use ox_toolkit::restore::RebuiltState;
+use ox_command::access::TargetKind;
+use ox_command::file_type::FileKind;
+use ox_command::server_config::resolve_server_dirs;
 use ox_txnlog::CallerError;
 use ox_txnlog::quarantine::QUARANTINE_DIR_NAME;
 
-use crate::server_config::resolve_server_dirs;
+use crate::directory::{DataDirListing, DirectoryError};
+use crate::missing_logs::describe_missing_logs;
+use crate::restore::RebuiltState;
 
 /// The location of a server's data.
 pub struct DataFiles {

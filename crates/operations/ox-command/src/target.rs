@@ -12,11 +12,11 @@ use ox_config::{
     read_text_file,
 };
 use ox_proto::{Endpoint, properties};
-use ox_toolkit::file_type::{FileKind, PathError};
-use ox_toolkit::logs::VERSION_DIR_NAME;
 use ox_txnlog::{DataDirs, IoContext, IoFailure, parse_log_name, parse_snapshot_name, shell_quote};
 
-use crate::server_log::{self, LogContent};
+use crate::file_type::{FileKind, PathError};
+use crate::layout::VERSION_DIR_NAME;
+use crate::log_content::{LogContent, identify};
 
 /// The data and transaction log directories of one server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -131,7 +131,7 @@ impl CheckTarget {
             }
             FileKind::Empty | FileKind::Zeros | FileKind::Other => {}
         }
-        let why_not_a_log = match server_log::identify(path) {
+        let why_not_a_log = match identify(path) {
             Ok(LogContent::Log) => return Ok(Self::ServerLog(path.to_path_buf())),
             Ok(LogContent::Empty) => format!("{shown} is empty"),
             Ok(LogContent::OtherText) => format!(
@@ -184,10 +184,7 @@ impl ServerDirs {
     /// Returns a hint that the snapshots and logs may be stored in separate directories. The hint
     /// applies only if the user gave a single directory and it contains just one of the two file
     /// types.
-    pub(crate) fn separate_log_dir_hint(
-        &self,
-        dirs: &DataDirs,
-    ) -> Result<Option<String>, IoFailure> {
+    pub fn separate_log_dir_hint(&self, dirs: &DataDirs) -> Result<Option<String>, IoFailure> {
         if self.is_log_dir_known {
             return Ok(None);
         }
@@ -281,7 +278,7 @@ fn describe_empty_data_dir(path: &Path) -> String {
 }
 
 /// Describes a `dataLogDir` without `version-2`, whose volume may be either unmounted or lost.
-pub(crate) fn describe_empty_log_dir(path: &Path) -> String {
+pub fn describe_empty_log_dir(path: &Path) -> String {
     let logs = if path.ends_with(VERSION_DIR_NAME) {
         path.to_path_buf()
     } else {

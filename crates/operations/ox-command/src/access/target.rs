@@ -6,10 +6,10 @@ use bytes::Bytes;
 use ox_client::Servers;
 use ox_config::{ClientConfig, ClientSources, Config, ConnectionPurpose, Launch, ServerEndpoint};
 use ox_proto::Endpoint;
-use ox_toolkit::file_type::{is_config_file, reject_data_file};
-use ox_toolkit::logs::VERSION_DIR_NAME;
 
 use super::options::{ClientOptions, format_config_errors};
+use crate::file_type::{is_config_file, reject_data_file};
+use crate::layout::VERSION_DIR_NAME;
 
 /// Returns the target to use if the command line names none: `OXKEEPER_TARGET`.
 pub fn default_target() -> Option<String> {
@@ -164,7 +164,7 @@ pub fn locate_client_port(
 }
 
 /// Loads the settings for a session.
-pub(crate) fn load_session_config(
+pub fn load_session_config(
     sources: &ClientSources,
     options: &ClientOptions,
 ) -> Result<ClientConfig, String> {
