@@ -37,7 +37,6 @@ mod stand_in;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;
 mod status;
-mod test_server;
 mod version;
 
 const TARGET_HELP: &str = "\
@@ -154,7 +153,7 @@ enum Command {
     /// Run a temporary server or ensemble for tests
     ///
     /// Uses free ports and a temporary directory, and exits when standard input is closed.
-    TestServer(test_server::TestServerArgs),
+    TestServer(ox_test_server::TestServerArgs),
     /// Run as the entry point of a container
     ///
     /// Generates the configuration from the environment variables of the official ZooKeeper image, then
@@ -173,7 +172,12 @@ enum Command {
     JvmProperties(jvm_properties::JvmPropertiesArgs),
     /// Run one member of a `test-server` ensemble
     #[command(hide = true)]
-    TestMember(test_server::member::TestMemberArgs),
+    TestMember {
+        #[command(flatten)]
+        member: ox_test_server::TestMemberArgs,
+        #[command(flatten)]
+        serve: serve::ServeArgs,
+    },
     /// Write man pages and shell completions, for packaging
     #[command(hide = true)]
     GenerateManuals(manuals::GenerateManualsArgs),
@@ -245,8 +249,10 @@ fn main() -> ExitCode {
         Command::Status(arguments) => status::run(&arguments),
         Command::Cluster(command) => cluster::run(&command),
         Command::Shell(arguments) => ox_shell::run(arguments),
-        Command::TestServer(arguments) => test_server::run(&arguments),
+        Command::TestServer(arguments) => ox_test_server::run(&arguments),
         Command::GenerateManuals(arguments) => manuals::run(&arguments, &Oxkeeper::command()),
-        Command::TestMember(arguments) => test_server::member::run(&arguments),
+        Command::TestMember { member, serve } => {
+            ox_test_server::run_member(&member, |service| serve::run_with_service(&serve, service))
+        }
     }
 }

@@ -10,10 +10,10 @@ use std::io;
 use ox_command::text::format_count;
 use ox_proto::SessionId;
 
-use super::error::fail_with_message;
-use super::fault_point::{Fault, FaultPoint};
-use super::planned_fault::{IdleFault, PlannedFault};
-use super::trigger_file::Trigger;
+use crate::error::fail_with_message;
+use crate::fault_point::{Fault, FaultPoint};
+use crate::planned_fault::{IdleFault, PlannedFault};
+use crate::trigger_file::Trigger;
 
 /// The environment variable that selects a single run.
 const REPEAT_VARIABLE: &str = "OXKEEPER_FAULT_POINT";

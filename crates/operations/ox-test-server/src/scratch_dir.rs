@@ -14,7 +14,7 @@ use std::path::Path;
 use rustix::process::geteuid;
 use tempfile::TempDir;
 
-use super::error::fail_with_message;
+use crate::error::fail_with_message;
 
 const DIR_NAME_PREFIX: &str = "oxkeeper-test-";
 const MARKER_FILE: &str = "in-use";

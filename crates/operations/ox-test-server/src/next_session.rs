@@ -9,8 +9,8 @@ use std::path::Path;
 
 use ox_proto::SessionId;
 
-use super::fault_point::FaultPoint;
-use super::trigger_file::TriggerFile;
+use crate::fault_point::FaultPoint;
+use crate::trigger_file::TriggerFile;
 
 /// The owner of the trigger until a session takes it.
 const UNASSIGNED: SessionId = SessionId::NONE;

@@ -6,12 +6,12 @@ use std::io;
 
 use ox_proto::SessionId;
 
-use super::command::{ControlCommand, SearchCommand};
-use super::ensemble::TestEnsemble;
-use super::error::fail_with_message;
-use super::fault_search::{FaultSearch, Observation, Outcome, Run, Target};
-use super::planned_fault::IdleFault;
-use super::settings::TestServerSettings;
+use crate::command::{ControlCommand, SearchCommand};
+use crate::ensemble::TestEnsemble;
+use crate::error::fail_with_message;
+use crate::fault_search::{FaultSearch, Observation, Outcome, Run, Target};
+use crate::planned_fault::IdleFault;
+use crate::settings::TestServerSettings;
 
 /// Executes a command and returns the response text.
 pub(super) async fn execute(

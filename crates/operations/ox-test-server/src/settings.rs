@@ -4,21 +4,20 @@
 //! warning.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use ox_config::{Config, ConfigSources, SettingOrigin, SystemProperty};
 use ox_proto::properties::{self, escape_value};
 
-use super::command::COMMAND_SYNTAX_HELP;
-use super::error::fail_with_message;
-use super::fault_search::SearchArgs;
+use crate::command::COMMAND_SYNTAX_HELP;
+use crate::error::fail_with_message;
+use crate::fault_search::SearchArgs;
 
 #[derive(clap::Args)]
 #[command(after_help = format!("Commands on standard input, one per line: {}.", COMMAND_SYNTAX_HELP))]
-pub(crate) struct TestServerArgs {
+pub struct TestServerArgs {
     /// The number of servers, from 1 to 9
     #[arg(long, default_value_t = 1, overrides_with = "servers")]
     servers: usize,

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 use std::{fmt, io};
 
-use super::error::fail_with_message;
+use crate::error::fail_with_message;
 
 /// The highest request number that is counted.
 pub(super) const MAX_REQUEST_NUMBER: usize = 10_000;

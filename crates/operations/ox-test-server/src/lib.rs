@@ -21,7 +21,7 @@ mod error;
 mod fault_point;
 mod fault_search;
 mod fault_service;
-pub(crate) mod member;
+mod member;
 mod network;
 mod next_session;
 mod planned_fault;
@@ -38,13 +38,15 @@ use ensemble::TestEnsemble;
 use fault_search::FaultSearch;
 use settings::TestServerSettings;
 
-pub(crate) use settings::TestServerArgs;
+pub use fault_service::FaultService;
+pub use member::{TestMemberArgs, run_member};
+pub use settings::TestServerArgs;
 
 /// How often to check that the parent process is alive. Waiting for standard input to close is not
 /// enough, because the parent's other children may keep it open.
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(crate) fn run(arguments: &TestServerArgs) -> ExitCode {
+pub fn run(arguments: &TestServerArgs) -> ExitCode {
     let parent = getppid();
     if !io::stdin().is_terminal() {
         // Start a new session, so that this process survives to clean up if the test's process

@@ -13,7 +13,7 @@ use tokio::io::{AsyncWriteExt, copy, copy_bidirectional, sink};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-use super::port::reserve_port;
+use crate::port::reserve_port;
 
 /// The delay after a failed `accept`. It prevents a busy loop while file descriptors are exhausted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);

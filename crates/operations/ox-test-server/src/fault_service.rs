@@ -14,14 +14,17 @@ use ox_server::service::{Service, ServiceContext, TlsStores};
 use ox_server::{ServeError, ServerMode};
 use serde_json::Value;
 
-use super::channel::{Channel, MemberRequest, MemberResponse};
-use super::cut_off::CutOffList;
-use super::request_faults::{RequestFaults, list_ephemerals};
+use crate::channel::{Channel, MemberRequest, MemberResponse};
+use crate::cut_off::CutOffList;
+use crate::request_faults::{RequestFaults, list_ephemerals};
+
+/// The name in log lines and in `RUST_LOG`.
+const LOG_TARGET: &str = "oxkeeper::test_server::fault_service";
 
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// Adds fault injection to the services of `oxkeeper serve`.
-pub(super) struct FaultService {
+pub struct FaultService {
     http: HttpServices,
     scratch_dir: PathBuf,
 }
@@ -50,7 +53,7 @@ impl Service for FaultService {
         tokio::spawn(async move {
             let requests = serve_requests(&server);
             if let Some(Err(error)) = server.stop.run_until_cancelled(requests).await {
-                tracing::warn!(%error, "lost the channel to oxkeeper test-server");
+                tracing::warn!(target: LOG_TARGET, %error, "lost the channel to oxkeeper test-server");
             }
             drop(faults);
         });

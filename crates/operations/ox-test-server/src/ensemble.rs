@@ -11,18 +11,18 @@ use std::time::Instant;
 
 use ox_proto::{ServerId, SessionId};
 
-use super::channel::MemberRequest;
-use super::command::ControlCommand;
-use super::cut_off::CutOffList;
-use super::error::fail_with_message;
-use super::fault_point::Fault;
-use super::member::{MemberProcess, MemberState, sleep_before_next_poll};
-use super::network::RelayNetwork;
-use super::next_session::NextSession;
-use super::port::reserve_port;
-use super::scratch_dir::ScratchDir;
-use super::sessions::SessionFaults;
-use super::settings::TestServerSettings;
+use crate::channel::MemberRequest;
+use crate::command::ControlCommand;
+use crate::cut_off::CutOffList;
+use crate::error::fail_with_message;
+use crate::fault_point::Fault;
+use crate::member::{MemberProcess, MemberState, sleep_before_next_poll};
+use crate::network::RelayNetwork;
+use crate::next_session::NextSession;
+use crate::port::reserve_port;
+use crate::scratch_dir::ScratchDir;
+use crate::sessions::SessionFaults;
+use crate::settings::TestServerSettings;
 
 pub(super) struct TestEnsemble {
     members: Vec<MemberProcess>,

@@ -11,10 +11,13 @@ use ox_proto::{OpCode, SessionId};
 use ox_server::ConnectionLoss;
 use ox_server::service::ServiceContext;
 
-use super::cut_off::CutOffList;
-use super::fault_point::{Fault, MAX_REQUEST_NUMBER};
-use super::next_session::NextSession;
-use super::trigger_file::{Progress, TriggerFile};
+use crate::cut_off::CutOffList;
+use crate::fault_point::{Fault, MAX_REQUEST_NUMBER};
+use crate::next_session::NextSession;
+use crate::trigger_file::{Progress, TriggerFile};
+
+/// The name in log lines and in `RUST_LOG`.
+const LOG_TARGET: &str = "oxkeeper::test_server::request_faults";
 
 /// The maximum number of paths in a list, and the maximum length of each.
 const MAX_LISTED_PATHS: usize = 10;
@@ -78,7 +81,7 @@ impl RequestFaults {
         Ok(Some(ConnectionLoss {
             applies_request: point.fault == Fault::LoseResponse,
             on_loss: Box::new(move || {
-                tracing::info!(%session, "injected fault: {}", point.describe(&operation));
+                tracing::info!(target: LOG_TARGET, %session, "injected fault: {}", point.describe(&operation));
                 if point.fault == Fault::Expire {
                     log_failure(session, faults.begin_expiry(session));
                 }
@@ -135,6 +138,7 @@ fn list_paths(paths: &[impl AsRef<str>]) -> String {
 }
 
 fn log_failure<T>(session: SessionId, result: io::Result<T>) -> Option<T> {
-    let log = |error| tracing::warn!(%session, %error, "cannot inject the fault");
+    let log =
+        |error| tracing::warn!(target: LOG_TARGET, %session, %error, "cannot inject the fault");
     result.map_err(log).ok()
 }

@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use ox_platform::PortReservation;
 
-use super::error::fail_with_message;
+use crate::error::fail_with_message;
 
 /// Reserves a port, or any free port if `number` is 0. Fails if the port already has a listener.
 pub(super) fn reserve_port(number: u16) -> io::Result<PortReservation> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use ox_proto::SessionId;
 
-use super::fault_point::FaultPoint;
+use crate::fault_point::FaultPoint;
 
 /// The contents of a [`TriggerFile`].
 #[derive(Debug, Default)]

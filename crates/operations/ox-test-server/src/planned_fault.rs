@@ -3,8 +3,8 @@
 use std::str::FromStr;
 use std::{fmt, io};
 
-use super::error::fail_with_message;
-use super::fault_point::{Fault, FaultPoint};
+use crate::error::fail_with_message;
+use crate::fault_point::{Fault, FaultPoint};
 
 /// A fault that can happen while a client sends no request.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -8,12 +8,12 @@ use std::time::Instant;
 
 use ox_proto::SessionId;
 
-use super::channel::MemberRequest;
-use super::cut_off::CutOffList;
-use super::error::fail_with_message;
-use super::fault_point::FaultPoint;
-use super::member::{MemberProcess, sleep_before_next_poll};
-use super::trigger_file::{Progress, Trigger, TriggerFile};
+use crate::channel::MemberRequest;
+use crate::cut_off::CutOffList;
+use crate::error::fail_with_message;
+use crate::fault_point::FaultPoint;
+use crate::member::{MemberProcess, sleep_before_next_poll};
+use crate::trigger_file::{Progress, Trigger, TriggerFile};
 
 pub(super) struct SessionFaults<'a> {
     pub(super) members: &'a mut [MemberProcess],

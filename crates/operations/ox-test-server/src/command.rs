@@ -10,9 +10,9 @@ use ox_proto::SessionId;
 use ox_toolkit::client_ids::parse_session_id;
 use tokio::sync::mpsc;
 
-use super::error::fail_with_message;
-use super::fault_point::FaultPoint;
-use super::fault_search::{Outcome, Target};
+use crate::error::fail_with_message;
+use crate::fault_point::FaultPoint;
+use crate::fault_search::{Outcome, Target};
 
 pub(super) const COMMAND_SYNTAX_HELP: &str = "stop N, kill N, restart N, log N, partition N..., heal, leader, \
     pause N, resume N, disconnect-all N, expire SESSION, disconnect SESSION, cut-off SESSION, \

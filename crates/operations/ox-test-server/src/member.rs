@@ -1,4 +1,4 @@
-//! Manages one test server process. [`run`] is that process's entry point.
+//! Manages one test server process. [`run_member`] is that process's entry point.
 //!
 //! Invariant: the process outlives neither its [`MemberProcess`] nor its parent process.
 
@@ -19,28 +19,29 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::channel::{Channel, MemberRequest};
-use super::error::fail_with_message;
-use super::fault_service::FaultService;
-use crate::serve;
+use crate::channel::{Channel, MemberRequest};
+use crate::error::fail_with_message;
+use crate::fault_service::FaultService;
 
 /// The timeout for startup, shutdown and elections, generous enough for a heavily loaded machine.
 const STATE_CHANGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[derive(clap::Args)]
 #[group(skip)]
-pub(crate) struct TestMemberArgs {
+pub struct TestMemberArgs {
     /// Exit when this process exits
     #[arg(long)]
     parent: u32,
     /// The parent's temporary directory
     #[arg(long)]
     scratch_dir: PathBuf,
-    #[command(flatten)]
-    serve: serve::ServeArgs,
 }
 
-pub(crate) fn run(arguments: &TestMemberArgs) -> ExitCode {
+/// Runs one member of a test ensemble. `serve` runs the server with the given service.
+pub fn run_member(
+    arguments: &TestMemberArgs,
+    serve: impl FnOnce(FaultService) -> ExitCode,
+) -> ExitCode {
     if let Err(error) = ox_platform::current().kill_on_parent_exit() {
         eprintln!("cannot watch the parent process, so this server may outlive it: {error}");
     }
@@ -48,8 +49,7 @@ pub(crate) fn run(arguments: &TestMemberArgs) -> ExitCode {
     if std::os::unix::process::parent_id() != arguments.parent {
         return ExitCode::FAILURE;
     }
-    let service = FaultService::new(arguments.scratch_dir.clone());
-    serve::run_with_service(&arguments.serve, service)
+    serve(FaultService::new(arguments.scratch_dir.clone()))
 }
 
 /// A server's state, as reported by `srvr`.
