@@ -11,6 +11,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use ox_cluster::lost_files::{fetch_statuses, own_member};
+use ox_cluster::target::{Target, TargetArgs};
 use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::ignore_chroot;
 use ox_command::init_supervisor::supervise_if_init;
@@ -32,8 +34,6 @@ use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
 use ox_txnlog::shell_quote;
 use serde_json::json;
 
-use crate::cluster::lost_files::{fetch_statuses, own_member};
-use crate::cluster::target::{Target, TargetArgs};
 use server::SourceEnsemble;
 use streams::{BackupInputs, BackupOutput, is_standard_stream};
 

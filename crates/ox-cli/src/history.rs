@@ -8,6 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use ox_cluster::{describe_path_users, fetch_session_clients};
 use ox_command::access::TargetKind;
 use ox_command::output::{self, BufferedStdout};
 use ox_command::text::{escape_for_display, escape_message, format_count};
@@ -19,7 +20,6 @@ use ox_toolkit::history::{
 use ox_toolkit::{operation, time};
 use ox_txnlog::CallerError;
 
-use crate::cluster::{describe_path_users, fetch_session_clients};
 use crate::restore::parse_znode_path;
 use listed::{ListedChanges, RecordingSink};
 use undo::UndoAdvice;

@@ -9,13 +9,11 @@ use ox_command::access;
 #[cfg(feature = "jemalloc")]
 mod allocator;
 mod backup;
-mod cluster;
 mod compare;
 mod copy;
 mod default_target;
 mod doctor;
 mod export;
-mod four_letter_word;
 mod help;
 mod history;
 mod import;
@@ -67,13 +65,13 @@ enum Command {
     /// server's user or root, or pass a superuser's credentials. They exit with 3 if a member's data is
     /// missing from the result. To omit the member, set OXKEEPER_TARGET.
     #[command(subcommand)]
-    Cluster(cluster::ClusterCommand),
+    Cluster(ox_cluster::ClusterCommand),
     /// Run the ZooKeeper shell (zkCli), interactively or for one command
     ///
     /// Commands, output and exit codes are those of Apache ZooKeeper's shell.
     Shell(ox_shell::ShellArgs),
     /// Send a four-letter word to a server and print the response
-    FourLetterWord(four_letter_word::FourLetterWordArgs),
+    FourLetterWord(ox_cluster::four_letter_word::FourLetterWordArgs),
     /// Diagnose, explain and repair faults
     Doctor(doctor::DoctorArgs),
     /// Make a member resynchronize from the ensemble at its next start
@@ -245,9 +243,9 @@ fn main() -> ExitCode {
         Command::Export(arguments) => export::run(&arguments),
         Command::Copy(arguments) => copy::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),
-        Command::FourLetterWord(arguments) => four_letter_word::run(&arguments),
+        Command::FourLetterWord(arguments) => ox_cluster::four_letter_word::run(&arguments),
         Command::Status(arguments) => status::run(&arguments),
-        Command::Cluster(command) => cluster::run(&command),
+        Command::Cluster(command) => ox_cluster::run(&command),
         Command::Shell(arguments) => ox_shell::run(arguments),
         Command::TestServer(arguments) => ox_test_server::run(&arguments),
         Command::GenerateManuals(arguments) => manuals::run(&arguments, &Oxkeeper::command()),

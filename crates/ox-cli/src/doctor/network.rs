@@ -15,6 +15,7 @@ use ox_admin::cluster::{
     AdminToken, ClusterStatus, Command, MemberDiagnostics, MemberStatus, Response,
 };
 use ox_client::{Client, ConnectOptions, Servers};
+use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
 use ox_command::config_znode::is_own_membership;
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream};
@@ -25,8 +26,6 @@ use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
 use ox_tls::CertificateInfo;
 use tokio::runtime;
 use tokio::time::timeout;
-
-use crate::cluster::target::Target;
 
 /// The timeout for one request, including name resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

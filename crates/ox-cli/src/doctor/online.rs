@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use ox_admin::cluster::AdminToken;
+use ox_cluster::fetch_hosts_at_connection_limit;
 use ox_command::access::{ClientOptions, ServerTarget, locate_client_port};
 use ox_command::target::CheckTarget;
 use ox_config::Config;
@@ -18,7 +19,6 @@ use ox_proto::Endpoint;
 use ox_trial::is_draft_config;
 
 use super::network::TcpNetwork;
-use crate::cluster::fetch_hosts_at_connection_limit;
 
 /// How long a refused connection is reported.
 const RECENT_MINUTES: i64 = 10;

@@ -2,11 +2,10 @@
 
 use std::fmt::Write as _;
 
+use ox_cluster::tables::{format_bytes, format_table};
 use ox_command::text::format_count;
 use ox_toolkit::history::{Activity, Measure, Writer, WriterTable};
 use ox_toolkit::time::format_local_time;
-
-use crate::cluster::tables::{format_bytes, format_table};
 
 const HEADS: [&str; 12] = [
     "HOST",

@@ -16,7 +16,7 @@ oxkeeper four-letter-word [OPTIONS] <HOST:PORT|ZOO.CFG> <WORD>
 
 #[derive(clap::Args)]
 #[command(override_usage = USAGE)]
-pub(crate) struct FourLetterWordArgs {
+pub struct FourLetterWordArgs {
     /// The server's client address or zoo.cfg, or its host if a port follows
     #[arg(value_name = "SERVER")]
     server: String,
@@ -35,7 +35,7 @@ pub(crate) struct FourLetterWordArgs {
     client: ClientOptions,
 }
 
-pub(crate) fn run(arguments: &FourLetterWordArgs) -> ExitCode {
+pub fn run(arguments: &FourLetterWordArgs) -> ExitCode {
     let word = arguments.word.as_ref().unwrap_or(&arguments.word_or_port);
     let (endpoint, tls) = match resolve_server(arguments) {
         Ok(found) => found,

@@ -11,16 +11,14 @@ use ox_proto::SessionId;
 use ox_server::events::{Event, EventKind, RefusalReason};
 use ox_txnlog::CallerError;
 
-use super::target::{Target, TargetArgs, timed_out};
+use crate::target::{Target, TargetArgs, timed_out};
 
 /// The time limit for a query whose result is optional. It exceeds the 3 s for which a member waits
 /// for the others, so that one hung peer does not cost the whole result.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the latest client of each session that is connected, or that a member's record covers.
-pub(crate) fn fetch_session_clients(
-    zoo_cfg: &Path,
-) -> Result<Vec<(SessionId, SocketAddr)>, CallerError> {
+pub fn fetch_session_clients(zoo_cfg: &Path) -> Result<Vec<(SessionId, SocketAddr)>, CallerError> {
     let clients: Vec<(i64, SocketAddr)> = query_member(zoo_cfg, &Command::SessionClients)?;
     Ok(clients
         .into_iter()
@@ -29,7 +27,7 @@ pub(crate) fn fetch_session_clients(
 }
 
 /// Returns the hosts that were last refused for `maxClientCnxns` since a Unix time in milliseconds.
-pub(crate) fn fetch_hosts_at_connection_limit(
+pub fn fetch_hosts_at_connection_limit(
     zoo_cfg: &Path,
     since_ms: i64,
 ) -> Result<Vec<IpAddr>, CallerError> {

@@ -5,7 +5,7 @@ use ox_command::text::{escape_for_display, format_count};
 use ox_server::requests::{DenialReason, FailureReport, RecentEntry};
 use ox_toolkit::time::format_local_time;
 
-use super::tables::{format_bytes, format_table, optional};
+use crate::tables::{format_bytes, format_table, optional};
 
 /// Formats the details of a query for a session or a client. Oxkeeper 0.5 returns none.
 pub(super) fn format_client_details(details: Option<&ClientDetails>) -> String {

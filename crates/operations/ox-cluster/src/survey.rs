@@ -18,7 +18,7 @@ use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::target::{CallFailure, Target};
+use crate::target::{CallFailure, Target};
 
 /// The time limit for reading `/zookeeper/config`.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,11 +2,12 @@
 
 mod client_details;
 mod events;
-pub(crate) mod lost_files;
+pub mod four_letter_word;
+pub mod lost_files;
 mod path_users;
 mod survey;
-pub(crate) mod tables;
-pub(crate) mod target;
+pub mod tables;
+pub mod target;
 mod timeline;
 
 use std::io::Write as _;
@@ -25,8 +26,8 @@ use ox_txnlog::CallerError;
 
 use target::{Target, TargetArgs};
 
-pub(crate) use events::{fetch_hosts_at_connection_limit, fetch_session_clients};
-pub(crate) use path_users::describe_path_users;
+pub use events::{fetch_hosts_at_connection_limit, fetch_session_clients};
+pub use path_users::describe_path_users;
 
 /// The exit code if the ensemble is degraded, or if part of the result is missing.
 const EXIT_DEGRADED: u8 = 3;
@@ -35,7 +36,7 @@ const EXIT_DEGRADED: u8 = 3;
 const EXIT_UNAVAILABLE: u8 = 4;
 
 #[derive(clap::Subcommand)]
-pub(crate) enum ClusterCommand {
+pub enum ClusterCommand {
     /// Show the role, health, lag and load of every member
     ///
     /// Also works without a quorum and with Apache ZooKeeper. Without the member's token or a
@@ -124,7 +125,7 @@ impl Outcome {
     }
 }
 
-pub(crate) fn run(command: &ClusterCommand) -> ExitCode {
+pub fn run(command: &ClusterCommand) -> ExitCode {
     let (ClusterCommand::Status(arguments)
     | ClusterCommand::Top(arguments)
     | ClusterCommand::Sessions {

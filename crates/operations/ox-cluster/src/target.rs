@@ -34,7 +34,7 @@ const MISSING_SCHEME_ADVICE: &str = "This also applies to a superuser. Authentic
     them, or pass the member's zoo.cfg on its machine to use its token";
 
 #[derive(clap::Args)]
-pub(crate) struct TargetArgs {
+pub struct TargetArgs {
     /// Any member: its zoo.cfg, the HOST:PORT of its client port, or a connect string
     member: String,
     /// Print the result as JSON
@@ -52,7 +52,7 @@ impl TargetArgs {
         Self::new(zoo_cfg.display().to_string(), ClientOptions::default())
     }
 
-    pub(crate) fn new(member: String, client: ClientOptions) -> Self {
+    pub fn new(member: String, client: ClientOptions) -> Self {
         Self {
             member,
             json: false,
@@ -63,7 +63,7 @@ impl TargetArgs {
 }
 
 #[derive(Clone)]
-pub(crate) struct Target {
+pub struct Target {
     pub(super) endpoint: Endpoint,
     pub(super) client: ClientConfig,
     /// The member's ID and ensemble according to its `zoo.cfg`.
@@ -83,7 +83,7 @@ pub(super) struct CallFailure {
 }
 
 impl Target {
-    pub(crate) fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
+    pub fn resolve(arguments: &TargetArgs) -> Result<Self, CallerError> {
         let member = &arguments.member;
         let options = &arguments.client;
         let is_config_file = Path::new(member).is_file();
@@ -136,7 +136,7 @@ impl Target {
         })
     }
 
-    pub(crate) fn new(
+    pub fn new(
         endpoint: Endpoint,
         client: ClientConfig,
         digests: Vec<Bytes>,
@@ -188,7 +188,7 @@ impl Target {
     }
 
     /// Executes a command. The error message names the member.
-    pub(crate) async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
+    pub async fn execute<T: Response>(&self, command: &Command) -> Result<T, String> {
         self.call(command).await.map_err(|failure| failure.message)
     }
 

@@ -4,8 +4,8 @@ use ox_admin::cluster::{EventQuery, RecordSummary, Repetitions, SessionDiagnosis
 use ox_command::text::escape_for_display;
 use ox_toolkit::time::format_local_time;
 
-use super::client_details::format_client_details;
-use super::tables::{format_table, optional};
+use crate::client_details::format_client_details;
+use crate::tables::{format_table, optional};
 
 pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String {
     let shown = timeline.events.iter().filter(|entry| !entry.is_folded);

@@ -214,7 +214,7 @@ pub(super) fn format_top(top: &TopReport) -> String {
     .join("\n")
 }
 
-pub(crate) fn format_table<const N: usize>(
+pub fn format_table<const N: usize>(
     heads: [&str; N],
     rows: impl Iterator<Item = [String; N]>,
 ) -> String {
@@ -253,7 +253,7 @@ pub(super) fn optional(value: Option<impl Display>) -> String {
     value.map_or("-".to_owned(), |value| value.to_string())
 }
 
-pub(crate) fn format_bytes(bytes: f64) -> String {
+pub fn format_bytes(bytes: f64) -> String {
     let units = [("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10)];
     match units
         .into_iter()

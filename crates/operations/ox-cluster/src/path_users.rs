@@ -7,12 +7,12 @@ use ox_admin::cluster::{Command, PathUser, PathUsers};
 use ox_command::text::format_count;
 use ox_toolkit::time::format_local_time;
 
-use super::client_details::{describe_error, describe_operation};
-use super::events::query_member;
+use crate::client_details::{describe_error, describe_operation};
+use crate::events::query_member;
 
 /// Describes the sessions that own or watch `path`, or whose recent requests on it have failed. If
 /// `recursive`, the failures include descendants. The lines are not escaped.
-pub(crate) fn describe_path_users(zoo_cfg: &Path, path: &str, recursive: bool) -> Vec<String> {
+pub fn describe_path_users(zoo_cfg: &Path, path: &str, recursive: bool) -> Vec<String> {
     let command = Command::PathUsers {
         path: path.to_owned(),
         recursive,

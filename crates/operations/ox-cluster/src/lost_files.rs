@@ -12,14 +12,14 @@ use ox_txnlog::shell_quote;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::target::Target;
+use crate::target::Target;
 
 /// The time limit for a status. It exceeds the 3 s for which a member waits for the others.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns the status according to each target, or `None` if it is not a running Oxkeeper server or
 /// reveals no status.
-pub(crate) fn fetch_statuses(targets: Vec<Target>) -> Vec<Option<ClusterStatus>> {
+pub fn fetch_statuses(targets: Vec<Target>) -> Vec<Option<ClusterStatus>> {
     let mut statuses = vec![None; targets.len()];
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let Ok(runtime) = builder.enable_all().build() else {
@@ -54,13 +54,13 @@ async fn fetch_status(target: Target) -> Option<ClusterStatus> {
 }
 
 /// Returns the member that has reported the status.
-pub(crate) fn own_member(status: &mut ClusterStatus) -> Option<&mut MemberStatus> {
+pub fn own_member(status: &mut ClusterStatus) -> Option<&mut MemberStatus> {
     let id = status.reported_by;
     status.members.iter_mut().find(|member| member.id == id)
 }
 
 /// Returns numbered steps if a member has lost files. All text from a server is escaped.
-pub(crate) fn describe_rescue(status: &ClusterStatus) -> Option<String> {
+pub fn describe_rescue(status: &ClusterStatus) -> Option<String> {
     let mut affected = Vec::from_iter(status.members.iter().filter(|it| it.lost_file.is_some()));
     affected.sort_by_key(|member| (member.role == Some(Role::Leader), member.voter));
     let last = *affected.last()?;
