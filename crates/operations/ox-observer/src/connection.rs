@@ -13,7 +13,7 @@ use std::time::Duration;
 use indicatif::HumanBytes;
 use ox_net::AddressFamilies;
 use ox_proto::{LearnerInfo, PacketType, QuorumPacket, ServerId, TxnRecord, Zxid};
-use ox_toolkit::restore::{IncomingSnapshot, RebuiltState};
+use ox_toolkit::state::{IncomingSnapshot, RebuiltState};
 use ox_txnlog::CallerError;
 use ox_zab_net::{
     BoxError, CloseReason, LearnerTransport, LinkEvent, LinkSettings, QuorumLink, SnapshotSink,

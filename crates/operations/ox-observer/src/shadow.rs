@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use ox_command::progress::ProgressIndicator;
 use ox_proto::{EnsembleConfig, Txn, TxnRecord, Zxid};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio::task::yield_now;
 use tokio::time::sleep;

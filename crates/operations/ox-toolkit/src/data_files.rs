@@ -10,7 +10,7 @@ use ox_txnlog::quarantine::QUARANTINE_DIR_NAME;
 
 use crate::directory::{DataDirListing, DirectoryError};
 use crate::missing_logs::describe_missing_logs;
-use crate::restore::RebuiltState;
+use crate::state::RebuiltState;
 
 /// The location of a server's data.
 pub struct DataFiles {

@@ -1,5 +1,8 @@
 //! Filters transaction log records.
 
+use std::fmt;
+use std::str::FromStr;
+
 use ox_proto::{OpCode, SessionId, Txn, TxnRecord, Zxid};
 
 use crate::operation::{affects_matching_path, flatten_operations, is_within_subtree};
@@ -59,6 +62,39 @@ fn parse_decimal_or_hex(text: &str) -> Option<i64> {
     match text.strip_prefix("0x") {
         Some(digits) => u64::from_str_radix(digits, 16).ok().map(u64::cast_signed),
         None => text.parse().ok(),
+    }
+}
+
+/// An inclusive range of zxids, written as `FIRST..LAST`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ZxidRange {
+    pub first: Zxid,
+    pub last: Zxid,
+}
+
+impl ZxidRange {
+    pub fn contains(&self, zxid: Zxid) -> bool {
+        (self.first..=self.last).contains(&zxid)
+    }
+}
+
+impl FromStr for ZxidRange {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let parse = |text| parse_zxid(text).ok().filter(|zxid| zxid.0 > 0);
+        let ends = text.split_once("..");
+        match ends.and_then(|(first, last)| parse(first).zip(parse(last))) {
+            Some((first, last)) if first <= last => Ok(Self { first, last }),
+            Some((first, last)) => Err(format!("the first zxid, {first}, is after {last}")),
+            None => Err("expected two zxids above 0, such as 0x200000011..0x200000018".into()),
+        }
+    }
+}
+
+impl fmt::Display for ZxidRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}..{}", self.first, self.last)
     }
 }
 

@@ -6,18 +6,15 @@
 
 pub mod acl;
 pub mod apache_process;
-pub mod backup;
 pub mod client_ids;
 pub mod compare;
 pub mod convert;
-pub mod copy;
 pub mod data_files;
 pub mod describe;
 pub mod directory;
 pub mod directory_in_use;
 pub mod dump;
 pub mod dump_snapshot;
-pub mod export;
 pub mod filter;
 pub mod history;
 pub mod java;
@@ -29,10 +26,14 @@ pub mod operation;
 pub mod output;
 pub mod records;
 pub mod recover;
-pub mod restore;
 pub mod snapshot;
+pub mod state;
 pub mod summary;
 pub mod sync_markers;
 #[cfg(test)]
 mod testing;
 pub mod time;
+
+// The tests of ox-restore compile `testing` too, so it refers to this crate by name.
+#[cfg(test)]
+extern crate self as ox_toolkit;

@@ -348,7 +348,7 @@ pub fn lacks_epoch_start(previous: Zxid, next: Zxid) -> bool {
 }
 
 /// Appends the header with which a transaction log starts.
-pub(crate) fn push_log_header(out: &mut Vec<u8>) {
+pub fn push_log_header(out: &mut Vec<u8>) {
     let header = FileHeader {
         magic: i32::from_be_bytes(*b"ZKLG"),
         version: 2,

@@ -228,7 +228,7 @@ mod tests {
     use std::fs;
 
     use super::*;
-    use crate::restore::testing::{encode_log_file, make_delete_record};
+    use crate::testing::records::{encode_log_file, make_delete_record};
 
     /// Reads the logs and returns their zxids as a string, with `?` marking a possible gap and `!`
     /// marking a definite gap.

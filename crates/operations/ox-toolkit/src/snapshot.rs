@@ -12,7 +12,7 @@ use ox_command::file_type::{FileKind, PathError};
 use ox_command::files::ArchiveAwareFs;
 use ox_command::layout::VERSION_DIR_NAME;
 use ox_jute::{DecodeError, Decoder, Jute};
-use ox_proto::{Acl, SessionId, StatPersisted, TxnRecord, Zxid};
+use ox_proto::{Acl, SessionId, Stat, StatPersisted, TxnRecord, Zxid};
 use ox_tree::{TreeOptions, owner_kind};
 use ox_txnlog::{
     CallerError, Disk, ImageSink, IoContext, SnapshotCompression, SnapshotError, SnapshotFile,
@@ -214,10 +214,19 @@ impl<S: PartSink> SnapshotItemParser<S> {
 }
 
 /// Decodes `ephemeralOwner` with extended types enabled.
-pub(crate) fn decode_owner_kind(ephemeral_owner: i64) -> OwnerKind {
+pub fn decode_owner_kind(ephemeral_owner: i64) -> OwnerKind {
     let options = TreeOptions {
         extended_types: true,
         ..TreeOptions::default()
     };
     owner_kind(ephemeral_owner, &options)
+}
+
+/// Returns whether the stat that a client received is that of an ephemeral znode.
+///
+/// ClickHouse Keeper reveals the marker of a container in `ephemeralOwner`, and a server without
+/// extended types reveals a TTL. A TTL can look like a session ID, but no ephemeral has children.
+pub fn is_ephemeral(stat: &Stat) -> bool {
+    let kind = decode_owner_kind(stat.ephemeral_owner);
+    !matches!(kind, OwnerKind::Persistent | OwnerKind::Container) && stat.num_children <= 0
 }

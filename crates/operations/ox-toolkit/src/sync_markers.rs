@@ -33,7 +33,7 @@ impl DurableLogPositions {
 
     /// Describes any log data that was synced to disk but is now missing, or returns `None` if
     /// nothing is missing. `last_log_end` is the path and end offset of the last log.
-    pub(crate) fn describe_missing_data(
+    pub fn describe_missing_data(
         &self,
         directory: &DataDirListing,
         last_log_end: Option<&(PathBuf, u64)>,

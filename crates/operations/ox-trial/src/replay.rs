@@ -25,7 +25,7 @@ use ox_proto::{Endpoint, Zxid, path};
 use ox_toolkit::data_files::DataFiles;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::records::{LogContinuity, RecordCursor, RecordEntry};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;

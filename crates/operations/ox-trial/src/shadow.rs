@@ -16,7 +16,7 @@ use ox_command::server_config::load_server_config;
 use ox_command::session::background_runtime;
 use ox_config::{Config, ConnectionPurpose};
 use ox_observer::{Shadow, VotingMembers, prepare_shadow_dir};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio_util::sync::CancellationToken;
 

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ox_proto::{EnsembleConfig, path};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 
 use super::membership::Membership;
 use crate::bitnami::ServerPaths;

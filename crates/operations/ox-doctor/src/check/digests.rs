@@ -10,7 +10,7 @@ use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::logs::is_gap;
 use ox_toolkit::output::ToolError;
 use ox_toolkit::records::RecordCursor;
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 
 use super::snapshots::ReplayBase;
 use crate::finding::Finding;

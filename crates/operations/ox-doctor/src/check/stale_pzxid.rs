@@ -12,7 +12,7 @@ use ox_proto::{CloseSessionTxn, Txn, TxnDigest, Zxid, path};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::output::ToolError;
 use ox_toolkit::records::{LogContinuity, RecordCursor};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_tree::DataTree;
 use ox_tree::digest::child_change_delta;
 use ox_txnlog::{DataDirs, SnapshotFile};

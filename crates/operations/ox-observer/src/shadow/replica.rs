@@ -5,7 +5,7 @@
 use std::path::Path;
 
 use ox_proto::{TxnRecord, Zxid};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
 
 use super::store::Store;

@@ -11,7 +11,7 @@ use ox_command::layout::VERSION_DIR_NAME;
 use ox_config::Config;
 use ox_proto::TxnRecord;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_tree::image::SnapshotTreeWriter;
 use ox_txnlog::{
     CallerError, DataDirs, IoContext, LogConfig, MIN_RETAINED_SNAPSHOTS, SnapshotCompression,

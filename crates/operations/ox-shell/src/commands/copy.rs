@@ -5,8 +5,8 @@
 
 use ox_client::{Bytes, Client, Creation, Error, Stat};
 use ox_proto::{Acl, CreateMode, ErrorCode, Id, path};
-use ox_toolkit::copy::is_ephemeral;
 use ox_toolkit::operation::is_within_subtree;
+use ox_toolkit::snapshot::is_ephemeral;
 use serde_json::json;
 use tokio::task::JoinSet;
 

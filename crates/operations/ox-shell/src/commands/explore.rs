@@ -1,7 +1,7 @@
 //! The `find`, `du` and `tree` commands, which zkCli does not have.
 
 use ox_proto::{Stat, path};
-use ox_toolkit::copy::is_ephemeral;
+use ox_toolkit::snapshot::is_ephemeral;
 use regex_lite::Regex;
 use serde_json::{Value, json};
 

@@ -92,6 +92,12 @@ fn parse(word: &str) -> Option<IpAddr> {
 mod tests {
     use super::*;
 
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        std::io::Write::write_all(&mut encoder, bytes).unwrap();
+        encoder.finish().unwrap()
+    }
+
     #[test]
     fn addresses_are_parsed_from_every_log_format() {
         let found = |line: &str| {
@@ -137,7 +143,7 @@ mod tests {
             ),
         ] {
             let file = tempfile::NamedTempFile::new().unwrap();
-            std::fs::write(&file, crate::testing::gzip(line.as_bytes())).unwrap();
+            std::fs::write(&file, gzip(line.as_bytes())).unwrap();
             let mut addresses = SessionAddresses::default();
             addresses.read(file.path()).unwrap();
             let expected = Some(IpAddr::from([10, 0, 0, 7]));

@@ -15,9 +15,9 @@ use ox_txnlog::IoFailure;
 
 use super::{ChangeKind, list_changes};
 use crate::directory::DataDirListing;
+use crate::filter::ZxidRange;
 use crate::operation::{flatten_operations, is_within_subtree};
 use crate::records::{LogContinuity, RecordCursor, RecordEntry};
-use crate::restore::ZxidRange;
 
 /// The longest pause between two transactions of one run. It allows for a reconnection.
 const MAX_PAUSE_MS: i64 = 60_000;

@@ -5,9 +5,9 @@ use ox_txnlog::IoFailure;
 
 use super::{ChangeKind, HistoryScope, list_changes};
 use crate::directory::DataDirListing;
+use crate::filter::ZxidRange;
 use crate::operation::is_within_subtree;
 use crate::records::{LogContinuity, RecordCursor};
-use crate::restore::ZxidRange;
 
 /// A session's changes to values or ACLs.
 #[derive(Clone, Debug)]

@@ -3,12 +3,14 @@ use std::fs;
 use ox_proto::{
     CloseSessionTxn, CreateContainerTxn, CreateTtlTxn, DeleteTxn, ErrorTxn, MultiTxn, SetAclTxn,
 };
+use ox_txnlog::DataDirs;
 
 use super::*;
-use crate::restore::testing::{
+use crate::state::RebuiltState;
+use crate::testing::records::{
     encode_log_file, make_create_txn, make_delete_record, make_record, make_set_data_txn,
 };
-use crate::restore::{RebuiltState, RestoreTarget};
+use crate::testing::write_snapshot;
 
 /// Returns the printed history without timestamps, and whether it is complete.
 fn read_history_lines(
@@ -139,10 +141,7 @@ fn initial_state_comes_from_the_snapshot() {
     fs::write(old.join("log.1"), encode_log_file(&records)).unwrap();
     let source = DataDirListing::open(&old, None).unwrap();
     let past = RebuiltState::load(&source, Zxid(4)).unwrap();
-    RestoreTarget::validate_dir(&new, &source)
-        .unwrap()
-        .write(&past)
-        .unwrap();
+    write_snapshot(&DataDirs::open(&new, &new, true).unwrap(), &past.tree);
     // The logs start before the snapshot, which already has the later value of /b.
     fs::write(new.join("version-2/log.4"), encode_log_file(&records[3..])).unwrap();
     let (a, _) = read_history_lines(&new, "/a", false);
@@ -225,10 +224,7 @@ fn acl_from_a_later_snapshot_is_not_applied_to_earlier_values() {
     fs::write(old.join("log.1"), encode_log_file(&records)).unwrap();
     let source = DataDirListing::open(&old, None).unwrap();
     let past = RebuiltState::load(&source, Zxid(5)).unwrap();
-    RestoreTarget::validate_dir(&new, &source)
-        .unwrap()
-        .write(&past)
-        .unwrap();
+    write_snapshot(&DataDirs::open(&new, &new, true).unwrap(), &past.tree);
     let scope = HistoryScope {
         path: "/a".to_owned(),
         is_recursive: false,

@@ -12,7 +12,7 @@ use super::order;
 use super::text::format_java_date;
 use super::tool::{EscapingStdout, ToolResult, load_snapshot_state};
 use crate::output::ToolError;
-use crate::restore::RebuiltState;
+use crate::state::RebuiltState;
 use crate::time::local_time_zone;
 
 const USAGE: &str = "\

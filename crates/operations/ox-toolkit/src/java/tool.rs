@@ -6,8 +6,8 @@ use std::path::Path;
 use ox_command::text::is_unsafe_to_display;
 
 use crate::output::ToolError;
-use crate::restore::RebuiltState;
 use crate::snapshot::find_snapshot;
+use crate::state::RebuiltState;
 
 /// A tool's exit code, or an error that results in exit code 1.
 pub(super) type ToolResult = Result<u8, ToolError>;

@@ -7,7 +7,7 @@ use ox_command::text::format_count;
 use ox_proto::{Txn, Zxid};
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::records::RecordCursor;
-use ox_toolkit::restore::{RebuiltState, RestoreError};
+use ox_toolkit::state::{RebuiltState, RestoreError};
 use ox_toolkit::sync_markers::DurableLogPositions;
 use ox_txnlog::CallerError;
 

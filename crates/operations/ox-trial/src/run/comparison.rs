@@ -10,7 +10,7 @@ use ox_config::Config;
 use ox_proto::Zxid;
 use ox_toolkit::compare::{ComparisonScope, ComparisonSide, ZnodeDifference, compare_trees};
 use ox_toolkit::directory::{DataDirListing, DirectoryError};
-use ox_toolkit::restore::{RebuiltState, RestoreError};
+use ox_toolkit::state::{RebuiltState, RestoreError};
 use ox_txnlog::CallerError;
 
 const MAX_EXAMPLES: usize = 20;

@@ -16,7 +16,7 @@ use ox_command::session::background_runtime;
 use ox_config::{Config, KnownHosts};
 use ox_observer::{NoLeaderError, VotingMembers};
 use ox_proto::{Endpoint, EnsembleConfig};
-use ox_toolkit::restore::RebuiltState;
+use ox_toolkit::state::RebuiltState;
 use ox_txnlog::CallerError;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;

@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use ox_toolkit::backup::{BackupChainVerifier, BackupManifest, VerifiedBackup, check_backup};
+use ox_restore::archive::{BackupChainVerifier, BackupManifest, VerifiedBackup, check_backup};
 
 use super::write_temp_file;
 use crate::harness::{FuzzTarget, input_dir};

@@ -1,0 +1,152 @@
+//! Traverses a subtree of a running ensemble.
+//!
+//! Znodes are returned sorted by [`crate::plan::compare_paths_depth_first`] and are prefetched. Each is read
+//! separately, so the result is not a consistent snapshot.
+//!
+//! Invariant: every znode of the subtree is listed, because ClickHouse Keeper can serve a wrong
+//! `numChildren`.
+
+use ox_client::{Client, Error};
+use ox_command::files::record_bytes_read;
+use ox_command::text::escape_for_display;
+use ox_proto::{ErrorCode, Stat, path};
+use ox_toolkit::operation::is_within_subtree;
+use ox_toolkit::snapshot::is_ephemeral;
+use ox_txnlog::CallerError;
+use tokio::task::JoinHandle;
+
+use super::omissions::{MissingChildren, Omissions};
+use super::operation_error;
+use crate::plan::CurrentZnode;
+
+/// The number of sibling znodes to prefetch. It is kept small because each znode can hold a
+/// megabyte of data.
+const PREFETCH_COUNT: usize = 32;
+
+/// The result of fetching a znode and its child names. Contains `None` if the znode has been
+/// deleted.
+type FetchResult = Result<Option<(CurrentZnode, Stat, Vec<String>)>, CallerError>;
+
+/// An iterator over the subtree at `top` on a running server. `/zookeeper` is skipped.
+pub(crate) struct RemoteTreeWalker {
+    client: Client,
+    top: String,
+    /// A stack of the paths that remain to be read.
+    paths: Vec<(String, Option<JoinHandle<FetchResult>>)>,
+    /// The roots of the subtrees that are not read.
+    skipped: Vec<&'static str>,
+    missing: MissingChildren,
+}
+
+impl RemoteTreeWalker {
+    pub(crate) fn new(client: &Client, top: &str) -> Self {
+        Self {
+            client: client.clone(),
+            top: top.to_owned(),
+            paths: vec![(top.to_owned(), None)],
+            skipped: vec![path::ZOOKEEPER_PATH],
+            missing: MissingChildren::default(),
+        }
+    }
+
+    /// Like [`Self::new`], but first yields the ancestors of `top` other than `/`.
+    pub(super) fn with_ancestors(client: &Client, top: &str) -> Self {
+        let mut walker = Self::new(client, top);
+        let mut above = path::parent_path(top);
+        while above != path::ROOT_PATH {
+            walker.paths.push((above.to_owned(), None));
+            above = path::parent_path(above);
+        }
+        walker
+    }
+
+    /// Leaves out a subtree below `top`.
+    pub(crate) fn skip_subtree(&mut self, root: &'static str) {
+        self.skipped.push(root);
+    }
+
+    /// Returns the znodes that were listed by their parents, but did not exist when they were read.
+    pub(crate) async fn find_omissions(&self) -> Result<Omissions, CallerError> {
+        self.missing.classify(&self.client).await
+    }
+
+    /// Returns the next znode, or `None` at the end.
+    pub(crate) async fn next(&mut self) -> Result<Option<CurrentZnode>, CallerError> {
+        Ok(self.next_with_stat().await?.map(|(znode, _)| znode))
+    }
+
+    /// Like [`Self::next`], with the stat that clients see.
+    pub(crate) async fn next_with_stat(
+        &mut self,
+    ) -> Result<Option<(CurrentZnode, Stat)>, CallerError> {
+        loop {
+            for (path, asked) in self.paths.iter_mut().rev().take(PREFETCH_COUNT) {
+                if asked.is_none() {
+                    let has_more = is_within_subtree(path, &self.top);
+                    let fetch = fetch_znode(self.client.clone(), path.clone(), has_more);
+                    *asked = Some(tokio::spawn(fetch));
+                }
+            }
+            let Some((path, Some(asked))) = self.paths.pop() else {
+                return Ok(None);
+            };
+            let Some((znode, stat, mut names)) = asked.await?? else {
+                if !is_within_subtree(&self.top, &path) {
+                    self.missing.insert(&path);
+                }
+                continue;
+            };
+            record_bytes_read(znode.path.len() + znode.data.as_ref().map_or(0, bytes::Bytes::len));
+            names.sort_unstable_by(|a, b| b.cmp(a));
+            let below = names.iter().map(|name| path::join_child(&path, name));
+            let below = below.filter(|path| !self.skipped.contains(&path.as_str()));
+            self.paths.extend(below.map(|path| (path, None)));
+            return Ok(Some((znode, stat)));
+        }
+    }
+}
+
+/// Reads one znode, if it exists.
+pub(crate) async fn read_znode(
+    client: &Client,
+    path: &str,
+) -> Result<Option<(CurrentZnode, Stat)>, CallerError> {
+    let found = fetch_znode(client.clone(), path.to_owned(), false).await?;
+    Ok(found.map(|(znode, stat, _)| (znode, stat)))
+}
+
+async fn fetch_znode(client: Client, path: String, list_children: bool) -> FetchResult {
+    let list = async {
+        if list_children {
+            client.children(&path, false).await.map(Some)
+        } else {
+            Ok(None)
+        }
+    };
+    let (data, acl, listing) = tokio::join!(client.data(&path, false), client.acl(&path), list);
+    let (mut data, acl, listing) = match data.and_then(|data| Ok((data, acl?, listing?))) {
+        Err(Error::Server(ErrorCode::NoNode)) => return Ok(None),
+        read => {
+            read.map_err(|error| operation_error(&escape_for_display(&path).to_string(), &error))?
+        }
+    };
+    if let Some(listing) = listing.as_ref().filter(|listing| listing.stat == data.stat) {
+        data.stat.num_children = i32::try_from(listing.children.len())?;
+    }
+    let is_ephemeral = is_ephemeral(&data.stat);
+    // If an ephemeral znode was replaced between the requests, the children are its successor's.
+    let listing = listing.filter(|_| !is_ephemeral);
+    let names = listing.map_or_else(Vec::new, |listing| listing.children);
+    // Clients see twice the stored counter, minus the number of children.
+    let doubled = data.stat.cversion.wrapping_add(data.stat.num_children);
+    let znode = CurrentZnode {
+        sequence: (doubled.cast_unsigned() / 2).cast_signed(),
+        path,
+        data: data.data,
+        version: data.stat.version,
+        aversion: acl.stat.aversion,
+        acl: acl.acl,
+        is_ephemeral,
+    };
+    Ok(Some((znode, data.stat, names)))
+}
