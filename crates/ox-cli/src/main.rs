@@ -5,29 +5,23 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use ox_command::access;
+use ox_doctor::commands::{doctor, recover, repair_from_peers, rollback_check, status};
 use ox_restore::{backup, compare, copy, export, history, import, restore};
+use ox_toolkit::commands::{java_toolkit, log, purge, snapshot};
+
+use serve::jvm_properties;
 
 #[cfg(feature = "jemalloc")]
 mod allocator;
 mod default_target;
-mod doctor;
 mod help;
-mod java_toolkit;
-mod jvm_properties;
-mod log;
 mod manuals;
 #[cfg(panic = "unwind")]
 mod panics;
-mod purge;
-mod recover;
-mod repair_from_peers;
-mod rollback_check;
 mod serve;
-mod snapshot;
 mod stand_in;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;
-mod status;
 mod version;
 
 const TARGET_HELP: &str = "\
@@ -232,7 +226,7 @@ fn main() -> ExitCode {
         Command::Restore(arguments) => restore::run(&arguments),
         Command::RepairFromPeers(arguments) => repair_from_peers::run(&arguments),
         Command::Recover(arguments) => recover::run(&arguments),
-        Command::Doctor(arguments) => doctor::run(&arguments),
+        Command::Doctor(arguments) => doctor::run(&arguments, stand_in::check_running_server),
         Command::Export(arguments) => export::run(&arguments),
         Command::Copy(arguments) => copy::run(&arguments),
         Command::Import(arguments) => import::run(&arguments),

@@ -2,6 +2,7 @@
 //!
 //! Invariant: the exit codes and final messages match Apache ZooKeeper's (operations.md 1.2).
 
+pub(crate) mod jvm_properties;
 mod log_format;
 mod log_output;
 mod logging;

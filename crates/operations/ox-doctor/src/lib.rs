@@ -8,6 +8,7 @@
 
 mod certificates;
 pub mod check;
+pub mod commands;
 mod dry_run_disk;
 pub mod ensemble;
 pub mod explanation;

@@ -7,6 +7,7 @@
 pub mod acl;
 pub mod apache_process;
 pub mod client_ids;
+pub mod commands;
 pub mod compare;
 pub mod convert;
 pub mod data_files;
@@ -24,6 +25,7 @@ pub mod missing_logs;
 pub mod new_file;
 pub mod operation;
 pub mod output;
+pub mod oxkeeper_process;
 pub mod records;
 pub mod recover;
 pub mod snapshot;

@@ -5,7 +5,6 @@
 
 mod canary;
 mod data;
-mod draft;
 mod exporter;
 mod host;
 mod java_home;
@@ -34,12 +33,12 @@ use ox_exporter::Agent;
 use ox_platform::JavaProcess;
 use ox_platform::java::{OPTION_VARIABLES, is_option_file};
 use ox_toolkit::apache_process::{find_apache_process, is_running_with, was_started_with};
+use ox_toolkit::oxkeeper_process::OxkeeperProcess;
 use ox_txnlog::CallerError;
 
 use canary::Canary;
 use jvm::RunningJvm;
 
-pub use draft::is_draft_config;
 pub(super) use report::{Finding, Report, SETTINGS_ADVICE};
 pub(super) use source::list_changes;
 pub(super) use trees::{TreeAgreement, client_endpoint, compare_members};
@@ -109,9 +108,13 @@ pub(super) fn check_member(
     }
     reject_data_file(&path)?;
     let process = find_apache_process(&path);
-    let canary = process.is_none().then(|| Canary::find(&path)).flatten();
+    let canary = process
+        .is_none()
+        .then(|| OxkeeperProcess::find(&path))
+        .flatten();
+    let canary = canary.map(|process| Canary { process });
     let jvm_dir = process.as_ref().map(|jvm| jvm.resolve(".".as_ref()));
-    if let Some(dir) = jvm_dir.or_else(|| canary.as_ref().map(Canary::working_dir)) {
+    if let Some(dir) = jvm_dir.or_else(|| Some(canary.as_ref()?.process.working_dir())) {
         // Relative paths in the settings start at the server's working directory.
         std::env::set_current_dir(&dir).map_err(|error| format!("{}: {error}", dir.display()))?;
     }
@@ -146,7 +149,7 @@ pub(super) fn check_member(
     // The server never opens a draft, so its user needs no access to it.
     let is_draft = match (&process, &canary) {
         (Some(process), _) => !was_started_with(process, &path),
-        (None, Some(canary)) => !canary.was_started_with(&path),
+        (None, Some(canary)) => !canary.process.was_started_with(&path),
         (None, None) => false,
     };
     if is_draft {
@@ -161,7 +164,7 @@ pub(super) fn check_member(
         let remedy = "run this check while the server is running, so that its flags can be read";
         report.add_unknown_setting(problem, remedy);
     }
-    let pid = report.pid.or_else(|| canary.as_ref()?.pid());
+    let pid = report.pid.or_else(|| canary.as_ref()?.process.pid());
     let _identity = pid.and_then(|pid| adopt_server_user(pid, &mut report));
     match launch.load() {
         Ok(config) => {

@@ -9,8 +9,6 @@ mod scrape;
 mod shadow;
 mod stop;
 
-pub use check::is_draft_config;
-
 use std::process::ExitCode;
 
 #[derive(clap::Subcommand)]

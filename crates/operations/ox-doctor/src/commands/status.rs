@@ -14,10 +14,11 @@ use ox_command::output::write_json_line;
 use ox_command::srvr::{Mode, SrvrResponse};
 use ox_command::text::escape_for_display;
 use ox_config::ConnectionPurpose;
-use ox_doctor::ensemble::ReportedState;
 use ox_proto::Endpoint;
 use ox_tls::TlsClient;
 use serde_json::json;
+
+use crate::ensemble::ReportedState;
 
 const NO_PORT_MESSAGE: &str =
     "Unable to find either secure or unsecure client port in any configs. Terminating.";
@@ -27,7 +28,7 @@ const NO_RESPONSE_MESSAGE: &str = "Error contacting service. It is probably not 
 type Failure = (&'static str, String);
 
 #[derive(clap::Args)]
-pub(crate) struct StatusArgs {
+pub struct StatusArgs {
     /// The server's zoo.cfg or client address (default: OXKEEPER_TARGET, or zoo.cfg in the directory
     /// ZOO_CONF_DIR)
     #[arg(value_name = "ZOO.CFG|HOST:PORT")]
@@ -39,7 +40,7 @@ pub(crate) struct StatusArgs {
     client: ClientOptions,
 }
 
-pub(crate) fn run(arguments: &StatusArgs) -> ExitCode {
+pub fn run(arguments: &StatusArgs) -> ExitCode {
     let target = arguments.target.clone().unwrap_or_else(default_server);
     let mut out = std::io::stdout();
     let mut server = None;

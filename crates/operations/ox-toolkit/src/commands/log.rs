@@ -9,17 +9,18 @@ use std::time::Duration;
 use ox_command::output::write_json_line;
 use ox_command::progress::ProgressIndicator;
 use ox_proto::{OpCode, SessionId, Zxid};
-use ox_toolkit::data_files::DataFiles;
-use ox_toolkit::dump::LogDumper;
-use ox_toolkit::filter::{self, TxnFilter};
-use ox_toolkit::logs::LogFilesCursor;
-use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
-use ox_toolkit::recover::{LogRecoveryOutcome, recover_log};
-use ox_toolkit::{operation, time};
 use serde_json::json;
 
+use crate::data_files::DataFiles;
+use crate::dump::LogDumper;
+use crate::filter::{self, TxnFilter};
+use crate::logs::LogFilesCursor;
+use crate::output::{self, BufferedStdout, ToolError, ToolOutcome};
+use crate::recover::{LogRecoveryOutcome, recover_log};
+use crate::{operation, time};
+
 #[derive(clap::Args)]
-pub(crate) struct LogArgs {
+pub struct LogArgs {
     #[command(subcommand)]
     command: LogCommand,
 }
@@ -53,7 +54,7 @@ struct TxnFilterArgs {
     #[arg(long, value_name = "ZNODE")]
     path: Vec<String>,
     /// Only transactions of this session, such as 0x100001064ac0000
-    #[arg(long, value_name = "ID", value_parser = ox_toolkit::client_ids::parse_session_id, allow_negative_numbers = true)]
+    #[arg(long, value_name = "ID", value_parser = crate::client_ids::parse_session_id, allow_negative_numbers = true)]
     session: Option<SessionId>,
     /// Only this operation, such as setData. May be repeated
     #[arg(long, value_name = "NAME", value_parser = operation::parse_operation)]
@@ -90,7 +91,7 @@ impl TxnFilterArgs {
     }
 }
 
-pub(crate) fn run(arguments: &LogArgs) -> ExitCode {
+pub fn run(arguments: &LogArgs) -> ExitCode {
     output::run(|out| match &arguments.command {
         LogCommand::Dump(selection) => dump_logs(selection, out),
         LogCommand::Follow(selection) => follow_logs(selection, out),

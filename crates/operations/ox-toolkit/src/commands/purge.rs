@@ -6,13 +6,14 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use ox_command::output::write_json_line;
-use ox_toolkit::data_files::DataFiles;
 use ox_txnlog::quarantine::delete_expired_entries;
 use ox_txnlog::{CallerError, DataDirs, DirError, MIN_RETAINED_SNAPSHOTS};
 use serde_json::json;
 
+use crate::data_files::DataFiles;
+
 #[derive(clap::Args)]
-pub(crate) struct PurgeArgs {
+pub struct PurgeArgs {
     /// The server's zoo.cfg, its dataLogDir, or its dataDir if there is no separate dataLogDir
     #[arg(value_name = "ZOO.CFG|LOG_DIR")]
     log_dir: PathBuf,
@@ -33,7 +34,7 @@ fn parse_retain_count(text: &str) -> Result<usize, String> {
         .ok_or_else(|| format!("count should be greater than or equal to {MIN_RETAINED_SNAPSHOTS}"))
 }
 
-pub(crate) fn run(arguments: &PurgeArgs) -> ExitCode {
+pub fn run(arguments: &PurgeArgs) -> ExitCode {
     match purge_old_files(arguments) {
         Ok(deleted) => {
             let mut out = std::io::stdout();

@@ -10,15 +10,15 @@ use ox_cluster::fetch_hosts_at_connection_limit;
 use ox_command::access::{ClientOptions, ServerTarget, locate_client_port};
 use ox_command::target::CheckTarget;
 use ox_config::Config;
-use ox_doctor::Id;
-use ox_doctor::check::is_for_this_host;
-use ox_doctor::ensemble::{FileSettings, NamedServer, check_ensemble};
-use ox_doctor::finding::Finding;
-use ox_doctor::report::DiagnosticReport;
 use ox_proto::Endpoint;
-use ox_trial::is_draft_config;
+use ox_toolkit::oxkeeper_process::is_draft_config;
 
 use super::network::TcpNetwork;
+use crate::Id;
+use crate::check::is_for_this_host;
+use crate::ensemble::{FileSettings, NamedServer, check_ensemble};
+use crate::finding::Finding;
+use crate::report::DiagnosticReport;
 
 /// How long a refused connection is reported.
 const RECENT_MINUTES: i64 = 10;

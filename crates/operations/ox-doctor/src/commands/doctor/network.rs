@@ -20,12 +20,13 @@ use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
 use ox_command::config_znode::is_own_membership;
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream};
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
-use ox_doctor::ensemble::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 use ox_net::AddressFamilies;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};
 use ox_tls::CertificateInfo;
 use tokio::runtime;
 use tokio::time::timeout;
+
+use crate::ensemble::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 
 /// The timeout for one request, including name resolution.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

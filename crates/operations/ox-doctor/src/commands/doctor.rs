@@ -5,7 +5,7 @@ mod network;
 mod online;
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use jiff::Timestamp;
@@ -13,16 +13,16 @@ use ox_command::access::ClientOptions;
 use ox_command::output::{self, ignore_broken_pipe, write_json_line};
 use ox_command::server_config::{resolve_server_dirs, server_properties};
 use ox_command::target::{CheckTarget, ServerDirs};
-use ox_doctor::explanation::FaultExplanation;
-use ox_doctor::repair::{DirectoryLock, RepairError, RepairPlan};
-use ox_doctor::report::DiagnosticReport;
-use ox_doctor::{Id, check};
 use ox_txnlog::CallerError;
 
-use crate::status;
+use crate::commands::status;
+use crate::explanation::FaultExplanation;
+use crate::repair::{DirectoryLock, RepairError, RepairPlan};
+use crate::report::DiagnosticReport;
+use crate::{Id, check};
 
 #[derive(clap::Args)]
-pub(crate) struct DoctorArgs {
+pub struct DoctorArgs {
     #[command(subcommand)]
     command: DoctorCommand,
 }
@@ -86,7 +86,10 @@ enum DoctorCommand {
     },
 }
 
-pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
+/// Returns a warning if the server on a `dataDir` was started through a broken `java` stand-in.
+pub type StandInCheck = fn(&Path) -> Option<String>;
+
+pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
     output::run(|out| match &arguments.command {
         DoctorCommand::Check {
             targets,
@@ -112,16 +115,18 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
             let now = Timestamp::now().as_millisecond();
             let report = online::check_servers(&found, client, now)?;
             let mut report = check::check_files(&found, *digests, now, report);
-            report
-                .findings
-                .extend(found.iter().filter_map(check_stand_in));
+            report.findings.extend(
+                found
+                    .iter()
+                    .filter_map(|target| check_stand_in(target, stand_in)),
+            );
             lost_files::check_running_servers(&found, client, &mut report);
             report.unchecked.splice(..0, unknown);
             if *json {
                 let observations = report.observations.drain(..);
                 report
                     .notes
-                    .extend(observations.map(ox_doctor::Finding::into_note));
+                    .extend(observations.map(crate::Finding::into_note));
             }
             print_report(&report, *json, out)?;
             Ok(ExitCode::from(report.exit_code()))
@@ -162,14 +167,14 @@ pub(crate) fn run(arguments: &DoctorArgs) -> ExitCode {
     })
 }
 
-fn check_stand_in(target: &CheckTarget) -> Option<ox_doctor::Finding> {
+fn check_stand_in(target: &CheckTarget, check: StandInCheck) -> Option<crate::Finding> {
     let data_dir = match target {
         CheckTarget::Config(_, config) => &config.data_dir,
         CheckTarget::Directory(dirs) => &dirs.data_dir,
         _ => return None,
     };
-    let what = crate::stand_in::check_running_server(data_dir)?;
-    Some(ox_doctor::Finding::new_warning(Id::Cfg2, what))
+    let what = check(data_dir)?;
+    Some(crate::Finding::new_warning(Id::Cfg2, what))
 }
 
 fn explanation_to_json(id: Id) -> serde_json::Value {

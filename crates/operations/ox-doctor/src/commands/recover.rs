@@ -8,10 +8,10 @@ use jiff::Timestamp;
 use ox_command::output::{self, ignore_broken_pipe, write_json_line};
 use ox_command::server_config::{resolve_data_target, resolve_server};
 use ox_command::target::CheckTarget;
-use ox_doctor::recover::{self, ServerKind};
 use serde_json::json;
 
-use crate::doctor::EXIT_UNCONFIRMED;
+use crate::commands::doctor::EXIT_UNCONFIRMED;
+use crate::recover::{self, ServerKind};
 
 const NEXT_STEPS: &str = "\
 Next steps:
@@ -30,7 +30,7 @@ const KEPT_SESSIONS_WARNING: &str = "Warning: the sessions in this data remain v
     Stop them before the servers start, because a running application can delete its own files.\n";
 
 #[derive(clap::Args)]
-pub(crate) struct RecoverArgs {
+pub struct RecoverArgs {
     /// The dataDir or zoo.cfg of the server whose data to keep
     #[arg(value_name = "DATADIR|ZOO.CFG")]
     target: String,
@@ -45,7 +45,7 @@ pub(crate) struct RecoverArgs {
     json: bool,
 }
 
-pub(crate) fn run(arguments: &RecoverArgs) -> ExitCode {
+pub fn run(arguments: &RecoverArgs) -> ExitCode {
     output::run(|out| {
         let (place, config) = resolve_server(&arguments.target, arguments.data_log_dir.as_deref())?;
         let kind = match config {

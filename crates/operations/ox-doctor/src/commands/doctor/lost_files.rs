@@ -11,8 +11,9 @@ use ox_cluster::target::{Target, TargetArgs};
 use ox_command::access::ClientOptions;
 use ox_command::target::CheckTarget;
 use ox_config::{ProblemKind, WarningKind};
-use ox_doctor::Finding;
-use ox_doctor::report::DiagnosticReport;
+
+use crate::Finding;
+use crate::report::DiagnosticReport;
 
 const UNKNOWN_SERVER_STEPS: &str = "1. Do not stop or restart the server yet: its memory may hold the \
     only copy of the tree.\n2. Run `oxkeeper doctor check zoo.cfg`, which asks the server, and prints how \

@@ -1,7 +1,6 @@
 //! Finds data that Apache ZooKeeper would misread, because it ignores the `oxkeeper.*` files and does
 //! not repair what Oxkeeper's startup does.
 
-use ox_doctor::recover::recovery_store_settings;
 use ox_proto::{DataState, RecoveryCommand, Zxid};
 use ox_store::{
     DataDirInspection, MemberSettings, StartError, StartedStore, StoreSettings,
@@ -14,6 +13,7 @@ use ox_txnlog::{
 
 use super::Obstacle;
 use super::layout::Layout;
+use crate::recover::recovery_store_settings;
 
 const RESTART: &str = "start Oxkeeper, wait until it serves, and stop it";
 

@@ -7,10 +7,11 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use ox_client::Client;
-use ox_doctor::ensemble::LargeZnode;
 use ox_proto::path;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+
+use crate::ensemble::LargeZnode;
 
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(8);
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
-pub(crate) struct JavaToolkitArgs {
+pub struct JavaToolkitArgs {
     /// The tool's Java class name
     tool: String,
     /// Arguments passed to the tool unchanged
@@ -12,6 +12,6 @@ pub(crate) struct JavaToolkitArgs {
     arguments: Vec<String>,
 }
 
-pub(crate) fn run(arguments: &JavaToolkitArgs) -> ExitCode {
-    ox_toolkit::java::run(&arguments.tool, &arguments.arguments)
+pub fn run(arguments: &JavaToolkitArgs) -> ExitCode {
+    crate::java::run(&arguments.tool, &arguments.arguments)
 }

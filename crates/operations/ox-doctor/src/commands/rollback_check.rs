@@ -18,18 +18,18 @@ use std::time::{Duration, Instant};
 use ox_command::layout::{LOCK_FILE_NAME, is_locked};
 use ox_command::output::{self, ignore_broken_pipe};
 use ox_command::text::escape_message;
-use ox_doctor::DryRunDisk;
 use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::directory_in_use::running_server_pid;
 use ox_txnlog::{DataDirs, DirError, IoContext, IoFailure};
 
+use crate::DryRunDisk;
 use layout::Layout;
 
 const EXIT_UNSAFE: u8 = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
-pub(crate) struct RollbackCheckArgs {
+pub struct RollbackCheckArgs {
     /// The server's zoo.cfg. A relative dataDir is resolved against the current directory
     #[arg(value_name = "ZOO.CFG")]
     config: PathBuf,
@@ -66,7 +66,7 @@ impl From<IoFailure> for Obstacle {
     }
 }
 
-pub(crate) fn run(arguments: &RollbackCheckArgs) -> ExitCode {
+pub fn run(arguments: &RollbackCheckArgs) -> ExitCode {
     let (text, code) = match check(arguments) {
         Ok(summary) => (format!("safe: {summary}"), ExitCode::SUCCESS),
         Err(Obstacle { reason, remedy }) => (

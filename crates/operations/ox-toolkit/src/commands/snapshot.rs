@@ -8,17 +8,18 @@ use ox_command::memory_budget::run_within_memory_budget;
 use ox_command::output::write_json_line;
 use ox_command::progress::ProgressIndicator;
 use ox_command::text::escape_message;
-use ox_toolkit::compare::{ComparisonScope, compare_trees};
-use ox_toolkit::convert::convert_snapshot_file;
-use ox_toolkit::data_files::DataFiles;
-use ox_toolkit::dump_snapshot::print_snapshot_contents;
-use ox_toolkit::output::{self, ToolOutcome};
-use ox_toolkit::snapshot::{OwnerKind, SnapshotItem, find_snapshot, read};
-use ox_toolkit::summary::SubtreeSummary;
 use ox_txnlog::{CallerError, SnapshotFile};
 
+use crate::compare::{ComparisonScope, compare_trees};
+use crate::convert::convert_snapshot_file;
+use crate::data_files::DataFiles;
+use crate::dump_snapshot::print_snapshot_contents;
+use crate::output::{self, ToolOutcome};
+use crate::snapshot::{OwnerKind, SnapshotItem, find_snapshot, read};
+use crate::summary::SubtreeSummary;
+
 #[derive(clap::Args)]
-pub(crate) struct SnapshotArgs {
+pub struct SnapshotArgs {
     #[command(subcommand)]
     command: SnapshotCommand,
 }
@@ -76,7 +77,7 @@ enum SnapshotCommand {
     },
 }
 
-pub(crate) fn run(arguments: &SnapshotArgs) -> ExitCode {
+pub fn run(arguments: &SnapshotArgs) -> ExitCode {
     output::run(|out| match &arguments.command {
         SnapshotCommand::Dump {
             snapshot,

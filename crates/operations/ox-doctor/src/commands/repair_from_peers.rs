@@ -14,7 +14,7 @@ use ox_txnlog::RepairRequest;
 use serde_json::json;
 
 #[derive(clap::Args)]
-pub(crate) struct RepairFromPeersArgs {
+pub struct RepairFromPeersArgs {
     /// The dataDir or zoo.cfg of the member to repair
     #[arg(value_name = "DATADIR|ZOO.CFG")]
     target: String,
@@ -26,7 +26,7 @@ pub(crate) struct RepairFromPeersArgs {
     json: bool,
 }
 
-pub(crate) fn run(arguments: &RepairFromPeersArgs) -> ExitCode {
+pub fn run(arguments: &RepairFromPeersArgs) -> ExitCode {
     output::run(|out| {
         let data_dir = resolve_data_dir(&arguments.target)?;
         let (request, shown) = (RepairRequest::in_data_dir(&data_dir), data_dir.display());
