@@ -12,8 +12,8 @@ use ox_admin::cluster::{
 };
 use ox_client::{ConnectOptions, Servers};
 use ox_command::access::ClientSecurity;
-use ox_command::config_znode::is_own_membership;
 use ox_command::srvr::{Mode, SrvrResponse};
+use ox_command::survey::config_znode::is_own_membership;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

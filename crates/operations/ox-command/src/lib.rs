@@ -3,7 +3,6 @@
 
 pub mod access;
 pub mod chroot;
-pub mod config_znode;
 pub mod duration;
 pub mod file_type;
 pub mod files;
@@ -11,7 +10,6 @@ pub mod four_letter_word;
 pub mod init_supervisor;
 pub mod layout;
 pub mod log_content;
-pub mod membership;
 pub mod memory_budget;
 pub mod output;
 pub mod progress;
@@ -19,6 +17,7 @@ pub mod server_config;
 pub mod server_log;
 pub mod session;
 pub mod srvr;
+pub mod survey;
 pub mod target;
 #[cfg(test)]
 mod testing;

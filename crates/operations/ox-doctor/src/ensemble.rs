@@ -7,6 +7,7 @@
 
 mod consistency;
 mod discovery;
+mod file_settings;
 mod load;
 mod member;
 mod network;
@@ -22,9 +23,10 @@ use crate::finding::Finding;
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 use discovery::DiscoveredEnsemble;
+
 pub use discovery::NamedServer;
+pub use file_settings::FileSettings;
 pub use member::ReportedState;
-pub use settings::FileSettings;
 pub use transport::{EnsembleView, LargeZnode, MemberReports, MemberView, Network};
 
 /// Checks the ensemble that `servers` belong to. The membership is read from any server that

@@ -11,7 +11,7 @@ use ox_command::target::ServerDirs;
 use ox_proto::{ClusterId, DataLossKind, DataState, FenceReason, RecoveryCommand, TxnRecord, Zxid};
 use ox_store::{RecoveryPlan, StartError, StoreSettings, describe_data_state};
 use ox_toolkit::snapshot::list_snapshot_files;
-use ox_txnlog::{DataDirs, RepairRequest, shell_quote};
+use ox_txnlog::{RepairRequest, shell_quote};
 
 use crate::id::Id;
 use crate::repair::{DirectoryLock, RepairError, RepairPlan, open_data_dirs, restore_ownership};
@@ -173,18 +173,6 @@ pub fn apply_recovery(
     });
     dirs.distinct_dirs().for_each(restore_ownership);
     applied
-}
-
-/// Returns the advice for a member whose data is incomplete or suspect. A recovery from that data would
-/// discard the writes that only the other members have, so it comes last.
-pub(crate) fn advise_incomplete_member(dirs: &DataDirs) -> String {
-    format!(
-        "If the other members are stopped, start them. If they have a leader and the right data, \
-         run: {} ; then restart this one. Only if no other member has better data, stop all members \
-         and run: {}",
-        ox_store::repair_command(dirs),
-        ox_store::recover_command(dirs)
-    )
 }
 
 fn unrecoverable_error(server_dirs: &ServerDirs, kind: ServerKind, cause: &str) -> RepairError {

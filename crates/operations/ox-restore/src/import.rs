@@ -15,9 +15,10 @@ use ox_proto::path;
 use ox_toolkit::operation::is_within_subtree;
 use ox_txnlog::{CallerError, IoContext};
 
+use crate::apply::destination::Destination;
 use crate::export_format::ExportReader;
 use crate::plan::{DesiredZnode, RestorePlan};
-use crate::remote_tree::{Destination, reconcile_subtree};
+use crate::reconcile::reconcile_subtree;
 use crate::restore::parse_znode_path;
 use crate::streams::is_standard_stream;
 

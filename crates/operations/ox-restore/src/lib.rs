@@ -4,6 +4,7 @@
 //! Invariant: the source is never written to, and a running ensemble is changed only after
 //! confirmation. Not part of the stable API.
 
+mod apply;
 pub mod archive;
 pub mod backup;
 pub mod compare;
@@ -15,6 +16,7 @@ mod identity;
 pub mod import;
 mod new_data_dir;
 pub mod plan;
+mod reconcile;
 mod remote_tree;
 pub mod restore;
 mod streams;

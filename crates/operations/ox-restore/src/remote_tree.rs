@@ -1,11 +1,6 @@
 //! Reads and updates a subtree of a running ensemble.
 
-mod change;
-mod counter_budget;
-mod destination;
 mod omissions;
-mod status_probe;
-mod undo;
 mod walk;
 
 use ox_client::Error;
@@ -15,10 +10,7 @@ use ox_txnlog::CallerError;
 
 use crate::plan::CurrentZnode;
 
-pub(crate) use change::reconcile_subtree;
-pub(crate) use destination::Destination;
 pub(crate) use omissions::count_znodes;
-pub(crate) use undo::{LAGGING_MEMBER_DELAY, fetch_last_zxid, undo_changes};
 pub(crate) use walk::{RemoteTreeWalker, read_znode};
 
 /// Rejects paths in the reserved `/zookeeper` subtree.

@@ -26,10 +26,10 @@ use ox_toolkit::time::{format_local_time, format_utc_time};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
+use crate::apply::destination::Destination;
 use crate::archive::{BackupManifest, check_chain};
 use crate::new_data_dir::RestoreTarget;
 use crate::plan::{RestorePlan, iter_desired_znodes};
-use crate::remote_tree::{self, Destination};
 use crate::restore::point_in_time::{RestorePoint, parse_restore_point};
 use crate::restore::sessions::{EndedSessions, end_sessions};
 use crate::restore::subtree::retain_only_subtree;
@@ -198,7 +198,7 @@ fn run_restore(
         } else {
             RestorePlan::new(top)
         };
-        return remote_tree::reconcile_subtree(
+        return crate::reconcile::reconcile_subtree(
             wanted,
             plan,
             destination,
@@ -252,9 +252,9 @@ fn run_undo(
         subtree: prefixed_path(&destination.chroot, subtree),
     };
     selection.sessions.sort_unstable();
-    remote_tree::reject_reserved_path(&selection.subtree)?;
+    crate::remote_tree::reject_reserved_path(&selection.subtree)?;
     // The logs are listed after this, so that those of a serving member reach it.
-    let committed = remote_tree::fetch_last_zxid(&destination)?;
+    let committed = crate::undo::live::fetch_last_zxid(&destination)?;
     let memory_limit = memory_budget();
     let read_goals = || {
         let _progress = ProgressIndicator::show("reading");
@@ -265,13 +265,13 @@ fn run_undo(
     let mut goals = read_goals()?;
     if goals.ends_before(committed) {
         drop(goals);
-        std::thread::sleep(remote_tree::LAGGING_MEMBER_DELAY);
+        std::thread::sleep(crate::undo::live::LAGGING_MEMBER_DELAY);
         goals = read_goals()?;
     }
     for warning in &goals.warnings {
         eprintln!("warning: {}", escape_message(&inputs.name_streams(warning)));
     }
-    remote_tree::undo_changes(
+    crate::undo::live::undo_changes(
         &goals,
         committed,
         memory_limit,

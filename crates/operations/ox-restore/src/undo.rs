@@ -6,16 +6,19 @@
 
 mod goal;
 mod landmarks;
+pub(crate) mod live;
 mod plan;
 mod selection;
 mod tracker;
 mod update;
+mod znodes;
 
-pub(crate) use goal::{KeepReason, LiveZnode, UndoGoal};
+pub(crate) use goal::{KeepReason, UndoGoal};
 pub(crate) use plan::UndoPlan;
 pub(crate) use selection::UndoSelection;
 pub(crate) use tracker::UndoGoals;
 pub(crate) use update::{Increments, UpdateRequest, ZnodeUpdate};
+pub(crate) use znodes::LiveZnode;
 
 #[cfg(test)]
 mod tests;

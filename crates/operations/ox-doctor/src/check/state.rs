@@ -13,7 +13,7 @@ use ox_zab::recovery::{DataDirObservations, classify_data_dir};
 
 use crate::finding::{Cause, Finding};
 use crate::id::Id;
-use crate::recover::advise_incomplete_member;
+use crate::repair::advise_incomplete_member;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
 

@@ -6,8 +6,8 @@ use std::thread;
 use ox_command::srvr::Mode;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId};
 
+use super::file_settings::FileSettings;
 use super::member::{QueriedMember, ReportedState};
-use super::settings::FileSettings;
 use super::transport::{MemberReports, MemberView, Network};
 
 /// A server that the user has named by its address or its `zoo.cfg`.

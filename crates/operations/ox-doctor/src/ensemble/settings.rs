@@ -4,84 +4,19 @@
 //! properties are unknown here, and reconfiguration changes the members without an edit.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 
 use ox_command::srvr::Mode;
-use ox_config::Config;
-use ox_proto::EnsembleConfig;
 
 use super::discovery::{DiscoveredEnsemble, NamedServer};
+use super::file_settings::{FileSettings, SHARED_SETTINGS};
 use super::member::QueriedMember;
 use super::transport::Network;
-use crate::check::list_differing_entries;
 use crate::finding::{Cause, Finding};
 use crate::id::Id;
 use crate::report::DiagnosticReport;
 
-/// The settings that should be equal on all members.
-const SHARED_SETTINGS: [&str; 5] = [
-    "tickTime",
-    "initLimit",
-    "syncLimit",
-    "minSessionTimeout",
-    "maxSessionTimeout",
-];
-
 /// The shared settings that SIGHUP applies, provided that `tickTime` is unchanged.
 const RELOADABLE_SETTINGS: [&str; 2] = ["minSessionTimeout", "maxSessionTimeout"];
-
-/// The settings in a `zoo.cfg` that are compared with those of the running servers.
-#[derive(Clone, Debug)]
-pub struct FileSettings {
-    path: PathBuf,
-    /// The effective values of the shared settings.
-    values: Vec<(&'static str, u128)>,
-    /// The members, or `None` for a standalone server.
-    members: Option<EnsembleConfig>,
-    is_observer: bool,
-    /// Whether the server was started with another file, so that a reload would not apply this one.
-    is_draft: bool,
-}
-
-impl FileSettings {
-    pub fn new(path: &Path, config: &Config, is_draft: bool) -> Self {
-        let sessions = &config.sessions;
-        let ensemble = config.ensemble.as_ref();
-        let values = [
-            Some(sessions.tick.as_millis()),
-            ensemble.map(|ensemble| ensemble.settings.init_limit.count.into()),
-            ensemble.map(|ensemble| ensemble.settings.sync_limit.count.into()),
-            Some(sessions.min_timeout.as_millis()),
-            Some(sessions.max_timeout.as_millis()),
-        ];
-        let values = SHARED_SETTINGS.into_iter().zip(values);
-        Self {
-            path: path.to_owned(),
-            values: values
-                .filter_map(|(key, value)| Some((key, value?)))
-                .collect(),
-            members: ensemble.map(|ensemble| ensemble.members.clone()),
-            is_observer: ensemble.is_some_and(|ensemble| !ensemble.members.is_voter(ensemble.id)),
-            is_draft,
-        }
-    }
-
-    /// Returns each setting that `member` runs with another value, with that value and this file's.
-    fn differing_values(&self, member: &QueriedMember) -> Vec<(&'static str, u128, u128)> {
-        Vec::from_iter(self.values.iter().filter_map(|&(key, configured)| {
-            let running: u128 = member.setting(key)?.parse().ok()?;
-            (running != configured).then_some((key, running, configured))
-        }))
-    }
-
-    /// Returns the membership entries that differ from those that `member` read at startup.
-    fn differing_members(&self, member: &QueriedMember) -> Option<Vec<String>> {
-        let running = member.reports.as_ref()?.static_members.as_ref()?;
-        // The running members have been through the same conversion.
-        let configured = EnsembleConfig::parse(&self.members.as_ref()?.to_string()).ok()?;
-        Some(list_differing_entries(running, &configured))
-    }
-}
 
 pub(super) fn check_settings(
     ensemble: &DiscoveredEnsemble,

@@ -117,7 +117,7 @@ pub(super) fn plan_log_repair(
     if changes.is_empty() && missing.is_none() {
         let advise = || {
             if is_member {
-                crate::recover::advise_incomplete_member(dirs)
+                crate::repair::advise_incomplete_member(dirs)
             } else {
                 format!(
                     "Restore a backup, or keep the usable records with: {}",

@@ -135,3 +135,15 @@ pub(crate) fn open_data_dirs(
         error => RepairError::Manual(error.to_string()),
     })
 }
+
+/// Returns the advice for a member whose data is incomplete or suspect. A recovery from that data would
+/// discard the writes that only the other members have, so it comes last.
+pub(crate) fn advise_incomplete_member(dirs: &DataDirs) -> String {
+    format!(
+        "If the other members are stopped, start them. If they have a leader and the right data, \
+         run: {} ; then restart this one. Only if no other member has better data, stop all members \
+         and run: {}",
+        ox_store::repair_command(dirs),
+        ox_store::recover_command(dirs)
+    )
+}

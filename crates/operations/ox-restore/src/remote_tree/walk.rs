@@ -50,7 +50,7 @@ impl RemoteTreeWalker {
     }
 
     /// Like [`Self::new`], but first yields the ancestors of `top` other than `/`.
-    pub(super) fn with_ancestors(client: &Client, top: &str) -> Self {
+    pub(crate) fn with_ancestors(client: &Client, top: &str) -> Self {
         let mut walker = Self::new(client, top);
         let mut above = path::parent_path(top);
         while above != path::ROOT_PATH {

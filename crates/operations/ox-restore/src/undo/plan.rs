@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use ox_command::text::escape_for_display;
 use ox_proto::path::parent_path;
 
-use super::goal::{KeepReason, LiveZnode, UndoGoal};
+use super::goal::{KeepReason, UndoGoal};
 use super::update::{Increments, ZnodeUpdate};
+use super::znodes::LiveZnode;
 use crate::plan::AclUpdate;
 
 /// The changes that take the live znodes to their goals.

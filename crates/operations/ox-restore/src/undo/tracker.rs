@@ -13,9 +13,10 @@ use ox_toolkit::state::{RestoreError, StepwiseReplay};
 use ox_tree::{DataTree, OwnerKind};
 use ox_txnlog::CallerError;
 
-use super::goal::{LaterChanges, LoggedZnode, Run, UndoGoal};
+use super::goal::{LaterChanges, Run, UndoGoal};
 use super::landmarks::Landmark;
 use super::selection::UndoSelection;
+use super::znodes::LoggedZnode;
 
 /// The znodes that an undo concerns.
 pub(crate) struct UndoGoals {

@@ -10,7 +10,7 @@ use ox_command::text::escape_for_display;
 use ox_proto::{Acl, DeleteRequest, MultiOp, SetDataRequest, path};
 use ox_tree::OwnerKind;
 
-use super::goal::{LiveZnode, LoggedZnode};
+use super::znodes::{LiveZnode, LoggedZnode};
 use crate::plan::{DesiredZnode, ZnodeChange, build_counter_step, build_create_request};
 
 /// The bytes of an operation's header, and of its path length and its version or flags.

@@ -5,6 +5,7 @@
 //! is lossy counting on a hierarchy, so an active subtree is found however late it appears.
 
 mod activity;
+mod paths;
 mod rows;
 mod session_count;
 mod subtrees;
@@ -16,7 +17,8 @@ use ox_proto::SessionId;
 
 use super::{ChangeKind, RemainingZnodes, SessionAddresses, ZnodeChangeEvent};
 use activity::Counts;
-use subtrees::{Subtrees, clip, parent};
+use paths::{clip, parent};
+use subtrees::Subtrees;
 
 pub use activity::{Activity, Measure};
 

@@ -17,8 +17,8 @@ use ox_admin::cluster::{
 use ox_client::{Client, ConnectOptions, Servers};
 use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ClientSecurity, ServerTarget};
-use ox_command::config_znode::is_own_membership;
 use ox_command::four_letter_word::{TlsRequired, connect, send_on_stream};
+use ox_command::survey::config_znode::is_own_membership;
 use ox_config::{ClientConfig, ClientSources, ConnectionPurpose};
 use ox_net::AddressFamilies;
 use ox_proto::{Endpoint, EnsembleConfig, ServerId, Zxid};

@@ -4,8 +4,8 @@ use std::ops::Index;
 
 use ox_proto::SessionId;
 
+use super::paths::common_ancestor;
 use super::session_count::SessionCount;
-use super::subtrees::common_ancestor;
 
 /// A quantity by which writers are ranked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

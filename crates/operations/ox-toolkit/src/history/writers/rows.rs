@@ -5,7 +5,8 @@
 use std::cmp::Reverse;
 
 use super::activity::{Activity, Counts, Measure};
-use super::subtrees::{Subtrees, common_ancestor};
+use super::paths::common_ancestor;
+use super::subtrees::Subtrees;
 use super::{Writer, Writers, count_subtrees, move_to_group};
 
 const MAX_ROWS: usize = 20;

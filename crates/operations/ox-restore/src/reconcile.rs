@@ -17,16 +17,16 @@ use ox_proto::{ErrorCode, MultiOp};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use super::counter_budget::CounterBudget;
-use super::destination::Destination;
-use super::status_probe::StatusProbe;
-use super::{RemoteTreeWalker, operation_error, reject_reserved_path};
+use crate::apply::counter_budget::CounterBudget;
+use crate::apply::destination::Destination;
+use crate::apply::status_probe::StatusProbe;
 use crate::plan::{
     AclUpdate, ChangeBatch, DesiredZnode, RestorePlan, SequenceCounterUpdate, ZnodeChange,
 };
+use crate::remote_tree::{RemoteTreeWalker, operation_error, reject_reserved_path};
 
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
-pub(super) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
+pub(crate) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
 
 /// The exit code if everything but some sequence counters can be restored.
 const EXIT_COUNTERS_LOST: u8 = 3;
@@ -97,7 +97,7 @@ pub(crate) fn reconcile_subtree(
 }
 
 /// Returns the operation's error if this operation caused the enclosing multi request to fail.
-pub(super) fn multi_failure_cause(result: &OpResult) -> Option<Error> {
+pub(crate) fn multi_failure_cause(result: &OpResult) -> Option<Error> {
     match result {
         OpResult::Error(ErrorCode::Ok | ErrorCode::RuntimeInconsistency) => None,
         OpResult::Error(code) => Some(Error::Server(*code)),

@@ -12,9 +12,9 @@ use ox_txnlog::CallerError;
 
 use super::read_live_znode;
 use super::report::UndoReport;
+use crate::apply::counter_budget::CounterBudget;
 use crate::plan::AclUpdate;
-use crate::remote_tree::change::{MAX_REQUEST_BYTES, multi_failure_cause};
-use crate::remote_tree::counter_budget::CounterBudget;
+use crate::reconcile::{MAX_REQUEST_BYTES, multi_failure_cause};
 use crate::undo::{Increments, KeepReason, UndoGoal, UndoPlan, UpdateRequest, ZnodeUpdate};
 
 pub(super) struct UndoApplier<'a, 'out> {

@@ -23,7 +23,7 @@ const BYTES_PER_CHECK: usize = 16 * MEGABYTE;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The remaining allowance for raising counters. Each error is the reason for skipping one.
-pub(super) struct CounterBudget<'a> {
+pub(crate) struct CounterBudget<'a> {
     probe: StatusProbe<'a>,
     /// The last status that the target provided.
     status: ClusterStatus,
@@ -34,7 +34,7 @@ pub(super) struct CounterBudget<'a> {
 }
 
 impl<'a> CounterBudget<'a> {
-    pub(super) fn new(probe: StatusProbe<'a>) -> Self {
+    pub(crate) fn new(probe: StatusProbe<'a>) -> Self {
         Self {
             probe,
             status: ClusterStatus::default(),
@@ -46,14 +46,14 @@ impl<'a> CounterBudget<'a> {
     }
 
     /// Reads the members' status, and lowers the limit to suit their free disk space.
-    pub(super) async fn fit_to_disks(&mut self) {
+    pub(crate) async fn fit_to_disks(&mut self) {
         self.status = self.probe.fetch().await.unwrap_or_default();
         let members = self.status.members.iter();
         let halves = members.filter_map(|member| usize::try_from(member.disk_free_bytes? / 2).ok());
         self.limit = halves.fold(self.limit, usize::min);
     }
 
-    pub(super) fn knows_all_disks(&self) -> bool {
+    pub(crate) fn knows_all_disks(&self) -> bool {
         let members = &self.status.members;
         !members.is_empty()
             && members
@@ -62,7 +62,7 @@ impl<'a> CounterBudget<'a> {
     }
 
     /// Reserves the whole cost of one counter.
-    pub(super) fn reserve(&mut self, bytes: usize) -> Result<(), String> {
+    pub(crate) fn reserve(&mut self, bytes: usize) -> Result<(), String> {
         let total = self.reserved.saturating_add(bytes);
         self.check_alarms(total)?;
         if total > self.limit {
@@ -81,7 +81,7 @@ impl<'a> CounterBudget<'a> {
     }
 
     /// Waits until a transaction of `bytes` may be sent.
-    pub(super) async fn spend(&mut self, bytes: usize) -> Result<(), String> {
+    pub(crate) async fn spend(&mut self, bytes: usize) -> Result<(), String> {
         if self.unchecked_bytes >= BYTES_PER_CHECK {
             if !self.status.members.is_empty() {
                 sleep_until(self.checked_at + CHECK_INTERVAL).await;

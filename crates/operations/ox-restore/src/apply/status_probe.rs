@@ -15,16 +15,16 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
 
 const MAX_SRVR_BYTES: usize = 4096;
 
-pub(super) struct StatusProbe<'a> {
+pub(crate) struct StatusProbe<'a> {
     /// The client port, as `host:port`.
-    pub(super) server: &'a str,
-    pub(super) target: &'a ServerTarget,
-    pub(super) token: Option<AdminToken>,
+    pub(crate) server: &'a str,
+    pub(crate) target: &'a ServerTarget,
+    pub(crate) token: Option<AdminToken>,
 }
 
 impl StatusProbe<'_> {
     /// Returns `None` if the server is not Oxkeeper, denies the request or does not respond.
-    pub(super) async fn fetch(&self) -> Option<ClusterStatus> {
+    pub(crate) async fn fetch(&self) -> Option<ClusterStatus> {
         timeout(STATUS_TIMEOUT, self.request()).await.ok()?
     }
 

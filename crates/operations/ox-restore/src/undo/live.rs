@@ -3,7 +3,7 @@
 //! Invariant: the whole plan is printed before anything is written, and nothing is written without
 //! confirmation.
 
-mod apply;
+mod queue;
 mod report;
 
 use std::collections::{HashSet, VecDeque};
@@ -19,13 +19,14 @@ use ox_command::text::escape_for_display;
 use ox_proto::path::{ROOT_PATH, parent_path};
 use ox_proto::{ErrorCode, Zxid};
 use ox_txnlog::CallerError;
+use queue::UndoApplier;
 
-use super::change::MAX_REQUEST_BYTES;
-use super::counter_budget::CounterBudget;
-use super::status_probe::StatusProbe;
-use super::{Destination, operation_error};
+use crate::apply::counter_budget::CounterBudget;
+use crate::apply::destination::Destination;
+use crate::apply::status_probe::StatusProbe;
+use crate::reconcile::MAX_REQUEST_BYTES;
+use crate::remote_tree::operation_error;
 use crate::undo::{Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate};
-use apply::UndoApplier;
 use report::UndoReport;
 
 const APPLICATIONS_NOTE: &str = "applications may need a restart to see the undo, and files that \

@@ -7,11 +7,11 @@ use ox_config::{Config, Launch};
 use ox_txnlog::CallerError;
 
 pub(crate) struct Destination {
-    pub(super) target: ServerTarget,
+    pub(crate) target: ServerTarget,
     /// The chroot of the connect string, or `/`.
     pub(crate) chroot: String,
     /// The token of the member whose `zoo.cfg` was named, which reveals the members' disk space.
-    pub(super) token: Option<AdminToken>,
+    pub(crate) token: Option<AdminToken>,
 }
 
 impl Destination {

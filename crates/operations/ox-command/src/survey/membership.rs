@@ -5,10 +5,10 @@ use ox_proto::{Endpoint, ErrorCode};
 use ox_txnlog::CallerError;
 
 use crate::access::ServerTarget;
-use crate::config_znode::is_own_membership;
 use crate::four_letter_word::query;
 use crate::session;
 use crate::srvr::SrvrResponse;
+use crate::survey::config_znode::is_own_membership;
 
 /// Returns the members of the ensemble that `server` belongs to, or `None` if it is standalone.
 pub fn read_membership(
