@@ -10,13 +10,35 @@ use crate::text::{escape_message, is_unsafe_to_display};
 /// Buffered standard output.
 pub type BufferedStdout = BufWriter<StdoutLock<'static>>;
 
+/// The outcome of running a tool, which determines its exit code. Exit code 2 is reserved for
+/// invalid arguments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ToolOutcome {
+    /// The input is intact, or the compared inputs are equal.
+    #[default]
+    Good,
+    /// The input is corrupt or incomplete, or the compared inputs differ.
+    Bad,
+}
+
+impl From<ToolOutcome> for ExitCode {
+    fn from(outcome: ToolOutcome) -> Self {
+        match outcome {
+            ToolOutcome::Good => Self::SUCCESS,
+            ToolOutcome::Bad => Self::from(3),
+        }
+    }
+}
+
 /// Runs a tool with buffered standard output. A broken pipe, as with `| head`, is not an error and
 /// does not change the exit code of a tool that has finished.
-pub fn run(tool: impl FnOnce(&mut BufferedStdout) -> Result<ExitCode, CallerError>) -> ExitCode {
+pub fn run<T: Into<ExitCode>>(
+    tool: impl FnOnce(&mut BufferedStdout) -> Result<T, CallerError>,
+) -> ExitCode {
     let mut out = BufWriter::with_capacity(64 << 10, io::stdout().lock());
     let done = tool(&mut out).and_then(|code| {
         ignore_broken_pipe(out.flush())?;
-        Ok(code)
+        Ok(code.into())
     });
     done.unwrap_or_else(|error| {
         let cause = error.downcast_ref::<io::Error>().map(io::Error::kind);

@@ -16,7 +16,9 @@ use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::ignore_chroot;
 use ox_command::init_supervisor::supervise_if_init;
 use ox_command::layout::LOCK_FILE_NAME;
-use ox_command::output::{ignore_broken_pipe, print_warnings, write_json_line};
+use ox_command::output::{
+    self, BufferedStdout, ToolOutcome, ignore_broken_pipe, print_warnings, write_json_line,
+};
 use ox_command::progress::ProgressIndicator;
 use ox_command::server_config::load_server_config;
 use ox_command::text::{escape_message, format_count};
@@ -25,8 +27,7 @@ use ox_observer::NoLeaderError;
 use ox_toolkit::apache_process::find_apache_server;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::missing_logs::describe_missing_logs;
-use ox_toolkit::output::{self, BufferedStdout, ToolError, ToolOutcome};
-use ox_txnlog::shell_quote;
+use ox_txnlog::{CallerError, shell_quote};
 use serde_json::json;
 
 use crate::archive::{
@@ -142,7 +143,7 @@ impl Origin {
 }
 
 impl BackupRequest<'_> {
-    fn write_to_file(&self, out: &mut BufferedStdout) -> Result<ToolOutcome, ToolError> {
+    fn write_to_file(&self, out: &mut BufferedStdout) -> Result<ToolOutcome, CallerError> {
         let (outcome, origin) = self.take(BackupDestination::File(self.file))?;
         let lines = describe_backup(&outcome, &origin, self.file);
         self.print_result(self.file, &outcome.manifest, &lines, out)?;
@@ -151,7 +152,7 @@ impl BackupRequest<'_> {
 
     /// Writes nothing until the backup is complete and its source is known to be intact, because the
     /// reader of a pipe does not see the exit code.
-    fn write_to_stdout(&self) -> Result<ToolOutcome, ToolError> {
+    fn write_to_stdout(&self) -> Result<ToolOutcome, CallerError> {
         let (output, spool) = (BackupOutput::open()?, SpoolFile::create()?);
         let (outcome, origin) = self.take(BackupDestination::Spool(&spool))?;
         if report_warnings(&outcome.warnings) == ToolOutcome::Bad {
@@ -170,7 +171,7 @@ impl BackupRequest<'_> {
         &self,
         keep: NonZeroUsize,
         out: &mut BufferedStdout,
-    ) -> Result<ToolOutcome, ToolError> {
+    ) -> Result<ToolOutcome, CallerError> {
         let series = BackupSeries::new(self.file)?;
         let (mut outcome, origin) = self.take(BackupDestination::File(
             &series.unverified_path(self.now_ms),
@@ -240,7 +241,7 @@ impl BackupRequest<'_> {
     fn take(
         &self,
         destination: BackupDestination<'_>,
-    ) -> Result<(BackupOutcome, Origin), ToolError> {
+    ) -> Result<(BackupOutcome, Origin), CallerError> {
         let Self {
             arguments,
             source,
@@ -318,7 +319,7 @@ fn describe_files_alarm(config: &Path, options: &ClientOptions) -> Option<String
 }
 
 /// Appends the command that backs up the member's own files, if `error` is the lack of a leader.
-fn suggest_directory(error: ToolError, config: &Config, file: &Path) -> ToolError {
+fn suggest_directory(error: CallerError, config: &Config, file: &Path) -> CallerError {
     if !error.is::<NoLeaderError>() {
         return error;
     }
@@ -334,7 +335,7 @@ fn suggest_directory(error: ToolError, config: &Config, file: &Path) -> ToolErro
 }
 
 /// Fails if a backup of these directories might lack the latest transactions.
-fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), ToolError> {
+fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), CallerError> {
     let directory = DataDirListing::open(data_dir, log_dir)?;
     if log_dir.is_none() {
         directory.require_latest_state()?;
@@ -359,7 +360,7 @@ fn require_current_logs(data_dir: &Path, log_dir: Option<&Path>) -> Result<(), T
 }
 
 /// Reads the manifest of the backup that an incremental one continues from.
-fn read_base_manifest(base: &PathBuf) -> Result<BackupManifest, ToolError> {
+fn read_base_manifest(base: &PathBuf) -> Result<BackupManifest, CallerError> {
     let inputs = BackupInputs::receive(std::slice::from_ref(base))?;
     let manifest = inputs
         .verify_streams()
@@ -397,7 +398,7 @@ fn verify_backups(
     inputs: &BackupInputs,
     json: bool,
     out: &mut BufferedStdout,
-) -> Result<ToolOutcome, ToolError> {
+) -> Result<ToolOutcome, CallerError> {
     let progress = ProgressIndicator::show("reading");
     let (mut lines, mut wrong, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
     let intact = verify_checksums(&inputs.paths, &mut |error| wrong.push(error.to_string()));

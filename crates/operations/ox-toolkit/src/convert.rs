@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use ox_command::files::ArchiveAwareFs;
-use ox_txnlog::{SnapshotFile, convert_snapshot, snapshot_name};
+use ox_txnlog::{CallerError, SnapshotFile, convert_snapshot, snapshot_name};
 
 use crate::new_file::AtomicFileWriter;
-use crate::output::ToolError;
 use crate::snapshot::{find_snapshot, parse_snapshot_path};
 
 /// Copies the snapshot `source` to the new file `destination`. The extension selects the compression, as it
 /// does for a server: `snapshot.5`, `snapshot.5.gz` or `snapshot.5.snappy`.
-pub fn convert_snapshot_file(source: &Path, destination: &Path) -> Result<(), ToolError> {
+pub fn convert_snapshot_file(source: &Path, destination: &Path) -> Result<(), CallerError> {
     let old = find_snapshot(source)?;
     let (zxid, compression) = match (
         parse_snapshot_path(destination),

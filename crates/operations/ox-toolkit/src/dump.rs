@@ -3,14 +3,14 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use ox_command::output::write_json_line;
+use ox_command::output::{ToolOutcome, write_json_line};
 use ox_proto::{TxnRecord, Zxid};
+use ox_txnlog::CallerError;
 
 use crate::filter::TxnFilter;
 use crate::logs::{
     CorruptRegion, LogFilesCursor, LogItem, format_location, is_gap, lacks_epoch_start,
 };
-use crate::output::{ToolError, ToolOutcome};
 use crate::{describe, json};
 
 /// Prints log records and tracks whether the logs were intact.
@@ -38,7 +38,7 @@ impl<'a, W: Write> LogDumper<'a, W> {
     }
 
     /// Prints all records that are currently available.
-    pub fn print_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), ToolError> {
+    pub fn print_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
         while let Some(found) = logs.next_item()? {
             self.print_item(logs.path(), &found)?;
         }
@@ -46,7 +46,7 @@ impl<'a, W: Write> LogDumper<'a, W> {
     }
 
     /// Advances past all records that are currently available, without printing them.
-    pub fn skip_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), ToolError> {
+    pub fn skip_all(&mut self, logs: &mut LogFilesCursor) -> Result<(), CallerError> {
         while let Some(found) = logs.next_item()? {
             match found {
                 LogItem::Record { record, .. } => self.last = Some(record.header.zxid),

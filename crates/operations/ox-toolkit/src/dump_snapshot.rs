@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use ox_command::output::write_json_line;
+use ox_command::output::{ToolOutcome, write_json_line};
 use ox_command::text::{escape_for_display, format_znode_data};
 use ox_proto::StatPersisted;
 use ox_tree::OwnerKind;
@@ -10,7 +10,6 @@ use ox_txnlog::{CallerError, SnapshotError, SnapshotFile, SnapshotTail};
 
 use crate::json;
 use crate::operation::is_within_subtree;
-use crate::output::{ToolError, ToolOutcome};
 use crate::snapshot::{SnapshotItem, SnapshotZnode, read};
 use crate::time::format_local_time;
 
@@ -20,7 +19,7 @@ pub fn print_snapshot_contents(
     file: &SnapshotFile,
     paths: &[String],
     json: bool,
-) -> Result<ToolOutcome, ToolError> {
+) -> Result<ToolOutcome, CallerError> {
     let (mut znodes, mut printed) = (0, Ok(()));
     let done = read(file, &mut |part| {
         znodes += u64::from(matches!(part, SnapshotItem::Znode(_)));
@@ -70,7 +69,7 @@ fn print_summary(
     znode_count: u64,
     read_result: Result<SnapshotTail, SnapshotError>,
     json: bool,
-) -> Result<ToolOutcome, ToolError> {
+) -> Result<ToolOutcome, CallerError> {
     let tail = match read_result {
         Ok(tail) => tail,
         Err(error) => {

@@ -24,7 +24,6 @@ pub mod logs;
 pub mod missing_logs;
 pub mod new_file;
 pub mod operation;
-pub mod output;
 pub mod oxkeeper_process;
 pub mod records;
 pub mod recover;

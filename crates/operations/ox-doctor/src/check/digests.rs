@@ -8,9 +8,9 @@ use ox_command::target::ServerDirs;
 use ox_proto::TxnDigest;
 use ox_toolkit::directory::DataDirListing;
 use ox_toolkit::logs::is_gap;
-use ox_toolkit::output::ToolError;
 use ox_toolkit::records::RecordCursor;
 use ox_toolkit::state::RebuiltState;
+use ox_txnlog::CallerError;
 
 use super::snapshots::ReplayBase;
 use crate::finding::Finding;
@@ -21,7 +21,7 @@ pub(super) fn verify_tree_digests(
     server_dirs: &ServerDirs,
     base: &ReplayBase,
     report: &mut DiagnosticReport,
-) -> Result<(), ToolError> {
+) -> Result<(), CallerError> {
     let Some(newest) = &base.newest else {
         return Ok(());
     };

@@ -10,12 +10,11 @@ use std::collections::BTreeSet;
 use ox_command::target::ServerDirs;
 use ox_proto::{CloseSessionTxn, Txn, TxnDigest, Zxid, path};
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::output::ToolError;
 use ox_toolkit::records::{LogContinuity, RecordCursor};
 use ox_toolkit::state::RebuiltState;
 use ox_tree::DataTree;
 use ox_tree::digest::child_change_delta;
-use ox_txnlog::{DataDirs, SnapshotFile};
+use ox_txnlog::{CallerError, DataDirs, SnapshotFile};
 
 use crate::finding::Finding;
 use crate::id::Id;
@@ -45,7 +44,7 @@ pub(super) fn find_stale_pzxids(
     server_dirs: &ServerDirs,
     dirs: &DataDirs,
     newest: &SnapshotFile,
-) -> Result<Option<Finding>, ToolError> {
+) -> Result<Option<Finding>, CallerError> {
     let directory = DataDirListing::open(&server_dirs.data_dir, Some(&server_dirs.data_log_dir))?;
     let closes = find_suspected_closes(&directory)?;
     if closes.is_empty() {
@@ -88,7 +87,7 @@ pub(super) fn find_stale_pzxids(
 
 /// Returns the closeSession transactions that a snapshot may include only partly, and whose lists
 /// may be incomplete.
-fn find_suspected_closes(directory: &DataDirListing) -> Result<Vec<Zxid>, ToolError> {
+fn find_suspected_closes(directory: &DataDirListing) -> Result<Vec<Zxid>, CallerError> {
     let starts = BTreeSet::from_iter(directory.snapshots.iter().map(|file| file.zxid));
     let mut records = RecordCursor::starting_after(directory, starts.first().copied());
     let (mut closes, mut opened) = (Vec::new(), BTreeSet::new());

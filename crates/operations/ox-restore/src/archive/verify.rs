@@ -13,10 +13,9 @@ use std::path::{Path, PathBuf};
 use ox_command::files::{ArchiveAwareFs, ArchiveMember, list_archive_members, record_bytes_read};
 use ox_proto::Zxid;
 use ox_toolkit::directory::DataDirListing;
-use ox_toolkit::output::ToolError;
 use ox_toolkit::state::RebuiltState;
 use ox_toolkit::time::format_local_time;
-use ox_txnlog::IoContext;
+use ox_txnlog::{CallerError, IoContext};
 use sha2::{Digest, Sha256};
 
 use super::manifest::{BackupManifest, InvalidBackup};
@@ -189,7 +188,7 @@ impl BackupChainVerifier {
     }
 
     /// Replays the next backup, and returns the problems found in it.
-    pub fn replay_backup(&mut self, backup: &VerifiedBackup) -> Result<Vec<String>, ToolError> {
+    pub fn replay_backup(&mut self, backup: &VerifiedBackup) -> Result<Vec<String>, CallerError> {
         let manifest = &backup.manifest;
         let directory = DataDirListing::open(&backup.path, None);
         let mut past = match (manifest.base_zxid(), self.past.take()) {

@@ -6,16 +6,16 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::Duration;
 
-use ox_command::output::write_json_line;
+use ox_command::output::{self, BufferedStdout, ToolOutcome, write_json_line};
 use ox_command::progress::ProgressIndicator;
 use ox_proto::{OpCode, SessionId, Zxid};
+use ox_txnlog::CallerError;
 use serde_json::json;
 
 use crate::data_files::DataFiles;
 use crate::dump::LogDumper;
 use crate::filter::{self, TxnFilter};
 use crate::logs::LogFilesCursor;
-use crate::output::{self, BufferedStdout, ToolError, ToolOutcome};
 use crate::recover::{LogRecoveryOutcome, recover_log};
 use crate::{operation, time};
 
@@ -124,7 +124,7 @@ fn recovery_to_json(recovered: &LogRecoveryOutcome, file: &Path) -> serde_json::
 fn dump_logs(
     selection: &TxnFilterArgs,
     out: &mut BufferedStdout,
-) -> Result<ToolOutcome, ToolError> {
+) -> Result<ToolOutcome, CallerError> {
     let filter = selection.to_filter();
     let files = DataFiles::resolve(&selection.log, None)?;
     // On a terminal, the output itself shows progress.
@@ -138,7 +138,7 @@ fn dump_logs(
 fn follow_logs(
     selection: &TxnFilterArgs,
     out: &mut BufferedStdout,
-) -> Result<ToolOutcome, ToolError> {
+) -> Result<ToolOutcome, CallerError> {
     /// How often the log is checked for new records. Polling is needed because inotify does not
     /// report writes to a memory-mapped file.
     const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use ox_command::memory_budget::run_within_memory_budget;
-use ox_command::output::write_json_line;
+use ox_command::output::{self, ToolOutcome, write_json_line};
 use ox_command::progress::ProgressIndicator;
 use ox_command::text::escape_message;
 use ox_txnlog::{CallerError, SnapshotFile};
@@ -14,7 +14,6 @@ use crate::compare::{ComparisonScope, compare_trees};
 use crate::convert::convert_snapshot_file;
 use crate::data_files::DataFiles;
 use crate::dump_snapshot::print_snapshot_contents;
-use crate::output::{self, ToolOutcome};
 use crate::snapshot::{OwnerKind, SnapshotItem, find_snapshot, read};
 use crate::summary::SubtreeSummary;
 

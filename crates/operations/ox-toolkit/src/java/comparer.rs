@@ -6,9 +6,9 @@ use std::time::Instant;
 
 use ox_commons_cli::{OptionSet, flag_option, parse, value_option};
 use ox_tree::DataTree;
+use ox_txnlog::CallerError;
 
 use super::tool::{EscapingStdout, ToolResult, load_snapshot_state};
-use crate::output::ToolError;
 
 const COMPARER_OPTIONS: OptionSet = OptionSet::new(&[
     value_option("l").with_long_name("left"),
@@ -98,7 +98,7 @@ struct SubtreeSize {
 struct ZnodesByDepth(Vec<Vec<SubtreeSize>>);
 
 impl ZnodesByDepth {
-    fn load(path: &Path, out: &mut EscapingStdout) -> Result<Self, ToolError> {
+    fn load(path: &Path, out: &mut EscapingStdout) -> Result<Self, CallerError> {
         let begun = Instant::now();
         let tree = load_snapshot_state(path)?.tree;
         out.print_line(&format!(
@@ -204,7 +204,7 @@ impl SnapshotComparison<'_> {
         self.left.0.len().max(self.right.0.len())
     }
 
-    fn compare_all_levels(&mut self) -> Result<(), ToolError> {
+    fn compare_all_levels(&mut self) -> Result<(), CallerError> {
         self.print_thresholds()?;
         for depth in 0..self.max_depth() {
             self.compare_level(depth)?;
@@ -232,7 +232,7 @@ impl SnapshotComparison<'_> {
 
     /// Runs the interactive comparison until every depth level of the tree has been printed or
     /// standard input ends.
-    fn run_interactive(&mut self) -> Result<(), ToolError> {
+    fn run_interactive(&mut self) -> Result<(), CallerError> {
         let (mut depth, last) = (0, self.max_depth() - 1);
         while depth <= last {
             self.out.print_line(&format!(

@@ -7,11 +7,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::tz::TimeZone;
 use ox_tree::{DataTree, NodeRef};
+use ox_txnlog::CallerError;
 
 use super::order;
 use super::text::format_java_date;
 use super::tool::{EscapingStdout, ToolResult, load_snapshot_state};
-use crate::output::ToolError;
 use crate::state::RebuiltState;
 use crate::time::local_time_zone;
 
@@ -68,7 +68,7 @@ fn print_snapshot_details(
     state: RebuiltState,
     with_data: bool,
     out: &mut EscapingStdout,
-) -> Result<(), ToolError> {
+) -> Result<(), CallerError> {
     let (tree, zone) = (&state.tree, local_time_zone());
     // Apache ZooKeeper counts the root twice, as `""` and as `"/"`.
     let count = tree.node_count() + 1;
@@ -117,7 +117,7 @@ fn format_znode(path: &str, node: &NodeRef<'_>, with_data: bool, zone: &TimeZone
 
 /// Prints the tree in the JSON format of the ncdu disk usage viewer. A znode with children is
 /// printed as an array whose first element is the znode itself.
-fn print_json(tree: &DataTree, out: &mut EscapingStdout) -> Result<(), ToolError> {
+fn print_json(tree: &DataTree, out: &mut EscapingStdout) -> Result<(), CallerError> {
     /// The base of the inode numbers in the output. The first znode gets this value plus one.
     const INODE_BASE: u64 = 1000;
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis();

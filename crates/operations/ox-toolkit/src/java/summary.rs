@@ -3,10 +3,10 @@
 use std::path::Path;
 
 use ox_tree::DataTree;
+use ox_txnlog::CallerError;
 
 use super::order;
 use super::tool::{EscapingStdout, ToolResult, load_snapshot_state};
-use crate::output::ToolError;
 
 const USAGE: &str = "\
 USAGE:
@@ -48,7 +48,7 @@ fn print_recursive_summary(
     subtree_root: &str,
     max_depth: i32,
     out: &mut EscapingStdout,
-) -> Result<(), ToolError> {
+) -> Result<(), CallerError> {
     let tree = load_snapshot_state(file)?.tree;
     if tree.get_node(subtree_root).is_none() {
         return Err(format!("znode {subtree_root} does not exist in {}", file.display()).into());

@@ -4,13 +4,13 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use ox_command::text::is_unsafe_to_display;
+use ox_txnlog::CallerError;
 
-use crate::output::ToolError;
 use crate::snapshot::find_snapshot;
 use crate::state::RebuiltState;
 
 /// A tool's exit code, or an error that results in exit code 1.
-pub(super) type ToolResult = Result<u8, ToolError>;
+pub(super) type ToolResult = Result<u8, CallerError>;
 
 /// A writer for standard output that escapes control characters in znode data when the output is a
 /// terminal.
@@ -35,7 +35,7 @@ impl EscapingStdout {
 
 /// Loads a snapshot. A checksum mismatch only produces a warning, because Apache ZooKeeper's tools
 /// do not verify checksums.
-pub(super) fn load_snapshot_state(path: &Path) -> Result<RebuiltState, ToolError> {
+pub(super) fn load_snapshot_state(path: &Path) -> Result<RebuiltState, CallerError> {
     let state = RebuiltState::from_snapshot(&find_snapshot(path)?)?;
     for warning in &state.warnings {
         eprintln!("{warning}");

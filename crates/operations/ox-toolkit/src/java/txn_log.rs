@@ -9,7 +9,7 @@ use ox_command::file_type::{FileKind, PathError};
 use ox_commons_cli::{OptionSet, flag_option, parse, value_option};
 use ox_jute::Jute;
 use ox_proto::Zxid;
-use ox_txnlog::{EntryDefect, LogFile, RealDisk, push_entry};
+use ox_txnlog::{CallerError, EntryDefect, LogFile, RealDisk, push_entry};
 
 use super::text::format_txn_record;
 use super::tool::{EscapingStdout, ToolResult};
@@ -101,7 +101,7 @@ enum ToolMode {
     Recover { fix_all: bool, verbose: bool },
 }
 
-fn open(path: &Path, out: &mut EscapingStdout) -> Result<LogFile, crate::output::ToolError> {
+fn open(path: &Path, out: &mut EscapingStdout) -> Result<LogFile, CallerError> {
     let log = LogFile::open(&RealDisk, path.to_path_buf());
     let Ok(log) = log? else {
         return Err(Box::new(PathError::Kind {
@@ -229,7 +229,7 @@ struct EntryPrinter<'a> {
     repaired: u32,
 }
 
-type PrintResult<T> = Result<T, crate::output::ToolError>;
+type PrintResult<T> = Result<T, CallerError>;
 
 impl EntryPrinter<'_> {
     fn print_valid_entry(&mut self, payload: &[u8]) -> PrintResult<()> {
