@@ -2,10 +2,9 @@
 
 use std::fmt::Write;
 
-use ox_proto::{Acl, Stat};
-
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use ox_proto::{Acl, Stat};
+use ox_toolkit::java::format_java_date;
 
 /// Formats a stat with one field per line.
 pub(crate) fn format_stat(stat: &Stat, zone: &TimeZone) -> String {
@@ -25,23 +24,6 @@ pub(crate) fn format_stat(stat: &Stat, zone: &TimeZone) -> String {
         stat.data_length,
         stat.num_children,
     )
-}
-
-/// Formats a Unix timestamp in milliseconds like Java's `Date.toString`.
-fn format_java_date(ms: i64, zone: &TimeZone) -> String {
-    match Timestamp::from_millisecond(ms) {
-        Ok(time) => time
-            .to_zoned(zone.clone())
-            .strftime("%a %b %d %H:%M:%S %Z %Y")
-            .to_string(),
-        // The server sent an out-of-range timestamp.
-        Err(_) => format!("{ms} ms"),
-    }
-}
-
-/// Returns the system time zone, or UTC if it is unknown.
-pub(crate) fn system_time_zone() -> TimeZone {
-    TimeZone::try_system().unwrap_or(TimeZone::UTC)
 }
 
 /// Formats a list as `[a, b, c]`.
@@ -129,16 +111,6 @@ pub(crate) fn format_watcher_message(state: &str, kind: &str, path: &str, zxid: 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn dates_use_java_format() {
-        let zone = TimeZone::UTC;
-        assert_eq!(format_java_date(0, &zone), "Thu Jan 01 00:00:00 UTC 1970");
-        assert_eq!(
-            format_java_date(1_795_341_592_123, &zone),
-            "Sun Nov 22 09:59:52 UTC 2026"
-        );
-    }
 
     #[test]
     fn permission_letters_use_zkcli_order() {

@@ -10,6 +10,7 @@ use ox_client::{
     Client, Error, ErrorCode, ManagedSession, SessionEvent, SessionEvents, SessionOptions,
     SessionState, Stat,
 };
+use ox_toolkit::time::local_time_zone;
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -79,7 +80,7 @@ impl Shell {
         options.event_capacity = EVENT_CAPACITY;
         let mut shell = Self {
             console: Console::new(invocation.output_mode),
-            zone: format::system_time_zone(),
+            zone: local_time_zone(),
             servers: invocation.servers.clone(),
             options,
             jaas_section_missing: access.is_jaas_section_missing(),

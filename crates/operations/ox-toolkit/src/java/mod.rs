@@ -18,6 +18,8 @@ use std::process::ExitCode;
 
 use tool::EscapingStdout;
 
+pub use text::format_java_date;
+
 /// Runs the tool with the given Java class name. Invalid arguments produce the same errors as in
 /// Apache ZooKeeper.
 pub fn run(tool: &str, arguments: &[String]) -> ExitCode {

@@ -6,7 +6,7 @@ use ox_jute::{DecodeError, Decoder, decode_text};
 use ox_proto::{Acl, OpCode, Txn, TxnRecord};
 
 /// Formats a time like Java's `Date.toString`.
-pub(super) fn format_java_date(ms: i64, zone: &TimeZone) -> String {
+pub fn format_java_date(ms: i64, zone: &TimeZone) -> String {
     format_with_zone(ms, zone, "%a %b %d %H:%M:%S ", " %Y")
 }
 
