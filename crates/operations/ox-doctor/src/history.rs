@@ -18,8 +18,6 @@ use ox_toolkit::time::format_local_time;
 use ox_tree::TreeOptions;
 use ox_txnlog::{DataDirs, IoFailure, ReplayError, ReplayOptions, ReplaySummary, replay_logs};
 
-use crate::progress;
-
 /// A summary of the transaction logs in a directory.
 #[derive(Debug, Default)]
 pub(crate) struct LogHistory {
@@ -238,15 +236,7 @@ impl LogHistory {
                 return Ok(());
             }
         };
-        /// The number of records between progress updates.
-        const PROGRESS_INTERVAL: u32 = 1 << 16;
-        let mut count = 0_u32;
         while let Some(found) = logs.next_item()? {
-            if count.is_multiple_of(PROGRESS_INTERVAL) {
-                let (done, length) = logs.read_progress();
-                progress::show_read_progress(&log.path, done, length);
-            }
-            count = count.wrapping_add(1);
             match found {
                 LogItem::Record { record, .. } => {
                     on_record(&logs, &record);

@@ -15,7 +15,6 @@ pub mod explanation;
 pub mod finding;
 mod history;
 pub mod id;
-mod progress;
 pub mod recover;
 pub mod repair;
 pub mod report;

@@ -185,14 +185,6 @@ impl LogFilesCursor {
         self.log.as_ref().map_or(&[], LogFile::payload)
     }
 
-    /// Returns the number of bytes read from the current file and the total size of that file.
-    pub fn read_progress(&self) -> (u64, u64) {
-        let log = self.log.as_ref();
-        log.map_or((0, 0), |log| {
-            (log.offset(), log.offset() + log.remaining_bytes())
-        })
-    }
-
     /// Returns the next item, or `None` after the last file. Later calls pick up records and files
     /// that were written in the meantime.
     pub fn next_item(&mut self) -> Result<Option<LogItem>, IoFailure> {

@@ -21,7 +21,7 @@ use crate::finding::Finding;
 use crate::id::Id;
 use crate::repair::SYNC_MARKER_FILE;
 use crate::report::DiagnosticReport;
-use crate::{progress, recover, startup_errors};
+use crate::{recover, startup_errors};
 
 /// The file name prefix of a snapshot that was received from a leader and is not fully installed.
 const RECEIVED_SNAPSHOT_PREFIX: &str = "oxkeeper.received.";
@@ -45,7 +45,6 @@ pub(super) fn check_data_directory(
     if let Err(failure) = inspect_directories(&mut summary, config, targets, with_digests, report) {
         report_io_error(report, &failure);
     }
-    progress::clear();
     let state = summary.metadata.state;
     let data_loss = report.findings[before..]
         .iter()

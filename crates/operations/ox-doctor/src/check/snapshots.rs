@@ -14,7 +14,6 @@ use ox_txnlog::{
 use super::tree::TreeChecker;
 use crate::finding::{Finding, Severity};
 use crate::id::Id;
-use crate::progress;
 use crate::report::DiagnosticReport;
 use crate::startup_errors;
 
@@ -90,12 +89,6 @@ pub(super) fn check_snapshots(
     report: &mut DiagnosticReport,
 ) -> Result<ReplayBase, IoFailure> {
     let mut base = ReplayBase::default();
-    if let Ok((_, files)) = list_snapshot_files(&dirs.snap)
-        && let Some(newest) = files.first()
-    {
-        let length = newest.path.metadata().map_or(0, |found| found.len());
-        progress::show_read_progress(&newest.path, 0, length);
-    }
     let loaded = load_newest_snapshot(dirs, LoadOptions::default(), || {
         SnapshotItemParser::new(TreeChecker::default())
     });
@@ -136,8 +129,6 @@ pub(super) fn check_snapshots(
         .iter()
         .filter(|file| Some(&file.path) != newest.as_ref())
     {
-        let length = file.path.metadata().map_or(0, |found| found.len());
-        progress::show_read_progress(&file.path, 0, length);
         match load_snapshot(
             dirs.disk(),
             file,

@@ -11,6 +11,7 @@ use std::process::ExitCode;
 use jiff::Timestamp;
 use ox_command::access::ClientOptions;
 use ox_command::output::{self, ignore_broken_pipe, write_json_line};
+use ox_command::progress::ProgressIndicator;
 use ox_command::server_config::{resolve_server_dirs, server_properties};
 use ox_command::target::{CheckTarget, ServerDirs};
 use ox_txnlog::CallerError;
@@ -114,7 +115,9 @@ pub fn run(arguments: &DoctorArgs, stand_in: StandInCheck) -> ExitCode {
             }
             let now = Timestamp::now().as_millisecond();
             let report = online::check_servers(&found, client, now)?;
+            let progress = ProgressIndicator::show("checking");
             let mut report = check::check_files(&found, *digests, now, report);
+            drop(progress);
             report.findings.extend(
                 found
                     .iter()
@@ -234,7 +237,10 @@ fn run_repair(
     } else {
         None
     };
-    let plan = match RepairPlan::new(id, server_dirs) {
+    let progress = ProgressIndicator::show("checking");
+    let planned = RepairPlan::new(id, server_dirs);
+    drop(progress);
+    let plan = match planned {
         Ok(plan) => plan,
         Err(refusal @ RepairError::Healthy(_)) => {
             writeln!(out, "{refusal}")?;
