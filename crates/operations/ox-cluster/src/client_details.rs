@@ -7,13 +7,8 @@ use ox_toolkit::time::format_local_time;
 
 use crate::tables::{format_bytes, format_table, optional};
 
-/// Formats the details of a query for a session or a client. Oxkeeper 0.5 returns none.
-pub(super) fn format_client_details(details: Option<&ClientDetails>) -> String {
-    let Some(details) = details else {
-        return "\nRecent requests are not shown: this member runs Oxkeeper 0.5. Ask an upgraded \
-                member.\n"
-            .to_owned();
-    };
+/// Formats the details of a query for a session or a client.
+pub(super) fn format_client_details(details: &ClientDetails) -> String {
     let mut text: String = details.sessions.iter().map(format_session).collect();
     if 0 < details.other_sessions {
         text += &format!(

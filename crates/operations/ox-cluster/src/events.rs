@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ox_admin::cluster::{CallError, Command, EventQuery, Response, Timeline};
 use ox_proto::SessionId;
-use ox_server::events::{Event, EventKind, RefusalReason};
+use ox_server::events::{EventKind, RefusalReason};
 use ox_txnlog::CallerError;
 
 use crate::target::{Target, TargetArgs, timed_out};
@@ -37,24 +37,18 @@ pub fn fetch_hosts_at_connection_limit(
     };
     let timeline: Timeline = query_member(zoo_cfg, &Command::Events(query))?;
     let events = timeline.events.iter().map(|entry| &entry.event);
-    let refused = events.filter(|event| is_at_host_connection_limit(event));
+    let refused = events.filter(|event| {
+        matches!(
+            event.kind,
+            EventKind::Refused {
+                reason: Some(RefusalReason::HostConnectionLimit)
+            }
+        )
+    });
     let hosts: BTreeSet<_> = refused
         .filter_map(|event| Some(event.client?.ip()))
         .collect();
     Ok(hosts.into_iter().collect())
-}
-
-fn is_at_host_connection_limit(event: &Event) -> bool {
-    match event.kind {
-        EventKind::Refused {
-            reason: Some(reason),
-        } => reason == RefusalReason::HostConnectionLimit,
-        // A member that runs Oxkeeper 0.5 has recorded or relayed the event.
-        EventKind::Refused { reason: None } => event
-            .message
-            .starts_with("Error accepting new connection: Too many connections"),
-        _ => false,
-    }
 }
 
 pub(super) fn query_member<T: Response>(
@@ -92,17 +86,6 @@ pub(super) async fn query_record<T: Response>(
         .call(command)
         .await
         .map_err(|failure| match failure.error {
-            // An older member's response is only text.
-            CallError::Failed(reason) if reason.starts_with(Command::UNSUPPORTED) => {
-                let lack = match command {
-                    Command::PathUsers { .. } => "0.5 and earlier do not report them",
-                    _ => "0.4 and earlier keep no event record",
-                };
-                format!(
-                    "{}: Oxkeeper {lack}; ask an upgraded member",
-                    target.endpoint
-                )
-            }
             CallError::Io(error) if error.kind() == ErrorKind::ConnectionRefused => format!(
                 "{}. If this member is down, run the command on another member's host, or \
              'oxkeeper doctor check zoo.cfg' on this one",
@@ -110,27 +93,4 @@ pub(super) async fn query_record<T: Response>(
             ),
             _ => failure.message,
         })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn message_identifies_a_refusal_only_without_a_reason() {
-        let limit = "Error accepting new connection: Too many connections from /10.0.0.7";
-        for (reason, message, expected) in [
-            (r#""reason":"host-connection-limit","#, "reworded", true),
-            (r#""reason":"violation","#, limit, false),
-            (r#""reason":"of-a-later-release","#, limit, false),
-            ("", limit, true),
-            ("", "Too many connections 61 - max is 60", false),
-        ] {
-            let json = format!(
-                r#"{{"time_ms":0,"kind":"refused",{reason}"message":"{message}","session":null,"users":[]}}"#
-            );
-            let event = serde_json::from_str(&json).unwrap();
-            assert_eq!(is_at_host_connection_limit(&event), expected, "{json}");
-        }
-    }
 }

@@ -59,9 +59,7 @@ pub(super) fn format_timeline(timeline: &Timeline, query: &EventQuery) -> String
     if !reaches.is_empty() {
         text += &format!("\n{reaches}");
     }
-    if query.session.is_some() || query.client.is_some() {
-        text += &format_client_details(timeline.clients.as_ref());
-    }
+    text.extend(timeline.clients.as_ref().map(format_client_details));
     text.extend(timeline.diagnosis.iter().map(format_diagnosis));
     text
 }
@@ -81,7 +79,6 @@ fn is_incomplete(record: &RecordSummary, query: &EventQuery) -> bool {
     });
     is_too_short
         || record.omitted_until_ms.is_some()
-        || record.lacks_losses
         || record.clock_offset_ms != 0
 }
 
@@ -105,9 +102,6 @@ fn format_reach(record: &RecordSummary) -> String {
     }
     if let Some(until) = record.omitted_until_ms.map(format_local_time) {
         text += &format!("; some events until {until} need a narrower --session or --client");
-    }
-    if record.lacks_losses {
-        text += "; this member or the one that you asked runs Oxkeeper 0.5, so slow periods and lost connections may be missing";
     }
     if record.clock_offset_ms != 0 {
         text += &format!(
