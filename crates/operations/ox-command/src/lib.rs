@@ -22,3 +22,4 @@ pub mod target;
 #[cfg(test)]
 mod testing;
 pub mod text;
+pub mod walk;

@@ -21,7 +21,7 @@ use ox_txnlog::CallerError;
 use serde_json::json;
 
 use crate::new_data_dir::RestoreTarget;
-use crate::remote_tree::{RemoteTreeWalker, count_znodes, operation_error, reject_masked_acl};
+use crate::remote_tree::{ZnodeReader, count_znodes, operation_error, reject_masked_acl};
 use crate::znode_spool::{CopyCheck, SourceKind, StoredZnode, ZnodeSpool};
 
 /// The root of ClickHouse Keeper's own znodes.
@@ -253,7 +253,7 @@ impl<'a> Source<'a> {
         top: &str,
         visit: &mut impl FnMut(StoredZnode) -> Result<(), CallerError>,
     ) -> Result<u64, CallerError> {
-        let mut walker = RemoteTreeWalker::new(self.client, top);
+        let mut walker = ZnodeReader::new(self.client, top);
         if self.kind == SourceKind::ClickHouseKeeper {
             walker.skip_subtree(KEEPER_PATH);
         }

@@ -22,7 +22,7 @@ use serde_json::json;
 
 use crate::export_format::{EXPORT_HEADER_PREFIX, ExportWriter};
 use crate::plan::{DesiredZnode, iter_desired_znodes};
-use crate::remote_tree::{RemoteTreeWalker, count_znodes, reject_masked_acl, reject_reserved_path};
+use crate::remote_tree::{ZnodeReader, count_znodes, reject_masked_acl, reject_reserved_path};
 use crate::restore::parse_znode_path;
 use crate::streams::is_standard_stream;
 
@@ -176,7 +176,7 @@ async fn export_from_server(
     top: String,
     writer: &mut ExportWriter<impl Write>,
 ) -> Result<ExportSummary, CallerError> {
-    let mut znodes = RemoteTreeWalker::new(client, &top);
+    let mut znodes = ZnodeReader::new(client, &top);
     while let Some(znode) = znodes.next().await? {
         // ZooKeeper does not reveal to a client whether a znode is a container or has a TTL.
         let kind = if znode.is_ephemeral {

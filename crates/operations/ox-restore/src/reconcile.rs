@@ -23,7 +23,7 @@ use crate::apply::status_probe::StatusProbe;
 use crate::plan::{
     AclUpdate, ChangeBatch, DesiredZnode, RestorePlan, SequenceCounterUpdate, ZnodeChange,
 };
-use crate::remote_tree::{RemoteTreeWalker, operation_error, reject_reserved_path};
+use crate::remote_tree::{ZnodeReader, operation_error, reject_reserved_path};
 
 /// The maximum request size with the default `jute.maxbuffer`, minus room for the header.
 pub(crate) const MAX_REQUEST_BYTES: usize = 0xfffff - 1024;
@@ -67,7 +67,7 @@ pub(crate) fn reconcile_subtree(
             deletions: 0,
             transactions: 0,
         };
-        let mut current = RemoteTreeWalker::with_ancestors(client, subtree_root);
+        let mut current = ZnodeReader::with_ancestors(client, subtree_root);
         let (mut then, mut now) = (desired_znodes.next().transpose()?, current.next().await?);
         while then.is_some() || now.is_some() {
             if let Some(change) = plan.next_change(&mut then, &mut now) {

@@ -11,7 +11,7 @@ use ox_txnlog::CallerError;
 use crate::plan::CurrentZnode;
 
 pub(crate) use omissions::count_znodes;
-pub(crate) use walk::{RemoteTreeWalker, read_znode};
+pub(crate) use walk::{ZnodeReader, read_znode};
 
 /// Rejects paths in the reserved `/zookeeper` subtree.
 pub(crate) fn reject_reserved_path(subtree_root: &str) -> Result<(), CallerError> {

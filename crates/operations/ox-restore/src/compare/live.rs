@@ -26,7 +26,7 @@ use super::files::StoredState;
 use super::report::Report;
 use crate::plan::{CurrentZnode, DesiredZnode, compare_paths_depth_first, iter_desired_znodes};
 use crate::remote_tree::{
-    RemoteTreeWalker, count_znodes, read_znode, reject_masked_acl, reject_reserved_path,
+    ZnodeReader, count_znodes, read_znode, reject_masked_acl, reject_reserved_path,
 };
 
 /// The number of differences after which the comparison stops. Each costs several round trips.
@@ -65,7 +65,7 @@ enum Traversal<'a> {
         &'a StoredState<'a>,
         Box<dyn Iterator<Item = DesiredZnode> + 'a>,
     ),
-    Server(&'a str, Box<RemoteTreeWalker>),
+    Server(&'a str, Box<ZnodeReader>),
 }
 
 enum Outcome {
@@ -367,7 +367,7 @@ impl<'a> Cursor<'a> {
                 ),
             ),
             Source::Server(name, client) => {
-                Traversal::Server(name, Box::new(RemoteTreeWalker::new(client, top)))
+                Traversal::Server(name, Box::new(ZnodeReader::new(client, top)))
             }
         };
         let mut cursor = Self {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ox_client::{Client, Error};
 use ox_command::text::escape_for_display;
+use ox_command::walk::TreeWalker;
 use ox_proto::{ErrorCode, path};
 use ox_txnlog::CallerError;
 
@@ -87,16 +88,20 @@ fn is_invalid_utf8(name: &str) -> bool {
 
 /// Counts the znodes of a subtree that is left out. One that cannot be listed counts as a leaf.
 pub(crate) async fn count_znodes(client: &Client, root: &str) -> Result<usize, CallerError> {
-    let (mut pending, mut count) = (vec![root.to_owned()], 0);
-    while let Some(parent) = pending.pop() {
-        let names = match client.children(&parent, false).await {
-            Ok(listing) => listing.children,
+    let client = client.clone();
+    let mut walker = TreeWalker::new(root, 1, move |path, _| {
+        let client = client.clone();
+        async move { client.children(&path, false).await }
+    });
+    let mut count = 0;
+    while let Some(listing) = walker.next().await {
+        match listing {
+            Ok(listing) => walker.descend(listing.children),
             Err(Error::Server(ErrorCode::NoNode)) => continue,
-            Err(Error::Server(ErrorCode::NoAuth)) => Vec::new(),
-            Err(error) => return Err(read_error(&parent, &error)),
-        };
+            Err(Error::Server(ErrorCode::NoAuth)) => {}
+            Err(error) => return Err(read_error(walker.path(), &error)),
+        }
         count += 1;
-        pending.extend(names.iter().map(|name| path::join_child(&parent, name)));
     }
     Ok(count)
 }

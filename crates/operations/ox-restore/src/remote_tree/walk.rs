@@ -1,7 +1,5 @@
-//! Traverses a subtree of a running ensemble.
-//!
-//! Znodes are returned sorted by [`crate::plan::compare_paths_depth_first`] and are prefetched. Each is read
-//! separately, so the result is not a consistent snapshot.
+//! Reads the znodes in a subtree of a running ensemble, in the order of
+//! [`crate::plan::compare_paths_depth_first`].
 //!
 //! Invariant: every znode of the subtree is listed, because ClickHouse Keeper can serve a wrong
 //! `numChildren`.
@@ -9,11 +7,10 @@
 use ox_client::{Client, Error};
 use ox_command::files::record_bytes_read;
 use ox_command::text::escape_for_display;
+use ox_command::walk::TreeWalker;
 use ox_proto::{ErrorCode, Stat, path};
-use ox_toolkit::operation::is_within_subtree;
 use ox_toolkit::snapshot::is_ephemeral;
 use ox_txnlog::CallerError;
-use tokio::task::JoinHandle;
 
 use super::omissions::{MissingChildren, Omissions};
 use super::operation_error;
@@ -28,22 +25,24 @@ const PREFETCH_COUNT: usize = 32;
 type FetchResult = Result<Option<(CurrentZnode, Stat, Vec<String>)>, CallerError>;
 
 /// An iterator over the subtree at `top` on a running server. `/zookeeper` is skipped.
-pub(crate) struct RemoteTreeWalker {
+pub(crate) struct ZnodeReader {
     client: Client,
-    top: String,
-    /// A stack of the paths that remain to be read.
-    paths: Vec<(String, Option<JoinHandle<FetchResult>>)>,
+    /// The ancestors that remain to be read, the outermost last.
+    ancestors: Vec<String>,
+    walker: TreeWalker<FetchResult>,
     /// The roots of the subtrees that are not read.
     skipped: Vec<&'static str>,
     missing: MissingChildren,
 }
 
-impl RemoteTreeWalker {
+impl ZnodeReader {
     pub(crate) fn new(client: &Client, top: &str) -> Self {
+        let reader = client.clone();
+        let read = move |path, _| fetch_znode(reader.clone(), path, true);
         Self {
             client: client.clone(),
-            top: top.to_owned(),
-            paths: vec![(top.to_owned(), None)],
+            ancestors: Vec::new(),
+            walker: TreeWalker::new(top, PREFETCH_COUNT, read),
             skipped: vec![path::ZOOKEEPER_PATH],
             missing: MissingChildren::default(),
         }
@@ -51,13 +50,13 @@ impl RemoteTreeWalker {
 
     /// Like [`Self::new`], but first yields the ancestors of `top` other than `/`.
     pub(crate) fn with_ancestors(client: &Client, top: &str) -> Self {
-        let mut walker = Self::new(client, top);
+        let mut reader = Self::new(client, top);
         let mut above = path::parent_path(top);
         while above != path::ROOT_PATH {
-            walker.paths.push((above.to_owned(), None));
+            reader.ancestors.push(above.to_owned());
             above = path::parent_path(above);
         }
-        walker
+        reader
     }
 
     /// Leaves out a subtree below `top`.
@@ -79,30 +78,28 @@ impl RemoteTreeWalker {
     pub(crate) async fn next_with_stat(
         &mut self,
     ) -> Result<Option<(CurrentZnode, Stat)>, CallerError> {
-        loop {
-            for (path, asked) in self.paths.iter_mut().rev().take(PREFETCH_COUNT) {
-                if asked.is_none() {
-                    let has_more = is_within_subtree(path, &self.top);
-                    let fetch = fetch_znode(self.client.clone(), path.clone(), has_more);
-                    *asked = Some(tokio::spawn(fetch));
-                }
+        while let Some(ancestor) = self.ancestors.pop() {
+            if let Some(found) = read_znode(&self.client, &ancestor).await? {
+                return Ok(Some(found));
             }
-            let Some((path, Some(asked))) = self.paths.pop() else {
-                return Ok(None);
-            };
-            let Some((znode, stat, mut names)) = asked.await?? else {
-                if !is_within_subtree(&self.top, &path) {
-                    self.missing.insert(&path);
+        }
+        while let Some(fetched) = self.walker.next().await {
+            let Some((znode, stat, mut names)) = fetched? else {
+                if self.walker.depth() > 0 {
+                    self.missing.insert(self.walker.path());
                 }
                 continue;
             };
             record_bytes_read(znode.path.len() + znode.data.as_ref().map_or(0, bytes::Bytes::len));
-            names.sort_unstable_by(|a, b| b.cmp(a));
-            let below = names.iter().map(|name| path::join_child(&path, name));
-            let below = below.filter(|path| !self.skipped.contains(&path.as_str()));
-            self.paths.extend(below.map(|path| (path, None)));
+            for root in &self.skipped {
+                if path::parent_path(root) == znode.path {
+                    names.retain(|name| name != path::name(root));
+                }
+            }
+            self.walker.descend(names);
             return Ok(Some((znode, stat)));
         }
+        Ok(None)
     }
 }
 

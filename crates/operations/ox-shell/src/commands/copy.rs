@@ -14,7 +14,7 @@ use super::acl::parse_acl_strictly;
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell};
 use crate::console::Console;
 use crate::paths;
-use crate::walk::{SkippedSubtrees, Walker};
+use crate::walk::{SkippedSubtrees, StatReader};
 
 /// The maximum number of znodes that are copied concurrently. Each can hold a megabyte of data.
 const MAX_CONCURRENT_COPIES: usize = 32;
@@ -94,7 +94,7 @@ impl SubtreeCopy<'_> {
         destination: &str,
         recursive: bool,
     ) -> CommandResult {
-        let mut walker = Walker::new(&self.copier.client, source, (!recursive).then_some(0));
+        let mut walker = StatReader::new(&self.copier.client, source, (!recursive).then_some(0));
         while let Some(znode) = self.skipped.next_znode(&mut walker).await? {
             let is_root = znode.depth == 0;
             let Some(stat) = &znode.stat else {

@@ -8,7 +8,7 @@ use ox_proto::{DeleteRequest, ErrorCode, MultiOp};
 
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell, parse_numeric_option};
 use crate::paths;
-use crate::walk::Walker;
+use crate::walk::StatReader;
 
 /// The limits on one `multi` request.
 #[derive(Clone, Copy)]
@@ -46,7 +46,7 @@ pub(super) async fn run_delete_all(shell: &mut Shell, parsed: &ParsedCommandLine
     paths::validate_path(root)?;
     let mut client = shell.connected_client_for_path(root).await?;
     let mut znodes = Vec::new();
-    let mut walker = Walker::new(&client, root, None);
+    let mut walker = StatReader::new(&client, root, None);
     while let Some(znode) = walker.next().await? {
         if znode.stat.is_none() {
             return Err(znode.permission_error());

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::common::{CommandError, CommandResult, ParsedCommandLine, Shell, parse_numeric_option};
 use crate::console::{OutputMode, ResultStream};
-use crate::walk::{SkippedSubtrees, VisitedZnode, Walker};
+use crate::walk::{SkippedSubtrees, StatReader, VisitedZnode};
 use crate::{json, paths};
 
 fn parse_count<T: std::str::FromStr>(
@@ -21,11 +21,11 @@ async fn start_walk(
     shell: &mut Shell,
     parsed: &ParsedCommandLine,
     max_depth: Option<usize>,
-) -> Result<Walker, CommandError> {
+) -> Result<StatReader, CommandError> {
     let root = parsed.arg(0).ok_or(CommandError::Usage)?;
     paths::validate_path(root)?;
     let client = shell.connected_client_for_path(root).await?;
-    Ok(Walker::new(&client, root, max_depth))
+    Ok(StatReader::new(&client, root, max_depth))
 }
 
 fn znode_to_json(znode: &VisitedZnode) -> Value {
