@@ -5,12 +5,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ox_admin::cluster::{ClusterStatus, Command, MemberStatus, Role};
-use ox_command::srvr::SrvrResponse;
+use ox_admin::cluster::{ClusterStatus, MemberStatus, Role};
 use ox_command::text::escape_for_display;
 use ox_txnlog::shell_quote;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
 
 use crate::target::Target;
 
@@ -28,11 +26,10 @@ pub fn fetch_statuses(targets: Vec<Target>) -> Vec<Option<ClusterStatus>> {
     runtime.block_on(async {
         let mut tasks = JoinSet::new();
         for (index, target) in targets.into_iter().enumerate() {
-            tasks
-                .spawn(async move { (index, timeout(STATUS_TIMEOUT, fetch_status(target)).await) });
+            tasks.spawn(async move { (index, fetch_status(target).await) });
         }
         for (index, status) in tasks.join_all().await {
-            statuses[index] = status.ok().flatten();
+            statuses[index] = status;
         }
     });
     // Do not wait for pending DNS lookups.
@@ -41,12 +38,7 @@ pub fn fetch_statuses(targets: Vec<Target>) -> Vec<Option<ClusterStatus>> {
 }
 
 async fn fetch_status(target: Target) -> Option<ClusterStatus> {
-    // Apache ZooKeeper would log a control connection as an error.
-    let srvr = SrvrResponse::parse(&target.send_word("srvr").await.ok()?);
-    if !srvr.is_oxkeeper() {
-        return None;
-    }
-    let mut status: ClusterStatus = target.execute(&Command::Status).await.ok()?;
+    let mut status = target.fetch_status(STATUS_TIMEOUT).await?;
     if let Some(own) = own_member(&mut status) {
         own.address = Some(target.endpoint.to_string());
     }

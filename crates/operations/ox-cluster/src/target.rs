@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use ox_admin::cluster::{AdminToken, CallError, Command, Credentials, Response, send_command};
+use ox_admin::cluster::{
+    AdminToken, CallError, ClusterStatus, Command, Credentials, Response, send_command,
+};
 use ox_command::access::{self, ClientOptions, ServerTarget, TargetKind, format_config_errors};
 use ox_command::four_letter_word::{connect, select_server, send_on_stream};
 use ox_command::srvr::SrvrResponse;
@@ -158,6 +160,25 @@ impl Target {
             token_advice: None,
             is_port_explicit: false,
         }
+    }
+
+    /// Adds a token to the other credentials, for a server that it may not belong to.
+    pub fn with_token(mut self, token: Option<AdminToken>) -> Self {
+        self.credentials.token = token;
+        self
+    }
+
+    /// Returns the ensemble's status, or `None` if the member is not a running Oxkeeper server or
+    /// reveals no status in time.
+    pub async fn fetch_status(&self, time_limit: Duration) -> Option<ClusterStatus> {
+        let request = async {
+            // Apache ZooKeeper would log a control connection as an error.
+            if !SrvrResponse::parse(&self.send_word("srvr").await.ok()?).is_oxkeeper() {
+                return None;
+            }
+            self.execute(&Command::Status).await.ok()
+        };
+        timeout(time_limit, request).await.ok()?
     }
 
     /// Returns the target for another member of the same ensemble.

@@ -15,7 +15,7 @@ use ox_proto::path;
 use ox_toolkit::operation::is_within_subtree;
 use ox_txnlog::{CallerError, IoContext};
 
-use crate::apply::destination::Destination;
+use crate::apply::Destination;
 use crate::export_format::ExportReader;
 use crate::plan::{DesiredZnode, RestorePlan};
 use crate::reconcile::reconcile_subtree;

@@ -26,7 +26,7 @@ use ox_toolkit::time::{format_local_time, format_utc_time};
 use ox_txnlog::CallerError;
 use serde_json::json;
 
-use crate::apply::destination::Destination;
+use crate::apply::Destination;
 use crate::archive::{BackupManifest, check_chain};
 use crate::new_data_dir::RestoreTarget;
 use crate::plan::{RestorePlan, iter_desired_znodes};

@@ -6,10 +6,9 @@
 use std::time::Duration;
 
 use ox_admin::cluster::{ClusterStatus, Health, MemberStatus, Source};
+use ox_cluster::target::Target;
 use ox_metrics::resources::Alarm;
 use tokio::time::{Instant, sleep_until};
-
-use super::status_probe::StatusProbe;
 
 const MEGABYTE: usize = 1_000_000;
 
@@ -22,9 +21,12 @@ const BYTES_PER_CHECK: usize = 16 * MEGABYTE;
 /// could fill a small volume before the alarm is raised.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The time limit for a status. It leaves the server time to wait for the other members.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// The remaining allowance for raising counters. Each error is the reason for skipping one.
-pub(crate) struct CounterBudget<'a> {
-    probe: StatusProbe<'a>,
+pub(crate) struct CounterBudget {
+    member: Option<Target>,
     /// The last status that the target provided.
     status: ClusterStatus,
     limit: usize,
@@ -33,10 +35,10 @@ pub(crate) struct CounterBudget<'a> {
     checked_at: Instant,
 }
 
-impl<'a> CounterBudget<'a> {
-    pub(crate) fn new(probe: StatusProbe<'a>) -> Self {
+impl CounterBudget {
+    pub(crate) fn new(member: Option<Target>) -> Self {
         Self {
-            probe,
+            member,
             status: ClusterStatus::default(),
             limit: MAX_TOTAL_BYTES,
             reserved: 0,
@@ -47,10 +49,14 @@ impl<'a> CounterBudget<'a> {
 
     /// Reads the members' status, and lowers the limit to suit their free disk space.
     pub(crate) async fn fit_to_disks(&mut self) {
-        self.status = self.probe.fetch().await.unwrap_or_default();
+        self.status = self.fetch_status().await.unwrap_or_default();
         let members = self.status.members.iter();
         let halves = members.filter_map(|member| usize::try_from(member.disk_free_bytes? / 2).ok());
         self.limit = halves.fold(self.limit, usize::min);
+    }
+
+    async fn fetch_status(&self) -> Option<ClusterStatus> {
+        self.member.as_ref()?.fetch_status(STATUS_TIMEOUT).await
     }
 
     pub(crate) fn knows_all_disks(&self) -> bool {
@@ -86,7 +92,7 @@ impl<'a> CounterBudget<'a> {
             if !self.status.members.is_empty() {
                 sleep_until(self.checked_at + CHECK_INTERVAL).await;
             }
-            if let Some(status) = self.probe.fetch().await {
+            if let Some(status) = self.fetch_status().await {
                 self.status = status;
             }
             (self.unchecked_bytes, self.checked_at) = (0, Instant::now());

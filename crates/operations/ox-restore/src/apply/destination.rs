@@ -1,9 +1,11 @@
 //! The running ensemble that an import or a restore writes to.
 
 use ox_admin::cluster::AdminToken;
+use ox_cluster::target::Target;
 use ox_command::access::{ClientOptions, ServerTarget, TargetKind};
 use ox_command::chroot::take_chroot;
 use ox_config::{Config, Launch};
+use ox_proto::Endpoint;
 use ox_txnlog::CallerError;
 
 pub(crate) struct Destination {
@@ -11,7 +13,7 @@ pub(crate) struct Destination {
     /// The chroot of the connect string, or `/`.
     pub(crate) chroot: String,
     /// The token of the member whose `zoo.cfg` was named, which reveals the members' disk space.
-    pub(crate) token: Option<AdminToken>,
+    token: Option<AdminToken>,
 }
 
 impl Destination {
@@ -22,6 +24,15 @@ impl Destination {
             token: read_token(name, options),
             target,
         })
+    }
+
+    /// Returns the target for cluster commands to one of the servers, given as `host:port`.
+    pub(super) fn member_at(&self, server: &str) -> Option<Target> {
+        let ServerTarget {
+            session, digests, ..
+        } = self.target.clone();
+        let member = Target::new(Endpoint::parse(server)?, session, digests, None);
+        Some(member.with_token(self.token.clone()))
     }
 }
 

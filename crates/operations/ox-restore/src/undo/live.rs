@@ -19,14 +19,11 @@ use ox_command::text::escape_for_display;
 use ox_proto::path::{ROOT_PATH, parent_path};
 use ox_proto::{ErrorCode, Zxid};
 use ox_txnlog::CallerError;
-use queue::UndoApplier;
 
-use crate::apply::counter_budget::CounterBudget;
-use crate::apply::destination::Destination;
-use crate::apply::status_probe::StatusProbe;
-use crate::reconcile::MAX_REQUEST_BYTES;
+use crate::apply::{Applier, Destination, MAX_REQUEST_BYTES};
 use crate::remote_tree::operation_error;
 use crate::undo::{Increments, KeepReason, LiveZnode, UndoGoal, UndoGoals, UndoPlan, ZnodeUpdate};
+use queue::UndoQueue;
 use report::UndoReport;
 
 const APPLICATIONS_NOTE: &str = "applications may need a restart to see the undo, and files that \
@@ -84,28 +81,23 @@ pub(crate) fn undo_changes(
             )
             .into());
         }
-        let mut report = UndoReport::new(out, confirmed, json);
+        let mut report = UndoReport::new(Applier::new(client, destination, confirmed, json, out));
         for update in plan.updates.iter().filter(|update| !update.is_complete()) {
-            report.print_change(update)?;
+            report.applier.print_change(update)?;
         }
         for acl in &plan.acls {
-            report.print_change(acl)?;
+            report.applier.print_change(acl)?;
         }
         for note in goals.notes.iter().chain(&plan.notes) {
-            report.print_note(note)?;
+            report.applier.print_note(note)?;
         }
-        report.print_note(APPLICATIONS_NOTE)?;
+        report.applier.print_note(APPLICATIONS_NOTE)?;
         report.warn_application_values(&plan.application_values)?;
         let mut updates = plan.updates.iter();
         if updates.any(ZnodeUpdate::creates_protected_znode) {
-            report.print_note(CREDENTIALS_NOTE)?;
+            report.applier.print_note(CREDENTIALS_NOTE)?;
         }
-        let mut budget = CounterBudget::new(StatusProbe {
-            server: client.host(),
-            target: &destination.target,
-            token: destination.token.clone(),
-        });
-        limit_increments(&mut plan.updates, &mut budget, &mut report).await?;
+        limit_increments(&mut plan.updates, &mut report).await?;
         for update in &plan.updates {
             if update.is_oversized(MAX_REQUEST_BYTES) {
                 report.warn_oversized(update.path())?;
@@ -115,8 +107,9 @@ pub(crate) fn undo_changes(
             report.print_kept(path, reason)?;
         }
         plan.updates.retain(|update| !update.is_complete());
-        let applier = UndoApplier::new(client, &goals.goals, budget, &mut report);
-        applier.apply(plan).await?;
+        UndoQueue::new(&goals.goals, &mut report)
+            .apply(plan)
+            .await?;
         Ok(report.finish()?)
     })
 }
@@ -227,7 +220,6 @@ async fn read_live_znode(
 /// Skips the versions and counters that exceed the budget.
 async fn limit_increments(
     updates: &mut [ZnodeUpdate],
-    budget: &mut CounterBudget<'_>,
     report: &mut UndoReport<'_>,
 ) -> Result<(), CallerError> {
     let mut costs = Vec::new();
@@ -240,23 +232,23 @@ async fn limit_increments(
     if costs.is_empty() {
         return Ok(());
     }
-    budget.fit_to_disks().await;
+    report.applier.budget.fit_to_disks().await;
     // Starting with the cheapest preserves the most numbers.
     costs.sort_by_key(|(cost, ..)| *cost);
     let mut total = 0;
     for (cost, index, number) in costs {
-        match budget.reserve(cost) {
+        match report.applier.budget.reserve(cost) {
             Ok(()) => total += cost,
             Err(why) => report.skip_increments(&mut updates[index], number, why)?,
         }
     }
     if total > NOTABLE_COST_BYTES {
-        let unchecked = if budget.knows_all_disks() {
+        let unchecked = if report.applier.budget.knows_all_disks() {
             ""
         } else {
             ". Not every member reveals its free disk space, so check it first"
         };
-        report.print_note(&format!(
+        report.applier.print_note(&format!(
             "raising the versions and sequence counters costs up to about {} MB, in each member's \
              transaction log and in reads by clients with a persistent watch{unchecked}",
             total.div_ceil(1_000_000)

@@ -1,27 +1,24 @@
-//! Sends the changes of an undo in batches.
+//! Orders and batches the changes of an undo, and decides what follows a refusal.
 //!
 //! Invariant: a znode's update is split between transactions only if it does not fit in one. A
 //! change that the server refuses affects no other znode, except for those that depend on it.
 
 use std::collections::{HashSet, VecDeque};
 
-use ox_client::{Client, Error};
+use ox_client::Error;
 use ox_command::text::format_count;
 use ox_proto::ErrorCode;
 use ox_txnlog::CallerError;
 
 use super::read_live_znode;
 use super::report::UndoReport;
-use crate::apply::counter_budget::CounterBudget;
+use crate::apply::{MAX_REQUEST_BYTES, Refusal};
 use crate::plan::AclUpdate;
-use crate::reconcile::{MAX_REQUEST_BYTES, multi_failure_cause};
 use crate::undo::{Increments, KeepReason, UndoGoal, UndoPlan, UpdateRequest, ZnodeUpdate};
 
-pub(super) struct UndoApplier<'a, 'out> {
-    client: &'a Client,
+pub(super) struct UndoQueue<'a, 'out> {
     /// The goals, sorted by path.
     goals: &'a [UndoGoal],
-    budget: CounterBudget<'a>,
     report: &'a mut UndoReport<'out>,
     queue: VecDeque<ZnodeUpdate>,
     /// The maximum number of updates in the next batch. It shrinks after a failure, so that many
@@ -34,17 +31,10 @@ pub(super) struct UndoApplier<'a, 'out> {
     missing: HashSet<String>,
 }
 
-impl<'a, 'out> UndoApplier<'a, 'out> {
-    pub(super) fn new(
-        client: &'a Client,
-        goals: &'a [UndoGoal],
-        budget: CounterBudget<'a>,
-        report: &'a mut UndoReport<'out>,
-    ) -> Self {
+impl<'a, 'out> UndoQueue<'a, 'out> {
+    pub(super) fn new(goals: &'a [UndoGoal], report: &'a mut UndoReport<'out>) -> Self {
         Self {
-            client,
             goals,
-            budget,
             report,
             queue: VecDeque::new(),
             window: usize::MAX,
@@ -55,10 +45,10 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
 
     /// Applies the plan. In a preview, only counts its changes and transactions.
     pub(super) async fn apply(mut self, plan: UndoPlan) -> Result<(), CallerError> {
-        self.report.flush()?;
+        self.report.applier.flush()?;
         self.queue = plan.updates.into();
         self.drain_queue().await?;
-        for acl in plan.acls {
+        for acl in &plan.acls {
             self.set_acl(acl).await?;
         }
         self.queue = self.postponed.take().unwrap_or_default().into();
@@ -73,17 +63,16 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
                 continue;
             }
             let batch = self.next_batch();
-            if self.report.confirmed && !self.send(&batch).await? {
+            if !self.send(&batch).await? {
                 continue;
             }
-            self.report.transactions += 1;
             self.window = self.window.saturating_mul(2);
             for request in &batch {
-                self.report.deletions += usize::from(self.queue[0].is_deletion());
+                self.report.applier.deletions += usize::from(self.queue[0].is_deletion());
                 self.queue[0].on_applied(request);
                 if request.is_last {
                     self.queue.pop_front();
-                    self.report.changes += 1;
+                    self.report.applier.changes += 1;
                 }
             }
         }
@@ -111,8 +100,9 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
     /// Returns whether the batch was applied. If not, the queue no longer has the cause.
     async fn send(&mut self, batch: &[UpdateRequest]) -> Result<bool, CallerError> {
         let increment_bytes = batch.iter().map(|request| request.increment_bytes).sum();
-        if increment_bytes > 0
-            && let Err(why) = self.budget.spend(increment_bytes).await
+        if self.report.applier.confirmed
+            && increment_bytes > 0
+            && let Err(why) = self.report.applier.budget.spend(increment_bytes).await
         {
             for update in &mut self.queue {
                 for number in [Increments::Version, Increments::Counter] {
@@ -122,16 +112,21 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
             self.queue.retain(|update| !update.is_complete());
             return Ok(false);
         }
-        let mut operations = Vec::new();
         let mut starts = Vec::new();
-        for (update, request) in self.queue.iter().zip(batch) {
-            starts.push(operations.len());
-            update.push_operations(request, &mut operations);
-        }
-        let results = self.client.multi(&operations).await;
-        let results = results.map_err(|error| self.describe_interruption(&error))?;
-        let mut causes = results.iter().map(multi_failure_cause).enumerate();
-        let Some((failed, Some(Error::Server(code)))) = causes.find(|(_, cause)| cause.is_some())
+        let build = || {
+            let mut operations = Vec::new();
+            for (update, request) in self.queue.iter().zip(batch) {
+                starts.push(operations.len());
+                update.push_operations(request, &mut operations);
+            }
+            operations
+        };
+        let sent = self.report.applier.send(build).await;
+        let refusal = sent.map_err(|error| self.describe_interruption(&error))?;
+        let Some(Refusal {
+            index: failed,
+            code,
+        }) = refusal
         else {
             return Ok(true);
         };
@@ -195,7 +190,12 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
     ) -> Result<Option<ZnodeUpdate>, CallerError> {
         let path = creation.path();
         let goal = &self.goals[self.goals.partition_point(|goal| goal.path() < path)];
-        let live = read_live_znode(self.client.clone(), path.to_owned(), goal.needs_acl()).await;
+        let live = read_live_znode(
+            self.report.applier.client.clone(),
+            path.to_owned(),
+            goal.needs_acl(),
+        )
+        .await;
         let (update, kept) = match live {
             Ok(Some(live)) => goal.compare_again(&live),
             Ok(None) => (None, Some(KeepReason::Deleted)),
@@ -208,25 +208,14 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
         Ok(update.map(|update| update.limited_to(creation)))
     }
 
-    async fn set_acl(&mut self, update: AclUpdate) -> Result<(), CallerError> {
-        if self.report.confirmed {
-            let AclUpdate {
-                path,
-                acl,
-                aversion,
-            } = update;
-            if let Err(error) = self.client.set_acl(&path, acl, aversion).await {
-                let reason = match error {
-                    Error::Server(ErrorCode::BadVersion) => KeepReason::AclChanged,
-                    Error::Server(code) => describe_error_code(code),
-                    error => return Err(self.describe_interruption(&error)),
-                };
-                return Ok(self.report.print_kept(&path, &reason)?);
-            }
-        }
-        self.report.changes += 1;
-        self.report.transactions += 1;
-        Ok(())
+    async fn set_acl(&mut self, update: &AclUpdate) -> Result<(), CallerError> {
+        let reason = match self.report.applier.set_acl(update).await {
+            Ok(()) => return Ok(()),
+            Err(Error::Server(ErrorCode::BadVersion)) => KeepReason::AclChanged,
+            Err(Error::Server(code)) => describe_error_code(code),
+            Err(error) => return Err(self.describe_interruption(&error)),
+        };
+        Ok(self.report.print_kept(&update.path, &reason)?)
     }
 
     fn describe_interruption(&self, error: &Error) -> CallerError {
@@ -234,7 +223,7 @@ impl<'a, 'out> UndoApplier<'a, 'out> {
             "the undo was interrupted after {}: {error}. Run the same command again to complete it. \
              If it stops at the same change, raise the servers' jute.maxbuffer, because a request can \
              have 1 MB or more",
-            format_count(self.report.changes, "change")
+            format_count(self.report.applier.changes, "change")
         )
         .into()
     }

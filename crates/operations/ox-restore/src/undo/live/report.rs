@@ -1,26 +1,17 @@
-//! Prints the progress of an undo as text or JSON lines, and derives the exit code.
+//! Prints what an undo keeps or skips, and counts it for the summary.
 
 use std::fmt::Display;
-use std::io::{self, Write};
+use std::io;
 use std::process::ExitCode;
 
-use ox_command::output::{BufferedStdout, format_json, ignore_broken_pipe};
 use ox_command::text::{escape_for_display, format_count};
-use serde_json::{Value, json};
+use serde_json::json;
 
+use crate::apply::{Applier, Shortfall};
 use crate::undo::{Increments, KeepReason, ZnodeUpdate};
 
-/// The exit code if a znode is kept, or its version or counter is not restored at once.
-const EXIT_INCOMPLETE: u8 = 3;
-
 pub(super) struct UndoReport<'a> {
-    out: &'a mut BufferedStdout,
-    pub(super) confirmed: bool,
-    json: bool,
-    /// The number of changes applied, or planned in a preview.
-    pub(super) changes: usize,
-    pub(super) deletions: usize,
-    pub(super) transactions: usize,
+    pub(super) applier: Applier<'a>,
     kept: usize,
     skipped_counters: usize,
     skipped_versions: usize,
@@ -28,14 +19,9 @@ pub(super) struct UndoReport<'a> {
 }
 
 impl<'a> UndoReport<'a> {
-    pub(super) fn new(out: &'a mut BufferedStdout, confirmed: bool, json: bool) -> Self {
+    pub(super) fn new(applier: Applier<'a>) -> Self {
         Self {
-            out,
-            confirmed,
-            json,
-            changes: 0,
-            deletions: 0,
-            transactions: 0,
+            applier,
             kept: 0,
             skipped_counters: 0,
             skipped_versions: 0,
@@ -43,17 +29,9 @@ impl<'a> UndoReport<'a> {
         }
     }
 
-    pub(super) fn print_change(&mut self, change: impl Display) -> io::Result<()> {
-        self.print(&change, || json!({"change": change.to_string()}))
-    }
-
-    pub(super) fn print_note(&mut self, note: &str) -> io::Result<()> {
-        self.print(format_args!("# {note}"), || json!({"note": note}))
-    }
-
     pub(super) fn print_kept(&mut self, path: &str, reason: &KeepReason) -> io::Result<()> {
         self.kept += 1;
-        self.print(
+        self.applier.print(
             format_args!("keep   {}: {reason}", escape_for_display(path)),
             || json!({"kept": path, "reason": reason.to_string()}),
         )
@@ -106,69 +84,30 @@ impl<'a> UndoReport<'a> {
     }
 
     fn warn(&mut self, path: &str, warning: &str) -> io::Result<()> {
-        self.print(
+        self.applier.print(
             format_args!("warning: {warning}"),
             || json!({"warning": warning, "path": path}),
         )
     }
 
-    pub(super) fn flush(&mut self) -> io::Result<()> {
-        ignore_broken_pipe(self.out.flush())
-    }
-
     /// Prints the summary, and returns the exit code.
     pub(super) fn finish(mut self) -> io::Result<ExitCode> {
-        let warnings = self.skipped_counters + self.skipped_versions + self.oversized;
-        let is_incomplete = self.kept + warnings > 0;
-        let verb = if self.confirmed { "Applied" } else { "Planned" };
-        let mut text = if self.changes == 0 && !is_incomplete {
-            "No changes are needed.".to_owned()
-        } else {
-            let changes = format_count(self.changes, "change");
-            let transactions = format_count(self.transactions, "transaction");
-            format!("{verb} {changes} in {transactions}.")
+        let kept = Shortfall {
+            verb: "Kept",
+            count: self.kept,
+            noun: "znode",
         };
-        for (start, count, noun) in [
-            ("This includes", self.deletions, "deletion"),
-            ("Kept", self.kept, "znode"),
-            ("Printed", warnings, "warning"),
-        ] {
-            if count > 0 {
-                text += &format!(" {start} {}.", format_count(count, noun));
-            }
-        }
-        if !self.confirmed && self.changes > 0 {
-            text += " Nothing was changed; add --yes to apply them.";
-        }
-        let summary = json!({
-            "applied": self.confirmed,
-            "changes": self.changes,
-            "deletions": self.deletions,
+        let warnings = Shortfall {
+            verb: "Printed",
+            count: self.skipped_counters + self.skipped_versions + self.oversized,
+            noun: "warning",
+        };
+        let fields = json!({
             "kept_znodes": self.kept,
             "oversized_znodes": self.oversized,
             "skipped_counters": self.skipped_counters,
             "skipped_versions": self.skipped_versions,
-            "transactions": self.transactions,
         });
-        self.print(text, || summary)?;
-        Ok(if is_incomplete {
-            ExitCode::from(EXIT_INCOMPLETE)
-        } else {
-            ExitCode::SUCCESS
-        })
-    }
-
-    /// Prints one line. A closed output does not stop a confirmed undo.
-    fn print(&mut self, text: impl Display, json: impl FnOnce() -> Value) -> io::Result<()> {
-        let written = if self.json {
-            writeln!(self.out, "{}", format_json(&json()))
-        } else {
-            writeln!(self.out, "{text}")
-        };
-        if self.confirmed {
-            ignore_broken_pipe(written)
-        } else {
-            written
-        }
+        self.applier.finish(&[kept, warnings], fields)
     }
 }
